@@ -15,13 +15,17 @@ use futures_util::{StreamExt, stream};
 use lictor_proto::{
     client::{Client, PROTOCOL_VERSION},
     discovery::{DeltaDiscoveryRequest, aggregated_discovery_service_client::AggregatedDiscoveryServiceClient},
-    internal::{SubscribeRequest, Subscription, WatchRequest, subscription::Topic, watch_event::Event},
+    internal::{
+        Heartbeat, SubscribeEvent, SubscribeRequest, Subscription, WatchRequest, subscription::Topic,
+        watch_event::Event,
+    },
 };
 use lictor_tests::wait;
 use tokio::runtime::Runtime;
+use tonic::Streaming;
 
 /// Longest time until every stream is open, or has received a change.
-const LIMIT: Duration = Duration::from_secs(30);
+const LIMIT: Duration = Duration::from_secs(90);
 
 /// Size limit of a response to a proxy.
 const MOST_BYTES: usize = 64 << 20;
@@ -51,10 +55,21 @@ impl Streams {
     /// A stream cannot be opened, or does not receive the state in time.
     #[must_use]
     pub fn open(port: u16, count: usize) -> Self {
-        Self::start(count, |number, seen| follow(port, number, seen))
+        Self::start(count, |number, seen| follow(port, request(number), seen))
     }
 
-    /// As [`Streams::open`], for hosts that copy only some services. `services` returns those of each host.
+    /// As [`Streams::open`], for hosts that already have the server's state. A large one would take too long to send.
+    ///
+    /// # Panics
+    /// As [`Streams::open`].
+    #[must_use]
+    pub fn resume(port: u16, count: usize) -> Self {
+        let Heartbeat { index, server_ids, .. } = runtime().block_on(heartbeat(port));
+        let resumed = |number| WatchRequest { resume_index: index, server_ids: server_ids.clone(), ..request(number) };
+        Self::start(count, |number, seen| follow(port, resumed(number), seen))
+    }
+
+    /// As [`Streams::open`], for hosts that copy only their own node and some services. `services` returns those of each host.
     ///
     /// # Panics
     /// As [`Streams::open`].
@@ -73,9 +88,7 @@ impl Streams {
     }
 
     fn start<F: Future<Output = ()> + Send + 'static>(count: usize, follow: impl Fn(usize, Arc<Seen>) -> F) -> Self {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime = runtime.unwrap_or_else(|error| panic!("a runtime: {error}"));
-        let seen = Arc::new(Seen::default());
+        let (runtime, seen) = (runtime(), Arc::new(Seen::default()));
         for number in 0..count {
             runtime.spawn(follow(number, seen.clone()));
         }
@@ -91,6 +104,16 @@ impl Streams {
     #[must_use]
     pub fn changes(&self) -> usize {
         self.seen.changes.load(Ordering::Relaxed)
+    }
+
+    /// Waits until [`Streams::changes`] has reached `count`.
+    ///
+    /// # Panics
+    /// This takes too long.
+    pub fn wait_for_changes(&self, count: usize) {
+        wait::until("every stream has the changes", LIMIT, || {
+            wait::ensure(self.changes() >= count, || format!("{} of {count} have arrived", self.changes()))
+        });
     }
 
     /// Calls `change`, which must make one change. Returns the time at which each stream received it.
@@ -119,6 +142,11 @@ impl Seen {
     }
 }
 
+fn runtime() -> Runtime {
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    runtime.unwrap_or_else(|error| panic!("a runtime: {error}"))
+}
+
 /// The request of the host with this number, which has nothing yet.
 fn request(number: usize) -> WatchRequest {
     WatchRequest {
@@ -130,21 +158,34 @@ fn request(number: usize) -> WatchRequest {
     }
 }
 
-/// Reads the stream of a host that copies some services, until the runtime stops.
-async fn subscribe(port: u16, number: usize, services: Vec<String>, seen: Arc<Seen>) {
-    let subscription = |name| Subscription { topic: Some(Topic::Service(name)), index: 0 };
-    let begin = Some(request(number));
-    let subscribe = services.into_iter().map(subscription).collect();
-    let first = SubscribeRequest { begin, subscribe, ..SubscribeRequest::default() };
+/// Opens the stream of a host that copies its own node and these services.
+async fn open_subscriptions(port: u16, number: usize, services: Vec<String>) -> Streaming<SubscribeEvent> {
+    let begin = request(number);
+    let topics = services.into_iter().map(Topic::Service).chain([Topic::Node(begin.node.clone())]);
+    let subscribe = topics.map(|topic| Subscription { topic: Some(topic), index: 0 }).collect();
+    let first = SubscribeRequest { begin: Some(begin), subscribe, ..SubscribeRequest::default() };
     let (client, server) = (Client::new(), format!("127.0.0.1:{port}"));
-    let mut stream = loop {
+    loop {
         // The host never ends its requests.
         let requests = stream::iter([first.clone()]).chain(stream::pending());
         // A thousand connections at the same time take longer than a client waits for one.
         if let Ok(stream) = client.subscribe(&server, requests).await {
-            break stream.unwrap_or_else(|| panic!("stream {number}: not supported"));
+            return stream.unwrap_or_else(|| panic!("stream {number}: not supported"));
         }
-    };
+    }
+}
+
+/// The first heartbeat of a stream, which has the server's index and identifies its cluster.
+async fn heartbeat(port: u16) -> Heartbeat {
+    match open_subscriptions(port, 0, Vec::new()).await.message().await {
+        Ok(Some(SubscribeEvent { heartbeat: Some(heartbeat), .. })) => heartbeat,
+        other => panic!("expected a heartbeat: {other:?}"),
+    }
+}
+
+/// Reads the stream of a host that copies some services, until the runtime stops.
+async fn subscribe(port: u16, number: usize, services: Vec<String>, seen: Arc<Seen>) {
+    let mut stream = open_subscriptions(port, number, services).await;
     let mut is_complete = false;
     loop {
         let event = stream.message().await.unwrap_or_else(|error| panic!("stream {number}: {error}"));
@@ -190,15 +231,17 @@ async fn discover(port: u16, number: usize, services: usize, seen: Arc<Seen>) {
 }
 
 /// Reads the stream of a host that copies everything, until the runtime stops.
-async fn follow(port: u16, number: usize, seen: Arc<Seen>) {
+async fn follow(port: u16, request: WatchRequest, seen: Arc<Seen>) {
     let (client, server) = (Client::new(), format!("127.0.0.1:{port}"));
     let mut stream = loop {
-        if let Ok(stream) = client.watch(&server, request(number)).await {
+        if let Ok(stream) = client.watch(&server, request.clone()).await {
             break stream;
         }
     };
+    let node = request.node;
+    seen.complete.fetch_add(usize::from(request.resume_index > 0), Ordering::Relaxed);
     loop {
-        let message = stream.message().await.unwrap_or_else(|error| panic!("stream {number}: {error}"));
+        let message = stream.message().await.unwrap_or_else(|error| panic!("stream of {node}: {error}"));
         match message.and_then(|message| message.event) {
             Some(Event::InitDone(_)) => _ = seen.complete.fetch_add(1, Ordering::Relaxed),
             Some(Event::Changes(changes)) => {
@@ -206,7 +249,7 @@ async fn follow(port: u16, number: usize, seen: Arc<Seen>) {
                 seen.times().push(Instant::now());
             }
             Some(_) => {}
-            None => panic!("stream {number}: the server closed it"),
+            None => panic!("stream of {node}: the server closed it"),
         }
     }
 }

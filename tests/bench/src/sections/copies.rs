@@ -7,9 +7,10 @@ use std::{
 };
 
 use lictor_tests::{agent::Agent, cluster::Cluster, http::Client, large::connection::Connection};
+use rand::{Rng, SeedableRng, rngs::SmallRng};
 use serde_json::{Value, json};
 
-use super::{Effort, streams};
+use super::{Effort, in_turn, streams};
 use crate::{
     figure::{Figure, quantile},
     footprint::memory,
@@ -38,9 +39,9 @@ const SETTLE: Duration = Duration::from_secs(5);
 
 /// Runs the section.
 pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
-    fan_out(effort, give);
     let hosts = effort.choose(HOSTS / 50, HOSTS);
-    let cluster = Cluster::start_with(1, 2, |agent| agent.argument(LIMITS).argument(USED_MODE));
+    let cluster =
+        Cluster::start_with(1, 2, |agent| agent.argument(LIMITS).argument(streams::LIMITS).argument(USED_MODE));
     let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[1]);
     fill(server.address(server.ports.http), hosts);
     let last = format!("service-{}", SERVICES - 1);
@@ -55,37 +56,35 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let what = format!("slim sidecar, {USED} services used of {instances} instances");
     give(Figure::new(what, resident(sidecar), "MiB").at_most(25.0));
     give(Figure::new(format!("server, {instances} instances"), resident(server), "MiB").at_most(1200.0));
+    fan_out(effort, server, hosts, give);
 }
 
-/// The cost of the same changes for a server whose sidecars copy everything, and for one whose sidecars copy what they use.
-/// The changes register the services, because a thousand copies of a large registry would take too long to send.
-fn fan_out(effort: Effort, give: &mut dyn FnMut(Figure)) {
-    let costs = [false, true].map(|is_partial| {
-        let cluster = Cluster::start_with(1, 0, |agent| agent.argument(streams::LIMITS));
-        let server = &cluster.servers[0];
-        let port = server.ports.server;
+/// The cost of changes for a server whose sidecars copy what they use, by turns with sidecars that copy everything.
+fn fan_out(effort: Effort, server: &Agent, hosts: usize, give: &mut dyn FnMut(Figure)) {
+    let (processes, port) = (Processes::one(&server.name, server.pid()), server.ports.server);
+    let changes = CHANGES_PER_SECOND * effort.choose(2, 10);
+    let mut random = SmallRng::seed_from_u64(0);
+    let (used, all, note) = in_turn(effort.runs(), |is_partial| {
         let streams =
-            if is_partial { Streams::subscribe(port, STREAMS, used_services) } else { Streams::open(port, STREAMS) };
-        let processes = Processes::one("server-1", server.pid());
-        processes.rest();
-        let runs = (0..effort.runs()).map(|run| {
-            processes.during(|| {
-                let before = streams.changes();
-                change(server.http(), run, effort.choose(2, 5));
-                (streams.changes() - before) as f64
-            })
+            if is_partial { Streams::subscribe(port, STREAMS, used_services) } else { Streams::resume(port, STREAMS) };
+        thread::sleep(SETTLE);
+        let before = streams.changes();
+        let work = processes.during(|| {
+            change(server.http(), hosts, changes, &mut random);
+            if !is_partial {
+                // The server may have fallen behind.
+                streams.wait_for_changes(before + changes * STREAMS);
+            }
+            changes as f64
         });
-        Work::median(runs.collect())
+        (work, format!("{:.1} messages for each change", (streams.changes() - before) as f64 / changes as f64))
     });
-    let [all, used] = costs;
+    let percent = |work: &Work| CHANGES_PER_SECOND as f64 / work.per_cpu_second() * 100.0;
     let name = |what| format!("{CHANGES_PER_SECOND} changes a second to 1,000 sidecars that copy {what}");
-    let messages = (CHANGES_PER_SECOND * STREAMS) as f64;
-    let figure = Figure::new(name("everything"), all.share() * 100.0, "% of a core");
-    give(figure.noted(format!("{:.0} of {messages} messages a second; the others came later", all.per_second())));
-    // A tenth of what all messages would cost.
-    let most = messages / all.per_cpu_second() * 100.0 / 10.0;
-    let figure = Figure::new(name("50 services"), used.share() * 100.0, "% of a core").at_most(most);
-    give(figure.noted(format!("{:.0} messages a second", used.per_second())));
+    let figure = Figure::new(name("everything"), percent(&all), "% of a core");
+    give(figure.noted(format!("measured at {:.0} changes a second", all.per_second())));
+    let figure = Figure::new(name("50 services"), percent(&used), "% of a core").at_most(percent(&all) / 10.0);
+    give(Figure { reference: Some(percent(&all)), ..figure.noted(note) });
 }
 
 /// The services that the host with this number uses.
@@ -93,14 +92,16 @@ fn used_services(host: usize) -> Vec<String> {
     (0..USED).map(|number| format!("service-{}", (host * 37 + number * 199) % SERVICES)).collect()
 }
 
-/// Changes one instance after the other at an even pace.
-fn change(client: Client, run: usize, seconds: usize) {
+/// Changes the ports of random instances at an even pace.
+fn change(client: Client, hosts: usize, changes: usize, random: &mut SmallRng) {
     let start = Instant::now();
-    for number in 0..CHANGES_PER_SECOND * seconds {
+    for number in 1..=changes {
         let due = Duration::from_secs(1) * number as u32 / CHANGES_PER_SECOND as u32;
         thread::sleep(due.saturating_sub(start.elapsed()));
-        let service = format!("service-{}", number * 13 % SERVICES);
-        registry::register(client, &registry::instance(&service, 0, registry::PORT + 1 + run + number));
+        let host = random.random_range(0..hosts);
+        let row = service_row(host, random.random_range(0..INSTANCES_OF_HOST), registry::PORT + number);
+        let body = json!({"Node": format!("host-{host}"), "Address": registry::address(host), "Service": row});
+        registry::register(client, &body);
     }
 }
 
@@ -135,12 +136,21 @@ fn operations(host: usize) -> Value {
     let mut operations =
         vec![json!({"Node": {"Verb": "set", "Node": {"Node": node, "Address": registry::address(host)}}})];
     for number in 0..INSTANCES_OF_HOST {
-        let service = format!("service-{}", (host * INSTANCES_OF_HOST + number) % SERVICES);
-        let row = json!({"ID": service, "Service": service, "Port": registry::PORT, "Tags": ["v1"]});
+        let (service, row) = (service_name(host, number), service_row(host, number, registry::PORT));
         operations.push(json!({"Service": {"Verb": "set", "Node": node, "Service": row}}));
         let (id, name) = (format!("service:{service}"), "answers");
         let check = json!({"Node": node, "CheckID": id, "Name": name, "Status": "passing", "ServiceID": service});
         operations.push(json!({"Check": {"Verb": "set", "Check": check}}));
     }
     operations.into()
+}
+
+/// The service of the instance with this number on a host.
+fn service_name(host: usize, number: usize) -> String {
+    format!("service-{}", (host * INSTANCES_OF_HOST + number) % SERVICES)
+}
+
+fn service_row(host: usize, number: usize, port: usize) -> Value {
+    let service = service_name(host, number);
+    json!({"ID": service, "Service": service, "Port": port, "Tags": ["v1"]})
 }
