@@ -7,13 +7,14 @@
 //!
 //! - `operator` contains the operators' requests, `enroll` issues certificates, and `fetch` splits responses.
 //! - `watch` is a stream with everything, `encoded_state` its initial state, and `subscribe` a stream of some services
-//!   and nodes. `watchers` tracks which nodes hold a stream.
+//!   and nodes, made of `encoded_parts`. `watchers` tracks which nodes hold a stream.
 //! - [`listen`] opens the port for this service and Raft's, and [`serve`] serves it; `direct` separates Raft's
 //!   connections. With TLS, `peer_authorization` restricts which methods a connection may call. `access` checks
 //!   permissions.
 
 mod access;
 mod direct;
+mod encoded_parts;
 mod encoded_state;
 mod enroll;
 mod fetch;
@@ -110,6 +111,7 @@ struct Inner {
     fetches: Arc<Semaphore>,
     inits: Semaphore,
     whole: encoded_state::EncodedStateCache,
+    parts: encoded_parts::EncodedPartCache,
     tasks: Tasks,
 }
 
@@ -138,6 +140,7 @@ impl RegistryService {
             fetches: Arc::new(Semaphore::new(MAX_FETCHES)),
             inits: Semaphore::new(MAX_INITS),
             whole: encoded_state::EncodedStateCache::default(),
+            parts: encoded_parts::EncodedPartCache::default(),
             tasks: tasks.clone(),
         };
         Self { inner: Arc::new(inner) }

@@ -1,20 +1,24 @@
 //! A subscription stream: some services and nodes, for a sidecar that copies only those that its host uses.
 //!
-//! One task serves a stream. It compares states only when a subscribed topic changes, when the subscriber sends a request, and for
-//! heartbeats. Each time it sends what has changed between the state that the subscriber has and the current one. So a
-//! subscriber that does not read costs nothing but its last state, and later gets all changes at once.
+//! One task serves a stream. It wakes when a subscribed topic changes, when the subscriber sends a request, and for
+//! heartbeats. For each changed topic, it sends the difference between the state that the subscriber has and the current
+//! one. So a subscriber that does not read costs nothing but its last state, and later gets all changes at once.
 //!
 //! A subscriber that returns names the indexes of its copies, and gets only what has changed since. If it is ahead of this
 //! server, it gets heartbeats until the server has caught up. If its copies are from another cluster, it gets everything.
 
-use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::Arc,
+    time::Duration,
+};
 
-use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use lictor_acl::Credential;
 use lictor_catalog::{
     model::Index,
     state::{Part, State, Topic},
-    view::Waiting,
+    view::ChangeTracker,
 };
 use lictor_proto::{
     encode_part,
@@ -43,7 +47,7 @@ const MAX_TOPICS: usize = 65_536;
 const MAX_PREFIXES: usize = 256;
 /// A message is complete when it has at least this many bytes.
 const MESSAGE_BYTES: usize = 256 << 10;
-/// The longest time between two messages with an index. Heartbeats between them do not look for changes.
+/// The longest time between two messages with an index.
 const PROGRESS: Duration = Duration::from_secs(5);
 /// How often to check whether this server has the state from which a stream starts.
 const START_PAUSE: Duration = Duration::from_millis(50);
@@ -69,11 +73,9 @@ pub(super) fn start(
         shown,
         requests,
         sender: sender.clone(),
-        copies: BTreeMap::new(),
-        has_news: true,
+        tracker: ChangeTracker::new(&inner.reader),
+        added: BTreeMap::new(),
         common_index: Index(first.common_index),
-        waiting: BTreeMap::new(),
-        changes: FuturesUnordered::new(),
         prefixes: first.service_prefixes.iter().take(MAX_PREFIXES).cloned().collect(),
         cluster: Some(begin.server_ids),
         resume: Index(begin.resume_index),
@@ -85,7 +87,7 @@ pub(super) fn start(
         node: begin.node,
         inner,
     };
-    [Topic::Queries, Topic::Access].into_iter().for_each(|topic| subscriber.wait_for(topic));
+    [Topic::Queries, Topic::Access].into_iter().for_each(|topic| subscriber.tracker.add(topic));
     subscriber.take(first)?;
     let life = async move {
         let _counted = WATCH_STREAMS.hold();
@@ -109,15 +111,12 @@ struct Subscriber {
     shown: Option<Credential>,
     requests: Streaming<SubscribeRequest>,
     sender: mpsc::Sender<Result<SubscribeEvent, Status>>,
-    /// The subscribed topics, with what the subscriber has of them.
-    copies: BTreeMap<Topic, SubscribersCopy>,
-    /// Whether a subscribed topic has changed, or a request has arrived.
-    has_news: bool,
+    /// The subscribed topics, and those of the tables that every node has.
+    tracker: ChangeTracker,
+    /// The topics that were subscribed to after `sent`, with the index of the subscriber's copy; 0: it has none.
+    added: BTreeMap<Topic, Index>,
     /// The index of the subscriber's copy of the tables that every node has, from an earlier stream.
     common_index: Index,
-    waiting: BTreeMap<Topic, Waiting>,
-    /// The next change of each topic in `waiting`.
-    changes: FuturesUnordered<BoxFuture<'static, Topic>>,
     prefixes: Vec<String>,
     /// The Raft IDs of the cluster that the subscriber's copies came from, until they have been compared.
     cluster: Option<Vec<u64>>,
@@ -135,61 +134,32 @@ struct Subscriber {
     progress: Instant,
 }
 
-/// What the subscriber has of a topic, with its index there.
-#[derive(Clone, Copy)]
-enum SubscribersCopy {
-    /// A copy from an earlier stream; 0: none.
-    Former(Index),
-    /// The content of the state in `sent`.
-    Sent(Index),
-}
-
 impl Subscriber {
     async fn run(mut self) -> Result<std::convert::Infallible, Ended> {
         loop {
             self.send_changes().await?;
-            let reader = self.inner.reader.clone();
             let next = if self.told == Index(0) { Instant::now() + START_PAUSE } else { self.beat };
             tokio::select! {
                 request = self.requests.message() => match request {
                     Ok(Some(request)) => self.take(&request)?,
                     Ok(None) | Err(_) => return Err(Ended::Gone),
                 },
-                Some(topic) = self.changes.next() => {
-                    self.wait_for(topic);
-                    self.has_news = true;
-                }
-                () = reader.reach(self.reach), if self.reach > self.told && self.told > Index(0) => {}
+                () = self.tracker.changed() => {}
+                () = self.inner.reader.reach(self.reach), if self.reach > self.told && self.told > Index(0) => {}
                 () = sleep_until(next) => {}
             }
         }
     }
 
-    /// Waits for the next change of a topic.
-    fn wait_for(&mut self, topic: Topic) {
-        let waiting = self.waiting.entry(topic.clone());
-        let next = waiting.or_insert_with(|| self.inner.reader.wait_for(&topic)).next();
-        self.changes.push(Box::pin(async move {
-            next.await;
-            topic
-        }));
-    }
-
     /// Executes a request.
     fn take(&mut self, request: &SubscribeRequest) -> Result<(), Status> {
-        self.has_news = true;
         let topic = |subscription: &Subscription| {
             subscription.topic().map_err(|error| Status::invalid_argument(error.to_string()))
         };
-        if !request.unsubscribe.is_empty() {
-            for subscription in &request.unsubscribe {
-                let topic = topic(subscription)?;
-                self.copies.remove(&topic);
-                self.waiting.remove(&topic);
-            }
-            // Drop what still waits for these topics.
-            self.changes.clear();
-            self.waiting.keys().cloned().collect::<Vec<_>>().into_iter().for_each(|topic| self.wait_for(topic));
+        for subscription in &request.unsubscribe {
+            let topic = topic(subscription)?;
+            self.tracker.remove(&topic);
+            self.added.remove(&topic);
         }
         for subscription in &request.subscribe {
             self.subscribe(topic(subscription)?, Index(subscription.index))?;
@@ -199,15 +169,15 @@ impl Subscriber {
     }
 
     fn subscribe(&mut self, topic: Topic, index: Index) -> Result<(), Status> {
-        if self.copies.contains_key(&topic) {
+        if self.tracker.topics().contains(&topic) {
             return Ok(());
         }
-        if self.copies.len() >= MAX_TOPICS {
+        if self.tracker.topics().len() >= MAX_TOPICS {
             let problem = format!("more than {MAX_TOPICS} subscriptions: set catalog_copy.mode to \"all\"");
             return Err(Status::invalid_argument(problem));
         }
-        self.copies.insert(topic.clone(), SubscribersCopy::Former(index));
-        self.wait_for(topic);
+        self.tracker.add(topic.clone());
+        self.added.insert(topic, index);
         Ok(())
     }
 
@@ -231,7 +201,7 @@ impl Subscriber {
             }
             if !ours.iter().any(|id| theirs.contains(id)) {
                 (self.resume, self.common_index) = (Index(0), Index(0));
-                self.copies.values_mut().for_each(|copy| *copy = SubscribersCopy::Former(Index(0)));
+                self.added.values_mut().for_each(|index| *index = Index(0));
             }
             self.cluster = None;
         }
@@ -240,11 +210,10 @@ impl Subscriber {
 
     /// Sends what has changed since the last call, and a heartbeat if it is due.
     async fn send_changes(&mut self) -> Result<(), Ended> {
-        let state = self.inner.reader.base();
-        let (has_caught_up, is_first) = (self.has_caught_up(&state), self.told == Index(0));
-        let is_due = Instant::now() >= self.beat || (is_first && has_caught_up);
+        let (state, now) = (self.inner.reader.base(), Instant::now());
+        let has_caught_up = self.has_caught_up(&state);
         let mut event = SubscribeEvent::default();
-        if is_due {
+        if now >= self.beat || (has_caught_up && self.sent.is_none()) {
             if let Some(shown) = &self.shown {
                 self.inner.executor.authority.authorize_node(shown, &self.node)?;
             }
@@ -252,51 +221,47 @@ impl Subscriber {
             event.heartbeat = Some(self.inner.heartbeat());
             self.subscribe_by_prefix(&state)?;
         }
-        if !has_caught_up {
-            return if is_due { self.send(event).await } else { Ok(()) };
+        if has_caught_up {
+            // After the last subscription, so that every change is either in this state or tracked.
+            let (state, changed) = self.tracker.take();
+            let has_parts = self.add_parts(&mut event, &state, changed).await?;
+            let has_reached = self.reach > self.told && state.index() >= self.reach;
+            if has_parts || has_reached || now >= self.progress {
+                (event.index, event.indexes) = (state.index().0, Some(state.indexes().into()));
+                (self.told, self.progress) = (state.index(), now + PROGRESS);
+            }
+            self.sent = Some(state);
         }
-        let has_reached = self.reach > self.told && state.index() >= self.reach;
-        let must_progress = has_reached || Instant::now() >= self.progress;
-        let has_news = mem::take(&mut self.has_news);
-        if !must_progress && !has_news {
-            return if is_due { self.send(event).await } else { Ok(()) };
-        }
+        if event.heartbeat.is_some() || event.index > 0 { self.send(event).await } else { Ok(()) }
+    }
+
+    /// Adds what the subscriber lacks of `state` to a message, and sends the message whenever it is full. Returns whether
+    /// the subscriber lacked anything.
+    async fn add_parts(
+        &mut self,
+        event: &mut SubscribeEvent,
+        state: &State,
+        mut changed: BTreeSet<Topic>,
+    ) -> Result<bool, Ended> {
+        let (inner, sent, added) = (self.inner.clone(), self.sent.clone(), mem::take(&mut self.added));
+        changed.retain(|topic| topic.can_be_copied() && !added.contains_key(topic));
+        let common = self.common_part(state).map(|part| encode_part(&part).into());
+        let changes = changed.into_iter().map(|topic| inner.parts.get(state, topic, sent.as_deref()));
+        let whole = added.into_iter().filter_map(|(topic, index)| {
+            (index != state.index_of(&topic)).then(|| inner.parts.get(state, topic, None))
+        });
         let (mut bytes, mut has_parts) = (0, false);
-        let mut copies = mem::take(&mut self.copies);
-        let mut common = self.common_part(&state);
-        let mut topics = copies.iter_mut();
-        while let Some(part) = common.take().or_else(|| topics.find_map(|(topic, copy)| self.part(&state, topic, copy)))
-        {
-            has_parts = true;
-            for message in encode_part(&part) {
-                bytes += message.len();
-                event.parts.push(message);
+        for part in common.into_iter().chain(changes).chain(whole) {
+            for message in part.iter() {
+                (bytes, has_parts) = (bytes + message.len(), true);
+                event.parts.push(message.clone());
                 if bytes >= MESSAGE_BYTES {
-                    self.send(mem::take(&mut event)).await?;
+                    self.send(mem::take(event)).await?;
                     bytes = 0;
                 }
             }
         }
-        self.copies = copies;
-        if has_parts || must_progress {
-            (event.index, event.indexes) = (state.index().0, Some(state.indexes().into()));
-            (self.told, self.progress) = (state.index(), Instant::now() + PROGRESS);
-            self.send(event).await?;
-        } else if is_due {
-            self.send(event).await?;
-        }
-        self.sent = Some(state);
-        Ok(())
-    }
-
-    /// What the subscriber lacks of a topic.
-    fn part(&self, state: &State, topic: &Topic, copy: &mut SubscribersCopy) -> Option<Part> {
-        let index = state.index_of(topic);
-        match mem::replace(copy, SubscribersCopy::Sent(index)) {
-            SubscribersCopy::Former(former) | SubscribersCopy::Sent(former) if former == index => None,
-            SubscribersCopy::Former(_) => state.part(topic, None),
-            SubscribersCopy::Sent(_) => state.part(topic, self.sent.as_deref()),
-        }
+        Ok(has_parts)
     }
 
     /// What the subscriber lacks of the tables that every node has.

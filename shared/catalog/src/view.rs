@@ -2,7 +2,7 @@
 //!
 //! A reader loads the current snapshot without locking or waiting. To wait for a change, a reader subscribes to a
 //! [`Topic`] and is woken only when that topic changes. To wait for an index (read-your-writes, barriers), it is
-//! woken once, when the index is reached.
+//! woken once, when the index is reached. A reader of many topics uses a [`ChangeTracker`].
 //!
 //! **Two layers.** The *base* is the state received from the servers. Only the writer changes it; streams
 //! resume from its index, and the agent compares its own services with it. The *shown* state is the base plus
@@ -17,6 +17,7 @@
 //! **Partial states.** In a large registry, the base of a sidecar has only some services and nodes. [`Reader::copy`]
 //! waits until it has a topic, and the sidecar requests what readers wait for ([`Writer::demand`]).
 
+mod change_tracker;
 mod demand;
 
 use std::{
@@ -33,8 +34,8 @@ use arc_swap::ArcSwap;
 use lictor_base::time::Time;
 use tokio::sync::{Notify, futures::OwnedNotified, oneshot};
 
-pub use self::demand::Demand;
-use self::demand::PendingDemand;
+pub use self::{change_tracker::ChangeTracker, demand::Demand};
+use self::{change_tracker::Trackers, demand::PendingDemand};
 use crate::{
     command::Command,
     model::Index,
@@ -85,6 +86,8 @@ struct Shared {
 #[derive(Default)]
 struct Layers {
     base: Arc<State>,
+    /// The readers that track changes of the base.
+    trackers: Trackers,
     /// This node's commands that could not yet be sent to the servers, and when they were created.
     local: Vec<Command>,
     local_time: Time,
@@ -172,7 +175,9 @@ impl Shared {
         }
         layers.base = Arc::new(state);
         self.show(&mut layers, step);
+        let trackers = layers.trackers.mark(step);
         drop(layers);
+        trackers.iter().for_each(|tracker| tracker.notify_one());
         let mut reaching = lock(&self.reaching);
         let later = reaching.split_off(&Index(index.0 + 1));
         let reached = std::mem::replace(&mut *reaching, later);

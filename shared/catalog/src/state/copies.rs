@@ -124,15 +124,16 @@ impl State {
             }
         }
         removed.extend(former.map(|(id, _)| id));
+        let removed = removed.into_iter().map(|(node, id)| (node.clone(), id.clone())).collect();
         Some(ServicePart { key: key.clone(), entry: entry.cloned(), is_whole: since.is_none(), instances, removed })
     }
 
     /// The instances of a service with their nodes and IDs, in this order.
-    fn instances_by_id<'a>(&'a self, name: &'a Key) -> impl Iterator<Item = ((Key, Key), &'a Arc<Instance>)> {
+    fn instances_by_id<'a>(&'a self, name: &'a Key) -> impl Iterator<Item = ((&'a Key, &'a Key), &'a Arc<Instance>)> {
         self.instances
             .range((name.clone(), Key::default(), Key::default())..)
             .take_while(move |((n, _, _), _)| n == name)
-            .map(|((_, node, id), instance)| ((node.clone(), id.clone()), instance))
+            .map(|((_, node, id), instance)| ((node, id), instance))
     }
 
     fn node_part(&self, key: &Key, since: Option<&Self>) -> Option<NodePart> {
@@ -298,7 +299,8 @@ impl State {
     }
 
     fn remove_service_copy(&mut self, key: &Key) {
-        let ids: Vec<_> = self.instances_by_id(key).map(|((node, id), _)| (key.clone(), node, id)).collect();
+        let ids: Vec<_> =
+            self.instances_by_id(key).map(|((node, id), _)| (key.clone(), node.clone(), id.clone())).collect();
         ids.iter().for_each(|id| _ = self.instances.remove(id));
         self.names.remove(key);
     }

@@ -13,7 +13,7 @@ use crate::{
     state::{Loader, tests::any_command},
 };
 
-fn write(writer: &mut Writer, index: u64, service: &str) {
+pub(super) fn write(writer: &mut Writer, index: u64, service: &str) {
     let mut state = State::clone(&writer.state());
     let node = Node { name: "n".into(), ..Node::default() };
     let service = Service { id: service.into(), name: service.into(), ..Service::default() };
