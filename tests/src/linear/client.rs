@@ -22,10 +22,10 @@ const KEYS_AT_ONCE: u64 = 3;
 /// Number of operations, over all clients, after which they move to the next keys.
 const OPERATIONS_PER_KEYS: u64 = 600;
 
-/// The parameter of stale reads.
-const STALE: &str = "?stale";
 /// The consistency of reads.
-const MODES: [&str; 3] = ["", "?consistent", STALE];
+const MODES: [&str; 4] = ["", "?consistent", "?stale", "?cached"];
+/// The modes that may return older data.
+const STALE_MODES: [&str; 2] = ["?stale", "?cached"];
 
 /// State shared by all clients.
 #[derive(Debug)]
@@ -119,7 +119,7 @@ impl<'a> Client<'a> {
 
     /// Sends a request. `mode` is the consistency of a read.
     fn ask(&mut self, agent: usize, key: u64, action: Action, mode: &str) {
-        let is_stale = action == Action::Get && mode == STALE;
+        let is_stale = action == Action::Get && STALE_MODES.contains(&mode);
         let index = self.seen.get(&key).map_or(0, |(_, index)| *index);
         let path = format!("/v1/kv/linear/{key}");
         let (method, path, body) = match action {
