@@ -2,7 +2,7 @@
 //!
 //! A service or a node is copied when a client asks for it. The copy is dropped when nobody has asked for 72 hours. If the
 //! copies become too large, those that were not used for the longest time are dropped first. Nothing is dropped without a
-//! server, because the copy could not be replaced.
+//! server, because the copy could not be replaced. A copy that a client watches is never dropped.
 
 use std::{
     collections::BTreeMap,
@@ -27,11 +27,21 @@ const EVERYTHING_AGAIN_INSTANCES: u64 = 16_000;
 const UNUSED_LIMIT: Duration = Duration::from_secs(72 * 3600);
 /// An unused copy of a service or node that does not exist is dropped after this time.
 const MISSING_LIMIT: Duration = Duration::from_secs(3600);
-/// Limit on the copied services and nodes, and how many are left when it was reached.
-const MAX_TOPICS: usize = 16_384;
-const KEPT_TOPICS: usize = MAX_TOPICS / 4 * 3;
-/// Limit on the instances of all copied services.
-const MAX_INSTANCES: usize = 200_000;
+
+/// Limits on the copies of a partial view.
+#[derive(Clone, Copy, Debug)]
+pub struct CopyLimits {
+    /// The number of services and nodes. When it is reached, a quarter of them is dropped.
+    pub topics: usize,
+    /// The instances of all services that are neither watched nor prefetched.
+    pub instances: usize,
+}
+
+impl Default for CopyLimits {
+    fn default() -> Self {
+        Self { topics: 16_384, instances: 200_000 }
+    }
+}
 
 /// When each copied service or node was last used. Stored with the copies.
 #[derive(Clone, Debug, Default)]
@@ -85,13 +95,14 @@ pub struct CopyPolicy {
     always: Vec<Topic>,
     /// The prefixes in `prefetch`, in lower case.
     prefixes: Vec<SmolStr>,
+    limits: CopyLimits,
     last_uses: LastUses,
 }
 
 impl CopyPolicy {
     /// Creates the policy of a node.
     #[must_use]
-    pub fn new(node: &str, copy: &CatalogCopy, last_uses: LastUses) -> Self {
+    pub fn new(node: &str, copy: &CatalogCopy, limits: CopyLimits, last_uses: LastUses) -> Self {
         let (prefixes, names): (Vec<&SmolStr>, _) = copy.prefetch.iter().partition(|name| name.ends_with('*'));
         let services = names.into_iter().map(SmolStr::as_str).chain([SERVER_SERVICE]);
         Self {
@@ -100,6 +111,7 @@ impl CopyPolicy {
             is_large: false,
             always: services.map(|name| Topic::Service(Key::new(name))).chain([Topic::Node(Key::new(node))]).collect(),
             prefixes: prefixes.into_iter().map(|name| name.trim_end_matches('*').to_lowercase().into()).collect(),
+            limits,
             last_uses,
         }
     }
@@ -138,25 +150,18 @@ impl CopyPolicy {
     #[must_use]
     pub fn add(&self, topic: &Topic, now: Time) -> bool {
         let mut last_uses = self.last_uses.lock();
-        let has_room = last_uses.len() < MAX_TOPICS || last_uses.contains_key(topic);
+        let has_room = last_uses.len() < self.limits.topics || last_uses.contains_key(topic);
         if has_room && !self.always.contains(topic) {
             last_uses.insert(topic.clone(), now);
         }
         has_room
     }
 
-    /// Whether some copies must be forgotten before there can be others.
-    #[must_use]
-    pub fn is_full(&self) -> bool {
-        self.last_uses.lock().len() >= MAX_TOPICS
-    }
-
     /// Records which topics were used since the last call, and forgets those that were not used for too long. Returns the
     /// forgotten ones. `is_waited_for` states whether a client waits for changes of a topic.
     pub fn forget_unused(&self, state: &State, now: Time, is_waited_for: impl Fn(&Topic) -> bool) -> Vec<Topic> {
         let mut last_uses = self.last_uses.lock();
-        let waited_for = state.copied_topics().filter(|topic| is_waited_for(topic)).cloned();
-        for topic in state.take_used().into_iter().chain(waited_for) {
+        for topic in state.take_used() {
             if !self.always.contains(&topic) {
                 last_uses.insert(topic, now);
             }
@@ -169,18 +174,30 @@ impl CopyPolicy {
             Topic::Node(key) => state.node(key.as_str()).is_some(),
             topic => instances(topic) > 0,
         };
+        let is_prefetched = |topic: &Topic| self.has_prefix(topic) && exists(topic);
+        // Prefetched copies have no use on record. They age from when their service or their prefix is gone.
+        for topic in state.copied_topics().filter(|topic| !self.always.contains(topic) && !is_prefetched(topic)) {
+            last_uses.entry(topic.clone()).or_insert(now);
+        }
         // A client may ask for any number of names that do not exist. Forget these first.
-        let by_value = last_uses.iter().map(|(topic, time)| (exists(topic), *time, topic.clone()));
-        let mut by_value: Vec<(bool, Time, Topic)> = by_value.collect();
+        let mut by_value = Vec::with_capacity(last_uses.len());
+        for (topic, last_use) in last_uses.iter_mut() {
+            let is_watched = is_waited_for(topic);
+            if is_watched {
+                *last_use = now;
+            }
+            by_value.push((is_watched || is_prefetched(topic), exists(topic), *last_use, topic.clone()));
+        }
         by_value.sort_unstable_by(|a, b| b.cmp(a));
-        let most = if last_uses.len() < MAX_TOPICS { MAX_TOPICS } else { KEPT_TOPICS };
+        let CopyLimits { topics, instances: most_instances } = self.limits;
+        let most = if last_uses.len() < topics { topics } else { topics * 3 / 4 };
         let (mut kept, mut kept_instances, mut forgotten) = (0, 0, Vec::new());
-        for (exists, last_use, topic) in by_value {
+        for (is_pinned, exists, last_use, topic) in by_value {
             let limit = if exists { UNUSED_LIMIT } else { MISSING_LIMIT };
             let is_used = u128::from(now.0.saturating_sub(last_use.0)) <= limit.as_millis();
-            let is_prefetched = exists && self.has_prefix(&topic);
-            let count = instances(&topic);
-            if is_prefetched || (is_used && kept < most && kept_instances + count <= MAX_INSTANCES) {
+            let count = if is_pinned { 0 } else { instances(&topic) };
+            let has_room = kept < most && kept_instances + count <= most_instances;
+            if is_pinned || (is_used && has_room) {
                 (kept, kept_instances) = (kept + 1, kept_instances + count);
             } else {
                 last_uses.remove(&topic);
@@ -208,6 +225,7 @@ mod tests {
     use super::*;
 
     const HOUR_MS: u64 = 3_600_000;
+    const LIMITS: CopyLimits = CopyLimits { topics: 100, instances: 3 };
 
     fn service(name: &str) -> Topic {
         Topic::Service(Key::new(name))
@@ -227,7 +245,7 @@ mod tests {
 
     fn policy(mode: CopyMode, prefetch: &[&str]) -> CopyPolicy {
         let prefetch = prefetch.iter().map(|name| (*name).into()).collect();
-        CopyPolicy::new("n", &CatalogCopy { mode, prefetch }, LastUses::default())
+        CopyPolicy::new("n", &CatalogCopy { mode, prefetch }, LIMITS, LastUses::default())
     }
 
     #[test]
@@ -251,11 +269,12 @@ mod tests {
         }
         let topics = policy.topics();
         assert_eq!(topics.len(), 7, "with the node and the servers: {topics:?}");
-        let copy = whole.restricted_to(topics);
+        let mut copy = whole.restricted_to(topics);
         assert!(policy.forget_unused(&copy, Time(HOUR_MS), |_| false).is_empty());
         assert!(copy.covers(&service("web")));
         let waited_for = |topic: &Topic| *topic == service("api");
         assert_eq!(policy.forget_unused(&copy, Time(2 * HOUR_MS), waited_for), [service("absent")]);
+        copy.forget_copy(&service("absent"));
         assert!(copy.covers(&service("web")));
         assert!(policy.forget_unused(&copy, Time(70 * HOUR_MS), |_| false).is_empty());
         assert_eq!(policy.forget_unused(&copy, Time(75 * HOUR_MS), |_| false), [service("api")]);
@@ -268,15 +287,34 @@ mod tests {
     }
 
     #[test]
+    fn watched_and_prefetched_copies_do_not_count_for_the_limit() {
+        let names = ["watched", "db-1", "oldest", "a", "b", "c"];
+        let policy = policy(CopyMode::Used, &["db-*"]);
+        assert!((0..).zip(names).all(|(time, name)| policy.add(&service(name), Time(time))));
+        let copy = registry(&names).restricted_to(names.map(service));
+        assert_eq!(policy.forget_unused(&copy, Time(9), |topic| *topic == service("watched")), [service("oldest")]);
+    }
+
+    #[test]
+    fn copies_that_are_no_longer_prefetched_are_forgotten() {
+        let policy = policy(CopyMode::Used, &["job-*"]);
+        let mut copy = registry(&["job-2", "db-1"]).restricted_to(["job-1", "job-2", "db-1"].map(service));
+        for (hour, forgotten) in [(0, None), (2, Some(service("job-1"))), (73, Some(service("db-1")))] {
+            assert_eq!(policy.forget_unused(&copy, Time(hour * HOUR_MS), |_| false), forgotten.as_slice());
+            forgotten.iter().for_each(|topic| copy.forget_copy(topic));
+        }
+    }
+
+    #[test]
     fn names_that_do_not_exist_do_not_displace_services() {
         let policy = policy(CopyMode::Used, &[]);
         assert!(policy.add(&service("web"), Time(0)));
-        let added = (0..MAX_TOPICS).filter(|number| policy.add(&service(&format!("s{number}")), Time(1))).count();
-        assert_eq!((added, policy.is_full()), (MAX_TOPICS - 1, true));
+        let added = (0..LIMITS.topics).filter(|number| policy.add(&service(&format!("s{number}")), Time(1))).count();
+        assert_eq!(added, LIMITS.topics - 1);
         assert!(policy.add(&service("web"), Time(0)), "it is there already");
         let copy = registry(&["web"]).restricted_to([service("web")]);
         let forgotten = policy.forget_unused(&copy, Time(2), |_| false);
-        assert_eq!(forgotten.len(), MAX_TOPICS - KEPT_TOPICS);
+        assert_eq!(forgotten.len(), LIMITS.topics / 4);
         assert!(!forgotten.contains(&service("web")) && policy.add(&service("other"), Time(2)));
     }
 }

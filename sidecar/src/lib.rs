@@ -5,7 +5,7 @@
 //! to the view, `contact` stores the heartbeats, and `backend` sends requests to the leader.
 //!
 //! In a large registry, the view has only the services and nodes that this host uses: `copy_policy` selects them, and
-//! `subscriptions` follows their changes.
+//! `subscriptions` follows their changes, with a `subscription_state` for each stream.
 //!
 //! `enrollment` requests the node's certificate and settings if the servers issue them.
 //!
@@ -30,6 +30,7 @@ mod stream;
 pub mod stream_decoder;
 #[cfg(test)]
 mod stream_decoder_tests;
+mod subscription_state;
 mod subscriptions;
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
@@ -48,7 +49,7 @@ use self::{
     state_saver::{Cluster, StateSaver},
     stream::Follow,
 };
-pub use self::{role::SidecarRole, state_saver::LastKnown};
+pub use self::{copy_policy::CopyLimits, role::SidecarRole, state_saver::LastKnown};
 
 /// The settings of a sidecar.
 #[derive(Clone, Debug)]
@@ -71,6 +72,8 @@ pub struct SidecarSettings {
     pub last_known: Option<LastKnown>,
     /// How much of the catalog to copy.
     pub copy: CatalogCopy,
+    /// Limits on the copies, if only a part of the catalog is copied.
+    pub copy_limits: CopyLimits,
 }
 
 impl SidecarSettings {
@@ -87,6 +90,7 @@ impl SidecarSettings {
             data_dir: None,
             last_known: None,
             copy: CatalogCopy::default(),
+            copy_limits: CopyLimits::default(),
         }
     }
 }
@@ -110,7 +114,7 @@ impl Sidecar {
     ) -> Arc<dyn Backend> {
         let mut contact = ServerContact::new(settings.silence_limit);
         let (cluster, last_uses) = (Arc::new(Cluster::default()), LastUses::default());
-        let policy = CopyPolicy::new(&settings.node, &settings.copy, last_uses.clone());
+        let policy = CopyPolicy::new(&settings.node, &settings.copy, settings.copy_limits, last_uses.clone());
         if policy.needs_uses() {
             writer.record_uses();
         }

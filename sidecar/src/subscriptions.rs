@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 use lictor_base::{insertion::CollectByInsertion, time::Time};
 use lictor_catalog::{
     model::Index,
-    state::{ChangedTopics, Part, State, Topic},
+    state::{State, Topic},
     view::Demand,
 };
 use lictor_proto::{
@@ -22,32 +22,25 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::info;
 
-use crate::stream::{Ended, Follow};
+use crate::{
+    stream::{Ended, Follow},
+    subscription_state::SubscriptionState,
+};
 
 /// The time between two searches for unused copies.
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// The same while the copies may have too many instances.
+const CROWDED_SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// The length of the queue for requests. The next request contains everything that has accumulated.
 const QUEUED_REQUESTS: usize = 2;
-
-/// The state of one stream.
-#[derive(Default)]
-struct Received {
-    /// The topics that this node has subscribed to, except those that match a prefix only. The server may still send parts
-    /// of others, which it had sent before it received the last request.
-    subscribed: BTreeSet<Topic>,
-    /// The parts since the last index.
-    parts: Vec<Part>,
-    /// Since when the server's state has been older than the view.
-    behind: Option<Instant>,
-}
 
 impl Follow {
     /// Follows one server until its stream ends. Returns `None` if the server does not support such streams.
     pub(super) async fn follow_subscriptions(&mut self, server: SocketAddr) -> Option<Ended> {
         let (requests, outgoing) = mpsc::channel(QUEUED_REQUESTS);
-        let mut received = Received { subscribed: self.first_topics(), ..Received::default() };
+        let mut subscriptions = SubscriptionState::new(self.first_topics());
         // The queue is empty.
-        let _ = requests.try_send(self.first_request(&received.subscribed));
+        let _ = requests.try_send(self.first_request(subscriptions.subscribed()));
         let address = server.to_string();
         let opening = self.client.subscribe(&address, ReceiverStream::new(outgoing));
         let mut stream = match timeout(self.settings.open_limit, opening).await {
@@ -56,11 +49,9 @@ impl Follow {
             Ok(Ok(stream)) => stream?,
         };
         info!(%server, "following server, with copies of used services only");
-        let mut demand = SubscribeRequest::default();
         let mut silent_at = Instant::now() + self.settings.silence_limit;
-        let mut sweep_at = Instant::now() + SWEEP_INTERVAL;
+        let (mut swept_at, mut behind) = (Instant::now(), None);
         loop {
-            let has_demand = demand != SubscribeRequest::default();
             tokio::select! {
                 event = timeout_at(silent_at, stream.message()) => {
                     let event = match event {
@@ -70,23 +61,26 @@ impl Follow {
                         Ok(Ok(Some(event))) => event,
                     };
                     silent_at = Instant::now() + self.settings.silence_limit;
-                    if let Err(ended) = self.take_parts(event, &mut received) {
+                    if let Err(ended) = self.take_parts(event, &mut subscriptions, &mut behind) {
                         return Some(ended);
                     }
                 }
-                more = self.decoder.writer.demand() => {
-                    self.add_demand(&more, &mut demand, &mut received.subscribed);
-                    if self.policy.is_full() {
-                        self.forget_unused(&mut demand, &mut received.subscribed);
-                    }
-                }
-                Ok(place) = requests.reserve(), if has_demand => place.send(std::mem::take(&mut demand)),
-                () = sleep_until(sweep_at) => {
-                    sweep_at = Instant::now() + SWEEP_INTERVAL;
-                    self.forget_unused(&mut demand, &mut received.subscribed);
+                demand = self.decoder.writer.demand() => self.add_demand(&demand, &mut subscriptions),
+                Ok(place) = requests.reserve(), if subscriptions.has_request() => place.send(subscriptions.take_request()),
+                () = sleep_until(swept_at + self.sweep_interval()) => {
+                    swept_at = Instant::now();
+                    self.forget_unused(&mut subscriptions);
+                    // Readers may still wait for copies for which there was no room.
+                    let topics = self.decoder.writer.reader().copies_waited_for().into_iter().collect_by_insertion();
+                    self.add_demand(&Demand { topics, index: Index(0) }, &mut subscriptions);
                 }
             }
         }
+    }
+
+    fn sweep_interval(&self) -> Duration {
+        let is_crowded = self.decoder.writer.state().instance_count() > self.settings.copy_limits.instances;
+        if is_crowded { CROWDED_SWEEP_INTERVAL } else { SWEEP_INTERVAL }
     }
 
     /// Everything that this node copies.
@@ -123,12 +117,22 @@ impl Follow {
         }
     }
 
-    fn add_demand(&self, more: &Demand, request: &mut SubscribeRequest, subscribed: &mut BTreeSet<Topic>) {
-        let now = Time::now();
-        let new = more.topics.iter().filter(|topic| self.policy.add(topic, now) && subscribed.insert((*topic).clone()));
-        request.subscribe.extend(new.filter_map(|topic| Subscription::new(topic, Index(0))));
-        if more.index > self.decoder.index() {
-            request.reach_index = request.reach_index.max(more.index.0);
+    /// Requests what readers wait for. Drops other copies if there is no room.
+    fn add_demand(&mut self, demand: &Demand, subscriptions: &mut SubscriptionState) {
+        let (now, mut can_make_room) = (Time::now(), true);
+        for topic in &demand.topics {
+            let mut has_room = self.policy.add(topic, now);
+            if !has_room && can_make_room {
+                self.forget_unused(subscriptions);
+                has_room = self.policy.add(topic, now);
+                can_make_room = has_room;
+            }
+            if has_room {
+                subscriptions.subscribe(topic);
+            }
+        }
+        if demand.index > self.decoder.index() {
+            subscriptions.reach(demand.index);
         }
     }
 
@@ -142,43 +146,42 @@ impl Follow {
     }
 
     /// Drops the copies that nobody uses.
-    fn forget_unused(&mut self, request: &mut SubscribeRequest, subscribed: &mut BTreeSet<Topic>) {
+    fn forget_unused(&mut self, subscriptions: &mut SubscriptionState) {
         let (base, reader) = (self.decoder.writer.state(), self.decoder.writer.reader());
-        // While the shown state has changes of its own, their indexes depend on its former rows.
-        if !base.is_partial() || reader.load().has_floors() {
-            return;
-        }
         let forgotten = self.policy.forget_unused(&base, Time::now(), |topic| reader.is_waited_for(topic));
-        if forgotten.is_empty() {
-            return;
+        subscriptions.unsubscribe(&forgotten);
+        // A view that is not partial yet keeps everything until the first parts arrive.
+        if base.is_partial() && !forgotten.is_empty() {
+            let mut state = State::clone(&base);
+            forgotten.iter().for_each(|topic| state.forget_copy(topic));
+            // Wakes readers that have begun to wait in the meantime, so that they request the copy again.
+            self.decoder.writer.publish(state, &forgotten.into_iter().collect());
         }
-        let mut state = State::clone(&base);
-        for topic in &forgotten {
-            state.forget_copy(topic);
-            subscribed.remove(topic);
-        }
-        self.decoder.writer.publish(state, &ChangedTopics::new());
-        request.unsubscribe.extend(forgotten.iter().filter_map(|topic| Subscription::new(topic, Index(0))));
     }
 
-    fn take_parts(&mut self, event: SubscribeEvent, received: &mut Received) -> Result<(), Ended> {
+    /// Handles one message. `behind` is the time since when the server's state has been older than the view.
+    fn take_parts(
+        &mut self,
+        event: SubscribeEvent,
+        subscriptions: &mut SubscriptionState,
+        behind: &mut Option<Instant>,
+    ) -> Result<(), Ended> {
         if let Some(heartbeat) = event.heartbeat {
-            self.take_heartbeat(heartbeat, &mut received.behind)?;
+            self.take_heartbeat(heartbeat, behind)?;
         }
+        subscriptions.acknowledge(event.executed_requests);
         for part in &event.parts {
-            let part = decode_part(part).map_err(Ended::undecodable)?;
-            if part.topic().is_none_or(|topic| received.subscribed.contains(&topic) || self.policy.has_prefix(&topic)) {
-                received.parts.push(part);
-            }
+            subscriptions
+                .receive(decode_part(part).map_err(Ended::undecodable)?, |topic| self.policy.has_prefix(topic));
         }
         if event.index > 0 {
-            self.apply_parts(received, Index(event.index), event.indexes.unwrap_or_default());
+            self.apply_parts(subscriptions, Index(event.index), event.indexes.unwrap_or_default());
         }
         Ok(())
     }
 
-    fn apply_parts(&mut self, received: &mut Received, index: Index, indexes: Indexes) {
-        let parts = &std::mem::take(&mut received.parts);
+    fn apply_parts(&mut self, subscriptions: &mut SubscriptionState, index: Index, indexes: Indexes) {
+        let parts = &subscriptions.take_parts();
         let writer = &mut self.decoder.writer;
         if let Some(cluster) = self.other_cluster.take() {
             let mut state = State::default().restricted_to([]);
@@ -194,7 +197,7 @@ impl Follow {
             writer.publish(state, &touched);
         } else {
             // Until now, the view had everything, or nothing. An empty one says nothing about the requested topics.
-            let known = received.subscribed.iter().filter(|_| base.index() > Index(0)).cloned();
+            let known = subscriptions.subscribed().iter().filter(|_| base.index() > Index(0)).cloned();
             let mut state = base.restricted_to(known);
             state.absorb_parts(parts, index, indexes.into());
             writer.replace(state);

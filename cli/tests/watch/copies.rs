@@ -1,6 +1,6 @@
 //! Sidecars that copy only the services and nodes that are asked for.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use lictor_acl::Credential;
 use lictor_catalog::{
@@ -9,16 +9,22 @@ use lictor_catalog::{
     view::Reader,
 };
 use lictor_config::{CatalogCopy, CopyMode};
+use lictor_sidecar::CopyLimits;
 use proptest::prelude::*;
 use tokio::time::timeout;
 
 use super::{
     Event, Host, RING, event, happen, register,
-    registry::{Log, Server},
+    registry::{Log, Server, Store},
     until,
 };
 
 const LIMIT: Duration = Duration::from_secs(20);
+
+/// So few that a test evicts copies all the time.
+const FEW_TOPICS: CopyLimits = CopyLimits { topics: 4, instances: usize::MAX };
+/// The most topics that a test watches, which leaves room for others.
+const MAX_WATCHED: usize = 2;
 
 fn used() -> CatalogCopy {
     CatalogCopy { mode: CopyMode::Used, prefetch: vec!["db-*".into()] }
@@ -30,6 +36,19 @@ fn service(name: &str) -> Topic {
 
 async fn copy(reader: &Reader, topic: &Topic) {
     timeout(LIMIT, reader.copy(topic)).await.expect("a copy");
+}
+
+/// The index and the content of a topic, which is copied if necessary.
+async fn ask(reader: &Reader, topic: &Topic) -> (Index, String) {
+    let _keeps_the_copy = reader.wait_for(topic);
+    loop {
+        copy(reader, topic).await;
+        let state = reader.load_full();
+        // An eviction may have been in progress.
+        if state.covers(topic) {
+            return (state.index_of(topic), content(&state, topic));
+        }
+    }
 }
 
 /// Everything that answers about a topic contain.
@@ -111,8 +130,8 @@ async fn size_of_the_registry_decides_in_auto_mode() {
 async fn copies_of_a_former_cluster_are_replaced() {
     let log = Log::new(&[1]);
     let server = Server::start(&log, RING).await;
-    (0..10).for_each(|n| _ = server.write(register(&format!("old{n}"), "web", Status::Passing)));
-    let host = Host::with_copies(&[&server], used());
+    (0..100).for_each(|n| _ = server.write(register(&format!("old{n}"), "web", Status::Passing)));
+    let host = Host::with_limits(&[&server], used(), FEW_TOPICS);
     let web = service("web");
     until("the cluster is known", || !host.backend.peers().is_empty()).await;
     copy(&host.reader, &web).await;
@@ -123,45 +142,104 @@ async fn copies_of_a_former_cluster_are_replaced() {
     host.servers.send_replace(vec![server.address]);
     until("its registry is shown", || host.reader.load().instances("web").count() == 1).await;
     assert!(host.reader.load().index_of(&web) > shown);
+
+    // The indexes of this host are now above the servers'. Copies must still make room, and keep their indexes.
+    host.reach(server.write(register("new", "web", Status::Warning))).await;
+    let before = ask(&host.reader, &web).await;
+    let others = (0..1000).take_while(|_| host.reader.load().instances("web").count() > 0);
+    for name in others.map(|number| format!("x{number}")) {
+        server.write(register("other", &name, Status::Passing));
+        copy(&host.reader, &service(&name)).await;
+    }
+    assert!(!host.reader.load().covers(&web));
+    server.write(register("new", "web", Status::Critical));
+    let after = ask(&host.reader, &web).await;
+    assert!(after.0 > before.0 && after.1 != before.1, "{before:?}, then {after:?}");
     host.stop().await;
     server.stop().await;
 }
 
-/// Copies of all topics that a host asks for in any order must equal the servers' state, with indexes that never decrease.
-async fn any_interleaving(steps: Vec<(Event, Option<Topic>)>, ring: usize) {
+#[tokio::test]
+async fn copies_above_the_limit_are_evicted_unless_watched() {
+    let log = Log::new(&[1]);
+    let server = Server::start(&log, RING).await;
+    let host = Host::with_limits(&[&server], used(), CopyLimits { instances: 5, ..CopyLimits::default() });
+    let _watches = ["a", "b"].map(|name| host.reader.wait_for(&service(name)));
+    for name in ["a", "b", "c", "d"] {
+        (0..10).for_each(|n| _ = server.write(register(&format!("n{n}"), name, Status::Passing)));
+        copy(&host.reader, &service(name)).await;
+    }
+    until("only watched services are left", || host.reader.load().instance_count() == 20).await;
+    for name in ["a", "b"] {
+        host.reach(server.write(register("new", name, Status::Passing))).await;
+        assert_eq!(host.reader.load().instances(name).count(), 11, "{name}");
+    }
+    host.stop().await;
+    server.stop().await;
+}
+
+/// What happens in a test of interleavings.
+#[derive(Clone, Debug)]
+enum Step {
+    Servers(Event),
+    /// Clients ask for these topics at the same time, which evicts others.
+    Ask(Vec<Topic>),
+    /// A client watches a topic until the end.
+    Watch(Topic),
+    /// The sidecar gets a moment to work.
+    Pause,
+}
+
+/// The index of a topic never decreases, and grows with every change.
+fn assert_follows(topic: &Topic, last: &mut (Index, String), now: (Index, String)) {
+    assert!(now.0 > last.0 || now == *last, "{topic:?}: {last:?}, then {now:?}");
+    *last = now;
+}
+
+async fn watch(reader: Reader, topic: Topic) {
+    let (waiting, mut last) = (reader.wait_for(&topic), Default::default());
+    loop {
+        let next = waiting.next();
+        assert_follows(&topic, &mut last, ask(&reader, &topic).await);
+        next.await;
+    }
+}
+
+/// Every copy equals the servers' state at the index of the view, and the host finally answers everything as they do.
+async fn any_interleaving(steps: Vec<Step>, limits: CopyLimits) {
     let log = Log::new(&[1, 2]);
-    let mut servers = vec![Server::start(&log, ring).await, Server::start(&log, ring).await];
-    let host = Host::with_copies(&servers.iter().collect::<Vec<_>>(), used());
-    let (mut topics, mut observers) = (Vec::new(), Vec::new());
-    for (event, topic) in steps {
-        happen(&log, &mut servers, event).await;
-        let Some(topic) = topic.filter(|topic| !topics.contains(topic)) else { continue };
-        topics.push(topic.clone());
-        let reader = host.reader.clone();
-        observers.push(tokio::spawn(async move {
-            reader.copy(&topic).await;
-            let (waiting, mut last) = (reader.wait_for(&topic), (Index(0), String::new()));
-            loop {
-                let next = waiting.next();
-                let state = reader.load_full();
-                let now = (state.index_of(&topic), content(&state, &topic));
-                assert!(now.0 >= last.0 && (now.0 > last.0 || now.1 == last.1), "{topic:?}: {last:?}, then {now:?}");
-                last = now;
-                next.await;
+    let mut servers = vec![Server::start(&log, RING).await, Server::start(&log, RING).await];
+    let first = log.append(register("first", "db-1", Status::Passing));
+    servers.iter().for_each(|server| _ = server.store.apply_to(first));
+    let host = Host::with_limits(&servers.iter().collect::<Vec<_>>(), used(), limits);
+    let model = Store::new(&log, RING, servers[0].address);
+    let (mut answers, mut observers) = (BTreeMap::new(), Vec::new());
+    for step in steps {
+        match step {
+            Step::Servers(event) => happen(&log, &mut servers, event).await,
+            Step::Ask(topics) => topics.iter().for_each(|topic| host.reader.request_copy(topic)),
+            Step::Watch(topic) if observers.len() < MAX_WATCHED => {
+                observers.push(tokio::spawn(watch(host.reader.clone(), topic)));
             }
-        }));
+            Step::Watch(_) | Step::Pause => tokio::time::sleep(Duration::from_millis(2)).await,
+        }
+        let copies = host.reader.load_full();
+        model.apply_to(copies.index());
+        for topic in copies.copied_topics() {
+            let now = (copies.index_of(topic), content(&copies, topic));
+            assert_eq!(now.1, content(&model.reader.load(), topic), "{topic:?} at {}", copies.index());
+            assert_follows(topic, answers.entry(topic.clone()).or_default(), now);
+        }
     }
     let last = log.append(register("last", "web", Status::Passing));
     servers.iter().for_each(|server| _ = server.store.apply_to(last));
-    for topic in &topics {
-        copy(&host.reader, topic).await;
-    }
     host.reach(last).await;
-    let (copies, whole): (Arc<State>, Arc<State>) = (host.reader.load_full(), servers[0].store.reader.load_full());
-    for topic in &topics {
-        assert_eq!(content(&copies, topic), content(&whole, topic));
-        assert_eq!(copies.index_of(topic), whole.index_of(topic), "{topic:?}");
+    let whole = servers[0].store.reader.load_full();
+    for topic in &topics() {
+        assert_eq!(ask(&host.reader, topic).await, (whole.index_of(topic), content(&whole, topic)), "{topic:?}");
     }
+    // This node, the servers and the prefetched service are copied besides.
+    assert!(host.reader.load().copied_topics().count() <= limits.topics + 3);
     for observer in observers {
         assert!(!observer.is_finished());
         observer.abort();
@@ -172,10 +250,18 @@ async fn any_interleaving(steps: Vec<(Event, Option<Topic>)>, ring: usize) {
     }
 }
 
-fn any_topic() -> impl Strategy<Value = Topic> {
+fn topics() -> Vec<Topic> {
+    let nodes = (0..6).map(|node| Topic::Node(Key::new(&format!("n{node}"))));
+    nodes.chain(["web", "db-1", "db-2", "absent"].map(service)).collect()
+}
+
+fn any_step() -> impl Strategy<Value = Step> {
+    let topic = || prop::sample::select(topics());
     prop_oneof![
-        prop::sample::select(&["web", "db", "absent"][..]).prop_map(service),
-        (0..6_u8).prop_map(|node| Topic::Node(Key::new(&format!("n{node}")))),
+        8 => event().prop_map(Step::Servers),
+        6 => prop::collection::vec(topic(), 1..6).prop_map(Step::Ask),
+        1 => topic().prop_map(Step::Watch),
+        4 => Just(Step::Pause),
     ]
 }
 
@@ -184,10 +270,10 @@ proptest! {
 
     #[test]
     fn copies_equal_the_servers_state_after_any_interleaving(
-        steps in prop::collection::vec((event(), prop::option::weighted(0.4, any_topic())), 1..40),
-        ring in prop_oneof![Just(2_usize), Just(RING)],
+        steps in prop::collection::vec(any_step(), 1..100),
+        limits in prop_oneof![3 => Just(FEW_TOPICS), 1 => Just(CopyLimits::default())],
     ) {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-        runtime.block_on(any_interleaving(steps, ring));
+        runtime.block_on(any_interleaving(steps, limits));
     }
 }

@@ -25,7 +25,7 @@ use lictor_catalog::{
     view::{self, Reader},
 };
 use lictor_config::{CatalogCopy, CopyMode};
-use lictor_sidecar::{Sidecar, SidecarSettings};
+use lictor_sidecar::{CopyLimits, Sidecar, SidecarSettings};
 use proptest::prelude::*;
 use tokio::{sync::watch, time::Instant};
 
@@ -48,9 +48,14 @@ impl Host {
     }
 
     fn with_copies(servers: &[&Server], copy: CatalogCopy) -> Self {
+        Self::with_limits(servers, copy, CopyLimits::default())
+    }
+
+    fn with_limits(servers: &[&Server], copy: CatalogCopy, copy_limits: CopyLimits) -> Self {
         let mode = copy.mode;
         let settings = SidecarSettings {
             copy,
+            copy_limits,
             silence_limit: Duration::from_secs(3),
             behind_limit: Duration::from_millis(900),
             max_backoff: Duration::from_millis(300),

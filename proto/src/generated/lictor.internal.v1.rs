@@ -2080,6 +2080,7 @@ pub struct SubscribeRequest {
     pub service_prefixes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "4")]
     pub subscribe: ::prost::alloc::vec::Vec<Subscription>,
+    /// Executed before `subscribe`.
     #[prost(message, repeated, tag = "5")]
     pub unsubscribe: ::prost::alloc::vec::Vec<Subscription>,
     /// The subscriber needs everything up to this index. The server answers as soon as it has that.
@@ -2122,6 +2123,9 @@ pub struct SubscribeEvent {
     /// The registry's indexes at that index.
     #[prost(message, optional, tag = "4")]
     pub indexes: ::core::option::Option<Indexes>,
+    /// The number of the subscriber's messages that the server has executed. Absent from earlier servers.
+    #[prost(uint64, optional, tag = "5")]
+    pub executed_requests: ::core::option::Option<u64>,
 }
 /// The consistency of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

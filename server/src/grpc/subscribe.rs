@@ -72,6 +72,7 @@ pub(super) fn start(
     let mut subscriber = Subscriber {
         shown,
         requests,
+        executed_requests: 0,
         sender: sender.clone(),
         tracker: ChangeTracker::new(&inner.reader),
         added: BTreeMap::new(),
@@ -110,6 +111,7 @@ struct Subscriber {
     node: String,
     shown: Option<Credential>,
     requests: Streaming<SubscribeRequest>,
+    executed_requests: u64,
     sender: mpsc::Sender<Result<SubscribeEvent, Status>>,
     /// The subscribed topics, and those of the tables that every node has.
     tracker: ChangeTracker,
@@ -165,6 +167,7 @@ impl Subscriber {
             self.subscribe(topic(subscription)?, Index(subscription.index))?;
         }
         self.reach = self.reach.max(Index(request.reach_index));
+        self.executed_requests += 1;
         Ok(())
     }
 
@@ -271,6 +274,6 @@ impl Subscriber {
     }
 
     async fn send(&mut self, event: SubscribeEvent) -> Result<(), Ended> {
-        send(&self.sender, Ok(event)).await
+        send(&self.sender, Ok(SubscribeEvent { executed_requests: Some(self.executed_requests), ..event })).await
     }
 }

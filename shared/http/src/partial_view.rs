@@ -39,8 +39,9 @@ pub(super) async fn answer(
         return Ok(None);
     }
     let can_be_copied = question.topics.iter().all(Topic::can_be_copied);
-    // A blocking query is better held here, where it costs the servers nothing.
-    let can_wait = options.index > Index(0) && !is_covered;
+    // A blocking query is better held here, where it costs the servers nothing. With floors, a server's index may be
+    // lower than one that this node has shown.
+    let can_wait = (options.index > Index(0) || state.has_floors()) && !is_covered;
     let has_servers = context.backend.contact().known_leader;
     let answered = if !can_be_copied || (has_servers && !can_wait) {
         let near = request.query.get("near").unwrap_or_default();

@@ -25,6 +25,8 @@ pub(super) struct Floors {
     nodes_gone: Index,
     /// The floor of all prepared queries that do not exist.
     queries_gone: Index,
+    /// The highest floor that an evicted copy has shown. A new copy may be of the same topic, so it starts above this.
+    evicted: Index,
     /// The floor of all topics, set when another registry has replaced the previous one.
     all: Index,
     /// The highest index ever shown.
@@ -62,6 +64,11 @@ impl State {
         self.floors.as_ref().map_or(Index(0), |floors| floors.of(self, topic))
     }
 
+    /// Whether a topic's index is higher than that of its rows.
+    fn is_raised(&self, topic: &Topic) -> bool {
+        self.index_of(topic) > Self { floors: None, ..self.clone() }.index_of(topic)
+    }
+
     /// Prepares this state to be shown after `previous`, from which it differs only in the `touched` topics.
     pub fn raise_indexes_over(&mut self, previous: &Self, touched: &ChangedTopics) {
         let mut floors = previous.floors.as_deref().cloned().unwrap_or_default();
@@ -71,7 +78,13 @@ impl State {
         floors.topics.retain(|topic, _| !touched.contains(topic));
         self.floors = None;
         for topic in touched {
-            let shown = previous.index_of(topic);
+            let shown = if previous.lacks(topic) { floors.evicted } else { previous.index_of(topic) };
+            if self.lacks(topic) {
+                if previous.is_raised(topic) {
+                    floors.evicted = floors.evicted.max(shown);
+                }
+                continue;
+            }
             if self.index_of(topic).max(floors.of(self, topic)) > shown {
                 continue;
             }
@@ -87,6 +100,7 @@ impl State {
         }
         floors.highest = floors.highest.max(previous.index);
         let passed = floors.topics.is_empty()
+            && floors.evicted == Index(0)
             && floors.all == Index(0)
             && floors.services_gone <= self.indexes.services_gone
             && floors.nodes_gone <= self.indexes.nodes_gone
