@@ -1,6 +1,6 @@
 //! Sidecars that copy only the services and nodes that are asked for.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use lictor_acl::Credential;
 use lictor_catalog::{
@@ -34,21 +34,14 @@ fn service(name: &str) -> Topic {
     Topic::Service(Key::new(name))
 }
 
-async fn copy(reader: &Reader, topic: &Topic) {
-    timeout(LIMIT, reader.copy(topic)).await.expect("a copy");
+async fn copy(reader: &Reader, topic: &Topic) -> Arc<State> {
+    timeout(LIMIT, reader.copy(topic)).await.expect("a copy")
 }
 
 /// The index and the content of a topic, which is copied if necessary.
 async fn ask(reader: &Reader, topic: &Topic) -> (Index, String) {
-    let _keeps_the_copy = reader.wait_for(topic);
-    loop {
-        copy(reader, topic).await;
-        let state = reader.load_full();
-        // An eviction may have been in progress.
-        if state.covers(topic) {
-            return (state.index_of(topic), content(&state, topic));
-        }
-    }
+    let state = copy(reader, topic).await;
+    (state.index_of(topic), content(&state, topic))
 }
 
 /// Everything that answers about a topic contain.

@@ -1,8 +1,11 @@
 //! Waits for a copy of a service or a node, if this node copies only those that are used.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use lictor_catalog::{state::Topic, view::Reader};
+use lictor_catalog::{
+    state::{State, Topic},
+    view::Reader,
+};
 use tokio::time::timeout;
 
 use crate::{Backend, BackendError};
@@ -13,12 +16,12 @@ const LIMIT: Duration = Duration::from_secs(2);
 const LEADERLESS_LIMIT: Duration = Duration::from_millis(500);
 
 impl dyn Backend + '_ {
-    /// Returns when the view of `reader`, which is this node's, has everything about a service or a node. On most nodes
-    /// this is immediately; otherwise it takes a round trip to a server.
+    /// Returns a snapshot of this node's view (`reader`) with everything about a service or a node. On most nodes
+    /// this is immediate; otherwise it takes a round trip to a server.
     ///
     /// # Errors
     /// [`BackendError::NoServers`] if no server sends it in time.
-    pub async fn copy(&self, reader: &Reader, topic: &Topic) -> Result<(), BackendError> {
+    pub async fn copy(&self, reader: &Reader, topic: &Topic) -> Result<Arc<State>, BackendError> {
         let limit = if self.contact().known_leader { LIMIT } else { LEADERLESS_LIMIT };
         timeout(limit, reader.copy(topic)).await.map_err(|_| BackendError::NoServers)
     }

@@ -304,19 +304,20 @@ impl Reader {
         let _ = reached.await;
     }
 
-    /// Returns when the state has everything about a service or a node. A partial state without it then gets a copy, which
-    /// takes a round trip to a server. Returns never if there is no server, so callers need a time limit. Cancel-safe.
-    pub async fn copy(&self, topic: &Topic) {
+    /// Returns a snapshot with everything about a service or a node. Use that snapshot, because the next may lack the topic
+    /// again. A partial state without it first gets a copy, which takes a round trip to a server. Never returns if there is
+    /// no server, so callers need a time limit. Cancel-safe.
+    pub async fn copy(&self, topic: &Topic) -> Arc<State> {
         // An empty state may become a partial one.
-        let is_covered = |state: &State| state.index() > Index(0) && state.covers(topic);
-        if is_covered(&self.load()) {
-            return;
+        let covering = || Some(self.load_full()).filter(|state| state.index() > Index(0) && state.covers(topic));
+        if let Some(state) = covering() {
+            return state;
         }
         let waiting = self.wait_for(topic);
         loop {
             let next = waiting.next();
-            if is_covered(&self.load()) {
-                return;
+            if let Some(state) = covering() {
+                return state;
             }
             self.shared.demand.add_topic(topic);
             next.await;

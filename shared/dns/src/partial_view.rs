@@ -70,10 +70,7 @@ impl MissingData {
         by: &Credential,
     ) -> Option<Arc<State>> {
         match self {
-            Self::Copy(topic) => {
-                backend.copy(reader, &topic).await.ok()?;
-                Some(reader.load_full())
-            }
+            Self::Copy(topic) => backend.copy(reader, &topic).await.ok(),
             Self::Rows(subject) => {
                 let query = RemoteQuery { datacenter: settings.datacenter.clone(), subject };
                 let rows = lookup.ask(&query, by).await??;

@@ -7,8 +7,8 @@ use lictor_acl::{Authority, Credential, Denial, Level, Resource, Rights};
 use lictor_backend::Backend;
 use lictor_base::tasks::Tasks;
 use lictor_catalog::{
-    model::{Index, Key},
-    state::{Instance, Topic},
+    model::Key,
+    state::{Instance, State, Topic},
     view::Reader,
 };
 use lictor_net::limits::{ClientPermit, PermitsByClient};
@@ -196,11 +196,7 @@ impl Inner {
         Ok(Response::new(stream::start(opening, &self.tasks)))
     }
 
-    fn resolve(&self, key: &Key, question: &ServiceQuestion, limit: u32) -> Result<ResolveResponse, Status> {
-        let state = self.reader.load_full();
-        if state.index() == Index(0) {
-            return Err(Status::unavailable("this agent has no copy of the registry yet (try again)"));
-        }
+    fn resolve(&self, state: &State, key: &Key, question: &ServiceQuestion, limit: u32) -> ResolveResponse {
         let standings: Vec<(RowMatch, &Arc<Instance>)> =
             state.instances(key.as_str()).map(|instance| (question.judge(instance), instance)).collect();
         let service_state = service_state(standings.iter().map(|(standing, _)| *standing));
@@ -215,13 +211,13 @@ impl Inner {
             bytes += instance.encoded_len();
             fits
         });
-        Ok(ResolveResponse {
+        ResolveResponse {
             index: state.index().0,
             state: service_state.into(),
             instances: instances.collect(),
             total: u32::try_from(selected.len()).unwrap_or(u32::MAX),
             freshness: Some(self.backend.contact().into()),
-        })
+        }
     }
 }
 
@@ -286,9 +282,9 @@ impl Registry for RegistryService {
         caller.rights.require(Resource::Service, Level::Read, &asked.service).map_err(denied)?;
         let question =
             ServiceQuestion::new(asked.wanted, asked.tags, &asked.filter, &inner.datacenter, caller.rights.clone())?;
-        inner.backend.copy(&inner.reader, &Topic::Service(key.clone())).await.map_err(|_| {
+        let state = inner.backend.copy(&inner.reader, &Topic::Service(key.clone())).await.map_err(|_| {
             Status::unavailable("this agent has no copy of the service, and no server can be reached (try again)")
         })?;
-        Ok(Response::new(inner.resolve(&key, &question, asked.limit)?))
+        Ok(Response::new(inner.resolve(&state, &key, &question, asked.limit)))
     }
 }

@@ -234,7 +234,7 @@ impl<Q: Question> Watch<Q> {
                 Some(()) = OptionFuture::from(revoked) => {}
                 // The change that fills the view need not touch the watched topic.
                 () = self.reader.reach(Index(1)), if self.told.is_none() => {}
-                () = self.reader.copy(&topic), if !is_covered && topic.can_be_copied() => {}
+                _ = self.reader.copy(&topic), if !is_covered && topic.can_be_copied() => {}
             }
             if !Q::PACE.is_zero() {
                 tokio::select! {

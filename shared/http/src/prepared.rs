@@ -172,8 +172,7 @@ async fn find(
     let freshness = ensure_consistency(context, options.mode).await?;
     let found = context.reader.load_full().find_query(name).map_err(|error| Failure::Rejected(error.to_string()))?;
     let query = found.ok_or_else(not_found)?;
-    context.backend.copy(&context.reader, &Topic::Service(Key::new(&query.service.service))).await?;
-    let state = context.reader.load_full();
+    let state = context.backend.copy(&context.reader, &Topic::Service(Key::new(&query.service.service))).await?;
     let index = index(&state, &query);
     let body = encode(&state, &rows, &query, FreshnessRow::new(index, freshness.contact, freshness.level))?;
     Ok(finish(rows.mark_filtered(body).with_header(INDEX, index.0), options.mode, freshness))

@@ -220,37 +220,47 @@ async fn answer(
 ) -> Result<Answer, Failure> {
     context.refuse_other_datacenter(datacenter_asked(&request.query))?;
     let mut rows = Rows::wanted(request, question.schema)?;
-    let (freshness, has_waited) = loop {
+    loop {
         if let Some(answer) = partial_view::answer(context, request, question, options).await? {
             return Ok(answer);
         }
-        let freshness = ensure_consistency(context, options.mode).await?;
+        let mut freshness = ensure_consistency(context, options.mode).await?;
         if question.insists && !freshness.meets_consistency(options.mode) {
             return Err(BackendError::NoLeader.into());
         }
-        let has_waited = wait_for_change(context, request, question, options).await;
-        // During the wait, this node may have changed what it copies.
-        if question.is_covered(&context.reader.load()) {
-            break (freshness, has_waited);
+        if wait_for_change(context, request, question, options).await {
+            if context.authority.is_enabled() {
+                rows.caller = reauthorize(context, request)?;
+            }
+            // The leader may have changed during the wait.
+            freshness.contact = context.backend.contact();
         }
-    };
-    if has_waited && context.authority.is_enabled() {
-        rows.caller = reauthorize(context, request)?;
+        // In the meantime, this node may have changed what it copies.
+        if let Some(answer) = answer_from_view(context, request, question, options, &rows, encode) {
+            return Ok(finish(answer, options.mode, freshness));
+        }
     }
-    // The leader may have changed during the wait.
-    let contact = if has_waited { context.backend.contact() } else { freshness.contact };
-    let encode =
-        |state: &State| rows.mark_filtered(encode(state, &rows)).with_header(INDEX, question.index(state).0.max(1));
-    let Some(besides) = &question.besides else {
-        let answer = encode(&context.reader.load_full());
-        return Ok(finish(answer, options.mode, Freshness { contact, ..freshness }));
+}
+
+/// The cached or newly encoded response. `None` if the view does not have the data.
+fn answer_from_view(
+    context: &Context,
+    request: &Request,
+    question: &Question,
+    options: &Options,
+    rows: &Rows,
+    encode: Encode<'_>,
+) -> Option<Answer> {
+    let encode = |state: &State| {
+        let answer = question.is_covered(state).then(|| rows.mark_filtered(encode(state, rows)))?;
+        Some(answer.with_header(INDEX, question.index(state).0.max(1)))
     };
+    let Some(besides) = &question.besides else { return encode(&context.reader.load_full()) };
     let made_of = question.topics.iter().chain(besides).cloned();
     let key = question_key(request, rows.rights());
-    let (answer, slot) = request.answers.answer(&key, &context.reader, made_of, encode);
-    let answer = finish(answer, options.mode, Freshness { contact, ..freshness });
+    let (answer, slot) = request.answers.answer(&key, &context.reader, made_of, encode)?;
     let asks_nobody = matches!(options.mode, Mode::Stale(_) | Mode::Cached);
-    Ok(match slot {
+    Some(match slot {
         Some(slot) if asks_nobody && options.index == Index(0) => {
             answer.with_repeat(CacheRef { slot, mode: options.mode, rights: rows.caller.rights.clone() })
         }

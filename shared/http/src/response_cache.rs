@@ -116,23 +116,23 @@ impl ResponseCache {
     }
 
     /// Returns the cached response to a question if it is current, or else the result of `encode`. Also returns its
-    /// slot, unless the question is too long to be cached.
+    /// slot, unless the question is too long to be cached. `None` if `encode` has no response.
     pub(super) fn answer(
         &self,
         question: &[u8],
         reader: &Reader,
         made_of: impl Iterator<Item = Topic>,
-        encode: impl FnOnce(&State) -> Answer,
-    ) -> (Answer, Option<Weak<CacheSlot>>) {
+        encode: impl FnOnce(&State) -> Option<Answer>,
+    ) -> Option<(Answer, Option<Weak<CacheSlot>>)> {
         let Some(slot) = self.slots.get_or_insert(question, Arc::default) else {
             HTTP_READS.count(ENCODED);
-            return (encode(&reader.load_full()), None);
+            return Some((encode(&reader.load_full())?, None));
         };
-        let (answer, weight_bytes) = slot.answer(reader, made_of, encode);
+        let (answer, weight_bytes) = slot.answer(reader, made_of, encode)?;
         if let Some(weight_bytes) = weight_bytes {
             self.slots.weigh(question, weight_bytes);
         }
-        (answer, Some(Arc::downgrade(&slot)))
+        Some((answer, Some(Arc::downgrade(&slot))))
     }
 }
 
@@ -227,17 +227,17 @@ impl CacheSlot {
         &self,
         reader: &Reader,
         made_of: impl Iterator<Item = Topic>,
-        encode: impl FnOnce(&State) -> Answer,
-    ) -> (Answer, Option<usize>) {
+        encode: impl FnOnce(&State) -> Option<Answer>,
+    ) -> Option<(Answer, Option<usize>)> {
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         // Load the state under the lock, so that a newer response is never replaced with an older one.
         let state = reader.load_full();
         if let Some(answer) = kept.as_ref().and_then(|kept| kept.current(&state)) {
             HTTP_READS.count(KEPT);
-            return (answer, None);
+            return Some((answer, None));
         }
         HTTP_READS.count(ENCODED);
-        let answer = encode(&state);
+        let answer = encode(&state)?;
         let weight_bytes = answer.weight_bytes();
         *kept = answer.again().filter(|_| weight_bytes <= ANSWER_BYTES).map(|answer| {
             let with_index = |topic| {
@@ -246,6 +246,6 @@ impl CacheSlot {
             };
             CachedResponse { answer, made_of: made_of.map(with_index).collect() }
         });
-        (answer, Some(SLOT_BYTES + kept.as_ref().map_or(0, |_| weight_bytes)))
+        Some((answer, Some(SLOT_BYTES + kept.as_ref().map_or(0, |_| weight_bytes))))
     }
 }

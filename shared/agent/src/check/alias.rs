@@ -45,10 +45,9 @@ async fn follow(runner: &Runner) {
     let topic = Topic::Node(Key::new(node));
     let changes = inner.reader.wait_for(&topic);
     loop {
-        // Takes time only if this node copies a part of the catalog, and the other node is not in it yet.
-        inner.reader.copy(&topic).await;
         let next = changes.next();
-        let (status, output) = judge(&inner.reader.load(), node, &runner.definition, &itself);
+        // Takes time only if this node copies a part of the catalog, and the other node is not in it yet.
+        let (status, output) = judge(&*inner.reader.copy(&topic).await, node, &runner.definition, &itself);
         runner.record(status, &output);
         next.await;
         tokio::time::sleep(SPACING).await;
