@@ -15,7 +15,7 @@ use lictor_catalog::{
 #[must_use]
 pub fn commands(state: &State, now: Time) -> Vec<Command> {
     let mut overdue = BTreeMap::new();
-    for check in state.checks().filter(|check| is_overdue(state, check, now)) {
+    for check in state.critical_checks().filter(|check| is_overdue(state, check, now)) {
         let service = (check.node.key(), check.service_id.key());
         overdue.entry(service).or_insert_with(|| {
             tracing::info!(node = %check.node, service = %check.service_id, check = %check.id,
@@ -26,12 +26,12 @@ pub fn commands(state: &State, now: Time) -> Vec<Command> {
     overdue.into_values().map(Command::Deregister).collect()
 }
 
-/// The time counts from the loss of the agent, because until then the agent itself applies the
-/// same rule. A critical check without output has not run yet, so its service may be healthy.
+/// Whether a critical check removes its service. The time counts from the loss of the agent, because until then the agent
+/// itself applies the same rule. A check without output has not run yet, so its service may be healthy.
 fn is_overdue(state: &State, check: &Check, now: Time) -> bool {
     let Some(after) = check.runs.as_ref().and_then(|runs| runs.removes_service_after()) else { return false };
     let agent = state.node_check(&check.node, SERF_HEALTH);
-    if check.status != Status::Critical || check.service_id.is_empty() || check.output.is_empty() {
+    if check.service_id.is_empty() || check.output.is_empty() {
         return false;
     }
     let answers = agent.is_some_and(|agent| agent.status == Status::Passing);

@@ -105,7 +105,10 @@ pub(super) async fn state(context: &Context, request: &Request) -> Result<Answer
         meta.is_empty() || state.node(&check.node).is_some_and(|node| meta.matches(node))
     };
     read(context, request, question, |state, rows| {
-        let checks = state.checks().filter(|check| any || Some(check.status) == status);
+        let checks: &mut dyn Iterator<Item = _> = match status {
+            Some(Status::Critical) => &mut state.critical_checks(),
+            _ => &mut state.checks().filter(|check| any || Some(check.status) == status),
+        };
         let checks = checks.filter(|check| on_wanted_node(state, check));
         let checks = near.sort(state, checks, |check| &check.node);
         rows.list(checks.into_iter().map(|check| CheckRow::in_state(check, state).since_if(since, check)))

@@ -274,6 +274,9 @@ impl State {
         for check in &part.checks {
             self.checks.insert(check.clone());
             self.bound.insert(check.clone());
+            if check.status == Status::Critical {
+                self.critical.put(check.clone());
+            }
         }
     }
 
@@ -315,6 +318,7 @@ impl State {
         for check in &checks {
             self.checks.remove_row(check);
             self.bound.remove_row(check);
+            self.critical.remove_row(check);
         }
     }
 }

@@ -11,6 +11,7 @@
 //! | `services` | node, service ID | the instance as registered |
 //! | `checks` | node, check ID | the check |
 //! | `bound` | node, service ID (empty: the node's own), check ID | the same check, indexed by its subject |
+//! | `critical` | node, check ID | the same check, if it is critical |
 //! | `names` | service name | its number of instances and the index of its last change |
 //! | `proxies` | service name, name of its proxies' service | how many instances these are |
 //! | `coordinates` | node | the node's network coordinate |
@@ -101,6 +102,7 @@ pub struct State {
     services: RowSet<Service, ByNode>,
     checks: RowSet<Check, ByNode>,
     bound: RowSet<Check, BySubject>,
+    critical: RowSet<Check, ByNode>,
     names: OrdMap<Key, ServiceEntry>,
     instances: OrdMap<(Key, Key, Key), Arc<Instance>>,
     proxies: OrdMap<(Key, Key), usize>,
@@ -244,6 +246,11 @@ impl State {
     /// All checks, by node and ID.
     pub fn checks(&self) -> impl Iterator<Item = &Arc<Check>> {
         self.checks.iter()
+    }
+
+    /// The critical checks, by node and ID. The cost does not depend on the number of other checks.
+    pub fn critical_checks(&self) -> impl Iterator<Item = &Arc<Check>> {
+        self.critical.iter()
     }
 
     /// All services with instances, by name.

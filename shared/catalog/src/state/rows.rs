@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::{AccessRow, ChangedTopics, CoordinationIndexes, Indexes, Instance, NodeEntry, ServiceEntry, State, Topic};
 use crate::model::{
     Autopilot, Check, CheckId, ConsulRecord, Index, Key, KeyValue, Node, NodeCoordinate, NodeName, PreparedQuery,
-    Service, ServiceId, ServiceName, Session,
+    Service, ServiceId, ServiceName, Session, Status,
 };
 
 /// One row of a change. `...Gone` removes a row; its dependent rows are removed earlier in the same change.
@@ -273,6 +273,11 @@ impl State {
             }
         }
         self.bound.put(check.clone());
+        if check.status == Status::Critical {
+            self.critical.put(check.clone());
+        } else if old.is_some_and(|old| old.status == Status::Critical) {
+            self.critical.remove_row(check);
+        }
         self.touch_check(check, touched);
         self.refresh_about(&node, &about, touched);
     }
@@ -281,6 +286,7 @@ impl State {
         let Some(old) = self.checks.remove(&[node.as_str(), id.as_str()]) else { return };
         let about = old.service_id.key();
         self.bound.remove_row(&old);
+        self.critical.remove_row(&old);
         self.touch_check(&old, touched);
         self.refresh_about(&node, &about, touched);
     }

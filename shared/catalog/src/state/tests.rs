@@ -280,6 +280,9 @@ proptest! {
             .map(|i| (i.node.clone(), i.service.clone(), i.checks.to_vec())).collect::<Vec<_>>();
         prop_assert_eq!(join(&log.state), join(&loaded));
         prop_assert_eq!(join(&log.state), join(&copy));
+        for state in [&log.state, &loaded, &copy] {
+            prop_assert!(state.critical_checks().eq(state.checks().filter(|check| check.status == Status::Critical)));
+        }
         prop_assert_eq!(&log.state.proxies, &loaded.proxies);
         database.follow(&log.state);
         prop_assert_eq!(&records, &database.load().records().collect::<Vec<_>>());
