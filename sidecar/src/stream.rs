@@ -265,7 +265,8 @@ impl Follow {
         if wants_everything != self.policy.copies_everything && theirs > Index(0) {
             return Err(Ended::Switched);
         }
-        if theirs >= ours {
+        // The index of another cluster is not comparable, and its state may take long to arrive.
+        if theirs >= ours || (self.other_cluster.is_some() && theirs > Index(0)) {
             *behind = None;
             self.streams_behind = 0;
             return Ok(());

@@ -1,9 +1,13 @@
 //! Encoded parts, shared by all subscription streams. The first stream that sends a change of a service or a node compares
 //! the two states and encodes the difference. The other subscribers of that topic send the same bytes.
+//!
+//! The whole content of a topic takes much longer to encode, and a thousand sidecars may each need fifty at once. These
+//! parts are encoded in turn on half of the processors, so that Raft, gossip and requests keep running.
 
 use std::{
     collections::{HashMap, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    thread,
 };
 
 use bytes::Bytes;
@@ -12,6 +16,7 @@ use lictor_catalog::{
     state::{State, Topic},
 };
 use lictor_proto::encode_part;
+use tokio::{sync::Semaphore, task::yield_now};
 
 /// The most parts in the cache. Subscribers send a change at about the same time, so only recent ones are needed.
 const MAX_PARTS: usize = 1024;
@@ -31,8 +36,20 @@ struct PartKey {
 }
 
 /// The most recently encoded parts.
-#[derive(Default)]
-pub(super) struct EncodedPartCache(Mutex<RecentParts>);
+pub(super) struct EncodedPartCache {
+    recent: Mutex<RecentParts>,
+    /// Permits to encode the whole content of a topic.
+    whole_parts: Semaphore,
+    /// Permits for new streams to wait for those, so that running streams never wait behind many of them.
+    first_parts: Semaphore,
+}
+
+impl Default for EncodedPartCache {
+    fn default() -> Self {
+        let permits = thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2));
+        Self { recent: Mutex::default(), whole_parts: Semaphore::new(permits), first_parts: Semaphore::new(permits) }
+    }
+}
 
 #[derive(Default)]
 struct RecentParts {
@@ -43,8 +60,25 @@ struct RecentParts {
 }
 
 impl EncodedPartCache {
-    /// [`State::part`] in encoded form.
-    pub fn get(&self, state: &State, topic: Topic, since: Option<&State>) -> EncodedPart {
+    /// [`State::part`] in encoded form. A whole part waits for those of other streams.
+    pub async fn get(&self, state: &State, topic: Topic, since: Option<&State>) -> EncodedPart {
+        // After a restore, every part is whole.
+        if since.is_some_and(|since| since.indexes().restored == state.indexes().restored) {
+            return self.get_or_encode(state, topic, since);
+        }
+        let _permit = self.whole_parts.acquire().await;
+        // Other tasks get this thread between two parts.
+        yield_now().await;
+        self.get_or_encode(state, topic, None)
+    }
+
+    /// The whole content of a topic for a stream that has just started.
+    pub async fn get_first(&self, state: &State, topic: Topic) -> EncodedPart {
+        let _permit = self.first_parts.acquire().await;
+        self.get(state, topic, None).await
+    }
+
+    fn get_or_encode(&self, state: &State, topic: Topic, since: Option<&State>) -> EncodedPart {
         let key = PartKey { from: since.map(|since| since.index_of(&topic)), to: state.index_of(&topic), topic };
         if let Some(part) = self.recent().parts.get(&key) {
             return part.clone();
@@ -57,7 +91,7 @@ impl EncodedPartCache {
 
     fn recent(&self) -> MutexGuard<'_, RecentParts> {
         // No code panics between two related changes, so a poisoned lock still protects consistent data.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -84,11 +118,15 @@ fn size(part: &[Bytes]) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use futures_util::{FutureExt, future::join_all};
     use lictor_base::time::Time;
     use lictor_catalog::{
         command::{Command, Registration},
         model::{Key, Node, Service},
     };
+    use tokio::time::timeout;
 
     use super::*;
 
@@ -113,13 +151,36 @@ mod tests {
         let unrelated = with_instance(&first, "db");
         let second = with_instance(&unrelated, "web");
         let third = with_instance(&second, "web");
-        let shared = cache.get(&second, web(), Some(&first));
-        assert!(Arc::ptr_eq(&shared, &cache.get(&second, web(), Some(&unrelated))));
+        let shared = cache.get_or_encode(&second, web(), Some(&first));
+        assert!(Arc::ptr_eq(&shared, &cache.get_or_encode(&second, web(), Some(&unrelated))));
         for (state, since) in [(&second, Some(&first)), (&third, Some(&first)), (&third, Some(&second)), (&third, None)]
         {
-            assert_eq!(*cache.get(state, web(), since), *encode_part(&state.part(&web(), since).unwrap()));
+            assert_eq!(*cache.get_or_encode(state, web(), since), *encode_part(&state.part(&web(), since).unwrap()));
         }
-        assert!(cache.get(&unrelated, web(), Some(&first)).is_empty());
+        assert!(cache.get_or_encode(&unrelated, web(), Some(&first)).is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_whole_parts_wait_for_their_turn() {
+        let cache = EncodedPartCache { whole_parts: Semaphore::new(0), ..EncodedPartCache::default() };
+        let first = with_instance(&State::default(), "web");
+        let second = with_instance(&first, "web");
+        let get = |since| timeout(Duration::from_secs(1), cache.get(&second, web(), since));
+        assert!(get(Some(&first)).await.is_ok() && get(None).await.is_err());
+        cache.whole_parts.add_permits(1);
+        assert!(get(None).await.is_ok() && get(None).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn running_stream_overtakes_new_streams() {
+        let (cache, state) = (EncodedPartCache::default(), with_instance(&State::default(), "web"));
+        let new_streams = (0..100 * cache.first_parts.available_permits()).map(|_| cache.get_first(&state, web()));
+        let mut new_streams: Vec<_> = new_streams.map(Box::pin).collect();
+        // All enter the queue, and only the first few go on.
+        new_streams.iter_mut().for_each(|part| assert!(tokio::task::unconstrained(part).now_or_never().is_none()));
+        let first = new_streams.len() / 100;
+        let both = async { tokio::join!(cache.get(&state, web(), None), join_all(&mut new_streams[..first])) };
+        assert!(timeout(Duration::from_secs(20), both).await.is_ok());
     }
 
     #[test]

@@ -10,10 +10,12 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
 
+use bytes::Bytes;
 use lictor_acl::Credential;
 use lictor_catalog::{
     model::Index,
@@ -22,12 +24,12 @@ use lictor_catalog::{
 };
 use lictor_proto::{
     encode_part,
-    internal::{SubscribeEvent, SubscribeRequest, Subscription},
+    internal::{Heartbeat, SubscribeEvent, SubscribeRequest, Subscription},
 };
 use lictor_telemetry::metrics::WATCH_STREAMS;
 use tokio::{
     sync::mpsc,
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout_at},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -45,8 +47,8 @@ pub(super) const FIRST_REQUEST_LIMIT: Duration = Duration::from_secs(5);
 const MAX_TOPICS: usize = 65_536;
 /// Limit on the name prefixes of one stream.
 const MAX_PREFIXES: usize = 256;
-/// A message is complete when it has at least this many bytes.
-const MESSAGE_BYTES: usize = 256 << 10;
+/// A message is complete when it has at least this many bytes. Each stream keeps a buffer as large as its largest message.
+const MESSAGE_BYTES: usize = 16 << 10;
 /// The longest time between two messages with an index.
 const PROGRESS: Duration = Duration::from_secs(5);
 /// How often to check whether this server has the state from which a stream starts.
@@ -217,11 +219,7 @@ impl Subscriber {
         let has_caught_up = self.has_caught_up(&state);
         let mut event = SubscribeEvent::default();
         if now >= self.beat || (has_caught_up && self.sent.is_none()) {
-            if let Some(shown) = &self.shown {
-                self.inner.executor.authority.authorize_node(shown, &self.node)?;
-            }
-            self.beat = next_heartbeat();
-            event.heartbeat = Some(self.inner.heartbeat());
+            event.heartbeat = Some(self.heartbeat()?);
             self.subscribe_by_prefix(&state)?;
         }
         if has_caught_up {
@@ -238,33 +236,68 @@ impl Subscriber {
         if event.heartbeat.is_some() || event.index > 0 { self.send(event).await } else { Ok(()) }
     }
 
-    /// Adds what the subscriber lacks of `state` to a message, and sends the message whenever it is full. Returns whether
-    /// the subscriber lacked anything.
+    /// The heartbeat that is due. Fails if the subscriber's token is no longer valid.
+    fn heartbeat(&mut self) -> Result<Heartbeat, Ended> {
+        if let Some(shown) = &self.shown {
+            self.inner.executor.authority.authorize_node(shown, &self.node)?;
+        }
+        self.beat = next_heartbeat();
+        Ok(self.inner.heartbeat())
+    }
+
+    /// Adds what the subscriber lacks of `state` to a message. Returns whether it lacked anything.
     async fn add_parts(
         &mut self,
         event: &mut SubscribeEvent,
         state: &State,
         mut changed: BTreeSet<Topic>,
     ) -> Result<bool, Ended> {
-        let (inner, sent, added) = (self.inner.clone(), self.sent.clone(), mem::take(&mut self.added));
+        let common = self.common_part(state).map(|part| encode_part(&part)).unwrap_or_default();
+        let mut has_parts = !common.is_empty();
+        self.add_part(event, &common).await?;
+        let (inner, sent, mut added) = (self.inner.clone(), self.sent.clone(), mem::take(&mut self.added));
         changed.retain(|topic| topic.can_be_copied() && !added.contains_key(topic));
-        let common = self.common_part(state).map(|part| encode_part(&part).into());
-        let changes = changed.into_iter().map(|topic| inner.parts.get(state, topic, sent.as_deref()));
-        let whole = added.into_iter().filter_map(|(topic, index)| {
-            (index != state.index_of(&topic)).then(|| inner.parts.get(state, topic, None))
-        });
-        let (mut bytes, mut has_parts) = (0, false);
-        for part in common.into_iter().chain(changes).chain(whole) {
-            for message in part.iter() {
-                (bytes, has_parts) = (bytes + message.len(), true);
-                event.parts.push(message.clone());
-                if bytes >= MESSAGE_BYTES {
-                    self.send(mem::take(event)).await?;
-                    bytes = 0;
-                }
-            }
+        added.retain(|topic, index| *index != state.index_of(topic));
+        let changed = changed.into_iter().map(|topic| (topic, sent.as_deref()));
+        for (topic, since) in changed.chain(added.into_keys().map(|topic| (topic, None))) {
+            let part = match sent {
+                None => self.with_heartbeats(event, inner.parts.get_first(state, topic)).await?,
+                Some(_) => self.with_heartbeats(event, inner.parts.get(state, topic, since)).await?,
+            };
+            has_parts |= !part.is_empty();
+            self.add_part(event, &part).await?;
         }
         Ok(has_parts)
+    }
+
+    /// Adds the pieces of a part to a message. Sends the message first if it is full.
+    async fn add_part(&mut self, event: &mut SubscribeEvent, part: &[Bytes]) -> Result<(), Ended> {
+        for piece in part {
+            if event.parts.iter().map(Bytes::len).sum::<usize>() >= MESSAGE_BYTES {
+                self.send(mem::take(event)).await?;
+            }
+            event.parts.push(piece.clone());
+        }
+        Ok(())
+    }
+
+    /// Waits for `work`. Sends the unfinished message whenever a heartbeat is due.
+    async fn with_heartbeats<T>(
+        &mut self,
+        event: &mut SubscribeEvent,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Ended> {
+        let mut work = pin!(work);
+        loop {
+            if let Ok(result) = timeout_at(self.beat, &mut work).await {
+                return Ok(result);
+            }
+            event.heartbeat = Some(self.heartbeat()?);
+            // Never wait for the subscriber here: `work` may hold a permit that other streams need.
+            if let Ok(place) = self.sender.try_reserve() {
+                place.send(Ok(self.with_request_count(mem::take(event))));
+            }
+        }
     }
 
     /// What the subscriber lacks of the tables that every node has.
@@ -274,6 +307,10 @@ impl Subscriber {
     }
 
     async fn send(&mut self, event: SubscribeEvent) -> Result<(), Ended> {
-        send(&self.sender, Ok(SubscribeEvent { executed_requests: Some(self.executed_requests), ..event })).await
+        send(&self.sender, Ok(self.with_request_count(event))).await
+    }
+
+    fn with_request_count(&self, event: SubscribeEvent) -> SubscribeEvent {
+        SubscribeEvent { executed_requests: Some(self.executed_requests), ..event }
     }
 }

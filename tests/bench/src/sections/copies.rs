@@ -2,7 +2,7 @@
 
 use std::{
     net::SocketAddr,
-    thread,
+    panic, thread,
     time::{Duration, Instant},
 };
 
@@ -34,6 +34,8 @@ const WRITERS: usize = 4;
 /// The sidecars of one server, and the changes per second, for the cost of fan-out.
 const STREAMS: usize = 1000;
 const CHANGES_PER_SECOND: usize = 100;
+/// The time between two writes that show whether a server responds.
+const WRITE_PAUSE: Duration = Duration::from_millis(20);
 /// Time for an idle agent to return unused memory to the system.
 const SETTLE: Duration = Duration::from_secs(5);
 
@@ -56,7 +58,27 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let what = format!("slim sidecar, {USED} services used of {instances} instances");
     give(Figure::new(what, resident(sidecar), "MiB").at_most(25.0));
     give(Figure::new(format!("server, {instances} instances"), resident(server), "MiB").at_most(1200.0));
+    start_together(server, give);
     fan_out(effort, server, hosts, give);
+}
+
+/// All sidecars of a server request their copies at the same time, while a client writes.
+fn start_together(server: &Agent, give: &mut dyn FnMut(Figure)) {
+    let (port, start) = (server.ports.server, Instant::now());
+    let opening = thread::spawn(move || Streams::subscribe(port, STREAMS, used_services));
+    let mut longest = Duration::ZERO;
+    while !opening.is_finished() {
+        let write = Instant::now();
+        server.http().put("/v1/kv/bench", &json!(1)).unwrap_or_else(|error| panic!("{error}"));
+        longest = longest.max(write.elapsed());
+        thread::sleep(WRITE_PAUSE);
+    }
+    let _streams = opening.join().unwrap_or_else(|error| panic::resume_unwind(error));
+    let figure =
+        Figure::new("longest write while 1,000 sidecars get their copies", longest.as_secs_f64() * 1000.0, "ms");
+    give(figure.at_most(500.0).noted(format!("all have them after {:.0} s", start.elapsed().as_secs_f64())));
+    thread::sleep(SETTLE);
+    give(Figure::new("that server, with these sidecars", memory(server.pid()).resident_mib, "MiB"));
 }
 
 /// The cost of changes for a server whose sidecars copy what they use, by turns with sidecars that copy everything.
