@@ -192,8 +192,8 @@ impl Follow {
         let base = writer.state();
         if base.is_partial() {
             let mut state = State::clone(&base);
-            state.rejoin();
-            let touched = state.absorb_parts(parts, index, indexes.into());
+            let mut touched = state.rejoin();
+            touched.extend(state.absorb_parts(parts, index, indexes.into()));
             writer.publish(state, &touched);
         } else {
             // Until now, the view had everything, or nothing. An empty one says nothing about the requested topics.

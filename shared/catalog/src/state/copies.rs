@@ -328,34 +328,34 @@ impl State {
     /// Lets the instances on the copied nodes stand for all instances of services that are not copied. Use it while no
     /// server can be reached: a host then still knows its own services.
     pub fn stand_alone(&mut self) -> ChangedTopics {
-        let is_copied = |state: &Self, name: &Key| {
-            state.copied.as_ref().is_none_or(|copied| copied.contains_key(&Topic::Service(name.clone())))
-        };
-        let own: Vec<Arc<Service>> =
-            self.services.iter().filter(|own| !is_copied(self, &own.name.key())).cloned().collect();
+        let own = self.services.iter().filter(|own| self.lacks(&Topic::Service(own.name.key())));
         let mut touched = ChangedTopics::new();
-        for service in own {
+        for service in own.cloned().collect::<Vec<_>>() {
             let (key, id) = (service.name.key(), (service.node.key(), service.id.key()));
+            let none = ServiceEntry { name: service.name.clone(), index: Index(0), instances: 0 };
+            let mut entry = self.names.get(&key).cloned().unwrap_or(none);
             self.refresh_instance(&id.0, &id.1, &mut touched);
             let Some(instance) = self.instances.get(&(key.clone(), id.0, id.1)) else { continue };
             let rows = [instance.node.modify_index, service.modify_index];
-            // The servers' index of the service is not lower than this.
-            let index = instance.checks.iter().map(|check| check.modify_index).chain(rows).max().unwrap_or_default();
-            let none = ServiceEntry { name: service.name.clone(), index, instances: 0 };
-            let entry = self.names.entry(key).or_insert(none);
-            (entry.index, entry.instances) = (entry.index.max(index), entry.instances + 1);
+            let newest = instance.checks.iter().map(|check| check.modify_index).chain(rows).max().unwrap_or_default();
+            // Lower than the servers' index of the service, so that its other instances are a change when they arrive.
+            entry.index = entry.index.max(Index(newest.0.saturating_sub(1)));
+            entry.instances += 1;
+            self.names.insert(key, entry);
         }
         self.is_alone = true;
         touched
     }
 
-    /// Ends [`State::stand_alone`].
-    pub fn rejoin(&mut self) {
-        if std::mem::take(&mut self.is_alone) {
-            let lacking: Vec<Key> =
-                self.names.keys().filter(|name| self.lacks(&Topic::Service((*name).clone()))).cloned().collect();
-            lacking.iter().for_each(|name| self.remove_service_copy(name));
+    /// Ends [`State::stand_alone`]. Returns the services that the state lacks again.
+    pub fn rejoin(&mut self) -> ChangedTopics {
+        if !std::mem::take(&mut self.is_alone) {
+            return ChangedTopics::new();
         }
+        let lacking: ChangedTopics =
+            self.names.keys().cloned().map(Topic::Service).filter(|topic| self.lacks(topic)).collect();
+        lacking.iter().for_each(|topic| self.forget_copy(topic));
+        lacking
     }
 
     /// Whether instances on the copied nodes stand for this service.

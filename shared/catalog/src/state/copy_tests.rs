@@ -179,3 +179,21 @@ fn without_servers_a_node_knows_its_own_services() {
     assert_eq!((copy.index_of(&api), copy.instances("api").count()), (Index(0), 0));
     assert_eq!(content(&copy, &web), content(&whole, &web));
 }
+
+#[test]
+fn own_instances_have_a_lower_index_than_the_whole_service() {
+    let mut whole = State::default();
+    let instances = [("other", "a", "web"), ("own", "b", "web"), ("own", "c", "web"), ("other", "d", "db")];
+    for (index, (node, id, name)) in (1..).zip(instances) {
+        let node = Node { name: node.into(), ..Node::default() };
+        let service = Some(Service { id: id.into(), name: name.into(), ..Service::default() });
+        let registration = Registration { node, service, ..Registration::default() };
+        whole.apply(Index(index), Time(0), &Command::Register(Box::new(registration)));
+    }
+    let (mut copy, web) = (whole.restricted_to([Topic::Node(Key::new("own"))]), Topic::Service(Key::new("web")));
+    copy.stand_alone();
+    assert!(copy.stand_alone().is_empty(), "each failed attempt to reach a server repeats it");
+    assert_eq!(copy.service("web").unwrap().instances, 2);
+    assert!(copy.index_of(&web) < whole.index_of(&web));
+    assert_eq!(copy.rejoin(), [web].into());
+}
