@@ -48,9 +48,6 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// The most cached connections. A client talks to a handful of servers in a handful of
 /// datacenters, so beyond this number most connections are to former addresses.
 const MAX_CONNECTIONS: usize = 128;
-/// The largest HTTP/2 frame that a server may send. Each frame takes a system call on both sides, and the default of
-/// 16 KiB would split the instances of an ordinary service into several.
-const MAX_FRAME_BYTES: u32 = 256 << 10;
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 /// An idle connection whose peer has disappeared is closed after the sum of these two times.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -173,7 +170,6 @@ impl Client {
         let endpoint = Endpoint::from_shared(format!("http://{server}"))
             .map_err(|error| AskError::Unsent(format!("invalid server address {server:?}: {error}")))?
             .connect_timeout(CONNECT_LIMIT)
-            .max_frame_size(MAX_FRAME_BYTES)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_LIMIT)
             .keep_alive_while_idle(true);
