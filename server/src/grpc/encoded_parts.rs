@@ -63,7 +63,7 @@ impl EncodedPartCache {
     /// [`State::part`] in encoded form. A whole part waits for those of other streams.
     pub async fn get(&self, state: &State, topic: Topic, since: Option<&State>) -> EncodedPart {
         // After a restore, every part is whole.
-        if since.is_some_and(|since| since.indexes().restored == state.indexes().restored) {
+        if since.is_some_and(|since| state.continues(since)) {
             return self.get_or_encode(state, topic, since);
         }
         let _permit = self.whole_parts.acquire().await;

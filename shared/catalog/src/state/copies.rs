@@ -93,12 +93,17 @@ impl Topic {
 
 /// What servers send.
 impl State {
+    /// Whether no restore lies between an earlier state and this one. Only then do equal indexes mean equal rows.
+    #[must_use]
+    pub fn continues(&self, earlier: &Self) -> bool {
+        earlier.indexes.restored == self.indexes.restored
+    }
+
     /// What has changed about a service or a node since an earlier state, or everything about it. `None` if nothing has
     /// changed, and for other topics.
     #[must_use]
     pub fn part(&self, topic: &Topic, since: Option<&Self>) -> Option<Part> {
-        // Rows of a restored state may have the indexes of others before.
-        let since = since.filter(|since| since.indexes.restored == self.indexes.restored);
+        let since = since.filter(|since| self.continues(since));
         match topic {
             Topic::Service(key) => self.service_part(key, since).map(Part::Service),
             Topic::Node(key) => self.node_part(key, since).map(Part::Node),
@@ -154,7 +159,7 @@ impl State {
     /// changed.
     #[must_use]
     pub fn common_part(&self, since: Option<&Self>) -> Option<CommonPart> {
-        let since = since.filter(|since| since.indexes.restored == self.indexes.restored);
+        let since = since.filter(|since| self.continues(since));
         if since.is_some_and(|since| since.common_index() == self.common_index()) {
             return None;
         }
@@ -271,13 +276,7 @@ impl State {
         for service in &part.services {
             self.services.insert(service.clone());
         }
-        for check in &part.checks {
-            self.checks.insert(check.clone());
-            self.bound.insert(check.clone());
-            if check.status == Status::Critical {
-                self.critical.put(check.clone());
-            }
-        }
+        part.checks.iter().for_each(|check| _ = self.insert_check_row(check));
     }
 
     fn put_common_part(&mut self, part: &CommonPart, touched: &mut ChangedTopics) {
@@ -315,11 +314,7 @@ impl State {
         let services: Vec<_> = self.node_services(key.as_str()).cloned().collect();
         services.iter().for_each(|service| self.services.remove_row(service));
         let checks: Vec<_> = self.node_checks(key.as_str()).cloned().collect();
-        for check in &checks {
-            self.checks.remove_row(check);
-            self.bound.remove_row(check);
-            self.critical.remove_row(check);
-        }
+        checks.iter().for_each(|check| _ = self.remove_check_row(&check.node, &check.id));
     }
 }
 

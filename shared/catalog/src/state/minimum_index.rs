@@ -26,6 +26,7 @@ pub(super) struct Floors {
     /// The floor of all prepared queries that do not exist.
     queries_gone: Index,
     /// The highest floor that an evicted copy has shown. A new copy may be of the same topic, so it starts above this.
+    /// It is never dropped, because the servers' index of that topic may never reach it.
     evicted: Index,
     /// The floor of all topics, set when another registry has replaced the previous one.
     all: Index,
@@ -66,7 +67,7 @@ impl State {
 
     /// Whether a topic's index is higher than that of its rows.
     fn is_raised(&self, topic: &Topic) -> bool {
-        self.index_of(topic) > Self { floors: None, ..self.clone() }.index_of(topic)
+        self.index_of(topic) > self.index_of_rows(topic)
     }
 
     /// Prepares this state to be shown after `previous`, from which it differs only in the `touched` topics.

@@ -313,9 +313,11 @@ impl State {
     /// topic, it is 0.
     #[must_use]
     pub fn index_of(&self, topic: &Topic) -> Index {
-        if self.lacks(topic) {
-            return Index(0);
-        }
+        if self.lacks(topic) { Index(0) } else { self.index_of_rows(topic).max(self.floor_of(topic)) }
+    }
+
+    /// The index of a topic without its floor.
+    fn index_of_rows(&self, topic: &Topic) -> Index {
         let index = match topic {
             Topic::Nodes => self.indexes.nodes,
             Topic::Node(key) => self.nodes.get(key).map_or(self.indexes.nodes_gone, |entry| entry.index),
@@ -334,7 +336,7 @@ impl State {
             Topic::Access => self.indexes.access,
             Topic::Query(id) => self.query(*id).map_or(self.indexes.queries_gone, |query| query.modify_index),
         };
-        index.max(self.indexes.restored).max(self.floor_of(topic)).max(Index(1))
+        index.max(self.indexes.restored).max(Index(1))
     }
 
     /// The checks of one service on a node, or (empty ID) of the node itself, by ID.

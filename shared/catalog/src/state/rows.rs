@@ -263,32 +263,44 @@ impl State {
 
     fn put_check(&mut self, check: &Arc<Check>, touched: &mut ChangedTopics) {
         let (node, about) = (check.node.key(), check.service_id.key());
-        let old = self.checks.insert(check.clone());
-        if let Some(old) = &old {
-            self.touch_check(old, touched);
+        if let Some(old) = self.insert_check_row(check) {
+            self.touch_check(&old, touched);
             let was_about = old.service_id.key();
             if was_about != about {
-                self.bound.remove_row(old);
                 self.refresh_about(&node, &was_about, touched);
             }
-        }
-        self.bound.put(check.clone());
-        if check.status == Status::Critical {
-            self.critical.put(check.clone());
-        } else if old.is_some_and(|old| old.status == Status::Critical) {
-            self.critical.remove_row(check);
         }
         self.touch_check(check, touched);
         self.refresh_about(&node, &about, touched);
     }
 
     fn remove_check(&mut self, node: Key, id: Key, touched: &mut ChangedTopics) {
-        let Some(old) = self.checks.remove(&[node.as_str(), id.as_str()]) else { return };
-        let about = old.service_id.key();
+        let Some(old) = self.remove_check_row(node.as_str(), id.as_str()) else { return };
+        self.touch_check(&old, touched);
+        self.refresh_about(&node, &old.service_id.key(), touched);
+    }
+
+    /// Inserts a check into its table and the secondary indexes. Returns the row that it replaces.
+    pub(super) fn insert_check_row(&mut self, check: &Arc<Check>) -> Option<Arc<Check>> {
+        let old = self.checks.insert(check.clone());
+        if let Some(old) = old.as_ref().filter(|old| Key::compare(&old.service_id, &check.service_id).is_ne()) {
+            self.bound.remove_row(old);
+        }
+        self.bound.put(check.clone());
+        if check.status == Status::Critical {
+            self.critical.put(check.clone());
+        } else if old.as_ref().is_some_and(|old| old.status == Status::Critical) {
+            self.critical.remove_row(check);
+        }
+        old
+    }
+
+    /// Removes a check from its table and the secondary indexes.
+    pub(super) fn remove_check_row(&mut self, node: &str, id: &str) -> Option<Arc<Check>> {
+        let old = self.checks.remove(&[node, id])?;
         self.bound.remove_row(&old);
         self.critical.remove_row(&old);
-        self.touch_check(&old, touched);
-        self.refresh_about(&node, &about, touched);
+        Some(old)
     }
 
     fn touch_check(&mut self, check: &Check, touched: &mut ChangedTopics) {
