@@ -157,54 +157,38 @@ impl CopyPolicy {
         has_room
     }
 
-    /// Records which topics were used since the last call, and forgets those that were not used for too long. Returns the
-    /// forgotten ones. `is_waited_for` states whether a client waits for changes of a topic.
-    pub fn forget_unused(&self, state: &State, now: Time, is_waited_for: impl Fn(&Topic) -> bool) -> Vec<Topic> {
+    /// Records the uses since the last call, then forgets the topics that are too old or exceed the limits. Returns the
+    /// forgotten topics. `is_watched` tells whether a client waits for changes of a topic.
+    pub fn forget_unused(&self, state: &State, now: Time, is_watched: impl Fn(&Topic) -> bool) -> Vec<Topic> {
+        self.record_uses(state, now, &is_watched);
         let mut last_uses = self.last_uses.lock();
-        for topic in state.take_used() {
-            if !self.always.contains(&topic) {
-                last_uses.insert(topic, now);
-            }
+        let candidates = last_uses.iter().map(|(topic, last_use)| Candidate {
+            is_pinned: is_watched(topic) || self.is_prefetched(state, topic),
+            exists: exists(state, topic),
+            last_use: *last_use,
+            topic: topic.clone(),
+            instances: instance_count(state, topic),
+        });
+        let evicted = select_evictions(candidates.collect(), self.limits, now);
+        evicted.iter().for_each(|topic| _ = last_uses.remove(topic));
+        evicted
+    }
+
+    fn record_uses(&self, state: &State, now: Time, is_watched: impl Fn(&Topic) -> bool) {
+        let mut last_uses = self.last_uses.lock();
+        for topic in state.take_used().into_iter().filter(|topic| !self.always.contains(topic)) {
+            last_uses.insert(topic, now);
         }
-        let instances = |topic: &Topic| match topic {
-            Topic::Service(key) => state.service(key.as_str()).map_or(0, |service| service.instances),
-            _ => 0,
-        };
-        let exists = |topic: &Topic| match topic {
-            Topic::Node(key) => state.node(key.as_str()).is_some(),
-            topic => instances(topic) > 0,
-        };
-        let is_prefetched = |topic: &Topic| self.has_prefix(topic) && exists(topic);
-        // Prefetched copies have no use on record. They age from when their service or their prefix is gone.
-        for topic in state.copied_topics().filter(|topic| !self.always.contains(topic) && !is_prefetched(topic)) {
+        // A prefetched copy has no recorded use. It starts to age when its service or its prefix is removed.
+        let can_age = |topic: &&Topic| !self.always.contains(topic) && !self.is_prefetched(state, topic);
+        for topic in state.copied_topics().filter(can_age) {
             last_uses.entry(topic.clone()).or_insert(now);
         }
-        // A client may ask for any number of names that do not exist. Forget these first.
-        let mut by_value = Vec::with_capacity(last_uses.len());
-        for (topic, last_use) in last_uses.iter_mut() {
-            let is_watched = is_waited_for(topic);
-            if is_watched {
-                *last_use = now;
-            }
-            by_value.push((is_watched || is_prefetched(topic), exists(topic), *last_use, topic.clone()));
-        }
-        by_value.sort_unstable_by(|a, b| b.cmp(a));
-        let CopyLimits { topics, instances: most_instances } = self.limits;
-        let most = if last_uses.len() < topics { topics } else { topics * 3 / 4 };
-        let (mut kept, mut kept_instances, mut forgotten) = (0, 0, Vec::new());
-        for (is_pinned, exists, last_use, topic) in by_value {
-            let limit = if exists { UNUSED_LIMIT } else { MISSING_LIMIT };
-            let is_used = u128::from(now.0.saturating_sub(last_use.0)) <= limit.as_millis();
-            let count = if is_pinned { 0 } else { instances(&topic) };
-            let has_room = kept < most && kept_instances + count <= most_instances;
-            if is_pinned || (is_used && has_room) {
-                (kept, kept_instances) = (kept + 1, kept_instances + count);
-            } else {
-                last_uses.remove(&topic);
-                forgotten.push(topic);
-            }
-        }
-        forgotten
+        last_uses.iter_mut().filter(|(topic, _)| is_watched(topic)).for_each(|(_, last_use)| *last_use = now);
+    }
+
+    fn is_prefetched(&self, state: &State, topic: &Topic) -> bool {
+        self.has_prefix(topic) && exists(state, topic)
     }
 
     /// Whether a service is copied because of a prefix.
@@ -212,6 +196,51 @@ impl CopyPolicy {
     pub fn has_prefix(&self, topic: &Topic) -> bool {
         let Topic::Service(key) = topic else { return false };
         self.prefixes.iter().any(|prefix| key.as_str().starts_with(prefix.as_str()))
+    }
+}
+
+/// A copy that may be evicted. The fields are in the order of their priority, and the smallest candidate is evicted first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    /// Watched or prefetched.
+    is_pinned: bool,
+    /// A client may ask for any number of missing names. They must not displace existing services.
+    exists: bool,
+    last_use: Time,
+    topic: Topic,
+    instances: usize,
+}
+
+/// The topics that are too old or do not fit within the limits.
+fn select_evictions(mut candidates: Vec<Candidate>, limits: CopyLimits, now: Time) -> Vec<Topic> {
+    candidates.sort_unstable_by(|a, b| b.cmp(a));
+    let max_topics = if candidates.len() < limits.topics { limits.topics } else { limits.topics * 3 / 4 };
+    let (mut topics, mut instances, mut evicted) = (0, 0, Vec::new());
+    for candidate in candidates {
+        let age = Duration::from_millis(now.0.saturating_sub(candidate.last_use.0));
+        let is_recent = age <= if candidate.exists { UNUSED_LIMIT } else { MISSING_LIMIT };
+        if candidate.is_pinned {
+            topics += 1;
+        } else if is_recent && topics < max_topics && instances + candidate.instances <= limits.instances {
+            (topics, instances) = (topics + 1, instances + candidate.instances);
+        } else {
+            evicted.push(candidate.topic);
+        }
+    }
+    evicted
+}
+
+fn instance_count(state: &State, topic: &Topic) -> usize {
+    match topic {
+        Topic::Service(key) => state.service(key.as_str()).map_or(0, |service| service.instances),
+        _ => 0,
+    }
+}
+
+fn exists(state: &State, topic: &Topic) -> bool {
+    match topic {
+        Topic::Node(key) => state.node(key.as_str()).is_some(),
+        topic => instance_count(state, topic) > 0,
     }
 }
 
