@@ -104,6 +104,7 @@ impl Follow {
             common_index: state.common_index().0,
             service_prefixes: self.policy.prefixes().map(ToString::to_string).collect(),
             subscribe: subscriptions.collect(),
+            incremental_nodes: true,
             ..SubscribeRequest::default()
         }
     }

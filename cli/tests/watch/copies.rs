@@ -2,13 +2,20 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use futures_util::{StreamExt, stream};
 use lictor_acl::Credential;
 use lictor_catalog::{
-    model::{Index, Key, Status},
-    state::{State, Topic},
+    command::{Command, QueryCommand, Registration},
+    model::{Check, Index, Key, Node, PreparedQuery, Status},
+    state::{Part, State, Topic},
     view::Reader,
 };
 use lictor_config::{CatalogCopy, CopyMode};
+use lictor_proto::{
+    client::{Client, MAX_MESSAGE_BYTES, PROTOCOL_VERSION},
+    decode_part,
+    internal::{SubscribeRequest, Subscription, WatchRequest},
+};
 use lictor_sidecar::CopyLimits;
 use proptest::prelude::*;
 use tokio::time::timeout;
@@ -167,6 +174,54 @@ async fn copies_above_the_limit_are_evicted_unless_watched() {
         host.reach(server.write(register("new", name, Status::Passing))).await;
         assert_eq!(host.reader.load().instances(name).count(), 11, "{name}");
     }
+    host.stop().await;
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn only_changed_rows_of_a_node_are_sent() {
+    let server = Server::start(&Log::new(&[1]), RING).await;
+    (0..100).for_each(|n| _ = server.write(register("n", &format!("s{n}"), Status::Passing)));
+    let (client, address) = (Client::new(), server.address.to_string());
+    let (node, datacenter) = ("host".into(), "dc1".into());
+    let begin = WatchRequest { node, datacenter, protocol_version: PROTOCOL_VERSION, ..WatchRequest::default() };
+    let subscribe = Subscription::new(&Topic::Node(Key::new("n")), Index(0)).into_iter().collect();
+    let first = SubscribeRequest { begin: Some(begin), subscribe, ..SubscribeRequest::default() };
+    // A sidecar of an earlier version replaces its copy by each part.
+    for (incremental_nodes, name, services) in [(true, "a", 1), (false, "b", 102)] {
+        let requests = stream::iter([SubscribeRequest { incremental_nodes, ..first.clone() }]).chain(stream::pending());
+        let events = client.subscribe(&address, requests).await.unwrap().unwrap();
+        let mut parts = events.flat_map(|event| stream::iter(event.unwrap().parts));
+        let mut next_node = async || loop {
+            let part = timeout(LIMIT, parts.next()).await.unwrap().unwrap();
+            if let Part::Node(node) = decode_part(&part).unwrap() {
+                return node;
+            }
+        };
+        assert!(next_node().await.is_whole);
+        server.write(register("n", name, Status::Passing));
+        let part = next_node().await;
+        assert_eq!((part.is_whole, part.services.len()), (!incremental_nodes, services));
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn node_and_common_tables_may_be_larger_than_a_message() {
+    let (log, text) = (Log::new(&[1]), "x".repeat(16 << 10));
+    let (server, rows) = (Server::start(&log, RING).await, MAX_MESSAGE_BYTES / text.len() + 1);
+    for number in 0..rows {
+        let node = Node { name: "n".into(), ..Node::default() };
+        let checks = vec![Check { id: format!("c{number}").into(), output: text.as_str().into(), ..Check::default() }];
+        server.write(Command::Register(Box::new(Registration { node, checks, ..Registration::default() })));
+        let (id, name) = (format!("{number:032}").parse().unwrap(), format!("{number}{text}").into());
+        let query = PreparedQuery { id, name, ..PreparedQuery::default() };
+        server.write(Command::Query(QueryCommand::Create(Box::new(query))));
+    }
+    let host = Host::with_copies(&[&server], used());
+    let state = copy(&host.reader, &Topic::Node(Key::new("n"))).await;
+    assert_eq!((state.node_checks("n").count(), state.queries().count()), (rows, rows));
+    assert!(state.node_checks("n").all(|check| check.output.len() == text.len()));
     host.stop().await;
     server.stop().await;
 }

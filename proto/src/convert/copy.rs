@@ -1,6 +1,6 @@
 //! Parts of the registry for sidecars that copy only some services and nodes.
 
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 
 use bytes::Bytes;
 use lictor_catalog::{
@@ -10,21 +10,25 @@ use lictor_catalog::{
 use prost::Message;
 
 use super::{DecodeError, decode, required};
-use crate::internal::{self, part, subscription};
+use crate::{
+    frames::MAX_FRAME_BYTES,
+    internal::{self, part, subscription},
+};
 
-/// A message is complete when the instances in it have at least this many bytes.
+/// Size limit of the rows in one message, in bytes. A larger row gets a message of its own.
 const PIECE_BYTES: usize = 256 << 10;
+/// The limit for nodes. It is close to the maximum, because earlier versions need a whole node in one message.
+const NODE_PIECE_BYTES: usize = MAX_FRAME_BYTES as usize - PIECE_BYTES;
+/// Upper bound on the size of a row's tag and length.
+const ROW_HEADER_BYTES: usize = 5;
 
-/// Encodes a part. A long list of instances results in several messages, which must be applied in order.
+/// Encodes a part. A large part results in several messages, which must be applied in order.
 #[must_use]
 pub fn encode_part(part: &Part) -> Vec<Bytes> {
-    let encode = |part| Bytes::from(internal::Part { part: Some(part) }.encode_to_vec());
     match part {
-        Part::Service(part) => {
-            service_messages(part).into_iter().map(|part| encode(part::Part::Service(part))).collect()
-        }
-        Part::Node(part) => vec![encode(part::Part::Node(part.into()))],
-        Part::Common(part) => vec![encode(part::Part::Common(part.into()))],
+        Part::Service(part) => service_pieces(part).encode(part::Part::Service),
+        Part::Node(part) => node_pieces(part).encode(part::Part::Node),
+        Part::Common(part) => common_pieces(part).encode(part::Part::Common),
     }
 }
 
@@ -40,28 +44,74 @@ pub fn decode_part(bytes: &[u8]) -> Result<Part, DecodeError> {
     })
 }
 
-fn service_messages(part: &ServicePart) -> Vec<internal::ServicePart> {
-    let message = |instances, is_first: bool| internal::ServicePart {
-        key: part.key.to_string(),
-        entry: part.entry.as_ref().map(Into::into),
-        whole: part.is_whole && is_first,
-        instances,
-        removed: part.removed.iter().filter(|_| is_first).map(on_node).collect(),
-    };
-    let (mut messages, mut rows, mut bytes) = (Vec::new(), Vec::new(), 0);
-    for instance in &part.instances {
-        let instance = internal::InstanceRows::from(&**instance);
-        bytes += instance.encoded_len();
-        rows.push(instance);
-        if bytes >= PIECE_BYTES {
-            messages.push(message(std::mem::take(&mut rows), messages.is_empty()));
-            bytes = 0;
+/// Distributes the rows of a part over messages of a limited size.
+struct Pieces<M> {
+    full: Vec<M>,
+    current: M,
+    /// The size of the rows in `current`, and its limit.
+    bytes: usize,
+    limit: usize,
+    /// A message without rows that continues the previous one.
+    continuation: M,
+}
+
+impl<M: Clone> Pieces<M> {
+    fn new(first: M, continuation: M, limit: usize) -> Self {
+        Self { full: Vec::new(), current: first, bytes: 0, limit, continuation }
+    }
+
+    fn extend<R: Message>(&mut self, field: fn(&mut M) -> &mut Vec<R>, rows: impl Iterator<Item = R>) {
+        for row in rows {
+            let bytes = ROW_HEADER_BYTES + row.encoded_len();
+            if self.bytes > 0 && self.bytes + bytes > self.limit {
+                self.full.push(mem::replace(&mut self.current, self.continuation.clone()));
+                self.bytes = 0;
+            }
+            self.bytes += bytes;
+            field(&mut self.current).push(row);
         }
     }
-    if messages.is_empty() || !rows.is_empty() {
-        messages.push(message(rows, messages.is_empty()));
+
+    fn encode(self, kind: fn(M) -> part::Part) -> Vec<Bytes> {
+        let messages = self.full.into_iter().chain([self.current]);
+        messages.map(|message| internal::Part { part: Some(kind(message)) }.encode_to_vec().into()).collect()
     }
-    messages
+}
+
+fn service_pieces(part: &ServicePart) -> Pieces<internal::ServicePart> {
+    let message = |whole| internal::ServicePart {
+        key: part.key.to_string(),
+        entry: part.entry.as_ref().map(Into::into),
+        whole,
+        ..internal::ServicePart::default()
+    };
+    let mut pieces = Pieces::new(message(part.is_whole), message(false), PIECE_BYTES);
+    pieces.extend(|message| &mut message.removed, part.removed.iter().map(on_node));
+    pieces.extend(|message| &mut message.instances, part.instances.iter().map(|row| (&**row).into()));
+    pieces
+}
+
+fn node_pieces(part: &NodePart) -> Pieces<internal::NodePart> {
+    let record = part.node.as_ref();
+    let message = |incremental| internal::NodePart {
+        key: part.key.to_string(),
+        node: record.map(|(node, index)| internal::NodeRecord { node: Some((&**node).into()), index: index.0 }),
+        incremental,
+        ..internal::NodePart::default()
+    };
+    let mut pieces = Pieces::new(message(!part.is_whole), message(true), NODE_PIECE_BYTES);
+    pieces.extend(|message| &mut message.removed_services, part.removed_services.iter().map(Key::to_string));
+    pieces.extend(|message| &mut message.removed_checks, part.removed_checks.iter().map(Key::to_string));
+    pieces.extend(|message| &mut message.services, part.services.iter().map(|row| (&**row).into()));
+    pieces.extend(|message| &mut message.checks, part.checks.iter().map(|row| (&**row).into()));
+    pieces
+}
+
+fn common_pieces(part: &CommonPart) -> Pieces<internal::CommonPart> {
+    let message = |whole| internal::CommonPart { whole, rows: Vec::new() };
+    let mut pieces = Pieces::new(message(part.is_whole), message(false), PIECE_BYTES);
+    pieces.extend(|message| &mut message.rows, part.rows.iter().map(Into::into));
+    pieces
 }
 
 fn on_node((node, id): &(Key, Key)) -> internal::OnNode {
@@ -121,18 +171,6 @@ impl TryFrom<internal::InstanceRows> for Instance {
     }
 }
 
-impl From<&NodePart> for internal::NodePart {
-    fn from(part: &NodePart) -> Self {
-        let record = part.node.as_ref();
-        Self {
-            key: part.key.to_string(),
-            node: record.map(|(node, index)| internal::NodeRecord { node: Some((&**node).into()), index: index.0 }),
-            services: part.services.iter().map(|service| (&**service).into()).collect(),
-            checks: part.checks.iter().map(|check| (&**check).into()).collect(),
-        }
-    }
-}
-
 impl TryFrom<internal::NodePart> for NodePart {
     type Error = DecodeError;
 
@@ -144,15 +182,12 @@ impl TryFrom<internal::NodePart> for NodePart {
         Ok(Self {
             key: Key::new(&part.key),
             node: part.node.map(node).transpose()?,
+            is_whole: !part.incremental,
+            removed_services: part.removed_services.iter().map(|id| Key::new(id)).collect(),
+            removed_checks: part.removed_checks.iter().map(|id| Key::new(id)).collect(),
             services: part.services.into_iter().map(|row| Ok(Arc::new(row.try_into()?))).collect::<Result<_, _>>()?,
             checks: part.checks.into_iter().map(|row| Ok(Arc::new(row.try_into()?))).collect::<Result<_, _>>()?,
         })
-    }
-}
-
-impl From<&CommonPart> for internal::CommonPart {
-    fn from(part: &CommonPart) -> Self {
-        Self { whole: part.is_whole, rows: part.rows.iter().map(Into::into).collect() }
     }
 }
 

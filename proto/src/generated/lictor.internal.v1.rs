@@ -1499,7 +1499,7 @@ pub struct InstanceRows {
     #[prost(message, repeated, tag = "3")]
     pub checks: ::prost::alloc::vec::Vec<Check>,
 }
-/// The whole content of a node.
+/// Changes of a node. If they do not fit into one message, they are split into several, which are applied in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodePart {
     /// The name in lower case, which identifies the node.
@@ -1512,8 +1512,16 @@ pub struct NodePart {
     pub services: ::prost::alloc::vec::Vec<Service>,
     #[prost(message, repeated, tag = "4")]
     pub checks: ::prost::alloc::vec::Vec<Check>,
+    /// Whether the subscriber keeps the services and checks that this message does not mention.
+    #[prost(bool, tag = "5")]
+    pub incremental: bool,
+    /// IDs in lower case.
+    #[prost(string, repeated, tag = "6")]
+    pub removed_services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "7")]
+    pub removed_checks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// Changes of prepared queries, access control and the autopilot configuration.
+/// Changes of prepared queries, access control and the autopilot configuration. A long list is split into several messages.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommonPart {
     /// Whether the subscriber must first remove all rows that it has.
@@ -2086,6 +2094,9 @@ pub struct SubscribeRequest {
     /// The subscriber needs everything up to this index. The server answers as soon as it has that.
     #[prost(uint64, tag = "6")]
     pub reach_index: u64,
+    /// In the first message only: the subscriber supports `NodePart.incremental`. Earlier versions get whole nodes.
+    #[prost(bool, tag = "7")]
+    pub incremental_nodes: bool,
 }
 /// A service or a node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

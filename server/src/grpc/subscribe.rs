@@ -80,6 +80,7 @@ pub(super) fn start(
         added: BTreeMap::new(),
         common_index: Index(first.common_index),
         prefixes: first.service_prefixes.iter().take(MAX_PREFIXES).cloned().collect(),
+        incremental_nodes: first.incremental_nodes,
         cluster: Some(begin.server_ids),
         resume: Index(begin.resume_index),
         sent: None,
@@ -122,6 +123,8 @@ struct Subscriber {
     /// The index of the subscriber's copy of the tables that every node has, from an earlier stream.
     common_index: Index,
     prefixes: Vec<String>,
+    /// Whether the subscriber can apply changes of a node. Earlier versions need the whole node each time.
+    incremental_nodes: bool,
     /// The Raft IDs of the cluster that the subscriber's copies came from, until they have been compared.
     cluster: Option<Vec<u64>>,
     /// The index of the subscriber's copies at the start of the stream. It never gets anything older.
@@ -260,6 +263,7 @@ impl Subscriber {
         added.retain(|topic, index| *index != state.index_of(topic));
         let changed = changed.into_iter().map(|topic| (topic, sent.as_deref()));
         for (topic, since) in changed.chain(added.into_keys().map(|topic| (topic, None))) {
+            let since = since.filter(|_| self.incremental_nodes || !matches!(topic, Topic::Node(_)));
             let part = match sent {
                 None => self.with_heartbeats(event, inner.parts.get_first(state, topic)).await?,
                 Some(_) => self.with_heartbeats(event, inner.parts.get(state, topic, since)).await?,

@@ -197,3 +197,20 @@ fn own_instances_have_a_lower_index_than_the_whole_service() {
     assert!(copy.index_of(&web) < whole.index_of(&web));
     assert_eq!(copy.rejoin(), [web].into());
 }
+
+#[test]
+fn renamed_node_is_found_by_its_id() {
+    let id = Uuid::from_u128(1);
+    let register = |name: &str| {
+        let node = Node { id: Some(id), name: name.into(), ..Node::default() };
+        Command::Register(Box::new(Registration { node, ..Registration::default() }))
+    };
+    let topics = ["new", "old"].map(|name| Topic::Node(Key::new(name)));
+    let mut whole = State::default();
+    whole.apply(Index(1), Time(0), &register("old"));
+    let (mut copy, sent) = (whole.restricted_to(topics.clone()), whole.clone());
+    whole.apply(Index(2), Time(0), &register("new"));
+    let parts = topics.map(|topic| whole.part(&topic, Some(&sent)).unwrap());
+    copy.absorb_parts(&parts, whole.index(), whole.indexes());
+    assert_eq!(copy.node_by_id(id).map(|node| node.name.as_str()), Some("new"));
+}

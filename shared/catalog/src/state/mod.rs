@@ -24,8 +24,8 @@
 //! A clone costs a few reference counts. `row_set` orders rows by names in them, so that large tables need no keys. `rows`
 //! inserts and removes rows, `apply` executes commands, `topic` defines what a reader can wait for, `difference` compares
 //! two states, `stored` lists what a database must change to follow a state, `copies` handles states with only some services
-//! and nodes, `use_marks` records what a sidecar uses, `minimum_index` handles changes without a log index, and `view`
-//! passes a state to its readers.
+//! and nodes, `parts` computes their changes, `use_marks` records what a sidecar uses, `minimum_index` handles changes without a
+//! log index, and `view` passes a state to its readers.
 
 mod access;
 mod access_commands;
@@ -41,6 +41,7 @@ mod expiring;
 mod key_rows;
 mod keys;
 mod minimum_index;
+mod parts;
 mod protection;
 mod proxies;
 mod queries;
@@ -66,10 +67,10 @@ use uuid::Uuid;
 pub use self::{
     access::AccessRow,
     apply::Applied,
-    copies::{CommonPart, NodePart, Part, ServicePart},
     difference::Difference,
     key_rows::StoredKeys,
     keys::HeldLock,
+    parts::{CommonPart, NodePart, Part, ServicePart},
     protection::Protection,
     queries::{IsTemplate, MAX_QUERY_NAME_BYTES},
     restore::{MAX_SAVED_INDEX, RESTORE_LIMIT},

@@ -163,7 +163,8 @@ async fn open_subscriptions(port: u16, number: usize, services: Vec<String>) -> 
     let begin = request(number);
     let topics = services.into_iter().map(Topic::Service).chain([Topic::Node(begin.node.clone())]);
     let subscribe = topics.map(|topic| Subscription { topic: Some(topic), index: 0 }).collect();
-    let first = SubscribeRequest { begin: Some(begin), subscribe, ..SubscribeRequest::default() };
+    let first =
+        SubscribeRequest { begin: Some(begin), subscribe, incremental_nodes: true, ..SubscribeRequest::default() };
     let (client, server) = (Client::new(), format!("127.0.0.1:{port}"));
     loop {
         // The host never ends its requests.
