@@ -48,6 +48,8 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     fill(server.address(server.ports.http), hosts);
     let last = format!("service-{}", SERVICES - 1);
     registry::wait_for(sidecar, &last, hosts * INSTANCES_OF_HOST / SERVICES);
+    // The server is still storing the registrations.
+    Processes::of(&cluster).rest();
     let client = sidecar.http();
     let times: Vec<f64> = (0..USED - 1).map(|number| first_question(client, number * 7)).collect();
     let figure = Figure::new("first question about a service", quantile(&times, 0.5), "ms").at_most(1.5);
