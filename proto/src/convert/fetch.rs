@@ -41,7 +41,6 @@ impl From<FetchRequest> for Fetch {
             datacenter: request.datacenter,
             once: request.once,
             crossed: request.crossed,
-            is_shared: false,
         }
     }
 }

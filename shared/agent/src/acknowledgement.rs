@@ -42,7 +42,7 @@ const SHOW_WAIT: Duration = Duration::from_secs(1);
 pub(super) struct Durable {
     shared: Arc<Shared>,
     /// Calls that arrive during a sync share the next one.
-    sync: Coalesce<Sync>,
+    sync: Arc<Coalesce<Sync>>,
     tasks: Tasks,
 }
 

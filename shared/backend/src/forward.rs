@@ -5,15 +5,13 @@
 //! [`Delivery`](crate::Delivery), and `fetch` does so for HTTP requests.
 //!
 //! Read barriers that arrive while one is in flight share the next one (see `coalesce`). They have a short timeout,
-//! because the caller can answer from its own view instead. Identical reads that a server answers are shared in the same
-//! way (`shared_fetch`).
+//! because the caller can answer from its own view instead.
 //!
 //! [`Forward`] never interprets a command, and never answers a read.
 
 mod deliver;
 mod fetch;
 mod route;
-mod shared_fetch;
 #[cfg(test)]
 mod tests;
 
@@ -29,7 +27,7 @@ use lictor_catalog::{
 use tokio::{sync::Semaphore, time::timeout};
 use tracing::debug;
 
-use self::{route::Route, shared_fetch::SharedFetches};
+use self::route::Route;
 use crate::{
     Backend, BackendError, Consistency, Request, Response,
     coalesce::{Coalesce, Question},
@@ -119,9 +117,8 @@ pub trait Servers: Send + Sync + 'static {
 pub struct Forward<S: Servers> {
     route: Arc<Route<S>>,
     reader: Reader,
-    leader_barrier: Coalesce<Barrier<S>>,
-    quorum_barrier: Coalesce<Barrier<S>>,
-    shared_fetches: SharedFetches<S>,
+    leader_barrier: Arc<Coalesce<Barrier<S>>>,
+    quorum_barrier: Arc<Coalesce<Barrier<S>>>,
     fetches: Semaphore,
     /// Permits for fetches that concern other datacenters; these also need a permit of `fetches`.
     fetches_abroad: Semaphore,
@@ -139,8 +136,7 @@ impl<S: Servers> Forward<S> {
         let barrier = |consistency| Coalesce::new(Barrier { route: route.clone(), consistency }, tasks.clone());
         let (leader_barrier, quorum_barrier) = (barrier(Consistency::Leader), barrier(Consistency::Quorum));
         let (fetches, fetches_abroad) = (Semaphore::new(fetch::MAX_FETCHES), Semaphore::new(fetch::MAX_FETCHES_ABROAD));
-        let shared_fetches = SharedFetches::new(route.clone(), tasks.clone());
-        Self { route, reader, leader_barrier, quorum_barrier, shared_fetches, fetches, fetches_abroad }
+        Self { route, reader, leader_barrier, quorum_barrier, fetches, fetches_abroad }
     }
 
     /// The servers that requests are forwarded to.

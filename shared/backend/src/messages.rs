@@ -82,8 +82,6 @@ pub struct Fetch {
     pub once: bool,
     /// Whether the request came from another datacenter. It is then not forwarded to a third one.
     pub crossed: bool,
-    /// Whether concurrent callers with the same request and credential may get the same response.
-    pub is_shared: bool,
 }
 
 /// The response to a [`Fetch`].

@@ -26,7 +26,7 @@ use lictor_catalog::{
 use lictor_gossip::{Pool, PoolConfig};
 use lictor_http::{
     Access, Authenticators, CatalogCopies, ConnectionLimiter, ConsulMetrics, Context, Identity, KeyCopies, Limits,
-    Page, Profiler, Settings, Versions, bind, control, json::rows::InstanceRow, serve,
+    Page, Profiler, Settings, SharedReads, Versions, bind, control, json::rows::InstanceRow, serve,
 };
 use lictor_telemetry::monitor::Monitor;
 use tokio::runtime::Runtime;
@@ -92,6 +92,32 @@ fn catalog() -> State {
     state
 }
 
+fn http_settings() -> Settings {
+    let identity = Identity {
+        datacenter: "dc1".into(),
+        node_name: "bench".into(),
+        node_id: Uuid::from_u128(1),
+        server_address: None,
+    };
+    Settings {
+        identity,
+        versions: Versions { api_level: "1.10.12".into(), own: "0".into() },
+        discovery_max_stale: Duration::from_secs(3600),
+        protection: None,
+        serf_lan_port: 8301,
+        serf_wan_port: 8302,
+        limits: Limits::default(),
+        access: Access::default(),
+        page: Page::default(),
+        dns: ("consul".into(), 8600),
+        debug: false,
+        data_dir: None,
+        token_dir: None,
+        consul_metrics: ConsulMetrics::default(),
+        shown: serde_json::Map::new(),
+    }
+}
+
 async fn interface(reader: Reader, tasks: &Tasks) -> SocketAddr {
     let node = Node { name: "bench".into(), address: "127.0.0.1".into(), ..Node::default() };
     let settings = AgentSettings {
@@ -109,29 +135,7 @@ async fn interface(reader: Reader, tasks: &Tasks) -> SocketAddr {
     let agent = Agent::new(settings, reader.clone(), backend.clone(), authority.clone());
     let loopback = "127.0.0.1:0".parse().expect("an address");
     let members = Pool::start(PoolConfig::new("bench", loopback), tasks).await.expect("a pool of one");
-    let identity = Identity {
-        datacenter: "dc1".into(),
-        node_name: "bench".into(),
-        node_id: Uuid::from_u128(1),
-        server_address: None,
-    };
-    let settings = Settings {
-        identity,
-        versions: Versions { api_level: "1.10.12".into(), own: "0".into() },
-        discovery_max_stale: Duration::from_secs(3600),
-        protection: None,
-        serf_lan_port: 8301,
-        serf_wan_port: 8302,
-        limits: Limits::default(),
-        access: Access::default(),
-        page: Page::default(),
-        dns: ("consul".into(), 8600),
-        debug: false,
-        data_dir: None,
-        token_dir: None,
-        consul_metrics: ConsulMetrics::default(),
-        shown: serde_json::Map::new(),
-    };
+    let settings = http_settings();
     let events = Events::start(&members, &agent, tasks);
     let (control, _) = control::channel();
     let monitor = Monitor::default();
@@ -151,6 +155,7 @@ async fn interface(reader: Reader, tasks: &Tasks) -> SocketAddr {
         monitor,
         copies,
         key_copies: KeyCopies::new(tasks.clone()),
+        shared_reads: SharedReads::new(tasks.clone()),
         answers,
         authority,
         authenticators: Authenticators::default(),

@@ -32,6 +32,7 @@ use super::{
     remote_copies::CatalogCopies,
     response_cache::ResponseCache,
     route::{Origin, Request},
+    shared_reads::SharedReads,
 };
 use crate::{audit::Audit, control::Control};
 
@@ -122,6 +123,8 @@ pub struct Context {
     pub guests: Arc<ConnectionLimiter>,
     /// Copies of the keys that clients read repeatedly.
     pub key_copies: KeyCopies,
+    /// The forwarded reads in progress.
+    pub shared_reads: SharedReads,
     /// The response cache, shared by all listeners of this node.
     pub answers: Arc<ResponseCache>,
     /// Authorizes requests.

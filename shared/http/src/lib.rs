@@ -10,6 +10,7 @@
 //! - `local_calls` gives access without a connection. `remote` forwards requests to a server, for data that this node
 //!   does not hold, and to other datacenters. `failover` does that for prepared queries, `remote_copies` caches
 //!   services of other datacenters, and `translate` replaces addresses in their responses.
+//! - `shared_reads` merges identical forwarded reads, and `key_copies` answers stale reads of keys without a server.
 //! - `page` serves the web page, `changes` notifies it, and `openapi` describes the endpoints.
 //!
 //! A handler never waits for a network response with catalog data. At most, it asks the servers for an index
@@ -64,6 +65,7 @@ mod remote_copies;
 mod response_cache;
 mod route;
 mod session;
+mod shared_reads;
 mod snapshot;
 mod socket;
 mod spans;
@@ -91,5 +93,6 @@ pub use self::{
     remote::Interface,
     remote_copies::{CatalogCopies, MAX_COPIES, RemoteService},
     response_cache::{ResponseCache, evict_unused_periodically},
+    shared_reads::SharedReads,
     socket::{BindError, Listener, Ownership, UnixSocket, bind, bind_path},
 };

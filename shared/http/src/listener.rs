@@ -40,6 +40,7 @@ use super::{
     path_redirect, profile,
     read::again,
     route::{self, Found, Origin, Request, Router},
+    shared_reads::SharedRead,
     socket::{Listener, Stream},
     spans,
     timeout_stream::{RequestPhase, ResponseBody, TimeoutStream, Timeouts},
@@ -275,10 +276,17 @@ impl Server {
                 route::count_unknown(failure.status());
                 failure.into()
             }
-            Ok(()) => match self.known(&head, &body, began) {
-                Some(answer) => answer,
-                None => span.around(self.find_out(head, body, peer, began)).await,
-            },
+            Ok(()) => {
+                if let Some(answer) = self.cached_response(&head, &body, began) {
+                    answer
+                } else if let Some(read) = self.shared_read(&head, &body, peer) {
+                    let answered = span.around(read.answer()).await;
+                    conclude(answered, read.endpoint(), (&head.method, head.uri.path()), peer, began)
+                } else {
+                    // Boxed, so that the two cases above do not copy its large future.
+                    span.around(Box::pin(self.dispatch(head, body, peer, began))).await
+                }
+            }
         };
         if let (Some(audit), Some(audited)) = (&self.context.audit, audited) {
             audited.record(audit, answer.status());
@@ -312,18 +320,14 @@ impl Server {
     }
 
     /// Returns a cached response for the same request and the same permissions, if it can be repeated.
-    fn known(&self, head: &Parts, body: &Incoming, began: Instant) -> Option<Answer> {
-        if head.method != Method::GET || !body.is_end_stream() {
-            return None;
-        }
-        let text = head.uri.path_and_query()?.as_str();
+    fn cached_response(&self, head: &Parts, body: &Incoming, began: Instant) -> Option<Answer> {
+        let text = target_of_read(head, body)?;
         let authority = &self.context.authority;
         let target = if authority.is_enabled() {
             if text.contains(TOKEN_PARAMETER) {
                 return None;
             }
-            let token = Credential::new(Caller::token_in(&head.headers)).or(&authority.own().default);
-            let known = authority.identify(&token).ok()?;
+            let known = authority.identify(&self.token_in_headers(head)).ok()?;
             self.context.answers.target(known.rights.fingerprint(), text)?
         } else {
             self.context.answers.target(&[], text)?
@@ -333,7 +337,20 @@ impl Server {
         Some(answer)
     }
 
-    async fn find_out(&self, head: Parts, body: Incoming, peer: Option<IpAddr>, began: Instant) -> Answer {
+    /// Joins an identical read of keys that is being forwarded to a server.
+    fn shared_read(&self, head: &Parts, body: &Incoming, peer: Option<IpAddr>) -> Option<SharedRead> {
+        let target = target_of_read(head, body).filter(|target| !target.contains(TOKEN_PARAMETER))?;
+        let read = self.context.shared_reads.join_key_read(target, || self.token_in_headers(head))?;
+        // A watch of this agent may have started a read that is blocked for clients.
+        self.context.settings.access.check(&head.method, head.uri.path(), peer).ok().and(Some(read))
+    }
+
+    /// The token in the headers, or else the node's default token.
+    fn token_in_headers(&self, head: &Parts) -> Credential {
+        Credential::new(Caller::token_in(&head.headers)).or(&self.context.authority.own().default)
+    }
+
+    async fn dispatch(&self, head: Parts, body: Incoming, peer: Option<IpAddr>, began: Instant) -> Answer {
         let path = head.uri.path();
         if let Err(failure) = self.context.settings.access.check(&head.method, path, peer) {
             return failure.into();
@@ -382,13 +399,8 @@ impl Server {
         // Release the connection's buffer of 8 kB, because a request may wait for minutes.
         drop(head);
         let (place, asked) = (found.place, (method.clone(), target.clone()));
-        let answer = self.handle(found, method, target, query, body, caller).await;
-        let answer = answer.unwrap_or_else(|failure| {
-            log_failure(&asked.0, &asked.1, peer, &failure);
-            failure.into()
-        });
-        route::count(place, &answer, began);
-        answer
+        let answered = self.handle(found, method, target, query, body, caller).await;
+        conclude(answered, place, (&asked.0, &asked.1), peer, began)
     }
 
     async fn handle(
@@ -441,6 +453,26 @@ impl Server {
         let receiving = self.context.guests.receive(body, self.context.settings.limits.body_bytes());
         tokio::time::timeout(BODY_LIMIT, receiving).await.map_err(|_| Failure::TooSlow)?
     }
+}
+
+/// The path and query string of a GET request without a body.
+fn target_of_read<'a>(head: &'a Parts, body: &Incoming) -> Option<&'a str> {
+    let is_read = head.method == Method::GET && body.is_end_stream();
+    head.uri.path_and_query().filter(|_| is_read).map(PathAndQuery::as_str)
+}
+
+/// Turns the result of an endpoint into a response, which is counted, and logged if it is a failure.
+fn conclude(
+    answered: Result<Answer, Failure>,
+    endpoint: usize,
+    (method, target): (&Method, &str),
+    peer: Option<IpAddr>,
+    began: Instant,
+) -> Answer {
+    let answer =
+        answered.inspect_err(|failure| log_failure(method, target, peer, failure)).unwrap_or_else(Answer::from);
+    route::count(endpoint, &answer, began);
+    answer
 }
 
 /// Logs a failed request. Requests for missing objects and for exceeded limits are frequent and not logged. The query

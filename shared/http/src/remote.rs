@@ -162,10 +162,12 @@ async fn ask(context: &Context, request: &Request, fetch: Fetch) -> Result<Answe
         token: request.token.clone(),
         any_server: fetch.any_server || matches!(options.mode, Mode::Stale(_) | Mode::Cached),
         limit: wait + limit,
-        // A blocking query is not shared: a caller may give up, and the others would wait for the next one.
-        is_shared: request.method == Method::GET && fetch.datacenter.is_empty() && wait.is_zero(),
         ..fetch
     };
+    // A blocking query is not shared: a caller may give up, and the others would wait for the next one.
+    if request.method == Method::GET && fetch.datacenter.is_empty() && wait.is_zero() {
+        return context.shared_reads.join_or_start(&context.backend, request.endpoint, fetch).answer().await;
+    }
     let fetched = tokio::select! {
         fetched = context.backend.fetch(fetch) => fetched?,
         () = request.stopping.cancelled() => return Err(Failure::Rejected("this node is stopping".into())),

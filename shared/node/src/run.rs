@@ -193,6 +193,7 @@ async fn start<R: Role>(
         copies,
         guests: Arc::new(lictor_http::ConnectionLimiter::new(&config.http_limits)),
         key_copies: lictor_http::KeyCopies::new(tasks.clone()),
+        shared_reads: lictor_http::SharedReads::new(tasks.clone()),
         answers: Arc::default(),
         authority: authority.clone(),
         authenticators: lictor_http::Authenticators::default(),
@@ -201,13 +202,23 @@ async fn start<R: Role>(
     });
     interface.open(context.clone(), tasks.stopping());
     metric_sinks::start(&config.telemetry, &context, &tasks);
-    let inside = lictor_http::HttpInterface::new(context.clone(), tasks.stopping());
-    let mut watches = Watches::new(inside, agent.outbound(), tasks.clone());
-    watches.set(&config.watches);
+    let watches = start_watches(&config, &context, &tasks);
     sockets.serve(&config, context, &reader, &tasks);
     joining.into_iter().for_each(|pool| pool.retry(&tasks));
     let started = config.clone();
     Ok(Running { flags, started, config, level, role, tls, authority, pool, wan, agent, watches, tasks, agent_tasks })
+}
+
+/// Starts the watches of the configuration.
+fn start_watches(
+    config: &Config,
+    context: &Arc<lictor_http::Context>,
+    tasks: &Tasks,
+) -> Watches<lictor_http::HttpInterface> {
+    let interface = lictor_http::HttpInterface::new(context.clone(), tasks.stopping());
+    let mut watches = Watches::new(interface, context.agent.outbound(), tasks.clone());
+    watches.set(&config.watches);
+    watches
 }
 
 /// Gets what the servers issue to this node, and applies the settings.

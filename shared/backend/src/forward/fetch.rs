@@ -41,11 +41,6 @@ impl<S: Servers> Forward<S> {
             false => Some(permit(&self.fetches_abroad, MAX_FETCHES_ABROAD)?),
         };
         let _permit = permit(&self.fetches, MAX_FETCHES)?;
-        if fetch.is_shared
-            && let Some(fetched) = self.shared_fetches.fetch(&fetch).await?
-        {
-            return Ok(Response::Fetched(fetched));
-        }
         let fetch = Fetch { any_server: fetch.any_server || !is_local, ..fetch };
         self.route.send(&mut Request::Fetch(fetch), &Credential::none()).await
     }

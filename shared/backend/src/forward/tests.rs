@@ -2,7 +2,6 @@
 
 use std::{collections::VecDeque, ops::Deref, sync::Mutex, time::Duration};
 
-use futures_util::future::join_all;
 use lictor_acl::Credential;
 use lictor_catalog::{
     command::{Command, Deregistration, Outcome, Written},
@@ -194,26 +193,6 @@ async fn unanswered_request_is_sent_to_another_server() {
     forward.fetch(fetch(true)).await.unwrap();
     let servers = asked(&forward);
     assert!(servers.len() == 2 && servers[0] != servers[1], "{servers:?}");
-}
-
-#[tokio::test]
-async fn identical_reads_share_a_request() {
-    let forward = forward(Some("a"), &["a"], vec![Ok(1), Ok(1), Ok(1)]);
-    let fetch = |path: &str, token: &str| Fetch {
-        path_and_query: path.into(),
-        token: Credential::new(token),
-        limit: Duration::from_secs(5),
-        is_shared: true,
-        ..Fetch::default()
-    };
-    let same = (0..50).map(|_| forward.fetch(fetch("/v1/kv/a", "secret")));
-    for fetched in join_all(same).await {
-        assert_eq!(fetched.unwrap().body, "a");
-    }
-    assert_eq!(asked(&forward).len(), 1);
-    let others = [fetch("/v1/kv/a", "other secret"), fetch("/v1/kv/b", "secret")];
-    assert!(join_all(others.map(|fetch| forward.fetch(fetch))).await.iter().all(Result::is_ok));
-    assert_eq!(asked(&forward).len(), 2, "other callers and other keys have their own");
 }
 
 #[tokio::test]

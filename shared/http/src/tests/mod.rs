@@ -19,6 +19,7 @@ mod remote_copies;
 mod response_cache;
 mod rights;
 mod robustness;
+mod shared_reads;
 
 use std::{
     net::SocketAddr,
@@ -199,6 +200,7 @@ impl TestServer {
             monitor: monitor.clone(),
             copies,
             key_copies: KeyCopies::new(tasks.clone()),
+            shared_reads: SharedReads::new(tasks.clone()),
             answers: Arc::default(),
             authority: backend.authority(),
             authenticators: Authenticators::default(),

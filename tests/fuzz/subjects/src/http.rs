@@ -22,7 +22,7 @@ use lictor_catalog::{
 use lictor_gossip::{Pool, PoolConfig};
 use lictor_http::{
     Access, Authenticators, CatalogCopies, ConnectionLimiter, ConsulMetrics, Context, Identity, KeyCopies, Limits,
-    Page, Profiler, Settings, Versions, bind, control, serve,
+    Page, Profiler, Settings, SharedReads, Versions, bind, control, serve,
 };
 use lictor_telemetry::monitor::Monitor;
 use tokio::runtime::Runtime;
@@ -149,6 +149,7 @@ async fn start(reader: Reader, tasks: &Tasks) -> SocketAddr {
         monitor: Monitor::default(),
         guests: Arc::new(ConnectionLimiter::new(&limits)),
         key_copies: KeyCopies::new(tasks.clone()),
+        shared_reads: SharedReads::new(tasks.clone()),
         answers: Arc::default(),
         authority,
         authenticators: Authenticators::default(),

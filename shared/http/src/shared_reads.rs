@@ -1,0 +1,136 @@
+//! Concurrent identical reads that a server answers share one request, and the compressed form of its response.
+//!
+//! A caller never gets the response to a request that was sent before its call (`coalesce`), so reads stay linearizable.
+//! Only callers with the same token share a request. The server checks that token each time.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+};
+
+use lictor_acl::Credential;
+use lictor_backend::{
+    Backend, BackendError, Fetch,
+    coalesce::{Coalesce, Question},
+};
+use lictor_base::tasks::Tasks;
+
+use super::{Failure, answer::Answer};
+
+const KEYS_PATH: &str = "/v1/kv/";
+
+/// The shared reads in progress.
+pub struct SharedReads {
+    tasks: Tasks,
+    in_progress: Arc<InProgress>,
+}
+
+/// A read removes its entry when its last caller has left.
+type InProgress = Mutex<HashMap<ReadKey, Weak<Coalesce<ForwardedRead>>>>;
+
+/// The path with the query string, and the secret of the token.
+type ReadKey = (String, String);
+
+fn read_key(target: &str, token: &Credential) -> ReadKey {
+    (target.to_owned(), token.expose().to_owned())
+}
+
+impl SharedReads {
+    /// Creates an empty set of reads, whose requests run in tasks of this group.
+    #[must_use]
+    pub fn new(tasks: Tasks) -> Self {
+        Self { tasks, in_progress: Arc::default() }
+    }
+
+    /// Joins an identical read, or starts a new one. `endpoint` is an index in the table of endpoints.
+    pub(super) fn join_or_start(&self, backend: &Arc<dyn Backend>, endpoint: usize, fetch: Fetch) -> SharedRead {
+        let mut in_progress = lock(&self.in_progress);
+        let entry = in_progress.entry(read_key(&fetch.path_and_query, &fetch.token)).or_default();
+        let read = entry.upgrade().unwrap_or_else(|| {
+            let (backend, in_progress) = (backend.clone(), self.in_progress.clone());
+            Coalesce::new(ForwardedRead { backend, fetch, endpoint, in_progress }, self.tasks.clone())
+        });
+        *entry = Arc::downgrade(&read);
+        SharedRead(read)
+    }
+
+    /// Joins a read of keys without parsing the request, because its handler would only forward it. Stale reads are
+    /// excluded: a copy may answer them (`key_copies`).
+    pub(super) fn join_key_read(&self, target: &str, token: impl FnOnce() -> Credential) -> Option<SharedRead> {
+        let key = target.starts_with(KEYS_PATH).then(|| read_key(target, &token()))?;
+        let read = lock(&self.in_progress).get(&key)?.upgrade()?;
+        (!read.question().fetch.any_server).then_some(SharedRead(read))
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_empty(&self) -> bool {
+        lock(&self.in_progress).is_empty()
+    }
+}
+
+/// One caller's handle to a shared read.
+pub(super) struct SharedRead(Arc<Coalesce<ForwardedRead>>);
+
+impl SharedRead {
+    /// The index of the read's endpoint in the table.
+    pub fn endpoint(&self) -> usize {
+        self.0.question().endpoint
+    }
+
+    /// Waits for the response to the next request.
+    pub async fn answer(&self) -> Result<Answer, Failure> {
+        let response = self.0.ask().await.ok_or_else(|| Failure::Rejected("this node is stopping".into()))??;
+        match response.copy_or_take() {
+            Some(answer) => Ok(answer),
+            None => Ok(Box::pin(self.0.question().send()).await?),
+        }
+    }
+}
+
+struct ForwardedRead {
+    backend: Arc<dyn Backend>,
+    fetch: Fetch,
+    endpoint: usize,
+    in_progress: Arc<InProgress>,
+}
+
+impl ForwardedRead {
+    async fn send(&self) -> Result<Answer, BackendError> {
+        self.backend.fetch(self.fetch.clone()).await.map(Answer::from)
+    }
+}
+
+impl Question for ForwardedRead {
+    type Answer = Result<Arc<SharedResponse>, BackendError>;
+    const NAME: &'static str = "fetch.round";
+
+    async fn ask(&self) -> Self::Answer {
+        self.send().await.map(|answer| Arc::new(SharedResponse(Mutex::new(Some(answer)))))
+    }
+}
+
+impl Drop for ForwardedRead {
+    fn drop(&mut self) {
+        let key = read_key(&self.fetch.path_and_query, &self.fetch.token);
+        let mut in_progress = lock(&self.in_progress);
+        // A new read may already have replaced the entry.
+        if in_progress.get(&key).is_some_and(|read| read.strong_count() == 0) {
+            in_progress.remove(&key);
+        }
+    }
+}
+
+struct SharedResponse(Mutex<Option<Answer>>);
+
+impl SharedResponse {
+    /// A long response is streamed and cannot be copied. The first caller takes it, and the others get `None`.
+    fn copy_or_take(&self) -> Option<Answer> {
+        let mut answer = lock(&self.0);
+        answer.as_ref()?.again().or_else(|| answer.take())
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // Every update under these locks is complete, so a poisoned lock still guards consistent data.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
