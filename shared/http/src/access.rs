@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
-use lictor_base::network::Network;
+use lictor_base::{network::Network, query::decode_path};
 
 use super::Failure;
 
@@ -27,7 +27,7 @@ impl Access {
     /// # Errors
     /// 403, with Consul's message.
     pub fn check(&self, method: &Method, path: &str, peer: Option<IpAddr>) -> Result<(), Failure> {
-        if self.blocked.iter().any(|prefix| path.starts_with(prefix.as_str())) {
+        if self.is_blocked(path) {
             return Err(Failure::Forbidden("Endpoint is blocked by agent configuration"));
         }
         let reads = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
@@ -37,6 +37,12 @@ impl Access {
         } else {
             Err(Failure::Forbidden("Access is restricted"))
         }
+    }
+
+    /// Handlers decode the path, so a percent-encoded spelling must be blocked too.
+    fn is_blocked(&self, path: &str) -> bool {
+        let has_prefix = |path: &str| self.blocked.iter().any(|prefix| path.starts_with(prefix.as_str()));
+        !self.blocked.is_empty() && (has_prefix(path) || has_prefix(&decode_path(path)))
     }
 
     /// Adds the configured headers.
@@ -54,7 +60,7 @@ mod tests {
     #[test]
     fn access_restrictions_by_client() {
         let access = Access {
-            blocked: vec!["/v1/agent/monitor".into()],
+            blocked: vec!["/v1/agent/monitor".into(), "/v1/kv/secret/".into()],
             write_from: vec!["10.0.0.0/8".parse().unwrap()],
             response_headers: Vec::new(),
             ..Access::default()
@@ -62,6 +68,8 @@ mod tests {
         let (near, far) = (Some([10, 0, 0, 1].into()), Some([192, 168, 0, 1].into()));
         for (method, path, peer, allowed) in [
             (Method::GET, "/v1/agent/monitor", near, false),
+            (Method::GET, "/v1/kv/%73ecret%2Fa", near, false),
+            (Method::GET, "/v1/kv/%73hared/a", near, true),
             (Method::GET, "/v1/agent/self", far, true),
             (Method::GET, "/v1/agent/self", None, true),
             (Method::PUT, "/v1/agent/reload", near, true),
