@@ -4,7 +4,7 @@
 //! heartbeats. For each changed topic, it sends the difference between the state that the subscriber has and the current
 //! one. So a subscriber that does not read costs nothing but its last state, and later gets all changes at once.
 //!
-//! A subscriber that returns names the indexes of its copies, and gets only what has changed since. If it is ahead of this
+//! A subscriber that returns names the indexes of its copies, and gets only the changed topics. If it is ahead of this
 //! server, it gets heartbeats until the server has caught up. If its copies are from another cluster, it gets everything.
 
 use std::{
@@ -64,15 +64,15 @@ pub(super) fn start(
     inner: Arc<Inner>,
     first: &SubscribeRequest,
     requests: Streaming<SubscribeRequest>,
-    shown: Option<Credential>,
-    held: WatcherEntry,
+    token: Option<Credential>,
+    registration: WatcherEntry,
 ) -> Result<SubscribeStream, Status> {
     let (sender, events) = mpsc::channel(QUEUED_MESSAGES);
     let (stopping, tasks) = (inner.tasks.stopping(), inner.tasks.clone());
     let begin = first.begin.clone().unwrap_or_default();
     let span = debug_span!("subscriptions", node = begin.node, resume = begin.resume_index);
     let mut subscriber = Subscriber {
-        shown,
+        token,
         requests,
         executed_requests: 0,
         sender: sender.clone(),
@@ -82,18 +82,18 @@ pub(super) fn start(
         prefixes: first.service_prefixes.iter().take(MAX_PREFIXES).cloned().collect(),
         incremental_nodes: first.incremental_nodes,
         cluster: Some(begin.server_ids),
-        resume: Index(begin.resume_index),
+        resume_index: Index(begin.resume_index),
         sent: None,
-        told: Index(0),
-        reach: Index(0),
-        beat: Instant::now(),
-        progress: Instant::now(),
+        sent_index: Index(0),
+        wanted_index: Index(0),
+        heartbeat_at: Instant::now(),
+        progress_at: Instant::now(),
         node: begin.node,
         inner,
     };
     [Topic::Queries, Topic::Access].into_iter().for_each(|topic| subscriber.tracker.add(topic));
-    subscriber.take(first)?;
-    let life = async move {
+    subscriber.execute(first)?;
+    let task = async move {
         let _counted = WATCH_STREAMS.hold();
         if let Some(Err(ended)) = stopping.run_until_cancelled(subscriber.run()).await {
             debug!(%ended, "subscriptions ended");
@@ -102,9 +102,9 @@ pub(super) fn start(
                 let _ = sender.send(Err(status)).await;
             }
         }
-        drop(held);
+        drop(registration);
     };
-    tasks.spawn_short(life.instrument(span));
+    tasks.spawn_short(task.instrument(span));
     Ok(ReceiverStream::new(events))
 }
 
@@ -112,15 +112,15 @@ struct Subscriber {
     inner: Arc<Inner>,
     /// The subscriber's node, and its token if it was admitted by one.
     node: String,
-    shown: Option<Credential>,
+    token: Option<Credential>,
     requests: Streaming<SubscribeRequest>,
     executed_requests: u64,
     sender: mpsc::Sender<Result<SubscribeEvent, Status>>,
-    /// The subscribed topics, and those of the tables that every node has.
+    /// The subscribed topics, and those of the common tables.
     tracker: ChangeTracker,
     /// The topics that were subscribed to after `sent`, with the index of the subscriber's copy; 0: it has none.
     added: BTreeMap<Topic, Index>,
-    /// The index of the subscriber's copy of the tables that every node has, from an earlier stream.
+    /// The index of the subscriber's copy of the common tables, from an earlier stream.
     common_index: Index,
     prefixes: Vec<String>,
     /// Whether the subscriber can apply changes of a node. Earlier versions need the whole node each time.
@@ -128,38 +128,37 @@ struct Subscriber {
     /// The Raft IDs of the cluster that the subscriber's copies came from, until they have been compared.
     cluster: Option<Vec<u64>>,
     /// The index of the subscriber's copies at the start of the stream. It never gets anything older.
-    resume: Index,
+    resume_index: Index,
     /// The state from which the subscriber has all subscribed topics.
     sent: Option<Arc<State>>,
-    /// The last index sent.
-    told: Index,
+    /// The last index in a message; 0 before the first one.
+    sent_index: Index,
     /// The index that the subscriber has asked for.
-    reach: Index,
+    wanted_index: Index,
     /// The time of the next heartbeat.
-    beat: Instant,
+    heartbeat_at: Instant,
     /// The time of the next message with an index, even if nothing has changed.
-    progress: Instant,
+    progress_at: Instant,
 }
 
 impl Subscriber {
     async fn run(mut self) -> Result<std::convert::Infallible, Ended> {
         loop {
             self.send_changes().await?;
-            let next = if self.told == Index(0) { Instant::now() + START_PAUSE } else { self.beat };
+            let next = if self.sent_index == Index(0) { Instant::now() + START_PAUSE } else { self.heartbeat_at };
             tokio::select! {
                 request = self.requests.message() => match request {
-                    Ok(Some(request)) => self.take(&request)?,
+                    Ok(Some(request)) => self.execute(&request)?,
                     Ok(None) | Err(_) => return Err(Ended::Gone),
                 },
                 () = self.tracker.changed() => {}
-                () = self.inner.reader.reach(self.reach), if self.reach > self.told && self.told > Index(0) => {}
+                () = self.inner.reader.reach(self.wanted_index), if self.wanted_index > self.sent_index && self.sent_index > Index(0) => {}
                 () = sleep_until(next) => {}
             }
         }
     }
 
-    /// Executes a request.
-    fn take(&mut self, request: &SubscribeRequest) -> Result<(), Status> {
+    fn execute(&mut self, request: &SubscribeRequest) -> Result<(), Status> {
         let topic = |subscription: &Subscription| {
             subscription.topic().map_err(|error| Status::invalid_argument(error.to_string()))
         };
@@ -171,7 +170,7 @@ impl Subscriber {
         for subscription in &request.subscribe {
             self.subscribe(topic(subscription)?, Index(subscription.index))?;
         }
-        self.reach = self.reach.max(Index(request.reach_index));
+        self.wanted_index = self.wanted_index.max(Index(request.reach_index));
         self.executed_requests += 1;
         Ok(())
     }
@@ -208,20 +207,20 @@ impl Subscriber {
                 return false;
             }
             if !ours.iter().any(|id| theirs.contains(id)) {
-                (self.resume, self.common_index) = (Index(0), Index(0));
+                (self.resume_index, self.common_index) = (Index(0), Index(0));
                 self.added.values_mut().for_each(|index| *index = Index(0));
             }
             self.cluster = None;
         }
-        state.index() > Index(0) && state.index() >= self.resume
+        state.index() > Index(0) && state.index() >= self.resume_index
     }
 
-    /// Sends what has changed since the last call, and a heartbeat if it is due.
+    /// Sends the changes since the last call, and a heartbeat if it is due.
     async fn send_changes(&mut self) -> Result<(), Ended> {
         let (state, now) = (self.inner.reader.base(), Instant::now());
         let has_caught_up = self.has_caught_up(&state);
         let mut event = SubscribeEvent::default();
-        if now >= self.beat || (has_caught_up && self.sent.is_none()) {
+        if now >= self.heartbeat_at || (has_caught_up && self.sent.is_none()) {
             event.heartbeat = Some(self.heartbeat()?);
             self.subscribe_by_prefix(&state)?;
         }
@@ -229,10 +228,10 @@ impl Subscriber {
             // After the last subscription, so that every change is either in this state or tracked.
             let (state, changed) = self.tracker.take();
             let has_parts = self.add_parts(&mut event, &state, changed).await?;
-            let has_reached = self.reach > self.told && state.index() >= self.reach;
-            if has_parts || has_reached || now >= self.progress {
+            let has_reached = self.wanted_index > self.sent_index && state.index() >= self.wanted_index;
+            if has_parts || has_reached || now >= self.progress_at {
                 (event.index, event.indexes) = (state.index().0, Some(state.indexes().into()));
-                (self.told, self.progress) = (state.index(), now + PROGRESS);
+                (self.sent_index, self.progress_at) = (state.index(), now + PROGRESS);
             }
             self.sent = Some(state);
         }
@@ -241,14 +240,14 @@ impl Subscriber {
 
     /// The heartbeat that is due. Fails if the subscriber's token is no longer valid.
     fn heartbeat(&mut self) -> Result<Heartbeat, Ended> {
-        if let Some(shown) = &self.shown {
-            self.inner.executor.authority.authorize_node(shown, &self.node)?;
+        if let Some(token) = &self.token {
+            self.inner.executor.authority.authorize_node(token, &self.node)?;
         }
-        self.beat = next_heartbeat();
+        self.heartbeat_at = next_heartbeat();
         Ok(self.inner.heartbeat())
     }
 
-    /// Adds what the subscriber lacks of `state` to a message. Returns whether it lacked anything.
+    /// Adds the changed and newly subscribed topics to a message. Returns whether there were any.
     async fn add_parts(
         &mut self,
         event: &mut SubscribeEvent,
@@ -293,7 +292,7 @@ impl Subscriber {
     ) -> Result<T, Ended> {
         let mut work = pin!(work);
         loop {
-            if let Ok(result) = timeout_at(self.beat, &mut work).await {
+            if let Ok(result) = timeout_at(self.heartbeat_at, &mut work).await {
                 return Ok(result);
             }
             event.heartbeat = Some(self.heartbeat()?);
@@ -304,7 +303,7 @@ impl Subscriber {
         }
     }
 
-    /// What the subscriber lacks of the tables that every node has.
+    /// The changes of the common tables.
     fn common_part(&self, state: &State) -> Option<Part> {
         let has_all = self.sent.is_none() && self.common_index == state.common_index();
         state.common_part(if has_all { Some(state) } else { self.sent.as_deref() }).map(Part::Common)
