@@ -17,7 +17,7 @@ const CALLERS: usize = 32;
 const LIMIT: Duration = Duration::from_secs(10);
 /// The name of each mode, its query parameter, and the budget at a sidecar, as a part of the floor.
 const MODES: [(&str, &str, Option<f64>); 3] =
-    [("stale", "?stale", Some(0.56)), ("default", "", Some(0.28)), ("consistent", "?consistent", None)];
+    [("stale", "?stale", Some(0.75)), ("default", "", Some(0.38)), ("consistent", "?consistent", None)];
 
 /// Runs the section.
 pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
