@@ -79,8 +79,6 @@ const REFUSAL_LIMIT: Duration = Duration::from_millis(100);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-/// Indicates a token in a query string.
-const TOKEN_PARAMETER: &str = "token=";
 const TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
 const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
 
@@ -324,7 +322,7 @@ impl Server {
         let text = target_of_read(head, body)?;
         let authority = &self.context.authority;
         let target = if authority.is_enabled() {
-            if text.contains(TOKEN_PARAMETER) {
+            if may_have_token_parameter(head) {
                 return None;
             }
             let known = authority.identify(&self.token_in_headers(head)).ok()?;
@@ -339,7 +337,7 @@ impl Server {
 
     /// Joins an identical read of keys that is being forwarded to a server.
     fn shared_read(&self, head: &Parts, body: &Incoming, peer: Option<IpAddr>) -> Option<SharedRead> {
-        let target = target_of_read(head, body).filter(|target| !target.contains(TOKEN_PARAMETER))?;
+        let target = target_of_read(head, body).filter(|_| !may_have_token_parameter(head))?;
         let read = self.context.shared_reads.join_key_read(target, || self.token_in_headers(head))?;
         // A watch of this agent may have started a read that is blocked for clients.
         self.context.settings.access.check(&head.method, head.uri.path(), peer).ok().and(Some(read))
@@ -459,6 +457,12 @@ impl Server {
 fn target_of_read<'a>(head: &'a Parts, body: &Incoming) -> Option<&'a str> {
     let is_read = head.method == Method::GET && body.is_end_stream();
     head.uri.path_and_query().filter(|_| is_read).map(PathAndQuery::as_str)
+}
+
+/// Whether the query string may contain a token, also under a percent-encoded name.
+fn may_have_token_parameter(head: &Parts) -> bool {
+    let pairs = head.uri.query().unwrap_or_default().split('&');
+    pairs.filter_map(|pair| pair.split_once('=')).any(|(name, _)| name == "token" || name.contains('%'))
 }
 
 /// Turns the result of an endpoint into a response, which is counted, and logged if it is a failure.

@@ -5,7 +5,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use lictor_acl::Credential;
@@ -14,6 +17,7 @@ use lictor_backend::{
     coalesce::{Coalesce, Question},
 };
 use lictor_base::tasks::Tasks;
+use tokio_util::sync::CancellationToken;
 
 use super::{Failure, answer::Answer};
 
@@ -47,8 +51,15 @@ impl SharedReads {
         let mut in_progress = lock(&self.in_progress);
         let entry = in_progress.entry(read_key(&fetch.path_and_query, &fetch.token)).or_default();
         let read = entry.upgrade().unwrap_or_else(|| {
-            let (backend, in_progress) = (backend.clone(), self.in_progress.clone());
-            Coalesce::new(ForwardedRead { backend, fetch, endpoint, in_progress }, self.tasks.clone())
+            let read = ForwardedRead {
+                backend: backend.clone(),
+                fetch,
+                endpoint,
+                is_streamed: AtomicBool::new(false),
+                stopping: self.tasks.stopping(),
+                in_progress: self.in_progress.clone(),
+            };
+            Coalesce::new(read, self.tasks.clone())
         });
         *entry = Arc::downgrade(&read);
         SharedRead(read)
@@ -77,13 +88,15 @@ impl SharedRead {
         self.0.question().endpoint
     }
 
-    /// Waits for the response to the next request.
+    /// Waits for the response to the next shared request, or sends a separate one if the response is streamed.
     pub async fn answer(&self) -> Result<Answer, Failure> {
-        let response = self.0.ask().await.ok_or_else(|| Failure::Rejected("this node is stopping".into()))??;
-        match response.copy_or_take() {
-            Some(answer) => Ok(answer),
-            None => Ok(Box::pin(self.0.question().send()).await?),
+        let (read, stopped) = (self.0.question(), || Failure::Rejected("this node is stopping".into()));
+        if !read.is_streamed.load(Relaxed)
+            && let Some(answer) = self.0.ask().await.ok_or_else(stopped)??.copy_or_take()
+        {
+            return Ok(answer);
         }
+        Ok(Box::pin(read.stopping.run_until_cancelled(read.send())).await.ok_or_else(stopped)??)
     }
 }
 
@@ -91,12 +104,17 @@ struct ForwardedRead {
     backend: Arc<dyn Backend>,
     fetch: Fetch,
     endpoint: usize,
+    /// Whether the last response was too long to be shared.
+    is_streamed: AtomicBool,
+    stopping: CancellationToken,
     in_progress: Arc<InProgress>,
 }
 
 impl ForwardedRead {
     async fn send(&self) -> Result<Answer, BackendError> {
-        self.backend.fetch(self.fetch.clone()).await.map(Answer::from)
+        let fetched = self.backend.fetch(self.fetch.clone()).await?;
+        self.is_streamed.store(fetched.rest.is_some(), Relaxed);
+        Ok(fetched.into())
     }
 }
 

@@ -54,13 +54,14 @@ async fn streamed_response_is_requested_once_for_each_caller() {
 async fn joined_read_has_the_callers_token_and_the_current_value() {
     let server = server().await;
     let sidecar = sidecar(&server).await;
-    let with_token = "/v1/kv/a?raw&token=own";
-    let _held = [hold(&sidecar, PATH, "secret"), hold(&sidecar, with_token, "")];
+    let (with_token, encoded) = ("/v1/kv/a?raw&token=own", "/v1/kv/a?raw&%74oken=own");
+    let _held = [hold(&sidecar, PATH, "secret"), hold(&sidecar, with_token, ""), hold(&sidecar, encoded, "")];
     let reads = [
         (PATH, "secret", "secret", true),
         (PATH, "own", "own", false),
         (PATH, "", "", false),
         (with_token, "", "own", false),
+        (encoded, "", "own", false),
     ];
     for (value, (path, header, token, joins)) in reads.repeat(2).into_iter().enumerate() {
         server.send(Method::PUT, PATH, &value.to_string()).await;
