@@ -2,10 +2,13 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt, stream};
+use futures_util::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
 use lictor_acl::Credential;
 use lictor_catalog::{
-    command::{Command, QueryCommand, Registration},
+    command::{Command, Deregistration, QueryCommand, Registration},
     model::{Check, Index, Key, Node, PreparedQuery, Status},
     state::{Part, State, Topic},
     view::Reader,
@@ -14,7 +17,7 @@ use lictor_config::{CatalogCopy, CopyMode};
 use lictor_proto::{
     client::{Client, MAX_MESSAGE_BYTES, PROTOCOL_VERSION},
     decode_part,
-    internal::{SubscribeRequest, Subscription, WatchRequest},
+    internal::{SubscribeEvent, SubscribeRequest, Subscription, WatchRequest},
 };
 use lictor_sidecar::CopyLimits;
 use proptest::prelude::*;
@@ -113,15 +116,31 @@ async fn size_of_the_registry_decides_in_auto_mode() {
     assert!(!host.reader.load().is_partial());
     let waiting = host.reader.wait_for(&service("s7"));
     assert!(host.reader.load().covers(&service("s9")));
+    let reader = host.reader.clone();
+    let client = tokio::spawn(async move {
+        let (waiting, mut last) = (reader.wait_for(&service("s8")), Index(0));
+        loop {
+            let (next, state) = (waiting.next(), reader.load_full());
+            let index = state.index_of(&service("s8"));
+            assert!(index >= last && state.instances("s8").count() > 300, "a gap in the answers");
+            last = index;
+            next.await;
+        }
+    });
+    until("the client waits", || host.reader.is_waited_for(&service("s8"))).await;
     add(20_000, 20_001);
     until("used services are copied", || host.reader.load().is_partial()).await;
     assert_eq!(host.reader.load().instances("s7").count(), 400, "a client waits for its changes");
     assert_eq!(host.reader.load().instances("s9").count(), 400, "it was used before");
-    assert!(host.reader.load().instance_count() < 1000);
+    assert!(host.reader.load().instance_count() < 1400);
     let whole = host.reader.require_whole();
     until("everything is copied again", || host.reader.load().instance_count() == 20_001).await;
     drop((whole, waiting));
     until("used services are copied again", || host.reader.load().is_partial()).await;
+    (0..81).for_each(|n| _ = server.write(Command::Deregister(Deregistration::Node(format!("n{n}").into()))));
+    until("a small registry is copied whole", || host.reader.load().instance_count() == 15_951).await;
+    assert!(!client.is_finished());
+    client.abort();
     host.stop().await;
     server.stop().await;
 }
@@ -178,19 +197,28 @@ async fn copies_above_the_limit_are_evicted_unless_watched() {
     server.stop().await;
 }
 
+/// Opens a stream without a sidecar.
+async fn subscribe_to_node(
+    server: &Server,
+    name: &str,
+    incremental_nodes: bool,
+) -> BoxStream<'static, Result<SubscribeEvent, String>> {
+    let (node, datacenter) = ("host".into(), "dc1".into());
+    let begin = WatchRequest { node, datacenter, protocol_version: PROTOCOL_VERSION, ..WatchRequest::default() };
+    let subscribe = Subscription::new(&Topic::Node(Key::new(name)), Index(0)).into_iter().collect();
+    let first = SubscribeRequest { begin: Some(begin), subscribe, incremental_nodes, ..SubscribeRequest::default() };
+    let requests = stream::iter([first]).chain(stream::pending());
+    let events = Client::new().subscribe(&server.address.to_string(), requests).await.unwrap().unwrap();
+    events.map_err(|status| status.message().to_owned()).boxed()
+}
+
 #[tokio::test]
 async fn only_changed_rows_of_a_node_are_sent() {
     let server = Server::start(&Log::new(&[1]), RING).await;
     (0..100).for_each(|n| _ = server.write(register("n", &format!("s{n}"), Status::Passing)));
-    let (client, address) = (Client::new(), server.address.to_string());
-    let (node, datacenter) = ("host".into(), "dc1".into());
-    let begin = WatchRequest { node, datacenter, protocol_version: PROTOCOL_VERSION, ..WatchRequest::default() };
-    let subscribe = Subscription::new(&Topic::Node(Key::new("n")), Index(0)).into_iter().collect();
-    let first = SubscribeRequest { begin: Some(begin), subscribe, ..SubscribeRequest::default() };
     // A sidecar of an earlier version replaces its copy by each part.
     for (incremental_nodes, name, services) in [(true, "a", 1), (false, "b", 102)] {
-        let requests = stream::iter([SubscribeRequest { incremental_nodes, ..first.clone() }]).chain(stream::pending());
-        let events = client.subscribe(&address, requests).await.unwrap().unwrap();
+        let events = subscribe_to_node(&server, "n", incremental_nodes).await;
         let mut parts = events.flat_map(|event| stream::iter(event.unwrap().parts));
         let mut next_node = async || loop {
             let part = timeout(LIMIT, parts.next()).await.unwrap().unwrap();
@@ -222,6 +250,8 @@ async fn node_and_common_tables_may_be_larger_than_a_message() {
     let state = copy(&host.reader, &Topic::Node(Key::new("n"))).await;
     assert_eq!((state.node_checks("n").count(), state.queries().count()), (rows, rows));
     assert!(state.node_checks("n").all(|check| check.output.len() == text.len()));
+    let earlier_version = subscribe_to_node(&server, "n", false).await.try_for_each(|_| async { Ok(()) });
+    assert!(timeout(LIMIT, earlier_version).await.unwrap().unwrap_err().contains("upgrade this sidecar"));
     host.stop().await;
     server.stop().await;
 }

@@ -414,17 +414,21 @@ async fn watch_stream_at_another_server_prevents_failure() {
 /// Events between a host and its servers.
 #[derive(Clone, Debug)]
 enum Event {
-    Write { node: u8, status: Status, servers: [bool; 2] },
+    Write { node: u8, service: &'static str, status: Status, servers: [bool; 2] },
     Remove { node: u8, servers: [bool; 2] },
+    RemoveService { node: u8, service: &'static str, servers: [bool; 2] },
     Restart(bool),
     Snapshot(bool),
 }
 
 fn event() -> impl Strategy<Value = Event> {
     let servers = || any::<[bool; 2]>();
-    let write = (0..6_u8, prop::sample::select(&Status::ALL[..]), servers());
+    let service = || prop::sample::select(&["web", "db-1"][..]);
+    let removal = (0..6_u8, service(), servers());
+    let write = (0..6_u8, service(), prop::sample::select(&Status::ALL[..]), servers());
     prop_oneof![
-        6 => write.prop_map(|(node, status, servers)| Event::Write { node, status, servers }),
+        6 => write.prop_map(|(node, service, status, servers)| Event::Write { node, service, status, servers }),
+        3 => removal.prop_map(|(node, service, servers)| Event::RemoveService { node, service, servers }),
         2 => (0..6_u8, servers()).prop_map(|(node, servers)| Event::Remove { node, servers }),
         2 => any::<bool>().prop_map(Event::Restart),
         1 => any::<bool>().prop_map(Event::Snapshot),
@@ -433,7 +437,10 @@ fn event() -> impl Strategy<Value = Event> {
 
 async fn happen(log: &Arc<Log>, servers: &mut Vec<Server>, event: Event) {
     let (command, reached) = match event {
-        Event::Write { node, status, servers } => (register(&format!("n{node}"), "web", status), servers),
+        Event::Write { node, service, status, servers } => (register(&format!("n{node}"), service, status), servers),
+        Event::RemoveService { node, service, servers } => {
+            (Command::Deregister(Deregistration::Service(format!("n{node}").into(), service.into())), servers)
+        }
         Event::Remove { node, servers } => {
             (Command::Deregister(Deregistration::Node(format!("n{node}").into())), servers)
         }

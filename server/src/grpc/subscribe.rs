@@ -262,11 +262,15 @@ impl Subscriber {
         added.retain(|topic, index| *index != state.index_of(topic));
         let changed = changed.into_iter().map(|topic| (topic, sent.as_deref()));
         for (topic, since) in changed.chain(added.into_keys().map(|topic| (topic, None))) {
-            let since = since.filter(|_| self.incremental_nodes || !matches!(topic, Topic::Node(_)));
+            let needs_one_message = !self.incremental_nodes && matches!(topic, Topic::Node(_));
+            let since = since.filter(|_| !needs_one_message);
             let part = match sent {
                 None => self.with_heartbeats(event, inner.parts.get_first(state, topic)).await?,
                 Some(_) => self.with_heartbeats(event, inner.parts.get(state, topic, since)).await?,
             };
+            if needs_one_message && part.len() > 1 {
+                return Err(Status::out_of_range("a node is too large for one message: upgrade this sidecar").into());
+            }
             has_parts |= !part.is_empty();
             self.add_part(event, &part).await?;
         }
