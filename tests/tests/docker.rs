@@ -132,7 +132,6 @@ fn checks_inside_a_container() {
     register("warns", &docker.name, &["/program", "1"]);
     register("fails", &docker.name, &["/program", "7"]);
     register("says-much", &docker.name, &["/program", "much"]);
-    register_with("hangs", &docker.name, &["/program", "wait"], "200ms", "2s");
     register("no-program", &docker.name, &["/no/such/program"]);
     register("no-container", "lictor-test-nobody", &["/program", "0"]);
 
@@ -142,7 +141,10 @@ fn checks_inside_a_container() {
     wait_for(&agent, "fails", "critical", &["out 7\n"]);
     let much = wait_for(&agent, "says-much", "passing", &["the end"]);
     assert!(much.len() < 5_000, "{} bytes of output", much.len());
+    // Registered last, because it reports its timeout only until four of its commands hang.
+    register_with("hangs", &docker.name, &["/program", "wait"], "200ms", "2s");
     wait_for(&agent, "hangs", "critical", &["Timed out (2s) running check"]);
+    wait_for(&agent, "hangs", "critical", &["4 timed-out commands are still running"]);
     deregister("hangs");
     wait_for(&agent, "no-program", "critical", &["/no/such/program"]);
     // While the engine handles the end of a command whose output stays open, it reports no other command of the same
