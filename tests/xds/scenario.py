@@ -6,14 +6,14 @@ No request may fail, and an instance that drains or stops may get none 100 ms la
 
 import argparse
 import http.client
-import http.server
-import socket
+import subprocess
 import sys
 import threading
 import time
 import urllib.request
+from collections import defaultdict
 from collections.abc import Callable
-from concurrent import futures
+from pathlib import Path
 
 import grpc
 
@@ -26,89 +26,30 @@ SEEN = 0.1
 LIMIT = 20.0
 METHOD = "/hello.Hello/Say"
 
+# Sends a request, and returns the port of the instance that answered.
+Client = Callable[[], int]
+
 
 class Instance:
-    """An instance that counts its requests."""
+    """A process that runs `instance.py`. A gRPC server cannot imitate a crash: it cancels its calls when it is stopped, and
+    clients do not repeat a cancelled call."""
 
-    def __init__(self) -> None:
-        self.requests = 0
-        self.last = 0.0
-        self.port = 0
-
-    def answer(self) -> bytes:
-        self.requests += 1
-        self.last = time.monotonic()
-        return b"hello"
+    def __init__(self, kind: str) -> None:
+        command = [sys.executable, str(Path(__file__).with_name("instance.py")), kind]
+        self.kind = kind
+        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        assert self.process.stdout is not None
+        self.port = int(self.process.stdout.readline())
 
     def crash(self) -> None:
-        raise NotImplementedError
+        self.process.kill()
+        self.process.communicate()
 
 
-class QuietServer(http.server.ThreadingHTTPServer):
-    def handle_error(self, request: object, client_address: object) -> None:
-        """Connections end when an instance crashes."""
-
-
-class HttpInstance(Instance):
-    def __init__(self) -> None:
-        super().__init__()
-        instance = self
-        self.connections: set[socket.socket] = set()
-
-        class Handler(http.server.BaseHTTPRequestHandler):
-            protocol_version = "HTTP/1.1"
-            # Headers and body leave together.
-            wbufsize = -1
-
-            def setup(self) -> None:
-                super().setup()
-                instance.connections.add(self.connection)
-
-            def finish(self) -> None:
-                instance.connections.discard(self.connection)
-
-            def do_GET(self) -> None:
-                body = instance.answer()
-                self.send_response(200)
-                self.send_header("Content-Length", str(len(body)))
-                self.end_headers()
-                self.wfile.write(body)
-
-            def log_message(self, format: str, *args: object) -> None:
-                pass
-
-        self.server = QuietServer(("127.0.0.1", 0), Handler)
-        self.port = self.server.server_port
-        threading.Thread(target=self.server.serve_forever, args=(0.01,), daemon=True).start()
-
-    def crash(self) -> None:
-        self.server.shutdown()
-        self.server.server_close()
-        for connection in list(self.connections):
-            try:
-                connection.shutdown(socket.SHUT_RDWR)
-            except OSError:
-                pass  # The client has closed it.
-
-
-class GrpcInstance(Instance):
-    def __init__(self) -> None:
-        super().__init__()
-        self.server = grpc.server(futures.ThreadPoolExecutor(THREADS), options=[("grpc.so_reuseport", 0)])
-        handler = grpc.unary_unary_rpc_method_handler(lambda request, context: self.answer())
-        service, method = METHOD[1:].split("/")
-        self.server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(service, {method: handler}),))
-        self.port = self.server.add_insecure_port("127.0.0.1:0")
-        self.server.start()
-
-    def crash(self) -> None:
-        self.server.stop(None)
-
-
-def http_client(port: int) -> Callable[[], None]:
+def http_client(port: int) -> Client:
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
 
-    def call() -> None:
+    def call() -> int:
         try:
             connection.request("GET", "/", headers={"Host": f"{SERVICE}.service.consul"})
             response = connection.getresponse()
@@ -118,40 +59,62 @@ def http_client(port: int) -> Callable[[], None]:
             raise
         if response.status != 200:
             raise RuntimeError(f"{response.status} {body.decode(errors='replace')}")
+        return int(body)
 
     return call
 
 
-def grpc_client() -> Callable[[], None]:
+def grpc_client() -> Client:
     method = grpc.insecure_channel(f"xds:///{SERVICE}").unary_unary(METHOD, bytes, bytes)
 
-    def call() -> None:
-        method(b"", timeout=10)
+    def call() -> int:
+        return int(method(b"", timeout=10))
 
     return call
 
 
 class Load:
-    """Threads that send requests and record errors."""
+    """Threads that send requests and record the results."""
 
-    def __init__(self, clients: list[Callable[[], None]]) -> None:
+    def __init__(self, clients: list[Client]) -> None:
         self.errors: list[str] = []
         self.count = 0
+        # When each answered request was sent, by the port of its instance.
+        self.sent: defaultdict[int, list[float]] = defaultdict(list)
         self.stopped = threading.Event()
         self.threads = [threading.Thread(target=self.run, args=(client,)) for client in clients]
         for thread in self.threads:
             thread.start()
 
-    def run(self, call: Callable[[], None]) -> None:
+    def run(self, call: Client) -> None:
         due = time.monotonic()
         while not self.stopped.is_set():
+            sent = time.monotonic()
             try:
-                call()
+                self.sent[call()].append(sent)
             except (OSError, RuntimeError, http.client.HTTPException, grpc.RpcError) as error:
                 self.errors.append(f"after {self.count} requests: {error!r}")
             self.count += 1
             due += PAUSE
             time.sleep(max(0.0, due - time.monotonic()))
+
+    def last_request(self, instance: Instance) -> float:
+        return max(self.sent[instance.port], default=0.0)
+
+    def wait_for_requests(self, instance: Instance) -> None:
+        start = time.monotonic()
+        while self.last_request(instance) < start:
+            if time.monotonic() > start + LIMIT:
+                raise TimeoutError(f"the instance at port {instance.port} gets no requests")
+            time.sleep(0.01)
+
+    def require_silence(self, what: str, instance: Instance) -> None:
+        """The instance gets no request that is sent more than 100 ms from now."""
+        start = time.monotonic()
+        time.sleep(1)
+        delay = self.last_request(instance) - start
+        if delay > SEEN:
+            raise RuntimeError(f"{what}: it got a request that was sent {delay:.3f} s later")
 
     def stop(self) -> None:
         self.stopped.set()
@@ -173,53 +136,37 @@ class Agent:
     def register(self, name: str, instance: Instance) -> None:
         check = f'{{"CheckID": "{name}", "TTL": "10m", "Status": "passing"}}'
         address = f'"Address": "127.0.0.1", "Port": {instance.port}'
-        meta = '"Meta": {"proxy-protocol": "grpc"}, ' if isinstance(instance, GrpcInstance) else ""
+        meta = '"Meta": {"proxy-protocol": "grpc"}, ' if instance.kind == "grpc" else ""
         body = f'{{"ID": "{name}", "Name": "{SERVICE}", {address}, {meta}"Check": {check}}}'
         self.put("/v1/agent/service/register", body)
 
 
-def wait_for_requests(instance: Instance) -> None:
-    before, limit = instance.requests, time.monotonic() + LIMIT
-    while instance.requests == before:
-        if time.monotonic() > limit:
-            raise TimeoutError(f"the instance at port {instance.port} gets no requests")
-        time.sleep(0.01)
-
-
-def require_silence(what: str, instance: Instance) -> None:
-    """The instance gets no request from 100 ms after now."""
-    end = time.monotonic() + SEEN
-    time.sleep(1)
-    if instance.last > end:
-        raise RuntimeError(f"{what}: a request came {instance.last - end + SEEN:.3f} s later")
-
-
-def play(agent: Agent, start: Callable[[], Instance], first: Instance) -> Instance:
+def play(agent: Agent, load: Load, first: Instance) -> Instance:
     """Changes the instances once. `first` is there at the start, and the returned one at the end."""
-    drained = start()
+    drained = Instance(first.kind)
     agent.register("drained", drained)
-    wait_for_requests(drained)
+    load.wait_for_requests(drained)
     agent.put("/v1/agent/service/maintenance/drained?enable=true")
-    require_silence("drained", drained)
+    load.require_silence("drained", drained)
     agent.put("/v1/agent/service/maintenance/drained?enable=false")
-    wait_for_requests(drained)
+    load.wait_for_requests(drained)
 
-    failed = start()
+    failed = Instance(first.kind)
     agent.register("failed", failed)
-    wait_for_requests(failed)
+    load.wait_for_requests(failed)
     failed.crash()
     time.sleep(0.2)
     agent.put("/v1/agent/check/fail/failed")
 
-    moved = start()
+    moved = Instance(first.kind)
     agent.register("first", moved)
-    require_silence("moved", first)
-    wait_for_requests(moved)
+    load.require_silence("moved", first)
+    load.wait_for_requests(moved)
     first.crash()
 
     for name, instance in (("failed", failed), ("drained", drained)):
         agent.put(f"/v1/agent/service/deregister/{name}")
-        require_silence(f"{name} and stopped", instance)
+        load.require_silence(f"{name} and stopped", instance)
     drained.crash()
     return moved
 
@@ -232,8 +179,7 @@ def main() -> None:
     parser.add_argument("port", type=int, nargs="?", default=0, help="the port of the proxy")
     arguments = parser.parse_args()
     is_http = arguments.kind == "http"
-    start: type[Instance] = HttpInstance if is_http else GrpcInstance
-    agent, first = Agent(arguments.agent), start()
+    agent, first = Agent(arguments.agent), Instance(arguments.kind)
     agent.register("first", first)
     clients = [http_client(arguments.port) if is_http else grpc_client() for _ in range(THREADS)]
     limit = time.monotonic() + LIMIT
@@ -248,7 +194,7 @@ def main() -> None:
     load, begun, rounds = Load(clients), time.monotonic(), 0
     try:
         while rounds == 0 or time.monotonic() - begun < arguments.seconds:
-            first = play(agent, start, first)
+            first = play(agent, load, first)
             rounds += 1
     finally:
         load.stop()
