@@ -30,6 +30,31 @@ impl Condition {
             Condition::Probe(probe) => probe.holds(row, &probe.path),
         }
     }
+
+    /// The fields of a row that are tested.
+    pub(super) fn fields(&self) -> Vec<&'static str> {
+        match self {
+            Condition::Any(conditions) | Condition::All(conditions) => {
+                conditions.iter().flat_map(Condition::fields).collect()
+            }
+            Condition::Not(condition) => condition.fields(),
+            Condition::Probe(probe) => match probe.path.first() {
+                Some(Step::Field(name)) => vec![name],
+                _ => Vec::new(),
+            },
+        }
+    }
+
+    /// The text that a field must equal.
+    pub(super) fn required_text(&self, field: &str) -> Option<&str> {
+        match self {
+            Condition::All(conditions) => conditions.iter().find_map(|condition| condition.required_text(field)),
+            Condition::Probe(Probe { path, negated: false, check: Check::Text(text) }) => {
+                matches!(path[..], [Step::Field(name)] if name == field).then_some(text)
+            }
+            _ => None,
+        }
+    }
 }
 
 /// A path into the row, and the test for the value at its end.

@@ -2,7 +2,7 @@
 //!
 //! [`Filter::parse`] parses the text (`parse.rs`) into an [`Expression`] and validates it against the
 //! [`Schema`] of the row type (`schema.rs` has the tables). [`Filter::matches`] then evaluates it for
-//! each row, given as Consul's JSON (`evaluate.rs`). The language is documented by Consul (HTTP API,
+//! each row, in the form of Consul's JSON (`projection.rs`, `evaluate.rs`). The language is documented by Consul (HTTP API,
 //! "Filtering"). Here, selectors may also be JSON pointers (`"/Meta/a.b"`). Three rules are deliberate:
 //!
 //! - Below a list of structs, a comparison holds if it holds for **any** element; this includes `!=`. An empty list
@@ -19,6 +19,7 @@ mod error;
 mod evaluate;
 mod expression;
 mod parse;
+mod projection;
 pub mod schema;
 #[cfg(test)]
 mod tests;
@@ -43,6 +44,8 @@ pub const MAX_PATTERN_BYTES: usize = 256 * 1024;
 #[derive(Debug)]
 pub struct Filter {
     condition: evaluate::Condition,
+    /// The fields of a row that the condition tests.
+    fields: Vec<&'static str>,
 }
 
 impl Filter {
@@ -52,7 +55,7 @@ impl Filter {
     /// `text` is invalid. The error is the complete message that Consul sends (with status 500).
     pub fn parse(text: &str, schema: &Schema) -> Result<Self, FilterError> {
         if text.is_empty() {
-            return Ok(Self { condition: evaluate::Condition::All(Vec::new()) });
+            return Ok(Self { condition: evaluate::Condition::All(Vec::new()), fields: Vec::new() });
         }
         Self::of(&text.parse()?, schema)
     }
@@ -62,12 +65,19 @@ impl Filter {
     /// # Errors
     /// As [`Filter::parse`].
     pub fn of(expression: &Expression, schema: &Schema) -> Result<Self, FilterError> {
-        Ok(Self { condition: evaluate::bind(expression, schema)? })
+        let condition = evaluate::bind(expression, schema)?;
+        Ok(Self { fields: condition.fields(), condition })
     }
 
-    /// Whether a row matches. `row` is one element of the response, as JSON.
+    /// Whether a row matches. `row` is one element of the response.
     #[must_use]
-    pub fn matches(&self, row: &serde_json::Value) -> bool {
-        self.condition.holds(row)
+    pub fn matches(&self, row: &impl serde::Serialize) -> bool {
+        projection::project(row, &self.fields).is_ok_and(|row| self.condition.holds(&row))
+    }
+
+    /// The text that this field has in every matching row, if the filter requires one. Callers can then use an index.
+    #[must_use]
+    pub fn required_text(&self, field: &str) -> Option<&str> {
+        self.condition.required_text(field)
     }
 }

@@ -24,6 +24,22 @@ fn check(schema: &Schema, row: &Value, table: &[(&str, bool)]) {
 }
 
 #[test]
+fn only_an_equality_that_always_applies_is_required() {
+    for (expression, required) in [
+        ("Address == a", Some("a")),
+        ("Node == n and (Address == a and ID == i)", Some("a")),
+        ("Address == a or Node == n", None),
+        ("Address != a", None),
+        ("not Address == a", None),
+        ("Address contains a", None),
+        ("Meta.Address == a", None),
+    ] {
+        let filter = Filter::parse(expression, &schema::CATALOG_NODE).unwrap();
+        assert_eq!(filter.required_text("Address"), required, "{expression}");
+    }
+}
+
+#[test]
 fn catalog_nodes() {
     let row = json!({"ID": "", "Node": "t-900", "Address": "10.1.10.13", "Datacenter": "dc1", "TaggedAddresses": null,
         "Meta": {"rack": "r2", "a.b": "dotted", "empty": ""}});

@@ -24,6 +24,6 @@ impl InstanceFilter {
     /// Whether the filter matches the instance.
     #[must_use]
     pub fn keeps(&self, instance: &Instance) -> bool {
-        serde_json::to_value(InstanceRow::new(instance, &self.datacenter)).is_ok_and(|row| self.filter.matches(&row))
+        self.filter.matches(&InstanceRow::new(instance, &self.datacenter))
     }
 }

@@ -27,7 +27,7 @@ pub fn run(data: &[u8]) {
         &schema::AGENT_SERVICE,
     ];
     match Filter::parse(text, schemas[usize::from(*choice) % schemas.len()]) {
-        Ok(filter) => drop(filter.matches(&ROW)),
+        Ok(filter) => drop(filter.matches(&*ROW)),
         Err(error) => assert!(!error.to_string().is_empty()),
     }
 }
