@@ -7,10 +7,10 @@
 use std::{
     collections::{HashMap, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    thread,
 };
 
 use bytes::Bytes;
+use lictor_base::tasks::background_threads;
 use lictor_catalog::{
     model::Index,
     state::{State, Topic},
@@ -46,7 +46,7 @@ pub(super) struct EncodedPartCache {
 
 impl Default for EncodedPartCache {
     fn default() -> Self {
-        let permits = thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2));
+        let permits = background_threads();
         Self { recent: Mutex::default(), whole_parts: Semaphore::new(permits), first_parts: Semaphore::new(permits) }
     }
 }

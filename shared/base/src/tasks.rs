@@ -20,6 +20,13 @@ pub struct Tasks {
     failure: watch::Sender<Option<String>>,
 }
 
+/// The number of threads for long computations of one kind: half of the processors, so that Raft, gossip and requests keep
+/// running.
+#[must_use]
+pub fn background_threads() -> usize {
+    std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2))
+}
+
 impl Default for Tasks {
     fn default() -> Self {
         Self { shutdown: CancellationToken::new(), tracker: TaskTracker::new(), failure: watch::Sender::new(None) }

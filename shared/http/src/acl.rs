@@ -69,7 +69,7 @@ pub(super) async fn ask(
     }
     let topics = vec![Topic::Access];
     // Never cached, because the response may contain secrets.
-    let question = Question { topics, besides: None, schema: None, headers_on_failure: true, insists: false };
+    let question = Question::uncached(topics);
     read(context, request, question, answer).await
 }
 

@@ -77,9 +77,18 @@ pub(super) async fn services(context: &Context, request: &Request) -> Result<Ans
     if !meta.is_empty() {
         question.topics.push(Topic::Nodes);
     }
+    question.uses_index = Rows::wanted(request, question.schema).is_ok_and(|rows| required_address(&rows).is_some());
     read(context, request, question, |state, rows| {
         let mut services: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-        for instance in state.all_instances().filter(|instance| meta.matches(&instance.node)) {
+        let instances: &mut dyn Iterator<Item = _> = match required_address(rows) {
+            Some(address) => {
+                // The header about hidden rows must not reveal whether one of them has this address.
+                rows.sees(rows.rights().sees_all_instances());
+                &mut state.instances_at(address)
+            }
+            None => &mut state.all_instances(),
+        };
+        for instance in instances.filter(|instance| meta.matches(&instance.node)) {
             if rows.keeps(&ServiceOnNodeRow::new(instance, context.datacenter())) {
                 let name = state.service(&instance.service.name).map_or(&instance.service.name, |entry| &entry.name);
                 services.entry(name).or_default().extend(instance.service.tags.iter().map(|tag| tag.as_str()));
@@ -88,6 +97,11 @@ pub(super) async fn services(context: &Context, request: &Request) -> Result<Ans
         rows.value(&services)
     })
     .await
+}
+
+/// The only service address that matches the filter. Sidecars with partial views search like this for reverse DNS.
+fn required_address(rows: &Rows) -> Option<&str> {
+    rows.required_text("ServiceAddress").filter(|address| !address.is_empty())
 }
 
 pub(super) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {

@@ -23,13 +23,7 @@ use super::{
 };
 
 fn about_coordinates() -> Question {
-    Question {
-        topics: vec![Topic::Coordinates],
-        besides: Some(Vec::new()),
-        schema: None,
-        headers_on_failure: true,
-        insists: false,
-    }
+    Question { besides: Some(Vec::new()), ..Question::uncached(vec![Topic::Coordinates]) }
 }
 
 pub(super) async fn nodes(context: &Context, request: &Request) -> Result<Answer, Failure> {

@@ -42,8 +42,7 @@ pub(super) async fn get(context: &Context, request: &Request) -> Result<Answer, 
         return KeyCopies::read(context, request).await;
     }
     let topic = if below { Topic::Prefix(key.into()) } else { Topic::Key(key.into()) };
-    let question =
-        Question { topics: vec![topic], besides: None, schema: None, headers_on_failure: false, insists: true };
+    let question = Question { headers_on_failure: false, insists: true, ..Question::uncached(vec![topic]) };
     let separator = query.get("separator").unwrap_or_default();
     let raw = query.has("raw");
     read(context, request, question, |state, rows| {

@@ -64,6 +64,7 @@ mod remote;
 mod remote_copies;
 mod response_cache;
 mod route;
+mod scans;
 mod session;
 mod shared_reads;
 mod snapshot;

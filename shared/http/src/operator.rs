@@ -88,7 +88,7 @@ pub(super) async fn usage(context: &Context, request: &Request) -> Result<Answer
         Mode::Stale(_) | Mode::Cached => "stale",
     };
     // Not cached, because the body includes whether a leader is known.
-    let question = Question { topics: topics(), besides: None, schema: None, headers_on_failure: true, insists: false };
+    let question = Question::uncached(topics());
     read(context, request, question, |state, rows| {
         let index = topics().iter().map(|topic| state.index_of(topic)).max().unwrap_or_default();
         let known_leader = context.backend.contact().known_leader;

@@ -94,7 +94,7 @@ fn row<'a>(query: &'a PreparedQuery, rows: &Rows) -> Result<QueryRow<'a>, Failur
 }
 
 fn about(topic: Topic) -> Question {
-    Question { topics: vec![topic], besides: Some(Vec::new()), schema: None, headers_on_failure: true, insists: false }
+    Question { besides: Some(Vec::new()), ..Question::uncached(vec![topic]) }
 }
 
 /// Executes a query. Not cached, because the order is random. If there is no local

@@ -46,6 +46,7 @@ use super::{
     remote::pass_on,
     response_cache::{CacheRef, question_key},
     route::{Request, reauthorize},
+    scans,
 };
 
 /// How long a read waits for the leader's index and for the view to reach it. Afterwards it uses the current view.
@@ -74,13 +75,19 @@ pub(super) struct Question {
     /// Whether to fail if the leader cannot be asked, instead of returning stale data. Required
     /// for data on which clients base locks.
     pub insists: bool,
+    /// Whether an index selects the rows, so that the cost does not depend on the size of the topics' tables.
+    pub uses_index: bool,
 }
 
 impl Question {
     /// Creates a question with one topic.
     pub fn about(topic: Topic, schema: &'static Schema) -> Self {
-        let besides = Some(Vec::new());
-        Self { topics: vec![topic], besides, schema: Some(schema), headers_on_failure: true, insists: false }
+        Self { besides: Some(Vec::new()), schema: Some(schema), ..Self::uncached(vec![topic]) }
+    }
+
+    /// Creates a question without `?filter=` whose response is not cached.
+    pub fn uncached(topics: Vec<Topic>) -> Self {
+        Self { topics, besides: None, schema: None, headers_on_failure: true, insists: false, uses_index: false }
     }
 
     /// The same, and about this too.
@@ -95,6 +102,10 @@ impl Question {
             self.besides.get_or_insert_default().push(topic);
         }
         self
+    }
+
+    fn is_large_scan(&self, state: &State) -> bool {
+        !self.uses_index && self.topics.iter().any(|topic| scans::is_large(state, topic))
     }
 
     fn index(&self, state: &State) -> Index {
@@ -160,8 +171,12 @@ impl Rows {
 
     /// Whether a row matches the filter.
     pub fn passes(&self, row: &impl Serialize) -> bool {
-        let Some(filter) = &self.filter else { return true };
-        serde_json::to_value(row).is_ok_and(|row| filter.matches(&row))
+        self.filter.as_ref().is_none_or(|filter| filter.matches(row))
+    }
+
+    /// The text that the filter requires in this field.
+    pub fn required_text(&self, field: &str) -> Option<&str> {
+        self.filter.as_ref()?.required_text(field)
     }
 
     /// Encodes the rows that the caller may see and that match the filter.
@@ -236,14 +251,14 @@ async fn answer(
             freshness.contact = context.backend.contact();
         }
         // In the meantime, this node may have changed what it copies.
-        if let Some(answer) = answer_from_view(context, request, question, options, &rows, encode) {
+        if let Some(answer) = answer_from_view(context, request, question, options, &rows, encode).await {
             return Ok(finish(answer, options.mode, freshness));
         }
     }
 }
 
 /// The cached or newly encoded response. `None` if the view does not have the data.
-fn answer_from_view(
+async fn answer_from_view(
     context: &Context,
     request: &Request,
     question: &Question,
@@ -255,10 +270,17 @@ fn answer_from_view(
         let answer = question.is_covered(state).then(|| rows.mark_filtered(encode(state, rows)))?;
         Some(answer.with_header(INDEX, question.index(state).0.max(1)))
     };
-    let Some(besides) = &question.besides else { return encode(&context.reader.load_full()) };
+    let (reader, is_large_scan) = (&context.reader, question.is_large_scan(&context.reader.load()));
+    let Some(besides) = &question.besides else {
+        let encode = || encode(&reader.load_full());
+        return if is_large_scan { scans::run(encode).await } else { encode() };
+    };
     let made_of = question.topics.iter().chain(besides).cloned();
     let key = question_key(request, rows.rights());
-    let (answer, slot) = request.answers.answer(&key, &context.reader, made_of, encode)?;
+    let (answer, slot) = match is_large_scan {
+        true => Box::pin(request.answers.answer_scan(&key, reader, made_of.collect(), &encode)).await?,
+        false => request.answers.answer(&key, reader, made_of, encode)?,
+    };
     let asks_nobody = matches!(options.mode, Mode::Stale(_) | Mode::Cached);
     Some(match slot {
         Some(slot) if asks_nobody && options.index == Index(0) => {

@@ -15,7 +15,7 @@
 use std::{
     fmt, io,
     sync::{
-        Arc, Mutex, PoisonError, Weak,
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -36,6 +36,7 @@ use super::{
     bounded_cache::{Bounded, Limits},
     params::Mode,
     route::Request,
+    scans,
 };
 
 /// The parameters for authentication, consistency and waiting. All others may affect the response.
@@ -134,6 +135,33 @@ impl ResponseCache {
         }
         Some((answer, Some(Arc::downgrade(&slot))))
     }
+
+    /// As [`Self::answer`], for an `encode` that takes long ([`scans`]). The slot is not locked in the meantime. All callers
+    /// that wait when a scan begins share its response, however often the data changes.
+    pub(super) async fn answer_scan(
+        &self,
+        question: &[u8],
+        reader: &Reader,
+        made_of: Vec<Topic>,
+        encode: &(dyn Fn(&State) -> Option<Answer> + Sync),
+    ) -> Option<(Answer, Option<Weak<CacheSlot>>)> {
+        let slot = self.slots.get_or_insert(question, Arc::default).unwrap_or_default();
+        let at_arrival = with_indexes(made_of.iter().cloned(), &reader.load());
+        let cached = || slot.lock().as_ref()?.at_least(&at_arrival).inspect(|_| HTTP_READS.count(KEPT));
+        let scan = || {
+            HTTP_READS.count(ENCODED);
+            let state = reader.load_full();
+            let answer = encode(&state)?;
+            let weight_bytes = store(&mut slot.lock(), &answer, with_indexes(made_of.into_iter(), &state));
+            self.slots.weigh(question, weight_bytes);
+            Some(answer)
+        };
+        let answer = match cached() {
+            Some(answer) => answer,
+            None => scans::run(|| cached().or_else(scan)).await?,
+        };
+        Some((answer, Some(Arc::downgrade(&slot))))
+    }
 }
 
 /// Removes unused entries until the node stops, so that the memory used by a flood of requests is soon
@@ -209,12 +237,32 @@ impl CachedResponse {
         }
         if same { self.answer.again() } else { None }
     }
+
+    /// The response, if it is not older than these indexes of its topics.
+    fn at_least(&self, indexes: &[(Topic, Index)]) -> Option<Answer> {
+        let is_recent = self.made_of.iter().zip(indexes).all(|((_, own), (_, least))| own >= least);
+        if is_recent { self.answer.again() } else { None }
+    }
+}
+
+fn with_indexes(topics: impl Iterator<Item = Topic>, state: &State) -> Box<[(Topic, Index)]> {
+    let with_index = |topic| {
+        let index = state.index_of(&topic);
+        (topic, index)
+    };
+    topics.map(with_index).collect()
+}
+
+/// Puts a response into a slot, unless it is too large. Returns the size of the slot in bytes.
+fn store(kept: &mut Option<CachedResponse>, answer: &Answer, made_of: Box<[(Topic, Index)]>) -> usize {
+    let weight_bytes = answer.weight_bytes();
+    *kept = answer.again().filter(|_| weight_bytes <= ANSWER_BYTES).map(|answer| CachedResponse { answer, made_of });
+    SLOT_BYTES + kept.as_ref().map_or(0, |_| weight_bytes)
 }
 
 impl CurrentAnswer for CacheSlot {
     fn current(&self, reader: &Reader) -> Option<Answer> {
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        let answer = kept.as_ref()?.current(&reader.load())?;
+        let answer = self.lock().as_ref()?.current(&reader.load())?;
         self.used.store(true, Relaxed);
         HTTP_READS.count(KEPT);
         Some(answer)
@@ -229,7 +277,7 @@ impl CacheSlot {
         made_of: impl Iterator<Item = Topic>,
         encode: impl FnOnce(&State) -> Option<Answer>,
     ) -> Option<(Answer, Option<usize>)> {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.lock();
         // Load the state under the lock, so that a newer response is never replaced with an older one.
         let state = reader.load_full();
         if let Some(answer) = kept.as_ref().and_then(|kept| kept.current(&state)) {
@@ -238,14 +286,11 @@ impl CacheSlot {
         }
         HTTP_READS.count(ENCODED);
         let answer = encode(&state)?;
-        let weight_bytes = answer.weight_bytes();
-        *kept = answer.again().filter(|_| weight_bytes <= ANSWER_BYTES).map(|answer| {
-            let with_index = |topic| {
-                let index = state.index_of(&topic);
-                (topic, index)
-            };
-            CachedResponse { answer, made_of: made_of.map(with_index).collect() }
-        });
-        Some((answer, Some(SLOT_BYTES + kept.as_ref().map_or(0, |_| weight_bytes))))
+        let weight_bytes = store(&mut kept, &answer, with_indexes(made_of, &state));
+        Some((answer, Some(weight_bytes)))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<CachedResponse>> {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

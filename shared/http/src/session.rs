@@ -88,8 +88,7 @@ async fn ask(
     if !context.holds_keys() {
         return remote::fetch(context, request).await;
     }
-    let question =
-        Question { topics: vec![topic], besides: None, schema: None, headers_on_failure: true, insists: true };
+    let question = Question { insists: true, ..Question::uncached(vec![topic]) };
     read(context, request, question, answer).await
 }
 

@@ -9,6 +9,7 @@
 //! |---|---|---|
 //! | `nodes` | node | the node and the index of the last change on it |
 //! | `services` | node, service ID | the instance as registered |
+//! | `addressed` | address, node, service ID | the same instance, if it has an address of its own; in whole states only |
 //! | `checks` | node, check ID | the check |
 //! | `bound` | node, service ID (empty: the node's own), check ID | the same check, indexed by its subject |
 //! | `critical` | node, check ID | the same check, if it is critical |
@@ -87,7 +88,7 @@ use self::{
     minimum_index::Floors,
     queries::Queries,
     restore::Staged,
-    row_set::{ByNode, BySubject, RowSet},
+    row_set::{ByAddress, ByNode, BySubject, RowSet},
     sessions::Sessions,
 };
 use crate::model::{
@@ -101,6 +102,7 @@ pub struct State {
     nodes: OrdMap<Key, NodeEntry>,
     ids: OrdMap<Uuid, Key>,
     services: RowSet<Service, ByNode>,
+    addressed: RowSet<Service, ByAddress>,
     checks: RowSet<Check, ByNode>,
     bound: RowSet<Check, BySubject>,
     critical: RowSet<Check, ByNode>,
@@ -277,6 +279,19 @@ impl State {
     /// All instances, by service name, node and ID.
     pub fn all_instances(&self) -> impl Iterator<Item = &Arc<Instance>> {
         self.instances.values()
+    }
+
+    /// The instances whose service has this address of its own, in any letter case. The cost does not depend on the number
+    /// of other instances.
+    pub fn instances_at(&self, address: &str) -> impl Iterator<Item = &Arc<Instance>> {
+        let services = self.addressed.below([address]);
+        services.filter_map(|service| self.instances.get(&(service.name.key(), service.node.key(), service.id.key())))
+    }
+
+    /// The number of nodes.
+    #[must_use]
+    pub fn node_count(&self) -> usize {
+        self.nodes.len()
     }
 
     /// The number of instances of all services.

@@ -25,10 +25,18 @@ pub(super) trait Order<R> {
 pub(super) enum ByNode {}
 /// By node, service ID and check ID.
 pub(super) enum BySubject {}
+/// By address, node and ID.
+pub(super) enum ByAddress {}
 
 impl Order<Service> for ByNode {
     fn names(row: &Service) -> [&str; 3] {
         [&row.node, &row.id, ""]
+    }
+}
+
+impl Order<Service> for ByAddress {
+    fn names(row: &Service) -> [&str; 3] {
+        [&row.address, &row.node, &row.id]
     }
 }
 

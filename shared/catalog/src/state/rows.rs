@@ -220,6 +220,10 @@ impl State {
         self.add_proxy(service);
         if let Some(old) = &old {
             self.remove_proxy(old, touched);
+            self.addressed.remove_row(old);
+        }
+        if !service.address.is_empty() && !self.is_partial() {
+            self.addressed.put(service.clone());
         }
         let same_name = old.as_ref().is_some_and(|old| old.name.key() == name);
         if let Some(old) = old
@@ -238,6 +242,7 @@ impl State {
     fn remove_service(&mut self, node: Key, id: Key, touched: &mut ChangedTopics) {
         let Some(old) = self.services.remove(&[node.as_str(), id.as_str()]) else { return };
         self.remove_proxy(&old, touched);
+        self.addressed.remove_row(&old);
         self.remove_instance(old.name.key(), &node, &id, touched);
         self.touch_services(&node, touched);
     }

@@ -199,6 +199,28 @@ fn connected(state: &State, name: &str) -> Vec<String> {
 }
 
 #[test]
+fn instances_are_found_by_their_own_address() {
+    let mut log = Log::new();
+    let at =
+        |log: &Log, address| log.state.instances_at(address).map(|row| row.service.id.to_string()).collect::<Vec<_>>();
+    let put = |log: &mut Log, host, id, address: &str| {
+        log.apply(&register(node(host), Some(Service { address: address.into(), ..service(id, "web") }), vec![]));
+    };
+    for (host, id, address) in
+        [("n1", "a", "10.1.0.1"), ("n2", "b", "10.1.0.1"), ("n1", "c", "10.1.0.10"), ("n1", "d", "")]
+    {
+        put(&mut log, host, id, address);
+    }
+    assert_eq!(at(&log, "10.1.0.1"), ["a", "b"]);
+    assert!(at(&log, "10.0.0.1").is_empty(), "the address of the nodes");
+    put(&mut log, "n1", "a", "10.1.0.10");
+    log.apply(&Command::Deregister(Deregistration::Node("n2".into())));
+    assert_eq!((at(&log, "10.1.0.1").len(), at(&log, "10.1.0.10")), (0, vec!["a".into(), "c".into()]));
+    put(&mut log, "n1", "a", "");
+    assert_eq!(log.state.addressed.iter().count(), 1);
+}
+
+#[test]
 fn proxies_are_found_by_the_service_behind_them() {
     let mut log = Log::new();
     let native = MeshFields { is_native: true, ..MeshFields::default() };

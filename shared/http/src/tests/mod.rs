@@ -19,6 +19,7 @@ mod remote_copies;
 mod response_cache;
 mod rights;
 mod robustness;
+mod scans;
 mod shared_reads;
 
 use std::{
