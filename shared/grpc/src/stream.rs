@@ -233,7 +233,7 @@ impl<Q: Question> Watch<Q> {
                 _ = timeout_at(self.beat, next) => {}
                 Some(()) = OptionFuture::from(revoked) => {}
                 // The change that fills the view need not touch the watched topic.
-                () = self.reader.reach(Index(1)), if self.told.is_none() => {}
+                () = self.reader.reach(Index(1)), if state.index() == Index(0) => {}
                 _ = self.reader.copy(&topic), if !is_covered && topic.can_be_copied() => {}
             }
             if !Q::PACE.is_zero() {

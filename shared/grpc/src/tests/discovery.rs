@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use lictor_catalog::{
     command::{Command, Registration},
-    model::{Check, Node, Service, Status},
+    model::{Check, Key, Node, Service, Status},
+    state::Topic,
 };
 use lictor_proto::discovery::{
     self, Cluster, ClusterLoadAssignment, DeltaDiscoveryRequest, DeltaDiscoveryResponse, DiscoveryRequest,
@@ -202,4 +203,23 @@ async fn names_that_select_nothing_are_missing() {
     assert_eq!(response.removed_resources, ["a b", "a.b.c.d"]);
     let response = proxy.ask(subscribe(ROUTES, &["other"])).await;
     assert_eq!(response.removed_resources, ["other"]);
+}
+
+#[tokio::test]
+async fn list_of_all_services_waits_for_the_whole_catalog() {
+    let mut world = World::new();
+    world.apply(&register("n1", "web-1", "web", &[], 80, Status::Passing));
+    world.apply(&register("n1", "db-1", "db", &[], 5432, Status::Passing));
+    let whole = world.restrict_to([Topic::Service(Key::new("web"))]);
+    let mut proxy = incremental(&world).await;
+    proxy.requests.send(subscribe(CLUSTER, &[])).await.unwrap();
+    let is_required = async {
+        while !world.writer.is_whole_required() {
+            assert!(proxy.is_silent().await);
+        }
+    };
+    timeout(LIMIT, is_required).await.unwrap();
+    assert!(proxy.is_silent().await);
+    world.writer.replace(whole);
+    assert_eq!(names(&proxy.next().await), ["db", "web"]);
 }

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use lictor_catalog::model::Status;
+use lictor_catalog::{
+    model::{Key, Status},
+    state::Topic,
+};
 use lictor_proto::v1::{
     Position, ResolveRequest, ServiceState, Wanted, WatchNodeRequest, WatchServiceRequest, WatchServicesRequest,
     registry_server::Registry, watch_node_response, watch_services_response,
@@ -302,4 +305,20 @@ async fn streams_end_with_the_agent_and_with_their_watcher() {
     assert_eq!(last.unwrap_err().code(), Code::Unavailable);
     assert!(watcher.stream.as_mut().unwrap().next().await.is_none());
     assert_eq!(world.service.streams(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn watch_on_a_partial_view_waits_for_its_copy() {
+    let mut world = World::new();
+    world.apply(&register("n1", "web-1", "web", &[], 80, Status::Passing));
+    let whole = world.restrict_to([]);
+    let mut watcher = Watcher::all_of("web");
+    watcher.connect(&world).await;
+    watcher.catch_up().await;
+    assert_eq!(watcher.received_events(), ["heartbeat"]);
+    let demand = world.writer.demand().await;
+    assert_eq!(demand.topics, [Topic::Service(Key::new("web"))].into());
+    world.writer.replace(whole.restricted_to(demand.topics));
+    watcher.catch_up().await;
+    assert_eq!((watcher.received_events(), watcher.ids()), (vec!["whole"], vec!["web-1"]));
 }

@@ -8,7 +8,7 @@ use lictor_base::{tasks::Tasks, time::Time};
 use lictor_catalog::{
     command::{Command, Deregistration, Registration},
     model::{Check, Index, Node, Service, Status},
-    state::State,
+    state::{State, Topic},
     view::{self, Contact, Reader, Writer},
 };
 
@@ -69,6 +69,13 @@ impl World {
         let applied = state.apply(Index(self.next), Time(self.next * 1000), command);
         self.writer.publish(state, &applied.touched);
         self.next
+    }
+
+    /// Keeps only the copies of these topics in the view. Returns the whole state.
+    pub fn restrict_to(&mut self, topics: impl IntoIterator<Item = Topic>) -> State {
+        let whole = State::clone(&self.writer.state());
+        self.writer.replace(whole.restricted_to(topics));
+        whole
     }
 
     /// Replaces the view with the result of `commands` on an empty registry. The new registry has a higher index.

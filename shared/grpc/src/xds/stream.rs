@@ -48,6 +48,8 @@ use crate::{
 
 /// The shortest time between two looks at the catalog.
 const PACE: Duration = Duration::from_millis(5);
+/// While a stream waits for the whole catalog, it checks this often whether the servers are lost.
+const WHOLE_PAUSE: Duration = Duration::from_millis(500);
 
 /// Starts the task of a stream. It ends when the client disconnects or the node stops.
 ///
@@ -103,7 +105,7 @@ struct Session<V: Variant> {
 /// What a stream waits for.
 struct Watched {
     waiting: Vec<Waiting>,
-    _whole: Option<RequiresWhole>,
+    whole: Option<RequiresWhole>,
 }
 
 /// Returns when the instances have changed. They count as seen from now on.
@@ -133,8 +135,11 @@ impl<V: Variant> Session<V> {
                 return Err(Ended::Revoked);
             }
             let state = reader.load_full();
+            // A proxy would drop the services that a partial view lacks. Without servers, a part is better than nothing.
+            let awaits_whole =
+                watched.whole.is_some() && state.is_partial() && self.service.registry.backend().contact().known_leader;
             // An empty view has not been filled yet.
-            if state.index() > Index(0) {
+            if state.index() > Index(0) && !awaits_whole {
                 self.update(&state).await?;
             }
             tokio::select! {
@@ -148,6 +153,7 @@ impl<V: Variant> Session<V> {
                 Some(()) = OptionFuture::from(revoked) => {}
                 // The change that fills the view need not touch the watched topics.
                 () = reader.reach(Index(1)), if state.index() == Index(0) => {}
+                () = sleep(WHOLE_PAUSE), if awaits_whole => {}
             }
             sleep(PACE).await;
         }
@@ -202,7 +208,7 @@ impl<V: Variant> Session<V> {
             topics = [Topic::Services, Topic::Checks, Topic::Nodes].into();
         }
         let waiting = topics.iter().map(|topic| reader.wait_for(topic)).collect();
-        Watched { waiting, _whole: is_whole.then(|| reader.require_whole()) }
+        Watched { waiting, whole: is_whole.then(|| reader.require_whole()) }
     }
 
     /// Sends everything that the client does not have.
