@@ -40,6 +40,10 @@ impl Servers for KnownServers {
         self.contact.leader()
     }
 
+    fn followed(&self) -> Option<String> {
+        self.contact.followed().map(|server| server.to_string())
+    }
+
     fn to_ask(&self) -> Vec<String> {
         self.alive.borrow().iter().map(ToString::to_string).collect()
     }

@@ -1,6 +1,7 @@
 //! The content of the last heartbeat: the leader, the servers, and the age of the view.
 
 use std::{
+    net::SocketAddr,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -24,6 +25,8 @@ struct HeartbeatState {
     earlier: Duration,
     /// The time of the last heartbeat, while a stream is open.
     at: Option<Instant>,
+    /// The server of the current stream.
+    server: Option<SocketAddr>,
     known_leader: bool,
     leader: Option<String>,
     peers: Vec<String>,
@@ -38,7 +41,7 @@ impl ServerContact {
     pub fn new(silence_limit: Duration) -> Self {
         let leader_at = Instant::now();
         let (at, earlier, peers) = (None, Duration::ZERO, Vec::new());
-        let heard = HeartbeatState { leader_at, earlier, at, known_leader: false, leader: None, peers };
+        let heard = HeartbeatState { leader_at, earlier, at, server: None, known_leader: false, leader: None, peers };
         Self { heard: Mutex::new(heard), silence_limit }
     }
 
@@ -47,6 +50,18 @@ impl ServerContact {
     pub fn of_earlier_life(self, age: Duration) -> Self {
         self.heard().earlier = age;
         self
+    }
+
+    /// Records the server from which the next heartbeats come.
+    pub fn follow(&self, server: SocketAddr) {
+        self.heard().server = Some(server);
+    }
+
+    /// The server whose heartbeats arrive, if it knows a leader. Otherwise it may be cut off from the others.
+    #[must_use]
+    pub fn followed(&self) -> Option<SocketAddr> {
+        let heard = self.heard();
+        heard.server.filter(|_| heard.at.is_some() && heard.known_leader)
     }
 
     /// Stores a heartbeat.
@@ -142,6 +157,19 @@ mod tests {
         assert!(contact.contact().last >= hour);
         contact.hear(heartbeat("a", 0));
         assert!(contact.contact().last < hour);
+    }
+
+    #[test]
+    fn server_is_followed_while_it_reports_a_leader() {
+        let (contact, server) = (ServerContact::new(Duration::from_secs(60)), "127.0.0.1:8300".parse().unwrap());
+        contact.follow(server);
+        assert_eq!(contact.followed(), None);
+        for (leader, followed) in [("a", Some(server)), ("", None), ("a", Some(server))] {
+            contact.hear(heartbeat(leader, 0));
+            assert_eq!(contact.followed(), followed);
+        }
+        contact.lose();
+        assert_eq!(contact.followed(), None);
     }
 
     #[test]

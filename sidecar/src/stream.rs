@@ -180,6 +180,7 @@ impl Follow {
     /// Follows one server until its stream ends.
     async fn follow(&mut self, server: SocketAddr) -> Ended {
         self.other_cluster = None;
+        self.contact.follow(server);
         if !self.policy.copies_everything
             && let Some(ended) = self.follow_subscriptions(server).await
         {
@@ -335,8 +336,8 @@ impl Follow {
             error!(
                 %ended,
                 "the servers' registry is older than this node's view: they lag, or have lost data. This node keeps \
-                 serving its own state. To use theirs, stop this agent, delete last-good.state in its data \
-                 directory, and start it again"
+                 serving its own state. To use theirs, stop this agent, delete last-good.state and \
+                 last-used.state in its data directory, and start it again"
             );
         }
     }

@@ -92,6 +92,11 @@ pub trait Servers: Send + Sync + 'static {
     /// The leader's RPC address, `ip:port`, if the role knows it.
     fn leader(&self) -> Option<String>;
 
+    /// The RPC address of the server from which the node's view is being updated, if any.
+    fn followed(&self) -> Option<String> {
+        None
+    }
+
     /// RPC addresses to try while no leader is known; may be empty.
     fn to_ask(&self) -> Vec<String>;
 

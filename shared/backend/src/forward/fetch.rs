@@ -1,5 +1,6 @@
 //! Forwards HTTP requests to a server. Any server can answer, since each one ensures the requested consistency itself.
-//! The leader is the fastest choice. If stale data is allowed, the servers are used in turn.
+//! The leader is the fastest choice. If stale data is allowed, the server that this node follows comes first: it has
+//! everything that the view has, including this node's writes.
 //!
 //! If a server does not answer, the request is sent to another one. Because it may be a long blocking query, its own
 //! timeout applies, not that of a write, and the number of such requests is limited. A request that must be executed at
@@ -59,8 +60,10 @@ impl<S: Servers> Route<S> {
         // How long to look for a server that answers.
         let patience = Instant::now() + self.limits.write_hold;
         let mut tried = FailedAttempts::default();
+        let prefers_followed = any_server && matches!(request, Request::Fetch(fetch) if fetch.datacenter.is_empty());
         loop {
-            let Some(server) = self.choose(any_server, &tried) else { return Err(BackendError::NoServers) };
+            let followed = prefers_followed.then(|| self.followed(&tried)).flatten();
+            let server = followed.or_else(|| self.choose(any_server, &tried)).ok_or(BackendError::NoServers)?;
             let error = match timeout_at(deadline, self.servers.send_to(&server, request, &Credential::none())).await {
                 Err(_) => return Err(BackendError::Failed(format!("no server responded within {limit:?}"))),
                 Ok(Ok(response)) => return Ok(response),

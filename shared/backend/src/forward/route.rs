@@ -67,6 +67,11 @@ impl<S: Servers> Route<S> {
         if any_server { self.any(tried) } else { self.next(tried) }
     }
 
+    /// The server that this node follows, unless the request has failed there.
+    pub(super) fn followed(&self, tried: &FailedAttempts) -> Option<String> {
+        self.servers.followed().filter(|server| !tried.avoids(server))
+    }
+
     /// Selects the next server in turn, whether it leads or not.
     fn any(&self, tried: &FailedAttempts) -> Option<String> {
         let all = self.servers.to_ask();

@@ -22,6 +22,7 @@ const SHORT: Limits = Limits {
 #[derive(Default)]
 struct Scripted {
     leader: Option<String>,
+    followed: Option<String>,
     all: Vec<String>,
     answers: Mutex<VecDeque<Result<u64, AskError>>>,
     asked: Mutex<Vec<String>>,
@@ -40,6 +41,10 @@ impl Scripted {
 impl Servers for Scripted {
     fn leader(&self) -> Option<String> {
         self.leader.clone()
+    }
+
+    fn followed(&self) -> Option<String> {
+        self.followed.clone()
     }
 
     fn to_ask(&self) -> Vec<String> {
@@ -193,6 +198,16 @@ async fn unanswered_request_is_sent_to_another_server() {
     forward.fetch(fetch(true)).await.unwrap();
     let servers = asked(&forward);
     assert!(servers.len() == 2 && servers[0] != servers[1], "{servers:?}");
+}
+
+#[tokio::test]
+async fn stale_reads_go_to_the_followed_server() {
+    let servers = scripted(Some("a"), &["a", "b"], vec![Ok(1), Ok(1), Ok(1), unsent(), Ok(1)]);
+    let forward = forward_to(Scripted { followed: Some("b".into()), ..servers });
+    for (any_server, expected) in [(true, "b"), (true, "b"), (false, "a"), (true, "a")] {
+        let fetch = Fetch { any_server, limit: Duration::from_secs(5), ..Fetch::default() };
+        assert_eq!(forward.fetch(fetch).await.unwrap().body, expected);
+    }
 }
 
 #[tokio::test]
