@@ -5,7 +5,8 @@
 //! current one. Each line has the index, the leader and the last contact with it. `Touched` lists the changed
 //! tables, `Nodes` and `Services` the changed objects, and `Changes` the details. If there are more than
 //! [`MOST`], `Touched` contains `all`. The first line also has `Indexes`, the index of each table: a response
-//! with a lower index may be outdated.
+//! with a lower index may be outdated. A node with a partial view does not have the changed objects: its lines have
+//! `Partial`, and `all` after each change.
 //!
 //! Lines without changes are sent every [`HEARTBEAT`], so that a client notices when the agent is gone, and when the
 //! leader changes. A stream counts as a blocking query of the caller.
@@ -72,6 +73,8 @@ struct Line<'a> {
     leader: &'a str,
     /// Time since the last contact with a leader, in milliseconds.
     last_contact: u64,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    partial: bool,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     indexes: BTreeMap<&'static str, u64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -176,10 +179,12 @@ impl Follower {
         let before = std::mem::replace(&mut self.before, after.clone());
         let contact = self.backend.contact();
         self.leader = leader(&*self.backend);
-        let told = VisibleChanges::between(&before, &after, &self.caller.rights);
         let mut touched = self.touched(&before, &after);
-        // A partial view does not have the changed rows.
-        if told.is_all || (after.is_partial() && !touched.is_empty()) {
+        let told = match before.is_partial() || after.is_partial() {
+            true => VisibleChanges { is_all: !touched.is_empty(), ..VisibleChanges::default() },
+            false => VisibleChanges::between(&before, &after, &self.caller.rights),
+        };
+        if told.is_all {
             touched.push("all");
         }
         let indexes = self.tables.iter().map(|(name, topic)| (*name, after.index_of(topic).0));
@@ -189,6 +194,7 @@ impl Follower {
             known_leader: contact.known_leader,
             leader: self.leader.as_deref().unwrap_or_default(),
             last_contact: u64::try_from(contact.last.as_millis()).unwrap_or(u64::MAX),
+            partial: after.is_partial(),
             indexes: if is_first { indexes } else { BTreeMap::new() },
             touched,
             told,

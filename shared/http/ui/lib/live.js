@@ -25,8 +25,9 @@ const SILENCE_MS = 3000;
 
 /// Called with each line of the stream: `Touched` (tables), `Nodes`, `Services` (names), `Changes` (for the feed).
 const listeners = new Set();
-/// Recent changes, the latest first: `{ at, Kind, Node, Service, ServiceID, Check, Was, Is }`.
-export const feed = { items: [], listeners: new Set() };
+/// Recent changes, the latest first: `{ at, Kind, Node, Service, ServiceID, Check, Was, Is }`. An agent that copies only
+/// a part of the catalog (`isPartial`) reports none.
+export const feed = { items: [], isPartial: false, listeners: new Set() };
 
 let running = null;
 /// The indexes at the start of the stream.
@@ -59,6 +60,10 @@ async function keep(signal) {
         pauseMs = 125;
         learn({ isReachable: true, isAnswering: true, isTold: true, knowsLeader: line.KnownLeader, ageMs: line.LastContact });
         leader.value = line.Leader;
+        if (feed.isPartial !== Boolean(line.Partial)) {
+          feed.isPartial = !feed.isPartial;
+          for (const listener of feed.listeners) listener();
+        }
         // Changes before the stream began are unknown: reload everything after a
         // reconnect, and otherwise data older than the stream's initial indexes.
         if (line.Indexes) tell({ Touched: isAgain ? ["all"] : [], Indexes: opened = line.Indexes });

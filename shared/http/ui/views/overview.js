@@ -156,6 +156,7 @@ class Feed extends Part {
           this.#held ? `Resume${waits ? ` (${waits} new)` : ""}` : "Pause"))),
       h("p", { class: "unseen", role: "status", "aria-live": "polite" }, this.#summary),
       datacenter() ? empty(`Only agents in ${datacenter()} report its changes.`)
+        : feed.isPartial ? empty("This agent copies only the services that its host uses. The page of a server lists all changes.")
         : all.length === 0 ? empty("No changes since this page was opened.")
         : h("ul", { class: "lines" }, shown.map((change) => this.#change(change))),
       all.length > SHOWN && h("p", null, h("button", { type: "button", class: "quiet", "aria-expanded": String(this.#isLong), onClick: () => { this.#isLong = !this.#isLong; this.update(); } },
