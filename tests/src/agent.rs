@@ -464,6 +464,16 @@ impl Agent {
         Ok(texts(&entries, "/Service/ID"))
     }
 
+    /// Checks the number of instances in the agent's view. Unlike a lookup, this makes no copy.
+    ///
+    /// # Errors
+    /// The agent does not answer, or has another number.
+    pub fn has_instances(&self, count: usize) -> Result<(), String> {
+        let metrics = self.http().get("/v1/agent/metrics?format=prometheus")?.text();
+        let found = metrics.lines().find_map(|line| line.strip_prefix(r#"lictor_view_rows{kind="instances"} "#));
+        wait::ensure(found == Some(&count.to_string()), || format!("{found:?} instances"))
+    }
+
     /// The status of a check of `node`, or `None` if the node or check does not exist.
     ///
     /// # Errors

@@ -216,6 +216,29 @@ fn sidecar_answers_from_stored_state_without_servers() {
 }
 
 #[test]
+fn used_and_prefetched_services_survive_a_restart_without_servers() {
+    let settings = r#"-hcl=leave_on_terminate = false catalog_copy { mode = "used" prefetch = ["payments", "db-*"] }"#;
+    let mut cluster = Cluster::start_with(1, 1, |agent| agent.argument(settings));
+    for name in ["payments", "db-1", "web", "unused"] {
+        register(&cluster.servers[0], &json!({"Name": name, "Port": 80}));
+    }
+    let host = &cluster.sidecars[0];
+    wait::until("three services and the servers are copied", LIMIT, || {
+        passes(host, "web", &["web"])?;
+        host.has_instances(4)
+    });
+    cluster.servers[0].kill();
+    let host = &mut cluster.sidecars[0];
+    assert!(host.terminate().success());
+    host.start();
+    for name in ["payments", "db-1", "web"] {
+        wait::until("lookups answer", LIMIT, || passes(host, name, &[name]));
+    }
+    let unused = host.dns().ask(Transport::Udp, "unused.service.consul", RecordType::A).unwrap();
+    assert_eq!(unused.metadata.response_code, ResponseCode::ServFail, "it may exist");
+}
+
+#[test]
 fn instances_whose_nodes_vanish_together_are_served_where_that_is_wanted() {
     if !installed::runs_long_scenario("many hosts that vanish together") {
         return;

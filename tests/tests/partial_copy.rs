@@ -2,11 +2,19 @@
 
 use std::{fmt::Debug, time::Duration};
 
-use hickory_proto::rr::RecordType;
-use lictor_tests::{agent::Agent, cluster::Cluster, dns::Transport, http, wait};
+use hickory_proto::{op::ResponseCode, rr::RecordType};
+use lictor_tests::{
+    agent::{Agent, texts},
+    cluster::Cluster,
+    dns::Transport,
+    http,
+    public_dns::Upstream,
+    wait,
+};
 use serde_json::{Value, json};
 
 const LIMIT: Duration = Duration::from_secs(20);
+const USED_MODE: &str = r#"-hcl=catalog_copy { mode = "used" }"#;
 
 /// Requests whose answers depend on the catalog, and on nothing that differs between agents.
 const PATHS: &[&str] = &[
@@ -33,6 +41,7 @@ const PATHS: &[&str] = &[
     "/v1/catalog/services",
     "/v1/catalog/services?stale&node-meta=rack:r1",
     "/v1/catalog/datacenters",
+    "/v1/catalog/services?filter=ServiceAddress==`10.0.8.7`",
     "/v1/internal/ui/overview",
     "/v1/internal/ui/nodes?summary",
     "/v1/internal/ui/node/host-1",
@@ -42,6 +51,7 @@ const PATHS: &[&str] = &[
     "/v1/query/mesh/execute",
     "/v1/kv/a?keys",
     "/v1/operator/autopilot/configuration",
+    "/v1/operator/usage",
 ];
 
 const NAMES: &[(&str, RecordType)] = &[
@@ -68,6 +78,11 @@ const NAMES: &[(&str, RecordType)] = &[
 
 fn register(server: &Agent, body: &Value) {
     assert_eq!(server.http().put("/v1/catalog/register", body).unwrap().text(), "true");
+}
+
+fn create_query(server: &Agent, name: &str, service: &Value) {
+    let query = json!({"Name": name, "Service": service}).to_string();
+    assert_eq!(server.http().send("POST", "/v1/query", &[], query.as_bytes()).unwrap().status, 200);
 }
 
 fn fill(server: &Agent) {
@@ -98,8 +113,7 @@ fn fill(server: &Agent) {
         ("plain", json!({"Service": "api"})),
         ("mesh", json!({"Service": "web", "Connect": true})),
     ] {
-        let query = json!({"Name": name, "Service": service}).to_string();
-        assert_eq!(server.http().send("POST", "/v1/query", &[], query.as_bytes()).unwrap().status, 200);
+        create_query(server, name, &service);
     }
     server.http().put("/v1/kv/a/b", &json!(1)).unwrap();
 }
@@ -128,7 +142,7 @@ fn dns_answer(agent: &Agent, name: &str, kind: RecordType) -> Result<(String, Ve
 
 #[test]
 fn answers_are_those_of_a_server() {
-    let mut cluster = Cluster::start_with(1, 1, |agent| agent.argument("-hcl=catalog_copy { mode = \"used\" }"));
+    let mut cluster = Cluster::start_with(1, 1, |agent| agent.argument(USED_MODE));
     let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
     fill(server);
     // A server answers the first question about a service, and the copy the later ones.
@@ -154,6 +168,15 @@ fn answers_are_those_of_a_server() {
         assert!(waiting.join().unwrap().unwrap().text().contains(path), "{path}");
     }
 
+    // A server executes a transaction with a catalog operation. The copy of its key must not stay behind.
+    for (value, base64) in [("2", "Mg=="), ("3", "Mw==")].repeat(10) {
+        let key = json!({"KV": {"Verb": "set", "Key": "a/b", "Value": base64}});
+        sidecar.http().put("/v1/txn", &json!([key, {"Node": {"Verb": "get", "Node": {"Node": "host-1"}}}])).unwrap();
+        assert_eq!(sidecar.http().get("/v1/kv/a/b?raw&stale").unwrap().text(), value);
+    }
+    let servers = sidecar.http().json("/v1/operator/autopilot/state").unwrap()["Servers"].clone();
+    assert!(servers.as_object().unwrap().values().next().unwrap()["Meta"].is_object(), "{servers}");
+
     // Without servers, everything that was used is still answered, and what this host runs itself.
     sidecar.http().put("/v1/agent/service/register", &json!({"Name": "own", "Port": 82})).unwrap();
     let known = http_answer(sidecar, "/v1/health/service/web?stale").unwrap();
@@ -169,4 +192,78 @@ fn answers_are_those_of_a_server() {
         });
     }
     assert_eq!(sidecar.http().get("/v1/health/service/never-used?stale").unwrap().status, 500);
+}
+
+#[test]
+fn nearest_instances_come_first() {
+    let mut cluster = Cluster::start_with(1, 1, |agent| agent.argument(USED_MODE));
+    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    fill(server);
+    for number in 1..=6 {
+        let coordinate = json!({"Vec": [0, 0, 0, 0, 0, 0, 0, number * number], "Error": 1, "Height": 0.001});
+        let update = json!({"Node": format!("host-{number}"), "Coord": coordinate});
+        server.http().put("/v1/coordinate/update", &update).unwrap();
+    }
+    create_query(server, "near-host", &json!({"Service": "api", "Near": "host-5"}));
+    create_query(server, "near-client", &json!({"Service": "api", "Near": "_ip"}));
+    // The instance on host-4 is critical.
+    let expected = [5, 6, 3, 2, 1];
+    wait::until("the server has the coordinates", LIMIT, || {
+        let rows = server.http().json("/v1/coordinate/nodes")?;
+        let hosts = texts(&rows, "/Node").iter().filter(|node| node.starts_with("host-")).count();
+        wait::ensure(hosts == 6, || rows.to_string())
+    });
+    wait::until("a heartbeat has named the leader", LIMIT, || {
+        let answer = sidecar.http().get("/v1/health/service/consul?stale")?;
+        wait::ensure(answer.header("x-consul-knownleader") == Some("true"), || format!("{answer:?}"))
+    });
+    let nodes = |path: &str, rows: &str| {
+        let answer = sidecar.http().send("GET", path, &[("X-Forwarded-For", "10.0.9.5")], b"").unwrap();
+        let answer: Value = serde_json::from_slice(&answer.body).unwrap();
+        let rows = answer.pointer(rows).and_then(Value::as_array).unwrap();
+        rows.iter().map(|row| row["Node"]["Node"].clone()).collect::<Vec<_>>()
+    };
+    for (path, rows) in [
+        ("/v1/health/service/api?passing&near=host-5&index=1", ""),
+        ("/v1/query/near-host/execute", "/Nodes"),
+        ("/v1/query/near-client/execute", "/Nodes"),
+    ] {
+        assert_eq!(nodes(path, rows), expected.map(|number| format!("host-{number}")), "{path}");
+    }
+    let addresses = |sidecar: &Agent| {
+        let answer = sidecar.dns().ask(Transport::Tcp, "near-host.query.consul", RecordType::A).unwrap();
+        answer.answers.iter().map(|record| record.data.to_string()).collect::<Vec<_>>()
+    };
+    assert_eq!(addresses(sidecar), expected.map(|number| format!("10.0.9.{number}")));
+
+    // Without servers, the distances are unknown. The instances on the node itself still come first.
+    sidecar.dns().addresses("api.service.consul").unwrap();
+    cluster.kill_servers();
+    let addresses = addresses(&cluster.sidecars[0]);
+    assert_eq!((addresses.len(), addresses[0].as_str()), (5, "10.0.9.5"));
+}
+
+#[test]
+fn searches_without_servers() {
+    let upstream = Upstream::start();
+    let recursor = format!("-recursor={}", upstream.address);
+    let mut cluster = Cluster::start_with(1, 1, |agent| agent.argument(USED_MODE).argument(&recursor));
+    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    fill(server);
+    // A query that a server executes also makes a copy of its service.
+    assert_eq!(sidecar.http().json("/v1/query/nearby/execute").unwrap()["Nodes"].as_array().unwrap().len(), 5);
+    wait::until("it is copied, besides the servers", LIMIT, || sidecar.has_instances(7));
+    for name in ["web.service.consul", "host-1.node.consul"] {
+        sidecar.dns().addresses(name).unwrap();
+    }
+    let reverse = |agent: &Agent, name| agent.dns().ask(Transport::Udp, name, RecordType::PTR).unwrap();
+    let outside = reverse(server, "1.2.0.192.in-addr.arpa").metadata.response_code;
+    assert_ne!(outside, ResponseCode::ServFail);
+
+    cluster.kill_servers();
+    let sidecar = &cluster.sidecars[0];
+    assert_eq!(sidecar.http().json("/v1/query/nearby/execute").unwrap()["Nodes"].as_array().unwrap().len(), 5);
+    assert_eq!(sidecar.http().get("/v1/query/mesh/execute").unwrap().status, 500, "the proxies are unknown");
+    assert_eq!(reverse(sidecar, "1.9.0.10.in-addr.arpa").answers[0].data.to_string(), "host-1.node.dc1.consul.");
+    assert_eq!(reverse(sidecar, "1.2.0.192.in-addr.arpa").metadata.response_code, outside);
 }

@@ -33,7 +33,7 @@ const LOCK: &str = "lock";
 /// Entries that a directory without an identity may contain: leftovers of an interrupted start,
 /// `lost+found`, and the files of a sidecar that is now started as a server, whose gossip keys
 /// and registrations remain valid. (`server.new` is the former name of `server.json.new`.)
-const HARMLESS: [&str; 8] = [
+const HARMLESS: [&str; 9] = [
     LOCK,
     "server.json.new",
     "server.new",
@@ -42,6 +42,7 @@ const HARMLESS: [&str; 8] = [
     "registrations.journal",
     "node-id",
     "last-good.state",
+    "last-used.state",
 ];
 
 /// The identity stored in `server.json`.

@@ -18,9 +18,11 @@ use rand::{Rng, seq::SliceRandom};
 use smol_str::SmolStr;
 
 /// The value of `near` that means the node of the agent that received the query.
-const OWN_NODE: &str = "_agent";
+pub const OWN_NODE: &str = "_agent";
 /// The value of `near` that means the node with the client's address.
-const ASKER: &str = "_ip";
+pub const ASKER: &str = "_ip";
+/// Followed by an address, the value of `near` that means the node with that address.
+const ADDRESS: &str = "_ip:";
 
 /// The parameters of an execution that are not part of the query.
 #[derive(Clone, Copy, Debug, Default)]
@@ -84,6 +86,12 @@ pub fn depends_on_asker(query: &PreparedQuery) -> bool {
     query.service.near == ASKER
 }
 
+/// The value of `near` that stands for [`ASKER`] in a forwarded request, whose receiver does not know the client.
+#[must_use]
+pub fn near_address(asker: IpAddr) -> String {
+    format!("{ADDRESS}{asker}")
+}
+
 fn healthy<'s>(state: &'s State, service: &ServiceQuery, asked: &ExecutionOptions<'_>) -> Vec<&'s Arc<Instance>> {
     let worst = if asked.passing || service.only_passing { Status::Passing } else { Status::Warning };
     let counts = |check: &&Arc<Check>| service.ignored_checks.iter().all(|ignored| ignored.key() != check.id.key());
@@ -130,13 +138,17 @@ impl<'q> Tags<'q> {
 
 /// The node to measure distances from.
 fn reference_node(state: &State, near: &str, asked: &ExecutionOptions<'_>) -> Option<Key> {
+    let node_at = |address: IpAddr| {
+        let address = address.to_canonical().to_string();
+        state.nodes().find(|node| node.address == address).map(|node| node.name.key())
+    };
+    if let Some(address) = near.strip_prefix(ADDRESS) {
+        return node_at(address.parse().ok()?);
+    }
     match near {
         "" => None,
         OWN_NODE => Some(Key::new(asked.own_node)),
-        ASKER => {
-            let address = asked.asker?.to_canonical().to_string();
-            state.nodes().find(|node| node.address == address).map(|node| node.name.key())
-        }
+        ASKER => node_at(asked.asker?),
         name => Some(Key::new(name)),
     }
 }

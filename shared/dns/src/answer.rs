@@ -16,6 +16,7 @@ use lictor_catalog::{
     model::{Index, Node, SERVER_SERVICE, Status},
     state::{Instance, State, Topic},
 };
+use lictor_http::json::remote_rows;
 use rand::{Rng, seq::SliceRandom};
 use smol_str::SmolStr;
 
@@ -23,7 +24,7 @@ use super::{
     Settings,
     address::{self, Location},
     other_datacenters::{RemoteQuery, RemoteSubject},
-    partial_view::MissingData,
+    partial_view::{MissingData, needs_server},
     question::{self, Subject},
     records, seconds,
 };
@@ -216,7 +217,7 @@ fn find(
             search.far(other, RemoteSubject::Node(name))
         }
         Subject::Query { datacenter: Some(other), name } if is_other(&other, settings) => {
-            search.far(other, RemoteSubject::Query(name))
+            search.far(other, RemoteSubject::Query(name, None))
         }
         Subject::Connect { datacenter: Some(other), .. } if is_other(&other, settings) => search.no_such_name(),
         // The view is still empty, so it is unknown whether the name exists.
@@ -340,6 +341,12 @@ impl<'a, R: Rng> Search<'a, R> {
         let Ok(Some(query)) = self.state.find_query(name) else {
             return self.without_records(self.is_above_query(name));
         };
+        let is_for_asker = prepared::depends_on_asker(&query);
+        let subject = RemoteSubject::Query(name.into(), self.order.asker.filter(|_| is_for_asker));
+        let by_server = RemoteQuery { datacenter: SmolStr::default(), subject };
+        if needs_server(self.state, &query) {
+            return Answer { is_for_asker, far: Some(by_server), ..self.no_such_name() };
+        }
         let asked = ExecutionOptions {
             own_node: &self.settings.node_name,
             asker: self.order.asker,
@@ -347,13 +354,11 @@ impl<'a, R: Rng> Search<'a, R> {
             rights: self.order.rights.as_deref(),
             ..ExecutionOptions::default()
         };
-        let instances = prepared::execute(self.state, &query, &asked, &mut self.order.random);
-        let is_for_asker = prepared::depends_on_asker(&query);
+        let mut instances = prepared::execute(self.state, &query, &asked, &mut self.order.random);
+        remote_rows::restore_order(&query, &mut instances);
         if instances.is_empty() {
             // Another datacenter may have instances, if the query allows failover.
-            let far = query.service.failover.names_others();
-            let far =
-                far.then(|| RemoteQuery { datacenter: SmolStr::default(), subject: RemoteSubject::Query(name.into()) });
+            let far = query.service.failover.names_others().then_some(by_server);
             return Answer { is_for_asker, far, ..self.without_records(self.is_above_query(name)) };
         }
         let ttl = prepared::dns_ttl(&query).as_ref().map(seconds);

@@ -294,7 +294,7 @@ impl PendingRemoteQuery {
         (order.most, order.asker) = (self.limit.most_answers() + 1, self.asker);
         let answer = match &self.far {
             // The queried name contains no datacenter, or a different one.
-            RemoteQuery { subject: RemoteSubject::Query(name), .. } => {
+            RemoteQuery { subject: RemoteSubject::Query(name, _), .. } => {
                 answer_query(&told.state, &settings, query, name, &mut order)
             }
             _ => answer_in(&told.state, &settings, &query.name, query.query_type, &mut order),

@@ -11,6 +11,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use bytes::Bytes;
 use http::StatusCode;
 use lictor_acl::Credential;
+use lictor_backend::prepared::near_address;
 use lictor_base::query::encode;
 use lictor_http::{
     HttpInterface,
@@ -32,7 +33,7 @@ const LIMIT: Duration = Duration::from_secs(3);
 /// A query for another datacenter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemoteQuery {
-    /// The datacenter; empty: any that the prepared query fails over to.
+    /// The datacenter; empty: this one, or any that the prepared query fails over to.
     pub datacenter: SmolStr,
     /// The requested data.
     pub subject: RemoteSubject,
@@ -47,8 +48,8 @@ pub enum RemoteSubject {
     Service(SmolStr),
     /// A node.
     Node(SmolStr),
-    /// The result of a prepared query.
-    Query(SmolStr),
+    /// The result of a prepared query, with the client's address if the order depends on it.
+    Query(SmolStr, Option<IpAddr>),
     /// The nodes whose names end in a dot and this text.
     NodesBelow(SmolStr),
     /// All services, with their tags.
@@ -69,21 +70,21 @@ impl RemoteQuery {
             RemoteSubject::Datacenter => return "/v1/catalog/datacenters".into(),
             RemoteSubject::Service(name) => format!("/v1/health/service/{}", encode(name)),
             RemoteSubject::Node(name) => format!("/v1/catalog/node/{}", encode(name)),
-            RemoteSubject::Query(name) => format!("/v1/query/{}/execute", encode(name)),
+            RemoteSubject::Query(name, _) => format!("/v1/query/{}/execute", encode(name)),
             RemoteSubject::NodesBelow(_) | RemoteSubject::Address(_) => "/v1/catalog/nodes".into(),
             RemoteSubject::Services | RemoteSubject::ServicesAt(_) => "/v1/catalog/services".into(),
             RemoteSubject::Connect(name) => format!("/v1/health/connect/{}", encode(name)),
         };
         let datacenter =
             if self.datacenter.is_empty() { String::new() } else { format!("&dc={}", encode(&self.datacenter)) };
-        let filter = match &self.subject {
-            RemoteSubject::NodesBelow(name) => Some(format!("Node matches `(?i).[.]{}$`", regex::escape(name))),
-            RemoteSubject::Address(ip) => Some(format!("Address == `{ip}`")),
-            RemoteSubject::ServicesAt(ip) => Some(format!("ServiceAddress == `{ip}`")),
-            _ => None,
+        let (parameter, value) = match &self.subject {
+            RemoteSubject::NodesBelow(name) => ("filter", format!("Node matches `(?i).[.]{}$`", regex::escape(name))),
+            RemoteSubject::Address(ip) => ("filter", format!("Address == `{ip}`")),
+            RemoteSubject::ServicesAt(ip) => ("filter", format!("ServiceAddress == `{ip}`")),
+            RemoteSubject::Query(_, Some(asker)) => ("near", near_address(*asker)),
+            _ => return format!("{path}?stale{datacenter}"),
         };
-        let filter = filter.map(|filter| format!("&filter={}", encode(&filter))).unwrap_or_default();
-        format!("{path}?stale{datacenter}{filter}")
+        format!("{path}?stale{datacenter}&{parameter}={}", encode(&value))
     }
 
     /// The query that finds out whether there are names below this one, if it has no records (see `empty_names`).
@@ -97,13 +98,15 @@ impl RemoteQuery {
         Some(Self { datacenter: self.datacenter.clone(), subject })
     }
 
-    /// Parses the response; `None` if the datacenter does not exist. With `in_wan`, WAN addresses are used.
-    fn read(&self, body: &[u8], in_wan: bool) -> serde_json::Result<Option<RemoteRows>> {
+    /// Parses the response; `None` if the datacenter does not exist. `uses_wan` tells the datacenters whose WAN
+    /// addresses are used.
+    fn read(&self, body: &[u8], uses_wan: impl Fn(&str) -> bool) -> serde_json::Result<Option<RemoteRows>> {
+        let in_wan = uses_wan(&self.datacenter);
         match &self.subject {
             RemoteSubject::Datacenter => remote_rows::datacenter(body, &self.datacenter),
             RemoteSubject::Service(_) => remote_rows::instances(body, in_wan).map(Some),
             RemoteSubject::Node(_) => remote_rows::node(body, in_wan).map(Some),
-            RemoteSubject::Query(name) => remote_rows::execution(body, name, in_wan).map(Some),
+            RemoteSubject::Query(name, _) => remote_rows::execution(body, name, uses_wan).map(Some),
             RemoteSubject::NodesBelow(_) | RemoteSubject::Address(_) => remote_rows::nodes(body).map(Some),
             RemoteSubject::Services => remote_rows::services(body, "").map(Some),
             RemoteSubject::ServicesAt(ip) => remote_rows::services(body, &ip.to_string()).map(Some),
@@ -163,7 +166,7 @@ impl LookupPermit {
         let (status, body) = inside.look(&target, by.clone()).await?;
         match status {
             StatusCode::OK => {
-                let read = far.read(&body, inside.translates_wan());
+                let read = far.read(&body, |datacenter| inside.translates_wan(datacenter));
                 read.inspect_err(|error| tracing::debug!(%error, target, "DNS: invalid response of a datacenter")).ok()
             }
             StatusCode::NOT_FOUND => Some(None),
@@ -187,7 +190,7 @@ mod tests {
         for (datacenter, subject, target) in [
             ("dc2", RemoteSubject::Service("web".into()), "/v1/health/service/web?stale&dc=dc2"),
             ("a b", RemoteSubject::Node("n/1".into()), "/v1/catalog/node/n%2F1?stale&dc=a%20b"),
-            ("", RemoteSubject::Query("geo".into()), "/v1/query/geo/execute?stale"),
+            ("", RemoteSubject::Query("geo".into(), None), "/v1/query/geo/execute?stale"),
             ("dc2", RemoteSubject::Datacenter, "/v1/catalog/datacenters"),
             ("dc2", RemoteSubject::Services, "/v1/catalog/services?stale&dc=dc2"),
             (

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use lictor_acl::Credential;
 use lictor_backend::Backend;
 use lictor_catalog::{
-    model::Key,
+    model::{Key, PreparedQuery},
     state::{State, Topic},
     view::Reader,
 };
@@ -29,6 +29,11 @@ pub enum MissingData {
     Rows(RemoteSubject),
 }
 
+/// Whether a prepared query needs coordinates or mesh proxies that the state does not have.
+pub(super) fn needs_server(state: &State, query: &PreparedQuery) -> bool {
+    state.is_partial() && (query.service.connect || !query.service.near.is_empty())
+}
+
 impl MissingData {
     /// What the state lacks to answer a question about this subject. Marks the service or the node as used.
     pub(super) fn of(state: &State, subject: &Subject, settings: &Settings) -> Option<Self> {
@@ -42,10 +47,10 @@ impl MissingData {
             Subject::Node { name, datacenter } if is_own(datacenter) => Self::Copy(Topic::Node(Key::new(name))),
             Subject::Query { name, datacenter } if is_own(datacenter) => {
                 let query = state.find_query(name).ok()??;
-                match query.service.near.is_empty() && !query.service.connect {
-                    true => Self::Copy(Topic::Service(Key::new(&query.service.service))),
-                    false => Self::Rows(RemoteSubject::Query(name.clone())),
+                if needs_server(state, &query) {
+                    return None;
                 }
+                Self::Copy(Topic::Service(Key::new(&query.service.service)))
             }
             Subject::Connect { name, datacenter } if is_own(datacenter) => {
                 Self::Rows(RemoteSubject::Connect(name.clone()))
@@ -73,8 +78,14 @@ impl MissingData {
             Self::Copy(topic) => backend.copy(reader, &topic).await.ok(),
             Self::Rows(subject) => {
                 let query = RemoteQuery { datacenter: settings.datacenter.clone(), subject };
-                let rows = lookup.ask(&query, by).await??;
-                Some(Arc::new(rows.state))
+                match lookup.ask(&query, by).await {
+                    Some(rows) => Some(Arc::new(rows?.state)),
+                    // Most addresses are not in the registry. The recursors must still be asked about them.
+                    None if matches!(query.subject, RemoteSubject::Address(_)) => {
+                        Some(Arc::new(reader.load().assume_whole()))
+                    }
+                    None => None,
+                }
             }
         }
     }

@@ -38,9 +38,9 @@ impl HttpInterface {
         Self { context, router: Router::new(), stopping }
     }
 
-    /// Whether responses about other datacenters contain WAN addresses (`translate_wan_addrs`).
-    pub fn translates_wan(&self) -> bool {
-        self.context.settings.access.translates_wan
+    /// Whether responses about this datacenter contain WAN addresses (`translate_wan_addrs`).
+    pub fn translates_wan(&self, datacenter: &str) -> bool {
+        self.context.settings.access.translates_wan && !self.context.is_own_datacenter(datacenter)
     }
 
     /// The context of the handlers.

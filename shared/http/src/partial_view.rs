@@ -4,6 +4,7 @@
 //! about it. A server answers until the copy is there, and always answers what needs the whole catalog: lists, searches and
 //! distances.
 
+use lictor_backend::prepared::{ASKER, OWN_NODE, near_address};
 use lictor_base::query::encode;
 use lictor_catalog::{
     model::Index,
@@ -11,9 +12,6 @@ use lictor_catalog::{
 };
 
 use super::{Context, Failure, answer::Answer, params::Options, read::Question, remote, route::Request};
-
-/// The value of `near` that stands for this agent's node.
-const OWN_NODE: &str = "_agent";
 
 impl Question {
     /// Whether a state has everything that the question is about. Marks it as used.
@@ -35,13 +33,14 @@ pub(super) async fn answer(
     if !state.is_partial() {
         return Ok(None);
     }
-    if is_covered && question.besides.iter().flatten().all(|topic| state.covers(topic)) {
+    let has_besides = question.besides.iter().flatten().all(|topic| state.covers(topic));
+    if is_covered && has_besides {
         return Ok(None);
     }
     let can_be_copied = question.topics.iter().all(Topic::can_be_copied);
     // A blocking query is better held here, where it costs the servers nothing. With floors, a server's index may be
     // lower than one that this node has shown.
-    let can_wait = (options.index > Index(0) || state.has_floors()) && !is_covered;
+    let can_wait = (options.index > Index(0) || state.has_floors()) && has_besides;
     let has_servers = context.backend.contact().known_leader;
     let answered = if !can_be_copied || (has_servers && !can_wait) {
         let near = request.query.get("near").unwrap_or_default();
@@ -64,16 +63,18 @@ pub(super) async fn answer(
     Ok(None)
 }
 
-/// Lets a server answer. `near` is the node from which the answer is sorted by distance. If that is this agent's node, it
-/// must be named, because the server would use its own.
+/// Lets a server answer. `near` is the node from which the answer is sorted by distance. If that is the node of this agent or
+/// of the client, it must be named, because the server knows neither.
 pub(super) async fn ask_server(context: &Context, request: &Request, near: &str) -> Result<Answer, Failure> {
-    if near != OWN_NODE {
-        return remote::fetch(context, request).await;
-    }
+    let near = match (near, request.client) {
+        (OWN_NODE, _) => context.settings.identity.node_name.clone(),
+        (ASKER, Some(client)) => near_address(client),
+        _ => return remote::fetch(context, request).await,
+    };
     let (path, _) = request.target.split_once('?').unwrap_or((&request.target, ""));
     let others = request.query.pairs().filter(|(name, _)| *name != "near");
-    let near = ("near", context.settings.identity.node_name.as_str());
-    let pairs = others.chain([near]).map(|(name, value)| format!("{}={}", encode(name), encode(value)));
+    let pairs =
+        others.chain([("near", near.as_str())]).map(|(name, value)| format!("{}={}", encode(name), encode(value)));
     let target = format!("{path}?{}", pairs.collect::<Vec<_>>().join("&"));
     remote::fetch_target(context, request, target).await
 }

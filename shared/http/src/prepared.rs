@@ -101,7 +101,7 @@ fn about(topic: Topic) -> Question {
 /// instance, other datacenters may be asked.
 async fn answer(context: &Context, request: &Request, name: &str) -> Result<Answer, Failure> {
     if let Some(answer) = answer_from_server(context, request, name).await {
-        return Ok(answer);
+        return answer;
     }
     let parameters = &request.query;
     let limit = parameters.filled("limit").map(limit).transpose()?;
@@ -140,7 +140,7 @@ async fn answer(context: &Context, request: &Request, name: &str) -> Result<Answ
 
 /// Lets a server execute a query that needs coordinates or a service's mesh proxies, if this node's view does not have them.
 /// `None` if this node can execute it, or must because there is no server.
-async fn answer_from_server(context: &Context, request: &Request, name: &str) -> Option<Answer> {
+async fn answer_from_server(context: &Context, request: &Request, name: &str) -> Option<Result<Answer, Failure>> {
     let state = context.reader.load_full();
     if state.covers(&Topic::Coordinates) || request.origin == Origin::OtherDatacenter {
         return None;
@@ -148,8 +148,18 @@ async fn answer_from_server(context: &Context, request: &Request, name: &str) ->
     context.refuse_other_datacenter(datacenter_asked(&request.query)).ok()?;
     let query = state.find_query(name).ok()??;
     let near = request.query.filled("near").unwrap_or(&query.service.near);
-    let needs_proxies = query.service.connect || switch(&request.query, "connect").ok()?;
-    if near.is_empty() && !needs_proxies { None } else { partial_view::ask_server(context, request, near).await.ok() }
+    if query.service.connect || switch(&request.query, "connect").ok()? {
+        return Some(partial_view::ask_server(context, request, near).await);
+    }
+    if near.is_empty() || !context.backend.contact().known_leader {
+        return None;
+    }
+    // Without servers, the copy still has the instances, if not their distances.
+    let service = Topic::Service(Key::new(&query.service.service));
+    if !state.covers(&service) {
+        context.reader.request_copy_later(&service);
+    }
+    partial_view::ask_server(context, request, near).await.ok().map(Ok)
 }
 
 async fn explain(context: &Context, request: &Request, name: &str) -> Result<Answer, Failure> {

@@ -40,7 +40,7 @@ pub(super) async fn transact(context: &Context, request: &Request) -> Result<Ans
     let needs_catalog = |step: &Result<_, _>| !matches!(step, Ok(operation) if !matches!(operation, Operation::Put(..) | Operation::Remove(..)));
     if writes && context.reader.load().is_partial() && read.steps.iter().any(needs_catalog) {
         // The permission for an operation may depend on a row that this node does not have.
-        return remote::fetch_once(context, request).await;
+        return write_at_server(context, request).await;
     }
     let (mut places, mut operations, mut errors) = (Vec::new(), Vec::new(), Vec::new());
     for (place, operation) in (0..).zip(read.steps) {
@@ -94,6 +94,13 @@ pub(super) async fn transact(context: &Context, request: &Request) -> Result<Ans
     Ok(with_contact(answer(body, &errors), contact))
 }
 
+/// Lets the leader execute the transaction, which may change any key.
+async fn write_at_server(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let answer = remote::fetch_once(context, request).await;
+    context.key_copies.restart("");
+    answer
+}
+
 async fn write(
     context: &Context,
     request: &Request,
@@ -104,9 +111,7 @@ async fn write(
         let written = match context.propose(request, Command::Transaction(operations)).await {
             // A sidecar does not know the node of a session, so let a server determine which operation is denied.
             Err(Failure::Backend(BackendError::Denied(_))) if !context.holds_keys() => {
-                let answer = remote::fetch_once(context, request).await;
-                context.key_copies.restart("");
-                return answer;
+                return write_at_server(context, request).await;
             }
             written => written?,
         };

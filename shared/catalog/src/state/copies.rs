@@ -190,6 +190,12 @@ impl State {
         lacking
     }
 
+    /// This state as if nothing existed besides its copies, for a search that no server can answer.
+    #[must_use]
+    pub fn assume_whole(&self) -> Self {
+        Self { copied: None, use_marks: None, ..self.clone() }
+    }
+
     /// Whether instances on the copied nodes stand for this service.
     fn has_own_only(&self, topic: &Topic) -> bool {
         self.is_alone && matches!(topic, Topic::Service(key) if self.names.contains_key(key))

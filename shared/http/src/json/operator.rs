@@ -6,7 +6,7 @@ use lictor_backend::{ServerReport, ServersReport};
 use lictor_base::{duration, insertion::CollectByInsertion, time::moment};
 use lictor_catalog::{
     fields::{Fields, Strictness},
-    model::{Autopilot, Index, Meta},
+    model::{Autopilot, Index, Meta, SERVER_SERVICE},
     state::State,
 };
 use lictor_gossip::{Member, MemberStatus, tags};
@@ -215,6 +215,8 @@ impl<'a> StateRow<'a> {
     /// Creates the response from the servers' health. `state` has the meta of their nodes.
     #[must_use]
     pub fn new(health: &'a HealthRow<'a>, report: &ServersReport, state: &'a State) -> Self {
+        // A partial state has these, too.
+        let server_nodes = || state.instances(SERVER_SERVICE).map(|instance| &instance.node);
         let row = |server: &'a ServerHealthRow<'a>, node_id| ServerStateRow {
             id: &server.id,
             name: server.name,
@@ -232,7 +234,7 @@ impl<'a> StateRow<'a> {
                 (false, true) => "voter",
                 (false, false) => "non-voter",
             },
-            meta: state.node_by_id(node_id).map(|node| &node.meta),
+            meta: server_nodes().find(|node| node.id == Some(node_id)).map(|node| &node.meta),
             node_type: "voter",
         };
         let rows = health.servers.iter().zip(&report.servers);

@@ -2,7 +2,7 @@
 //!
 //! Only the fields that DNS needs are decoded. Missing fields count as empty, whatever version sent the response.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use lictor_base::{insertion::CollectByInsertion, time::Time};
 use lictor_catalog::{
@@ -10,7 +10,7 @@ use lictor_catalog::{
     model::{
         Check, Index, MeshFields, Meta, Node, PreparedQuery, Service, ServiceAddress, ServiceQuery, Status, Weights,
     },
-    state::State,
+    state::{Instance, State},
 };
 use serde::Deserialize;
 use smol_str::SmolStr;
@@ -165,18 +165,18 @@ pub fn services(body: &[u8], address: &str) -> serde_json::Result<RemoteRows> {
 }
 
 /// Decodes a response of `/v1/query/:name/execute`. The state
-/// has a query with that name, which returns the same instances.
+/// has a query with that name, which returns the same instances. `uses_wan` tells the datacenters whose WAN addresses are used.
 ///
 /// # Errors
 /// The response is invalid.
-pub fn execution(body: &[u8], name: &str, in_wan: bool) -> serde_json::Result<RemoteRows> {
+pub fn execution(body: &[u8], name: &str, uses_wan: impl Fn(&str) -> bool) -> serde_json::Result<RemoteRows> {
     let seen: RemoteExecution = serde_json::from_slice(body)?;
     let mut rows = seen.nodes.unwrap_or_default();
     // The other datacenter has selected the instances already, and it may have ignored some checks.
     rows.iter_mut().for_each(|row| row.checks = None);
     // Mesh proxies have another name than their service.
     rows.iter_mut().filter_map(|row| row.service.as_mut()).for_each(|row| row.service = seen.service.clone());
-    let mut remote_rows = remote_rows(rows, in_wan);
+    let mut remote_rows = remote_rows(rows, uses_wan(&seen.datacenter));
     let service = ServiceQuery { service: seen.service, ..ServiceQuery::default() };
     let query = PreparedQuery {
         id: uuid::Uuid::nil(),
@@ -187,6 +187,13 @@ pub fn execution(body: &[u8], name: &str, in_wan: bool) -> serde_json::Result<Re
     };
     apply(&mut remote_rows.state, &Command::Query(QueryCommand::Create(Box::new(query))));
     Ok(RemoteRows { datacenter: seen.datacenter, ..remote_rows })
+}
+
+/// If the query is that of [`execution`], sorts its instances as the response had them, which may be by distance.
+pub fn restore_order(query: &PreparedQuery, instances: &mut [&Arc<Instance>]) {
+    if query.id.is_nil() {
+        instances.sort_by_key(|instance| instance.service.create_index);
+    }
 }
 
 fn remote_rows(mut rows: Vec<RemoteInstance>, in_wan: bool) -> RemoteRows {
@@ -267,8 +274,6 @@ impl From<RemoteServiceRow> for Service {
 
 #[cfg(test)]
 mod tests {
-    use lictor_catalog::state::Instance;
-
     use super::*;
     use crate::json::rows::InstanceRow;
 
@@ -314,11 +319,12 @@ mod tests {
             assert!(remote_rows.state.index() > Index(0) && remote_rows.state.nodes().next().is_none());
         }
         assert!(node(b"null", false).unwrap().state.nodes().next().is_none());
-        let remote_rows = execution(br#"{"Service": "web", "Nodes": null, "Datacenter": "dc3"}"#, "q", false).unwrap();
+        let remote_rows =
+            execution(br#"{"Service": "web", "Nodes": null, "Datacenter": "dc3"}"#, "q", |_| false).unwrap();
         assert!(remote_rows.state.find_query("q").unwrap().is_some());
         assert_eq!(remote_rows.datacenter, "dc3");
         assert!(instances(b"No path", false).is_err() && node(b"[", false).is_err());
-        assert!(execution(b"7", "q", false).is_err() && datacenter(b"7", "dc1").is_err());
+        assert!(execution(b"7", "q", |_| false).is_err() && datacenter(b"7", "dc1").is_err());
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub fn run(data: &[u8]) {
         7 => drop(parse(body).map(|value| ServiceDefinition::from_json(&value).map_err(|error| error.explain()))),
         8 => drop(parse(body).map(|value| CheckRegistration::from_json(&value).map_err(|error| error.explain()))),
         9 => drop(remote_rows::instances(body, false)),
-        _ => drop((remote_rows::node(body, false), remote_rows::execution(body, "name", false))),
+        _ => drop((remote_rows::node(body, false), remote_rows::execution(body, "name", |_| false))),
     }
 }
 
