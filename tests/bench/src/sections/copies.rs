@@ -6,7 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lictor_tests::{agent::Agent, cluster::Cluster, http::Client, large::connection::Connection};
+use hickory_proto::rr::RecordType;
+use lictor_tests::{agent::Agent, cluster::Cluster, dns::Transport, http::Client, large::connection::Connection};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use serde_json::{Value, json};
 
@@ -34,6 +35,9 @@ const WRITERS: usize = 4;
 /// The sidecars of one server, and the changes per second, for the cost of fan-out.
 const STREAMS: usize = 1000;
 const CHANGES_PER_SECOND: usize = 100;
+const REVERSE_LOOKUPS: usize = 25;
+/// Concurrent searches, more than the server has processors for.
+const SEARCHES: usize = 4;
 /// The time between two writes that show whether a server responds.
 const WRITE_PAUSE: Duration = Duration::from_millis(20);
 /// Time for an idle agent to return unused memory to the system.
@@ -50,8 +54,8 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     registry::wait_for(sidecar, &last, hosts * INSTANCES_OF_HOST / SERVICES);
     // The server is still storing the registrations.
     Processes::of(&cluster).rest();
-    let client = sidecar.http();
-    let times: Vec<f64> = (0..USED - 1).map(|number| first_question(client, number * 7)).collect();
+    let first_question = |number| read(sidecar.http(), &format!("/v1/health/service/service-{}?stale", number * 7));
+    let times: Vec<f64> = (0..USED - 1).map(first_question).collect();
     let figure = Figure::new("first question about a service", quantile(&times, 0.5), "ms").at_most(1.5);
     give(figure.noted(format!("p99 {:.2} ms", quantile(&times, 0.99))));
     thread::sleep(SETTLE);
@@ -60,24 +64,46 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let what = format!("slim sidecar, {USED} services used of {instances} instances");
     give(Figure::new(what, resident(sidecar), "MiB").at_most(25.0));
     give(Figure::new(format!("server, {instances} instances"), resident(server), "MiB").at_most(1200.0));
+    searches(server, sidecar, give);
     start_together(server, give);
     fan_out(effort, server, hosts, give);
+}
+
+/// Questions about the whole registry, which a server answers for the sidecar.
+fn searches(server: &Agent, sidecar: &Agent, give: &mut dyn FnMut(Figure)) {
+    let (dns, http) = (sidecar.dns(), sidecar.http());
+    let reverse = |number| {
+        let name = format!("{number}.2.0.192.in-addr.arpa");
+        milliseconds(|| dns.ask(Transport::Udp, &name, RecordType::PTR).unwrap_or_else(|error| panic!("{error}")))
+    };
+    let times: Vec<f64> = (1..=REVERSE_LOOKUPS).map(reverse).collect();
+    give(Figure::new("reverse lookup of an unknown address", quantile(&times, 0.5), "ms").at_most(10.0));
+    give(Figure::new("list of all services", read(http, "/v1/catalog/services") / 1000.0, "s").at_most(2.0));
+    let search = |port| read(http, &format!("/v1/catalog/services?filter=ServicePort!={port}"));
+    let ((), longest_ms) = longest_write(server, || {
+        thread::scope(|scope| (0..SEARCHES).for_each(|port| _ = scope.spawn(move || search(port))))
+    });
+    give(Figure::new(format!("longest write during {SEARCHES} searches"), longest_ms, "ms").at_most(500.0));
+}
+
+/// Writes to a server during `work`. Returns the result of `work`, and the longest write in milliseconds.
+fn longest_write<T: Send>(server: &Agent, work: impl FnOnce() -> T + Send) -> (T, f64) {
+    thread::scope(|scope| {
+        let (working, mut longest_ms) = (scope.spawn(work), 0.0_f64);
+        while !working.is_finished() {
+            let write = || server.http().put("/v1/kv/bench", &json!(1)).unwrap_or_else(|error| panic!("{error}"));
+            longest_ms = longest_ms.max(milliseconds(write));
+            thread::sleep(WRITE_PAUSE);
+        }
+        (working.join().unwrap_or_else(|error| panic::resume_unwind(error)), longest_ms)
+    })
 }
 
 /// All sidecars of a server request their copies at the same time, while a client writes.
 fn start_together(server: &Agent, give: &mut dyn FnMut(Figure)) {
     let (port, start) = (server.ports.server, Instant::now());
-    let opening = thread::spawn(move || Streams::subscribe(port, STREAMS, used_services));
-    let mut longest = Duration::ZERO;
-    while !opening.is_finished() {
-        let write = Instant::now();
-        server.http().put("/v1/kv/bench", &json!(1)).unwrap_or_else(|error| panic!("{error}"));
-        longest = longest.max(write.elapsed());
-        thread::sleep(WRITE_PAUSE);
-    }
-    let _streams = opening.join().unwrap_or_else(|error| panic::resume_unwind(error));
-    let figure =
-        Figure::new("longest write while 1,000 sidecars get their copies", longest.as_secs_f64() * 1000.0, "ms");
+    let (_streams, longest_ms) = longest_write(server, || Streams::subscribe(port, STREAMS, used_services));
+    let figure = Figure::new("longest write while 1,000 sidecars get their copies", longest_ms, "ms");
     give(figure.at_most(500.0).noted(format!("all have them after {:.0} s", start.elapsed().as_secs_f64())));
     thread::sleep(SETTLE);
     give(Figure::new("that server, with these sidecars", memory(server.pid()).resident_mib, "MiB"));
@@ -129,12 +155,17 @@ fn change(client: Client, hosts: usize, changes: usize, random: &mut SmallRng) {
     }
 }
 
-/// The time of the first question about a service, in milliseconds.
-fn first_question(client: Client, service: usize) -> f64 {
+/// The time of a read that returns rows, in milliseconds.
+fn read(client: Client, path: &str) -> f64 {
+    milliseconds(|| {
+        let answer = client.get(path).unwrap_or_else(|error| panic!("{error}"));
+        assert!(answer.status == 200 && answer.body.len() > 2, "{answer:?}");
+    })
+}
+
+fn milliseconds<T>(work: impl FnOnce() -> T) -> f64 {
     let start = Instant::now();
-    let answer = client.get(&format!("/v1/health/service/service-{service}?stale"));
-    let answer = answer.unwrap_or_else(|error| panic!("{error}"));
-    assert!(answer.status == 200 && answer.body.len() > 2, "{answer:?}");
+    work();
     start.elapsed().as_secs_f64() * 1000.0
 }
 
