@@ -73,6 +73,7 @@ const NAMES: &[(&str, RecordType)] = &[
     ("absent.query.consul", RecordType::A),
     ("1.9.0.10.in-addr.arpa", RecordType::PTR),
     ("7.8.0.10.in-addr.arpa", RecordType::PTR),
+    ("8.0.10.in-addr.arpa", RecordType::A),
     ("consul", RecordType::NS),
 ];
 

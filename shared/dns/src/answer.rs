@@ -527,10 +527,24 @@ impl<'a, R: Rng> Search<'a, R> {
             records::node_name(node, self.settings, self.domain)
         };
         let service = || {
-            let mut all = self.state.all_instances();
-            let instance = all.find(|instance| at(&instance.service.address) && self.order.sees(instance))?;
+            let instance = match addresses?.single() {
+                // Other addresses have too many spellings for the index.
+                Some(IpAddr::V4(ip)) => {
+                    let spellings = [ip.to_string(), ip.to_ipv6_mapped().to_string()];
+                    let found = spellings.iter().flat_map(|address| self.state.instances_at(address));
+                    found
+                        .filter(|instance| self.order.sees(instance))
+                        .min_by_key(|instance| instance.service.name.key())
+                }
+                _ => self
+                    .state
+                    .all_instances()
+                    .find(|instance| at(&instance.service.address) && self.order.sees(instance)),
+            }?;
             records::service_name(&instance.service.name, self.settings, self.domain)
         };
+        // A partial state cannot tell that a network has none of our addresses.
+        let may_be_parent = self.state.is_partial() && addresses.is_some_and(|addresses| !addresses.is_single());
         let asked = matches!(self.record_type, RecordType::PTR | RecordType::ANY);
         match node().or_else(service) {
             Some(target) if asked && addresses.is_some_and(Network::is_single) => {
@@ -539,11 +553,11 @@ impl<'a, R: Rng> Search<'a, R> {
             }
             // This name or one below it has a PTR record of ours, so it exists. Its other records and the
             // SOA of its zone are not known here.
-            Some(_) => Answer { is_elsewhere: true, ..Answer::with(ResponseCode::NoError) },
-            // The address is not ours, so a recursor has to answer.
-            None => {
-                Answer { recursion_available: true, is_elsewhere: true, ..Answer::not_ours(ResponseCode::ServFail) }
+            found if found.is_some() || may_be_parent => {
+                Answer { is_elsewhere: true, ..Answer::with(ResponseCode::NoError) }
             }
+            // The address is not ours, so a recursor has to answer.
+            _ => Answer { recursion_available: true, is_elsewhere: true, ..Answer::not_ours(ResponseCode::ServFail) },
         }
     }
 

@@ -4,7 +4,7 @@
 //! applies them to a copy. For every copied topic, the copy has the same rows, order and index as the whole state. Prepared
 //! queries, access control and the autopilot configuration are always copied ([`State::common_part`]).
 //!
-//! A copied service has rows in `names` and `instances` only, because an instance contains its node and checks. A copied
+//! A copied service has rows in `names`, `instances` and `addressed` only, because an instance contains its node and checks. A copied
 //! node has rows in `nodes`, `services` and `checks` only.
 
 use std::sync::{
@@ -81,11 +81,11 @@ impl State {
             self.remove_service_copy(key);
         }
         for (node, id) in &part.removed {
-            self.instances.remove(&(key.clone(), node.clone(), id.clone()));
+            self.remove_instance_row(&(key.clone(), node.clone(), id.clone()));
         }
         for instance in &part.instances {
             let (node, id) = instance.node_and_id();
-            self.instances.insert((key.clone(), node, id), instance.clone());
+            self.insert_instance_row((key.clone(), node, id), instance.clone());
         }
         match &part.entry {
             Some(entry) => _ = self.names.insert(key.clone(), entry.clone()),
@@ -134,7 +134,7 @@ impl State {
 
     fn remove_service_copy(&mut self, key: &Key) {
         let ids: Vec<_> = self.instances(key.as_str()).map(|instance| instance.node_and_id()).collect();
-        ids.into_iter().for_each(|(node, id)| _ = self.instances.remove(&(key.clone(), node, id)));
+        ids.into_iter().for_each(|(node, id)| self.remove_instance_row(&(key.clone(), node, id)));
         self.names.remove(key);
     }
 

@@ -6,7 +6,10 @@ use lictor_base::time::Time;
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use super::{Loader, State, Topic, tests::any_command};
+use super::{
+    Loader, State, Topic,
+    tests::{any_command, assert_addresses_are_indexed},
+};
 use crate::{
     command::{Command, QueryCommand, Registration},
     model::{Index, Key, Node, PreparedQuery, Service},
@@ -119,6 +122,7 @@ proptest! {
                 _ => 0,
             }).sum();
             prop_assert_eq!(copy.all_instances().count(), rows, "nothing else is left");
+            assert_addresses_are_indexed(&copy);
         }
         let again = whole.restricted_to(topics.iter().cloned());
         for topic in &topics {

@@ -9,7 +9,6 @@
 //! |---|---|---|
 //! | `nodes` | node | the node and the index of the last change on it |
 //! | `services` | node, service ID | the instance as registered |
-//! | `addressed` | address, node, service ID | the same instance, if it has an address of its own; in whole states only |
 //! | `checks` | node, check ID | the check |
 //! | `bound` | node, service ID (empty: the node's own), check ID | the same check, indexed by its subject |
 //! | `critical` | node, check ID | the same check, if it is critical |
@@ -17,6 +16,7 @@
 //! | `proxies` | service name, name of its proxies' service | how many instances these are |
 //! | `coordinates` | node | the node's network coordinate |
 //! | `instances` | service name, node, service ID | node, service and checks combined, for answering queries |
+//! | `addressed` | address, node, service ID | the service of such an instance, if it has an address of its own |
 //!
 //! The state also contains the autopilot configuration. Separate modules hold the tables of prepared queries
 //! (`queries`, `template`), tokens and policies (`access`), keys (`keys`, `key_rows`) and sessions (`sessions`); sidecars do not
@@ -102,12 +102,12 @@ pub struct State {
     nodes: OrdMap<Key, NodeEntry>,
     ids: OrdMap<Uuid, Key>,
     services: RowSet<Service, ByNode>,
-    addressed: RowSet<Service, ByAddress>,
     checks: RowSet<Check, ByNode>,
     bound: RowSet<Check, BySubject>,
     critical: RowSet<Check, ByNode>,
     names: OrdMap<Key, ServiceEntry>,
     instances: OrdMap<(Key, Key, Key), Arc<Instance>>,
+    addressed: RowSet<Service, ByAddress>,
     proxies: OrdMap<(Key, Key), usize>,
     coordinates: OrdMap<Key, Arc<NodeCoordinate>>,
     autopilot: Option<Arc<Autopilot>>,

@@ -220,10 +220,6 @@ impl State {
         self.add_proxy(service);
         if let Some(old) = &old {
             self.remove_proxy(old, touched);
-            self.addressed.remove_row(old);
-        }
-        if !service.address.is_empty() && !self.is_partial() {
-            self.addressed.put(service.clone());
         }
         let same_name = old.as_ref().is_some_and(|old| old.name.key() == name);
         if let Some(old) = old
@@ -242,7 +238,6 @@ impl State {
     fn remove_service(&mut self, node: Key, id: Key, touched: &mut ChangedTopics) {
         let Some(old) = self.services.remove(&[node.as_str(), id.as_str()]) else { return };
         self.remove_proxy(&old, touched);
-        self.addressed.remove_row(&old);
         self.remove_instance(old.name.key(), &node, &id, touched);
         self.touch_services(&node, touched);
     }
@@ -254,7 +249,7 @@ impl State {
     }
 
     fn remove_instance(&mut self, name: Key, node: &Key, id: &Key, touched: &mut ChangedTopics) {
-        self.instances.remove(&(name.clone(), node.clone(), id.clone()));
+        self.remove_instance_row(&(name.clone(), node.clone(), id.clone()));
         if let Some(entry) = self.names.get_mut(&name) {
             entry.instances -= 1;
             entry.index = self.index;
@@ -264,6 +259,37 @@ impl State {
             }
         }
         touched.insert(Topic::Service(name));
+    }
+
+    /// Inserts an instance into its table and the index of addresses.
+    pub(super) fn insert_instance_row(&mut self, key: (Key, Key, Key), instance: Arc<Instance>) {
+        let service = instance.service.clone();
+        match self.instances.insert(key, instance) {
+            Some(old) if Arc::ptr_eq(&old.service, &service) => return,
+            Some(old) => self.remove_address(&old.service),
+            None => {}
+        }
+        if !service.address.is_empty() {
+            self.addressed.put(service);
+        }
+    }
+
+    /// Removes an instance from its table and the index of addresses.
+    pub(super) fn remove_instance_row(&mut self, key: &(Key, Key, Key)) {
+        if let Some(old) = self.instances.remove(key) {
+            self.remove_address(&old.service);
+        }
+    }
+
+    fn remove_address(&mut self, service: &Arc<Service>) {
+        // In a partial state, a renamed instance may arrive under its new name first.
+        if self
+            .addressed
+            .get(&[&service.address, &service.node, &service.id])
+            .is_some_and(|row| Arc::ptr_eq(row, service))
+        {
+            self.addressed.remove_row(service);
+        }
     }
 
     fn put_check(&mut self, check: &Arc<Check>, touched: &mut ChangedTopics) {
@@ -359,7 +385,7 @@ impl State {
         if let Some(proxied) = service.proxied() {
             touched.insert(Topic::Proxies(proxied));
         }
-        self.instances.insert((name.clone(), node_key.clone(), id), Arc::new(instance));
+        self.insert_instance_row((name.clone(), node_key.clone(), id), Arc::new(instance));
         if let Some(entry) = self.names.get_mut(&name) {
             entry.index = self.index;
         }

@@ -261,7 +261,10 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
             1 => Command::Deregister(Deregistration::Service(name, id)),
             2 => Command::Deregister(Deregistration::Check(name, check_id)),
             3 => register(host, None, vec![check(&check_id, &about, status)]),
-            4 => register(host, Some(service(&id, &format!("web{c}"))), vec![]),
+            4 => {
+                let address = format!("10.1.0.{}", c / 3).into();
+                register(host, Some(Service { address, ..service(&id, &format!("web{c}")) }), vec![])
+            }
             7 => register(host, Some(proxy(&id, &format!("web{c}"), if s % 2 == 0 { "web" } else { "web1" })), vec![]),
             5 => Command::UpdateCoordinates(vec![coordinate(&name, f64::from(s)), coordinate("n1", f64::from(c))]),
             6 => Command::SetAutopilot {
@@ -271,6 +274,14 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
             _ => register(host, Some(service(&id, "web")), vec![check(&check_id, &about, status)]),
         }
     })
+}
+
+/// Compares the index of addresses with the instances.
+pub(super) fn assert_addresses_are_indexed(state: &State) {
+    let services = state.all_instances().map(|instance| &instance.service);
+    let mut expected: Vec<_> = services.filter(|service| !service.address.is_empty()).collect();
+    expected.sort_by_key(|service| (service.address.clone(), service.node.key(), service.id.key()));
+    assert_eq!(state.addressed.iter().collect::<Vec<_>>(), expected);
 }
 
 proptest! {
@@ -304,6 +315,7 @@ proptest! {
         prop_assert_eq!(join(&log.state), join(&copy));
         for state in [&log.state, &loaded, &copy] {
             prop_assert!(state.critical_checks().eq(state.checks().filter(|check| check.status == Status::Critical)));
+            assert_addresses_are_indexed(state);
         }
         prop_assert_eq!(&log.state.proxies, &loaded.proxies);
         database.follow(&log.state);
