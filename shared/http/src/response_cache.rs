@@ -43,7 +43,7 @@ use super::{
 const NOT_SHAPING: [&str; 9] =
     ["index", "wait", "stale", "consistent", "cached", "max_stale", "token", "dc", "datacenter"];
 /// Size limit of a cached response in bytes, including its compressed form.
-const ANSWER_BYTES: usize = 8 * 1024 * 1024;
+pub(super) const ANSWER_BYTES: usize = 8 * 1024 * 1024;
 /// Approximate overhead of a slot in bytes: its structure, headers and topics.
 const SLOT_BYTES: usize = 1024;
 /// The limits for responses.
@@ -147,19 +147,28 @@ impl ResponseCache {
     ) -> Option<(Answer, Option<Weak<CacheSlot>>)> {
         let slot = self.slots.get_or_insert(question, Arc::default).unwrap_or_default();
         let at_arrival = with_indexes(made_of.iter().cloned(), &reader.load());
-        let cached = || slot.lock().as_ref()?.at_least(&at_arrival).inspect(|_| HTTP_READS.count(KEPT));
+        let reuse = |last: &Option<CachedResponse>| {
+            let answer = last.as_ref()?.at_least(&at_arrival)?;
+            HTTP_READS.count(KEPT);
+            Some((answer, Some(Arc::downgrade(&slot))))
+        };
+        if let Some(cached) = reuse(&slot.lock()) {
+            return Some(cached);
+        }
+        let queue = slot.scan_queue();
+        let mut last = queue.lock().await;
+        if let Some(shared) = reuse(&last) {
+            return Some(shared);
+        }
+        HTTP_READS.count(ENCODED);
         let scan = || {
-            HTTP_READS.count(ENCODED);
             let state = reader.load_full();
-            let answer = encode(&state)?;
-            let weight_bytes = store(&mut slot.lock(), &answer, with_indexes(made_of.into_iter(), &state));
-            self.slots.weigh(question, weight_bytes);
-            Some(answer)
+            Some((encode(&state)?, with_indexes(made_of.into_iter(), &state)))
         };
-        let answer = match cached() {
-            Some(answer) => answer,
-            None => scans::run(|| cached().or_else(scan)).await?,
-        };
+        let (answer, made_of) = scans::run(scan).await?;
+        *last = answer.again().map(|answer| CachedResponse { answer, made_of: made_of.clone() });
+        let weight_bytes = store(&mut slot.lock(), &answer, made_of);
+        self.slots.weigh(question, weight_bytes);
         Some((answer, Some(Arc::downgrade(&slot))))
     }
 }
@@ -219,7 +228,11 @@ pub(super) struct CacheSlot {
     kept: Mutex<Option<CachedResponse>>,
     /// Whether the slot was used since the last check. Requests with a known target do not look it up in the cache.
     used: AtomicBool,
+    scan_queue: Mutex<Weak<ScanQueue>>,
 }
+
+/// The callers that need a scan take turns at this lock. It keeps the last response, whatever its size, until all have left.
+type ScanQueue = tokio::sync::Mutex<Option<CachedResponse>>;
 
 #[derive(Debug)]
 struct CachedResponse {
@@ -288,6 +301,13 @@ impl CacheSlot {
         let answer = encode(&state)?;
         let weight_bytes = store(&mut kept, &answer, with_indexes(made_of, &state));
         Some((answer, Some(weight_bytes)))
+    }
+
+    fn scan_queue(&self) -> Arc<ScanQueue> {
+        let mut current = self.scan_queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let queue = current.upgrade().unwrap_or_default();
+        *current = Arc::downgrade(&queue);
+        queue
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<CachedResponse>> {

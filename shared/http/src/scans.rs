@@ -6,10 +6,7 @@
 use std::sync::LazyLock;
 
 use lictor_base::tasks::background_threads;
-use lictor_catalog::{
-    model::Status,
-    state::{State, Topic},
-};
+use lictor_catalog::state::{State, Topic};
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::Semaphore,
@@ -25,8 +22,7 @@ static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(background
 pub(super) fn is_large(state: &State, topic: &Topic) -> bool {
     let rows = match topic {
         Topic::Nodes | Topic::Coordinates => state.node_count(),
-        // Critical checks have an index.
-        Topic::Services | Topic::Checks | Topic::Status(Status::Passing | Status::Warning) => state.instance_count(),
+        Topic::Services | Topic::Checks | Topic::Status(_) => state.instance_count(),
         _ => 0,
     };
     rows > LARGE_ROWS

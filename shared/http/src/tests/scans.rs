@@ -9,7 +9,7 @@ use serde_json::json;
 use super::*;
 use crate::{
     answer::Answer,
-    response_cache::ResponseCache,
+    response_cache::{ANSWER_BYTES, ResponseCache},
     scans::{LARGE_ROWS, pause},
 };
 
@@ -22,13 +22,23 @@ fn instance(number: usize, name: &str) -> Command {
 
 #[tokio::test]
 async fn waiting_callers_share_a_scan_although_the_data_changes() {
+    share_a_scan(0).await;
+}
+
+#[tokio::test]
+async fn waiting_callers_share_a_response_that_is_too_large_for_the_cache() {
+    share_a_scan(ANSWER_BYTES).await;
+}
+
+/// The response is the number of instances, followed by this many spaces.
+async fn share_a_scan(padding: usize) {
     let (backend, cache, scans) = (Fake::new(), ResponseCache::default(), AtomicUsize::new(0));
     let reader = backend.reader();
     let encode = |state: &State| {
         scans.fetch_add(1, Relaxed);
         let instances = state.instance_count();
         backend.apply(&instance(instances, "web"));
-        Some(Answer::json(instances.to_string().into()))
+        Some(Answer::json((instances.to_string() + &" ".repeat(padding)).into()))
     };
     let ask = || Box::pin(cache.answer_scan(b"list", &reader, vec![Topic::Services], &encode));
     let (paused, mut callers) = (pause().await, Vec::new());
@@ -39,7 +49,7 @@ async fn waiting_callers_share_a_scan_although_the_data_changes() {
         callers.push(caller);
     }
     drop(paused);
-    let body = |answered: Option<(Answer, _)>| answered.unwrap().0.into_parts().unwrap().2;
+    let body = |answered: Option<(Answer, _)>| answered.unwrap().0.into_parts().unwrap().2.slice(..2);
     assert!(join_all(callers).await.into_iter().all(|answered| body(answered) == "10"));
     assert_eq!(scans.load(Relaxed), 1);
     assert_eq!(body(ask().await), "11", "a later caller sees the change");
