@@ -25,7 +25,7 @@ struct HeartbeatState {
     earlier: Duration,
     /// The time of the last heartbeat, while a stream is open.
     at: Option<Instant>,
-    /// The server of the current stream.
+    /// The server of the current stream, once it has everything that the view has.
     server: Option<SocketAddr>,
     known_leader: bool,
     leader: Option<String>,
@@ -52,16 +52,16 @@ impl ServerContact {
         self
     }
 
-    /// Records the server from which the next heartbeats come.
-    pub fn follow(&self, server: SocketAddr) {
-        self.heard().server = Some(server);
+    /// Records that the server of the current stream has everything that the view has.
+    pub fn follow(&self, server: Option<SocketAddr>) {
+        self.heard().server = server;
     }
 
-    /// The server whose heartbeats arrive, if it knows a leader. Otherwise it may be cut off from the others.
+    /// That server, if it knows a leader. Otherwise it may be cut off from the others.
     #[must_use]
     pub fn followed(&self) -> Option<SocketAddr> {
         let heard = self.heard();
-        heard.server.filter(|_| heard.at.is_some() && heard.known_leader)
+        heard.server.filter(|_| heard.known_leader)
     }
 
     /// Stores a heartbeat.
@@ -82,7 +82,8 @@ impl ServerContact {
 
     /// Records the end of the stream. No leader is known until another one is open.
     pub fn lose(&self) {
-        self.heard().at = None;
+        let mut heard = self.heard();
+        (heard.at, heard.server) = (None, None);
     }
 
     /// Whether a leader is known, and the age of the view.
@@ -162,7 +163,7 @@ mod tests {
     #[test]
     fn server_is_followed_while_it_reports_a_leader() {
         let (contact, server) = (ServerContact::new(Duration::from_secs(60)), "127.0.0.1:8300".parse().unwrap());
-        contact.follow(server);
+        contact.follow(Some(server));
         assert_eq!(contact.followed(), None);
         for (leader, followed) in [("a", Some(server)), ("", None), ("a", Some(server))] {
             contact.hear(heartbeat(leader, 0));

@@ -82,6 +82,8 @@ pub struct Follow {
     contact: Arc<ServerContact>,
     pub(super) client: Client,
     pub(super) policy: CopyPolicy,
+    /// The server of the current stream.
+    server: Option<SocketAddr>,
     /// Whether to request the whole state instead of resuming.
     anew: bool,
     /// The servers that are still to be tried in this round.
@@ -116,6 +118,7 @@ impl Follow {
             contact,
             client,
             policy,
+            server: None,
             anew: false,
             round: Vec::new(),
             cluster,
@@ -180,7 +183,7 @@ impl Follow {
     /// Follows one server until its stream ends.
     async fn follow(&mut self, server: SocketAddr) -> Ended {
         self.other_cluster = None;
-        self.contact.follow(server);
+        self.server = Some(server);
         if !self.policy.copies_everything
             && let Some(ended) = self.follow_subscriptions(server).await
         {
@@ -268,6 +271,7 @@ impl Follow {
         }
         // The index of another cluster is not comparable, and its state may take long to arrive.
         if theirs >= ours || (self.other_cluster.is_some() && theirs > Index(0)) {
+            self.contact.follow(self.server);
             *behind = None;
             self.streams_behind = 0;
             return Ok(());

@@ -169,10 +169,13 @@ fn answers_are_those_of_a_server() {
         assert!(waiting.join().unwrap().unwrap().text().contains(path), "{path}");
     }
 
-    // A server executes a transaction with a catalog operation. The copy of its key must not stay behind.
-    for (value, base64) in [("2", "Mg=="), ("3", "Mw==")].repeat(10) {
+    // A server executes a transaction with a catalog operation. The copies must not stay behind.
+    for (value, base64, port) in [("2", "Mg==", 2), ("3", "Mw==", 3)].repeat(10) {
         let key = json!({"KV": {"Verb": "set", "Key": "a/b", "Value": base64}});
-        sidecar.http().put("/v1/txn", &json!([key, {"Node": {"Verb": "get", "Node": {"Node": "host-1"}}}])).unwrap();
+        let row = json!({"ID": "moving", "Service": "moving", "Port": port});
+        let service = json!({"Service": {"Verb": "set", "Node": "host-1", "Service": row}});
+        sidecar.http().put("/v1/txn", &json!([key, service])).unwrap();
+        assert_eq!(sidecar.dns().ports("moving.service.consul").unwrap(), [port]);
         assert_eq!(sidecar.http().get("/v1/kv/a/b?raw&stale").unwrap().text(), value);
     }
     let servers = sidecar.http().json("/v1/operator/autopilot/state").unwrap()["Servers"].clone();

@@ -16,7 +16,7 @@ use super::{
     answer::{Answer, encode},
     context::datacenter_asked,
     json::txn::{LookRow, TransactionRow, operations},
-    params::Options,
+    params::{Mode, Options},
     read::{ensure_consistency, with_contact},
     remote,
     route::Request,
@@ -94,9 +94,13 @@ pub(super) async fn transact(context: &Context, request: &Request) -> Result<Ans
     Ok(with_contact(answer(body, &errors), contact))
 }
 
-/// Lets the leader execute the transaction, which may change any key.
+/// Lets the leader execute the transaction, and waits until later reads at this node see its changes.
 async fn write_at_server(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let answer = remote::fetch_once(context, request).await;
+    if answer.as_ref().is_ok_and(|answer| answer.status().is_success()) {
+        // The transaction has succeeded, even if this fails.
+        let _ = ensure_consistency(context, Mode::Leader).await;
+    }
     context.key_copies.restart("");
     answer
 }
