@@ -16,7 +16,6 @@ use lictor_catalog::{
     model::{Index, Node, SERVER_SERVICE, Status},
     state::{Instance, State, Topic},
 };
-use lictor_http::json::remote_rows;
 use rand::{Rng, seq::SliceRandom};
 use smol_str::SmolStr;
 
@@ -173,7 +172,7 @@ pub(super) fn answer_in(
     find(state, settings, name, record_type, MAX_ALIASES, order)
 }
 
-/// Answers with the result of a prepared query, whatever datacenter the question names.
+/// Answers with the result of a prepared query that a server has executed, whatever datacenter the question names.
 pub(super) fn answer_query(
     state: &State,
     settings: &Settings,
@@ -182,7 +181,8 @@ pub(super) fn answer_query(
     order: &mut Order<impl Rng>,
 ) -> Answer {
     let domain = question::parse(&asked.name, settings).domain;
-    Search::new(state, settings, (&asked.name, asked.query_type), domain, MAX_ALIASES, order).query(query)
+    let search = Search::new(state, settings, (&asked.name, asked.query_type), domain, MAX_ALIASES, order);
+    Search { keeps_order: true, ..search }.query(query)
 }
 
 fn find(
@@ -248,6 +248,8 @@ pub(super) struct Search<'a, R> {
     pub order: &'a mut Order<R>,
     /// Whether the answer includes records of another name in our domains.
     follows: bool,
+    /// Whether the state has the result of a query that a server has executed, whose order may be by distance.
+    keeps_order: bool,
 }
 
 impl<'a, R: Rng> Search<'a, R> {
@@ -259,7 +261,7 @@ impl<'a, R: Rng> Search<'a, R> {
         aliases: usize,
         order: &'a mut Order<R>,
     ) -> Self {
-        Self { state, settings, name, record_type, domain, aliases, order, follows: false }
+        Self { state, settings, name, record_type, domain, aliases, order, follows: false, keeps_order: false }
     }
 
     fn negative(&self, code: ResponseCode) -> Answer {
@@ -355,7 +357,9 @@ impl<'a, R: Rng> Search<'a, R> {
             ..ExecutionOptions::default()
         };
         let mut instances = prepared::execute(self.state, &query, &asked, &mut self.order.random);
-        remote_rows::restore_order(&query, &mut instances);
+        if self.keeps_order {
+            instances.sort_by_key(|instance| instance.service.create_index);
+        }
         if instances.is_empty() {
             // Another datacenter may have instances, if the query allows failover.
             let far = query.service.failover.names_others().then_some(by_server);

@@ -2,7 +2,7 @@
 //!
 //! Only the fields that DNS needs are decoded. Missing fields count as empty, whatever version sent the response.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use lictor_base::{insertion::CollectByInsertion, time::Time};
 use lictor_catalog::{
@@ -10,7 +10,7 @@ use lictor_catalog::{
     model::{
         Check, Index, MeshFields, Meta, Node, PreparedQuery, Service, ServiceAddress, ServiceQuery, Status, Weights,
     },
-    state::{Instance, State},
+    state::State,
 };
 use serde::Deserialize;
 use smol_str::SmolStr;
@@ -165,7 +165,8 @@ pub fn services(body: &[u8], address: &str) -> serde_json::Result<RemoteRows> {
 }
 
 /// Decodes a response of `/v1/query/:name/execute`. The state
-/// has a query with that name, which returns the same instances. `uses_wan` tells the datacenters whose WAN addresses are used.
+/// has a query with that name, which returns the same instances. They are created in the order of the response.
+/// `uses_wan` tells the datacenters whose WAN addresses are used.
 ///
 /// # Errors
 /// The response is invalid.
@@ -187,13 +188,6 @@ pub fn execution(body: &[u8], name: &str, uses_wan: impl Fn(&str) -> bool) -> se
     };
     apply(&mut remote_rows.state, &Command::Query(QueryCommand::Create(Box::new(query))));
     Ok(RemoteRows { datacenter: seen.datacenter, ..remote_rows })
-}
-
-/// If the query is that of [`execution`], sorts its instances as the response had them, which may be by distance.
-pub fn restore_order(query: &PreparedQuery, instances: &mut [&Arc<Instance>]) {
-    if query.id.is_nil() {
-        instances.sort_by_key(|instance| instance.service.create_index);
-    }
 }
 
 fn remote_rows(mut rows: Vec<RemoteInstance>, in_wan: bool) -> RemoteRows {
@@ -274,6 +268,8 @@ impl From<RemoteServiceRow> for Service {
 
 #[cfg(test)]
 mod tests {
+    use lictor_catalog::state::Instance;
+
     use super::*;
     use crate::json::rows::InstanceRow;
 
