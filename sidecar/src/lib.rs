@@ -60,7 +60,7 @@ pub struct SidecarSettings {
     pub datacenter: String,
     /// How long a server may take to open the stream.
     pub open_limit: Duration,
-    /// How long a server may be silent before the sidecar switches to another. Heartbeats arrive every second.
+    /// How long a server may be silent before the sidecar switches to another. Heartbeats arrive every 1 to 1.5 s.
     pub silence_limit: Duration,
     /// How long a server's state may be older than the view before the sidecar switches to another server.
     pub behind_limit: Duration,

@@ -85,8 +85,8 @@ const MAX_REQUESTS_OF_CONNECTION: u32 = 2048;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEPALIVE_LIMIT: Duration = Duration::from_secs(3);
 /// The TCP user timeout: a connection is closed if sent data is not acknowledged for this long.
-/// A watch stream sends a heartbeat every second ([`HEARTBEAT`]), so it ends at most this time
-/// plus one second after its host has failed, before gossip declares the host failed. A process
+/// A stream sends a heartbeat every 1 to 1.5 seconds ([`HEARTBEAT`]), so it ends at most this time
+/// plus that interval after its host has failed, before gossip declares the host failed. A process
 /// that is only starved of CPU time is not affected, because its kernel still acknowledges data.
 const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(3);
 /// The time limit for requests in progress when the server stops, so that a peer that does not

@@ -37,7 +37,7 @@ use tracing::{Instrument, debug, debug_span};
 
 use super::{
     Inner,
-    watch::{Ended, next_heartbeat, send},
+    watch::{Ended, HEARTBEAT, next_heartbeat, send},
     watchers::WatcherEntry,
 };
 
@@ -51,6 +51,11 @@ const MAX_PREFIXES: usize = 256;
 const MESSAGE_BYTES: usize = 16 << 10;
 /// The longest time between two messages with an index.
 const PROGRESS: Duration = Duration::from_secs(5);
+/// The time between two heartbeats while a leader is known. It is longer than in a watch stream, because heartbeats are most
+/// of this stream's cost. It keeps `X-Consul-Lastcontact` below 2 s.
+const QUIET_HEARTBEAT: Duration = Duration::from_millis(1500);
+/// A heartbeat is sent up to this much earlier if it can join a change.
+const HEARTBEAT_ADVANCE: Duration = Duration::from_millis(1300);
 /// How often to check whether this server has the state from which a stream starts.
 const START_PAUSE: Duration = Duration::from_millis(50);
 /// The length of the queue between the task and the connection.
@@ -143,15 +148,16 @@ struct Subscriber {
 
 impl Subscriber {
     async fn run(mut self) -> Result<std::convert::Infallible, Ended> {
+        let mut has_changes = false;
         loop {
-            self.send_changes().await?;
+            self.send_changes(mem::take(&mut has_changes)).await?;
             let next = if self.sent_index == Index(0) { Instant::now() + START_PAUSE } else { self.heartbeat_at };
             tokio::select! {
                 request = self.requests.message() => match request {
                     Ok(Some(request)) => self.execute(&request)?,
                     Ok(None) | Err(_) => return Err(Ended::Gone),
                 },
-                () = self.tracker.changed() => {}
+                () = self.tracker.changed() => has_changes = true,
                 () = self.inner.reader.reach(self.wanted_index), if self.wanted_index > self.sent_index && self.sent_index > Index(0) => {}
                 () = sleep_until(next) => {}
             }
@@ -215,12 +221,13 @@ impl Subscriber {
         state.index() > Index(0) && state.index() >= self.resume_index
     }
 
-    /// Sends the changes since the last call, and a heartbeat if it is due.
-    async fn send_changes(&mut self) -> Result<(), Ended> {
+    /// Sends the changes since the last call, and a heartbeat if it is due, or soon due and there are changes.
+    async fn send_changes(&mut self, has_changes: bool) -> Result<(), Ended> {
         let (state, now) = (self.inner.reader.base(), Instant::now());
         let has_caught_up = self.has_caught_up(&state);
         let mut event = SubscribeEvent::default();
-        if now >= self.heartbeat_at || (has_caught_up && self.sent.is_none()) {
+        let advance = if has_changes { HEARTBEAT_ADVANCE } else { Duration::ZERO };
+        if now + advance >= self.heartbeat_at || (has_caught_up && self.sent.is_none()) {
             event.heartbeat = Some(self.heartbeat()?);
             self.subscribe_by_prefix(&state)?;
         }
@@ -243,8 +250,9 @@ impl Subscriber {
         if let Some(token) = &self.token {
             self.inner.executor.authority.authorize_node(token, &self.node)?;
         }
-        self.heartbeat_at = next_heartbeat();
-        Ok(self.inner.heartbeat())
+        let heartbeat = self.inner.heartbeat();
+        self.heartbeat_at = next_heartbeat(if heartbeat.known_leader { QUIET_HEARTBEAT } else { HEARTBEAT });
+        Ok(heartbeat)
     }
 
     /// Adds the changed and newly subscribed topics to a message. Returns whether there were any.

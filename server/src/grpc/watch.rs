@@ -49,9 +49,9 @@ const QUEUED_MESSAGES: usize = 2;
 const INIT_LIMIT: Duration = Duration::from_secs(120);
 
 /// The time of the heartbeat after the current one.
-pub(super) fn next_heartbeat() -> Instant {
+pub(super) fn next_heartbeat(interval: Duration) -> Instant {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    let next = Instant::now() + HEARTBEAT;
+    let next = Instant::now() + interval;
     let past_tick = next.duration_since(*START).as_nanos() % HEARTBEAT_TICK.as_nanos();
     next - Duration::from_nanos(past_tick as u64)
 }
@@ -260,7 +260,7 @@ impl HeartbeatTask {
             self.inner.executor.authority.authorize_node(shown, &self.node)?;
         }
         self.send(Event::Heartbeat(self.inner.heartbeat())).await?;
-        self.beat = next_heartbeat();
+        self.beat = next_heartbeat(HEARTBEAT);
         Ok(())
     }
 
