@@ -315,6 +315,8 @@ pub struct Cluster {
     pub connect_timeout: ::core::option::Option<Duration>,
     #[prost(enumeration = "LbPolicy", tag = "6")]
     pub lb_policy: i32,
+    #[prost(message, optional, tag = "10")]
+    pub circuit_breakers: ::core::option::Option<CircuitBreakers>,
     #[prost(message, optional, tag = "19")]
     pub outlier_detection: ::core::option::Option<OutlierDetection>,
     #[prost(message, optional, tag = "27")]
@@ -329,6 +331,17 @@ pub struct Cluster {
 pub struct EdsClusterConfig {
     #[prost(message, optional, tag = "1")]
     pub eds_config: ::core::option::Option<ConfigSource>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CircuitBreakers {
+    #[prost(message, repeated, tag = "1")]
+    pub thresholds: ::prost::alloc::vec::Vec<Thresholds>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Thresholds {
+    /// The most concurrent retries of a cluster.
+    #[prost(message, optional, tag = "5")]
+    pub max_retries: ::core::option::Option<UInt32Value>,
 }
 /// All defaults.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

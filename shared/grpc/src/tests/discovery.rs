@@ -186,6 +186,7 @@ async fn a_service_sets_how_clients_use_it() {
     assert!(matches!(protocol, ProtocolConfig::Http2ProtocolOptions(_)), "the last registration decides");
     assert_eq!(options.common_http_protocol_options.unwrap().max_stream_duration.unwrap().seconds, 60);
     assert_eq!(cluster.lb_policy(), LbPolicy::RoundRobin);
+    assert_eq!(cluster.circuit_breakers.unwrap().thresholds[0].max_retries.unwrap().value, 1024);
     let found = proxy.ask(subscribe(ENDPOINTS, &["web"])).await;
     let resource = found.resources[0].resource.as_ref().unwrap();
     assert_eq!(endpoints(resource), [(80, HealthStatus::Draining), (81, HealthStatus::Healthy)].into());

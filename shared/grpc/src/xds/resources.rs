@@ -3,11 +3,12 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use lictor_proto::discovery::{
-    self, Address, Any, ApiListener, Cluster, CommonHttpOptions, CommonLbConfig, ConfigSource, EdsClusterConfig, Empty,
-    ExplicitHttpConfig, Filter, FilterChain, HeaderMatcher, HttpConnectionManager, HttpProtocolOptions, LbPolicy,
-    Listener, OutlierDetection, Percent, Rds, RegexMatcher, RetryHostPredicate, RetryPolicy, Route, RouteAction,
-    RouteConfiguration, RouteMatch, SocketAddress, StringMatcher, UInt32Value, UpgradeConfig, VirtualHost,
-    explicit_http_config::ProtocolConfig, http_connection_manager::RouteSpecifier, route_match::PathSpecifier,
+    self, Address, Any, ApiListener, CircuitBreakers, Cluster, CommonHttpOptions, CommonLbConfig, ConfigSource,
+    EdsClusterConfig, Empty, ExplicitHttpConfig, Filter, FilterChain, HeaderMatcher, HttpConnectionManager,
+    HttpProtocolOptions, LbPolicy, Listener, OutlierDetection, Percent, Rds, RegexMatcher, RetryHostPredicate,
+    RetryPolicy, Route, RouteAction, RouteConfiguration, RouteMatch, SocketAddress, StringMatcher, Thresholds,
+    UInt32Value, UpgradeConfig, VirtualHost, explicit_http_config::ProtocolConfig,
+    http_connection_manager::RouteSpecifier, route_match::PathSpecifier,
 };
 use prost::Message;
 
@@ -17,6 +18,9 @@ use super::{client::ClientSettings, service_settings::ServiceSettings};
 pub(super) const SERVICES: &str = "services";
 /// How often a request is sent again.
 const RETRIES: u32 = 3;
+/// The most concurrent retries of a cluster: Envoy's limit on requests. With its default of 3, requests fail when an instance
+/// crashes under load.
+const CONCURRENT_RETRIES: u32 = 1024;
 /// The failures after which a request was certainly not executed.
 const RETRIED: &str = "connect-failure,refused-stream,reset-before-request";
 /// The same for gRPC clients. An instance that ends without an answer counts as unavailable.
@@ -90,6 +94,9 @@ pub(super) fn cluster(name: &str, settings: ServiceSettings, client: &ClientSett
         eds_cluster_config: Some(EdsClusterConfig { eds_config: Some(this_stream()) }),
         connect_timeout: Some(time(settings.connect_timeout)),
         lb_policy: balance.into(),
+        circuit_breakers: Some(CircuitBreakers {
+            thresholds: vec![Thresholds { max_retries: Some(UInt32Value { value: CONCURRENT_RETRIES }) }],
+        }),
         outlier_detection: Some(OutlierDetection {}),
         // Otherwise, a proxy would use unhealthy instances when they are the majority.
         common_lb_config: Some(CommonLbConfig { healthy_panic_threshold: Some(Percent { value: 0.0 }) }),
