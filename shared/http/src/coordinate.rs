@@ -22,12 +22,8 @@ use super::{
     route::Request,
 };
 
-fn about_coordinates() -> Question {
-    Question { besides: Some(Vec::new()), ..Question::uncached(vec![Topic::Coordinates]) }
-}
-
 pub(super) async fn nodes(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    read(context, request, about_coordinates(), |state, rows| {
+    read(context, request, Question::unfiltered(Topic::Coordinates), |state, rows| {
         rows.list(state.coordinates().map(|row| NodeCoordinateRow::new(&row.node, row.coordinate)))
     })
     .await
@@ -37,7 +33,7 @@ pub(super) async fn node(context: &Context, request: &Request) -> Result<Answer,
     let name = named(&request.parameter, "Missing node name")?;
     let found = AtomicBool::new(false);
     // Not cached, because the status is determined after the response was created.
-    let question = Question { besides: None, uses_index: true, ..about_coordinates() };
+    let question = Question { uses_index: true, ..Question::uncached(vec![Topic::Coordinates]) };
     let answer = read(context, request, question, |state, rows| {
         let row = state.coordinate(name);
         found.store(row.is_some(), Ordering::Relaxed);

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use lictor_backend::prepared::OWN_NODE;
 use lictor_base::{duration, query::Query};
 use lictor_catalog::{
     model::{Index, Node, NodeName},
@@ -171,7 +172,7 @@ impl Near {
     /// Parses the parameter. `own` is this node's name.
     #[must_use]
     pub fn parse(query: &Query, own: &str) -> Self {
-        Self(query.filled("near").map(|name| if name == "_agent" { own } else { name }.to_string()))
+        Self(query.filled("near").map(|name| if name == OWN_NODE { own } else { name }.to_string()))
     }
 
     /// Whether the parameter is missing.

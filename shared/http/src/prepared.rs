@@ -66,7 +66,7 @@ async fn write(context: &Context, request: &Request, command: QueryCommand) -> R
 }
 
 pub(super) async fn all(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    read(context, request, about(Topic::Queries), |state, rows| {
+    read(context, request, Question::unfiltered(Topic::Queries), |state, rows| {
         rows.list(state.queries().map(|query| QueryRow::new(query)))
     })
     .await
@@ -80,7 +80,7 @@ pub(super) async fn get(context: &Context, request: &Request) -> Result<Answer, 
         return explain(context, request, name).await;
     }
     let id = id(&request.parameter)?;
-    read(context, request, about(Topic::Query(id)), |state, rows| match state.query(id) {
+    read(context, request, Question::unfiltered(Topic::Query(id)), |state, rows| match state.query(id) {
         Some(query) => row(query, rows).map_or_else(Answer::from, |row| rows.value(&[row]).into()),
         None => Answer::from(not_found()),
     })
@@ -91,10 +91,6 @@ pub(super) async fn get(context: &Context, request: &Request) -> Result<Answer, 
 fn row<'a>(query: &'a PreparedQuery, rows: &Rows) -> Result<QueryRow<'a>, Failure> {
     let row = QueryRow::new(query);
     if query.is_only_known_by_id() || row.is_visible(rows.rights()) { Ok(row) } else { Err(denied(query)) }
-}
-
-fn about(topic: Topic) -> Question {
-    Question { besides: Some(Vec::new()), ..Question::uncached(vec![topic]) }
 }
 
 /// Executes a query. Not cached, because the order is random. If there is no local

@@ -82,7 +82,12 @@ pub(super) struct Question {
 impl Question {
     /// Creates a question with one topic.
     pub fn about(topic: Topic, schema: &'static Schema) -> Self {
-        Self { besides: Some(Vec::new()), schema: Some(schema), ..Self::uncached(vec![topic]) }
+        Self { schema: Some(schema), ..Self::unfiltered(topic) }
+    }
+
+    /// Creates a question with one topic and without `?filter=`.
+    pub fn unfiltered(topic: Topic) -> Self {
+        Self { besides: Some(Vec::new()), ..Self::uncached(vec![topic]) }
     }
 
     /// Creates a question without `?filter=` whose response is not cached.
