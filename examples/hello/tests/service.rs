@@ -1,18 +1,15 @@
-//! The service over real sockets, in this process and as the `hello` command.
+//! The service over real sockets, in this process.
+//!
+//! No test here may start a process. Until its `exec`, a child has a copy of every listener, which keeps the port in use.
 
 #![allow(clippy::unwrap_used, reason = "clippy does not take the functions that tests call for tests")]
 
-use std::{
-    net::SocketAddr,
-    process::{ExitStatus, Stdio},
-    time::Duration,
-};
+use std::{net::SocketAddr, time::Duration};
 
 use hello::{CONNECTIONS_MAX, LINE_MAX_BYTES, serve};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::{TcpListener, TcpStream},
-    process::{Child, Command},
     sync::oneshot,
     task::JoinHandle,
     time::timeout,
@@ -92,45 +89,4 @@ async fn a_connection_above_the_limit_is_served_when_another_ends() {
     assert!(timeout(Duration::from_millis(100), &mut waiting).await.is_err(), "served above the limit");
     held.pop();
     assert_eq!(timeout(LIMIT, waiting).await.unwrap().unwrap(), "hello from one: b\n");
-}
-
-fn command(arguments: &[&str]) -> Child {
-    Command::new(env!("CARGO_BIN_EXE_hello"))
-        .args(arguments)
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .unwrap()
-}
-
-async fn signal(child: &mut Child, name: &str) -> ExitStatus {
-    let id = child.id().unwrap().to_string();
-    assert!(Command::new("kill").args([name, &id]).status().await.unwrap().success());
-    timeout(LIMIT, child.wait()).await.unwrap().unwrap()
-}
-
-#[tokio::test]
-async fn the_command_prints_its_address_and_ends_cleanly_on_a_signal() {
-    for name in ["-INT", "-TERM"] {
-        let mut child = command(&["--name", "two"]);
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let address = timeout(LIMIT, lines.next_line()).await.unwrap().unwrap().unwrap();
-        assert_eq!(exchange(address.parse().unwrap(), b"x\n").await, "hello from two: x\n");
-        assert_eq!(signal(&mut child, name).await.code(), Some(0), "{name}");
-        assert_eq!(lines.next_line().await.unwrap(), None);
-    }
-}
-
-#[tokio::test]
-async fn a_port_in_use_and_a_bad_flag_are_named_with_exit_code_1() {
-    let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = taken.local_addr().unwrap().to_string();
-    for (arguments, needle) in [(["--listen", &address], address.as_str()), (["--listen", "nowhere"], "nowhere")] {
-        let output = timeout(LIMIT, command(&arguments).wait_with_output()).await.unwrap().unwrap();
-        let text = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(1), "{text}");
-        assert!(text.lines().next().unwrap().contains(needle), "{text}");
-        assert!(output.stdout.is_empty());
-    }
 }
