@@ -476,7 +476,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_agent_that_does_not_listen_is_named() {
-        let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+        let closed = lictor_ports::ReservedPort::free();
+        let address = closed.address;
         let error = Agent::new(&address.to_string()).unwrap().put("/v1/agent/leave", "").await.unwrap_err();
         let expected =
             format!("Put \"http://{address}/v1/agent/leave\": dial tcp {address}: connect: connection refused");

@@ -62,14 +62,24 @@ impl Ports {
 /// All ports are in use.
 #[must_use]
 pub fn free() -> u16 {
+    bound().0
+}
+
+/// As [`free`], with the port's sockets, for a server in this process. It could not bind the port again at once: a child
+/// that another test is starting has copies of all descriptors.
+///
+/// # Panics
+/// All ports are in use.
+#[must_use]
+pub fn bound() -> (u16, TcpListener, UdpSocket) {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     // Concurrent test programs start at different offsets.
     let start = u16::try_from(process::id().wrapping_mul(97) % u32::from(COUNT)).unwrap_or(0);
     for _ in 0..COUNT {
         let offset = (u32::from(start) + u32::from(NEXT.fetch_add(1, Ordering::Relaxed))) % u32::from(COUNT);
         let port = FIRST + u16::try_from(offset).unwrap_or(0);
-        if is_free(port) {
-            return port;
+        if let Some((tcp, udp)) = bind(port) {
+            return (port, tcp, udp);
         }
     }
     panic!("no free port between {FIRST} and {}", FIRST + COUNT)
@@ -78,5 +88,10 @@ pub fn free() -> u16 {
 /// Whether `port` can be bound on loopback by TCP and by UDP.
 #[must_use]
 pub fn is_free(port: u16) -> bool {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() && UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+    bind(port).is_some()
+}
+
+fn bind(port: u16) -> Option<(TcpListener, UdpSocket)> {
+    let address = (Ipv4Addr::LOCALHOST, port);
+    Some((TcpListener::bind(address).ok()?, UdpSocket::bind(address).ok()?))
 }

@@ -45,10 +45,8 @@ impl Upstream {
     /// The port cannot be bound.
     #[must_use]
     pub fn start() -> Self {
-        let port = crate::ports::free();
+        let (port, tcp, udp) = crate::ports::bound();
         let address: SocketAddr = (Ipv4Addr::LOCALHOST, port).into();
-        let udp = UdpSocket::bind(address).unwrap_or_else(|error| panic!("{address}: {error}"));
-        let tcp = TcpListener::bind(address).unwrap_or_else(|error| panic!("{address}: {error}"));
         let upstream = Self { address, asked: Arc::default() };
         let server = upstream.clone();
         thread::spawn(move || server.datagrams(&udp));

@@ -3,7 +3,7 @@
 
 use std::{
     io::{Read, Write},
-    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
+    net::{Ipv4Addr, TcpStream},
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, AtomicU16, Ordering},
@@ -34,9 +34,7 @@ impl Web {
     /// No port can be bound.
     #[must_use]
     pub fn start(body: &str) -> Self {
-        let port = ports::free();
-        let address: SocketAddr = (Ipv4Addr::LOCALHOST, port).into();
-        let listener = TcpListener::bind(address).unwrap_or_else(|error| panic!("{address}: {error}"));
+        let (port, listener, _) = ports::bound();
         let (health, ended) = (Arc::new(AtomicU16::new(200)), Arc::new(AtomicBool::new(false)));
         let (answer, last) = (Arc::clone(&health), Arc::clone(&ended));
         let body = Arc::new(Mutex::new(body.to_owned()));

@@ -46,6 +46,8 @@ const LAYERS: [&str; 22] = [
     "hello",
     "lictor",
 ];
+/// The crates that the tests of every other crate may use.
+const FOR_TESTS: [&str; 2] = ["lictor-linear", "lictor-ports"];
 /// Where the crates end that know neither protobuf nor Raft.
 const WITHOUT_PROTOCOL: usize = 16;
 
@@ -53,7 +55,7 @@ const WITHOUT_PROTOCOL: usize = 16;
 fn crates_that_are_never_linked() {
     for (package, unwanted) in [
         ("lictor-sidecar", vec!["openraft", "redb", "lictor-server", "opentelemetry-proto", "pprof", "backtrace"]),
-        ("lictor-server", vec!["lictor-sidecar", "lictor-linear", "turmoil"]),
+        ("lictor-server", vec!["lictor-sidecar", "lictor-linear", "lictor-ports", "turmoil"]),
         ("lictor-proto", vec!["openraft", "redb"]),
         ("lictor-grpc", vec!["openraft", "lictor-server", "lictor-sidecar"]),
         ("lictor-client", vec!["lictor-base", "lictor-catalog", "lictor-grpc", "openraft"]),
@@ -81,6 +83,7 @@ fn crates_depend_on_lower_layers_only() {
     let outside = [
         ("lictor-client", vec!["lictor-proto", "lictor-grpc"]),
         ("lictor-linear", vec![]),
+        ("lictor-ports", vec![]),
         ("lictor-tests", vec!["lictor-linear", "lictor-proto"]),
         ("lictor-bench", vec!["lictor-sys", "lictor-proto", "lictor-tests"]),
         // The fuzz targets use all crates. Nothing depends on them.
@@ -99,7 +102,7 @@ fn crates_depend_on_lower_layers_only() {
         let found = packages.iter().find(|found| found["name"] == package);
         let found = found.unwrap_or_else(|| panic!("{package} is not in the workspace"));
         let dependencies = found["dependencies"].as_array().unwrap().iter().filter_map(|row| row["name"].as_str());
-        for dependency in dependencies.filter(|name| names.contains(name) && *name != "lictor-linear") {
+        for dependency in dependencies.filter(|name| names.contains(name) && !FOR_TESTS.contains(name)) {
             assert!(allowed.contains(&dependency), "{package} must not depend on {dependency}");
         }
     }

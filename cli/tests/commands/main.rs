@@ -10,8 +10,9 @@ mod login;
 mod mock_agent;
 mod watch;
 
-use std::{net::TcpListener, os::unix::fs::symlink};
+use std::os::unix::fs::symlink;
 
+use lictor_ports::ReservedPort;
 use mock_agent::{CommandOutput, LICTOR, MockAgent, said};
 
 #[test]
@@ -35,7 +36,8 @@ const JOINED: &str = "Successfully joined cluster by contacting 1 nodes.\n";
 
 #[test]
 fn an_unreachable_agent_is_one_line_and_exit_code_1() {
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let closed = ReservedPort::free();
+    let address = closed.address;
     let refused = "dial tcp AGENT: connect: connection refused\n";
     for (line, err) in [
         ("members", r#"Error retrieving members: Get "http://AGENT/v1/agent/members?segment=_all": "#),

@@ -5,13 +5,15 @@
 use std::{
     fs,
     io::{Read, Write},
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpStream},
     os::unix::process::CommandExt,
     path::Path,
     process::{Child, Command, ExitStatus, Stdio},
     thread,
     time::{Duration, Instant},
 };
+
+use lictor_ports::ReservedPort;
 
 const LICTOR: &str = env!("CARGO_BIN_EXE_lictor");
 /// Time limit for every step.
@@ -38,17 +40,14 @@ struct Agent {
 impl Agent {
     fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        // All ports are bound at the same time, so that they differ.
-        let held: Vec<TcpListener> = (0..6).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let ports: Vec<u16> = held.iter().map(|listener| listener.local_addr().unwrap().port()).collect();
-        drop(held);
         let flags = ["http", "dns", "serf-lan", "serf-wan", "server", "grpc"];
+        let ports = flags.map(|_| ReservedPort::free());
         let mut command = Command::new(LICTOR);
         command.args(["agent", "-dev", "-node=one", "-bind=127.0.0.1"]);
-        command.args(flags.iter().zip(&ports).map(|(name, port)| format!("-{name}-port={port}")));
+        command.args(flags.iter().zip(&ports).map(|(name, port)| format!("-{name}-port={}", port.address.port())));
         let log = fs::File::create(directory.path().join("agent.log")).unwrap();
         let process = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
-        let agent = Self { process, address: ([127, 0, 0, 1], ports[0]).into(), directory };
+        let agent = Self { process, address: ports[0].address, directory };
         until("the agent's node is there", || {
             agent.ask("GET", "/v1/health/node/one", "").filter(|it| it.contains("serfHealth"))
         });

@@ -290,7 +290,7 @@ async fn any_interleaving(steps: Vec<Step>, limits: CopyLimits) {
     let first = log.append(register("first", "db-1", Status::Passing));
     servers.iter().for_each(|server| _ = server.store.apply_to(first));
     let host = Host::with_limits(&servers.iter().collect::<Vec<_>>(), used(), limits);
-    let model = Store::new(&log, RING, servers[0].address);
+    let model = Store::new(&log, RING);
     let (mut answers, mut observers) = (BTreeMap::new(), Vec::new());
     for step in steps {
         match step {

@@ -119,7 +119,7 @@ fn command(number: u64) -> Command {
 async fn any_order(steps: Vec<Step>, ring: usize) {
     let (log, tasks) = (Log::new(&IDS), Tasks::new());
     let mut last = Index(0);
-    let stores = IDS.map(|_| Store::new(&log, ring, "127.0.0.1:1".parse().unwrap()));
+    let stores = IDS.map(|_| Store::new(&log, ring));
     let services = stores.each_ref().map(|store| store.service(&tasks));
     let mut watcher = Watcher::default();
     for step in steps {

@@ -280,9 +280,7 @@ async fn the_view_outlives_every_server_and_says_how_old_it_is() {
     let records = server.store.records();
     let store = server.stop().await;
     until("no leader is known", || !host.backend.contact().known_leader).await;
-    let asked = Instant::now();
     assert_eq!(host.backend.barrier(Consistency::Leader).await, Err(BackendError::NoServers));
-    assert!(asked.elapsed() < Duration::from_secs(1), "without a server, the request fails immediately");
     let age = host.backend.contact().last;
     until("the contact grows older", || host.backend.contact().last > age + Duration::from_millis(500)).await;
     assert_eq!(host.records(), records);

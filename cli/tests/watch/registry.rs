@@ -22,6 +22,7 @@ use lictor_catalog::{
 };
 use lictor_http::Interface;
 use lictor_net::limits::Connections;
+use lictor_ports::ReservedPort;
 use lictor_server::{
     archive::ArchiveService,
     consensus::Consensus,
@@ -72,7 +73,7 @@ pub struct Store {
     applied: Mutex<Applied>,
     pub reader: Reader,
     fanout: Arc<Fanout>,
-    address: SocketAddr,
+    port: ReservedPort,
 }
 
 struct Applied {
@@ -92,14 +93,14 @@ impl Store {
     }
 
     /// A store without applied commands, with a ring of at most `ring` changes.
-    pub fn new(log: &Arc<Log>, ring: usize, address: SocketAddr) -> Arc<Self> {
+    pub fn new(log: &Arc<Log>, ring: usize) -> Arc<Self> {
         let (writer, reader) = view::new();
         Arc::new(Self {
             log: log.clone(),
             applied: Mutex::new(Applied { state: State::default(), writer, untold: Vec::new() }),
             reader,
             fanout: Arc::new(Fanout::with_limits(ring, usize::MAX)),
-            address,
+            port: ReservedPort::free(),
         })
     }
 
@@ -166,7 +167,7 @@ impl Store {
 impl Consensus for Store {
     async fn propose_all(&self, commands: Vec<Command>) -> Vec<Result<Written, AskError>> {
         let propose = |command| {
-            if *self.log.leader.lock().unwrap() != Some(self.address) {
+            if *self.log.leader.lock().unwrap() != Some(self.port.address) {
                 return Err(AskError::NotLeader { leader: self.leader() });
             }
             let index = self.log.append(command);
@@ -177,7 +178,7 @@ impl Consensus for Store {
     }
 
     async fn read_index(&self, _: Consistency) -> Result<Index, AskError> {
-        if *self.log.leader.lock().unwrap() != Some(self.address) {
+        if *self.log.leader.lock().unwrap() != Some(self.port.address) {
             return Err(AskError::NotLeader { leader: self.leader() });
         }
         self.log.barriers.fetch_add(1, Ordering::SeqCst);
@@ -217,21 +218,15 @@ pub struct Server {
 impl Server {
     /// Starts a new server on a free port, with a ring of at most `ring` changes.
     pub async fn start(log: &Arc<Log>, ring: usize) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        log.addresses.lock().unwrap().push(address);
-        Self::serve(Store::new(log, ring, address), listener)
+        let store = Store::new(log, ring);
+        log.addresses.lock().unwrap().push(store.port.address);
+        Self::restart(store).await
     }
 
     /// Restarts a server with its state, on the same port.
     pub async fn restart(store: Arc<Store>) -> Self {
-        let listener = TcpListener::bind(store.address).await.unwrap();
-        Self::serve(store, listener)
-    }
-
-    fn serve(store: Arc<Store>, listener: TcpListener) -> Self {
-        let tasks = Tasks::new();
-        let address = store.address;
+        let (tasks, address) = (Tasks::new(), store.port.address);
+        let listener = TcpListener::bind(address).await.unwrap();
         let service = store.service(&tasks);
         let watchers = service.watchers();
         let router = grpc::server().add_service(service.into_server());

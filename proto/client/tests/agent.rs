@@ -17,6 +17,7 @@ use lictor_catalog::{
 use lictor_client::{Agent, Endpoints, Service, State, balanced};
 use lictor_net::limits::Connections;
 use lictor_node::Applications;
+use lictor_ports::ReservedPort;
 use tokio::{net::TcpListener, sync::watch, time::timeout};
 use tonic::{
     Code,
@@ -140,9 +141,9 @@ async fn calls_follow_the_instances_and_go_on_without_the_agent() {
     let mut registry = Registry::new();
     registry.register("a", a, Status::Passing);
     registry.register("b", b, Status::Passing);
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let tasks = registry.serve(listener);
+    let port = ReservedPort::free();
+    let address = port.address;
+    let tasks = registry.serve(TcpListener::bind(address).await.unwrap());
 
     let agent = Agent::at(&format!("http://{address}")).unwrap();
     let mut endpoints = agent.watch(Service::named("web"));

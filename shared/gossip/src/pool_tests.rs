@@ -1,5 +1,6 @@
 //! Tests with real sockets on the loopback interface.
 
+use lictor_ports::ReservedPort;
 use lictor_telemetry::metrics::{
     Reading,
     consul::{GOSSIP_TCP_ACCEPT, GOSSIP_TCP_SENT, GOSSIP_UDP_RECEIVED, GOSSIP_UDP_SENT, MEMBER_UPDATE},
@@ -47,7 +48,8 @@ async fn until_status(pool: &Pool, name: &str, status: MemberStatus) {
 async fn members_join_fail_return_and_leave() {
     let (one, _tasks) = start("one", anywhere()).await;
     let (two, _tasks) = start("two", anywhere()).await;
-    let (three, three_tasks) = start("three", anywhere()).await;
+    let port = ReservedPort::free();
+    let (three, three_tasks) = start("three", port.address).await;
     assert_eq!(two.join(&[one.local_address()]).await.unwrap(), 1);
     assert_eq!(three.join(&[one.local_address(), two.local_address()]).await.unwrap(), 2);
     for pool in [&one, &two, &three] {
@@ -62,12 +64,11 @@ async fn members_join_fail_return_and_leave() {
         assert_ne!(counter.read()[0].reading, Reading::Counter(0.0), "{counter:?}");
     }
 
-    let address = three.local_address();
     assert!(three_tasks.shutdown(DEADLINE).await);
     until_status(&one, "three", MemberStatus::Failed).await;
     until_status(&two, "three", MemberStatus::Failed).await;
 
-    let (again, _tasks) = start("three", address).await;
+    let (again, _tasks) = start("three", port.address).await;
     assert!(again.own().incarnation > three.own().incarnation);
     again.join(&[two.local_address()]).await.unwrap();
     until_status(&one, "three", MemberStatus::Alive).await;
@@ -83,14 +84,14 @@ async fn members_join_fail_return_and_leave() {
 #[tokio::test]
 async fn a_failed_member_that_is_back_is_found_without_joining() {
     let (one, _tasks) = start("one", anywhere()).await;
-    let (two, tasks) = start("two", anywhere()).await;
+    let port = ReservedPort::free();
+    let (two, tasks) = start("two", port.address).await;
     two.join(&[one.local_address()]).await.unwrap();
     until_status(&one, "two", MemberStatus::Alive).await;
-    let address = two.local_address();
     assert!(tasks.shutdown(DEADLINE).await);
     until_status(&one, "two", MemberStatus::Failed).await;
     // This node does not join; `one` reconnects to it.
-    let (_again, _tasks) = start("two", address).await;
+    let (_again, _tasks) = start("two", port.address).await;
     until_status(&one, "two", MemberStatus::Alive).await;
     assert!(matches!(one.force_leave("absent", false), Err(UnknownMember(name)) if name == "absent"));
 }
@@ -112,8 +113,8 @@ async fn a_port_in_use_is_named() {
     let error = Pool::start(config("two", address), &Tasks::new()).await.unwrap_err().to_string();
     assert!(error.contains(&format!("tcp {address}")) && error.contains("in use"), "{error}");
 
-    let udp = UdpSocket::bind(anywhere()).await.unwrap();
-    let address = udp.local_addr().unwrap();
+    let (port, _udp) = ReservedPort::with_udp_socket();
+    let address = port.address;
     let error = Pool::start(config("two", address), &Tasks::new()).await.unwrap_err().to_string();
     assert!(error.contains(&format!("udp {address}")) && error.contains("in use"), "{error}");
 
@@ -135,7 +136,8 @@ async fn a_port_is_free_again_after_shutdown_while_handles_are_kept() {
 #[tokio::test]
 async fn failed_joins_name_each_address_and_cause() {
     let (one, _tasks) = start("one", anywhere()).await;
-    let closed = TcpListener::bind(anywhere()).await.unwrap().local_addr().unwrap();
+    let port = ReservedPort::free();
+    let closed = port.address;
     let error = one.join(&[closed]).await.unwrap_err().to_string();
     let cause = format!("\t* Failed to join {closed}: dial tcp {closed}: connect: connection refused\n\n");
     assert_eq!(error, format!("1 error occurred:\n{cause}"));

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::{Request, Response, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
+use lictor_ports::ReservedPort;
 use tokio::{
     net::TcpListener,
     sync::watch,
@@ -52,6 +53,7 @@ type Queries = Arc<Mutex<Vec<(Instant, String)>>>;
 
 pub struct Agent {
     pub address: SocketAddr,
+    _port: ReservedPort,
     answer: watch::Sender<Answer>,
     queries: Queries,
     serving: Option<JoinHandle<()>>,
@@ -59,9 +61,8 @@ pub struct Agent {
 
 impl Agent {
     pub async fn start(answer: Answer) -> Self {
-        let any = ([127, 0, 0, 1], 0).into();
-        let mut agent =
-            Self { address: any, answer: watch::Sender::new(answer), queries: Queries::default(), serving: None };
+        let (port, answer) = (ReservedPort::free(), watch::Sender::new(answer));
+        let mut agent = Self { address: port.address, _port: port, answer, queries: Queries::default(), serving: None };
         agent.start_again().await;
         agent
     }
@@ -84,7 +85,6 @@ impl Agent {
 
     pub async fn start_again(&mut self) {
         let listener = TcpListener::bind(self.address).await.unwrap();
-        self.address = listener.local_addr().unwrap();
         let (answer, queries) = (self.answer.clone(), Arc::clone(&self.queries));
         self.serving = Some(tokio::spawn(async move {
             let mut connections = JoinSet::new();

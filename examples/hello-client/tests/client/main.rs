@@ -9,6 +9,7 @@ use std::{net::SocketAddr, process::Stdio, time::Duration};
 
 use agent::{Agent, Answer};
 use hello_client::{Counts, Event, Options, run};
+use lictor_ports::ReservedPort;
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     net::TcpListener,
@@ -156,7 +157,8 @@ async fn hosts_come_and_go_and_are_called_in_turn() {
 
 #[tokio::test]
 async fn a_host_that_dies_without_notice_is_skipped_and_stays_until_the_registry_deletes_it() {
-    let (one, two) = (Instance::start("one", None).await, Instance::start("two", None).await);
+    let port = ReservedPort::free();
+    let (one, two) = (Instance::start("one", Some(port.address)).await, Instance::start("two", None).await);
     let (one_address, two_address) = (one.address, two.address);
     let agent = Agent::start(Answer::hosts(5, &[one.address, two.address])).await;
     let mut client = Client::start(&agent);

@@ -185,9 +185,9 @@ async fn at_a_wildcard_each_is_answered_from_the_address_asked() {
 
 #[tokio::test]
 async fn a_port_that_another_shares_is_not_shared() {
-    let other = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let (port, other) = lictor_ports::ReservedPort::with_udp_socket();
     rustix::net::sockopt::set_socket_reuseport(&other, true).unwrap();
-    let error = bind(other.local_addr().unwrap()).await.unwrap_err().to_string();
+    let error = bind(port.address).await.unwrap_err().to_string();
     assert!(error.contains("(UDP)"), "{error}");
 }
 
