@@ -139,7 +139,18 @@ pub enum DataDirError {
 pub struct DataDir {
     path: PathBuf,
     identity: Identity,
-    _lock: File,
+    _lock: Lock,
+}
+
+/// A locked file.
+#[derive(Debug)]
+struct Lock(File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process that is being started has a copy of the descriptor.
+        let _ = self.0.unlock();
+    }
 }
 
 impl DataDir {
@@ -191,12 +202,12 @@ pub fn new_raft_id() -> u64 {
     rand::random_range(1..=u64::MAX)
 }
 
-fn lock(path: &Path) -> Result<File, DataDirError> {
+fn lock(path: &Path) -> Result<Lock, DataDirError> {
     let file = path.join(LOCK);
     let opened = durable_files::options().create(true).truncate(false).write(true).open(&file);
     let opened = opened.map_err(|reason| io_error(&file, reason))?;
     match opened.try_lock() {
-        Ok(()) => Ok(opened),
+        Ok(()) => Ok(Lock(opened)),
         Err(TryLockError::WouldBlock) => Err(DataDirError::InUse(path.to_owned())),
         Err(TryLockError::Error(reason)) => Err(io_error(&file, reason)),
     }
