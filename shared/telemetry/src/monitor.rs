@@ -317,10 +317,17 @@ mod tests {
 
     use super::*;
 
+    /// A monitor that receives the events of this thread while the second value exists.
+    fn monitor() -> (Monitor, impl Sized) {
+        // With only one subscriber in the process, `tracing` lets any thread decide which events are enabled for all.
+        let (monitor, second) = (Monitor::default(), tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new()));
+        let logging = tracing::subscriber::set_default(tracing_subscriber::registry().with(monitor.layer()));
+        (monitor, (second, logging))
+    }
+
     #[tokio::test]
     async fn events_reach_matching_watchers() {
-        let monitor = Monitor::default();
-        let _logging = tracing::subscriber::set_default(tracing_subscriber::registry().with(monitor.layer()));
+        let (monitor, _logging) = monitor();
         tracing::error!("before anyone watches");
         let mut info = monitor.watch(level("info").unwrap());
         let mut errors = monitor.watch(level("ERR").unwrap());
@@ -341,8 +348,7 @@ mod tests {
 
     #[tokio::test]
     async fn slow_reader_is_notified_and_blocks_no_one() {
-        let monitor = Monitor::default();
-        let _logging = tracing::subscriber::set_default(tracing_subscriber::registry().with(monitor.layer()));
+        let (monitor, _logging) = monitor();
         let mut slow = monitor.watch(Level::INFO);
         for number in 0..RECORDS_HELD + 10 {
             tracing::info!(number, "line");
@@ -359,7 +365,7 @@ mod tests {
 
     #[test]
     fn no_level_is_enabled_without_watchers() {
-        let monitor = Monitor::default();
+        let (monitor, _logging) = monitor();
         let watches = [Level::INFO, Level::TRACE, Level::INFO].map(|level| monitor.watch(level));
         assert_eq!(monitor.shared.level(), LevelFilter::TRACE);
         drop(watches);

@@ -325,8 +325,8 @@ mod tests {
         let engine = tokio::spawn(engine_with_open_output(UnixListener::bind(&path).unwrap(), state));
         let (definition, mut begun) = (runs_true(), Vec::new());
         for _ in 0..UNFINISHED_MAX {
-            let (status, output) = probe_by(&path, &definition, Duration::from_millis(700), &mut begun).await;
-            assert_eq!((status, output.as_str()), (Status::Critical, "Timed out (700ms) running check\n\nasked"));
+            let (status, output) = probe_by(&path, &definition, Duration::from_secs(2), &mut begun).await;
+            assert_eq!((status, output.as_str()), (Status::Critical, "Timed out (2s) running check\n\nasked"));
         }
         let (status, output) = probe_by(&path, &definition, Duration::from_secs(30), &mut begun).await;
         assert_eq!(status, Status::Critical);

@@ -117,7 +117,7 @@ fn asked(forward: &Forward<Scripted>) -> Vec<String> {
     std::mem::take(&mut forward.servers().asked.lock().unwrap())
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_hint_is_followed_and_remembered() {
     let forward = forward(Some("a"), &["a", "b"], vec![not_leader(Some("b")), Ok(5), Ok(6)]);
     assert_eq!(forward.write(command(), &Credential::none()).await.unwrap().index, Index(5));
@@ -126,7 +126,7 @@ async fn a_hint_is_followed_and_remembered() {
     assert_eq!(asked(&forward), ["b"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_election_is_waited_for() {
     let mut answers = vec![unsent()];
     answers.extend((0..5).map(|_| not_leader(None)));
@@ -139,7 +139,7 @@ async fn an_election_is_waited_for() {
     assert_eq!(servers.iter().filter(|server| *server == "a").count(), 1, "the dead leader is not asked again");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_a_leader_a_write_gives_up_in_time_and_a_barrier_sooner() {
     let forward = forward(None, &["a", "b"], vec![]);
     let started = Instant::now();
@@ -150,7 +150,7 @@ async fn without_a_leader_a_write_gives_up_in_time_and_a_barrier_sooner() {
     assert!(started.elapsed() >= SHORT.barrier_hold - RETRY_PAUSE * 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn barrier_fails_immediately_without_servers() {
     let forward = forward(Some("a"), &["a", "b", "c"], (0..9).map(|_| unsent()).collect());
     assert_eq!(forward.barrier(Consistency::Leader).await, Err(BackendError::NoServers));
@@ -159,7 +159,7 @@ async fn barrier_fails_immediately_without_servers() {
     assert_eq!(servers, ["a", "b", "c"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn barrier_fails_without_a_request_after_long_leader_loss() {
     let scripted = Scripted { leaderless_for: LEADERLESS_LIMIT, ..scripted(None, &["a", "b"], vec![]) };
     let forward = forward_to(scripted);
@@ -167,7 +167,7 @@ async fn barrier_fails_without_a_request_after_long_leader_loss() {
     assert!(asked(&forward).is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_refused_write_is_not_tried_again_and_an_unknown_one_is_when_idempotent() {
     let rejected = Err(AskError::Rejected("too large".into()));
     let forward = forward(Some("a"), &["a"], vec![rejected, Err(AskError::Unknown("reset".into())), Ok(3)]);
@@ -175,7 +175,7 @@ async fn a_refused_write_is_not_tried_again_and_an_unknown_one_is_when_idempoten
     assert_eq!(forward.write(command(), &Credential::none()).await.unwrap().index, Index(3));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_any_server_the_error_says_so() {
     let forward = forward(None, &[], vec![]);
     assert_eq!(forward.write(command(), &Credential::none()).await, Err(BackendError::NoServers));
@@ -184,7 +184,7 @@ async fn without_any_server_the_error_says_so() {
     assert!(started.elapsed() < SHORT.barrier_hold, "the node has something to answer from");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unanswered_request_is_sent_to_another_server() {
     let reset = || Err(AskError::Unknown("reset".into()));
     let forward = forward(Some("a"), &["a", "b"], vec![Ok(1), unsent(), Ok(1), Ok(1), Ok(1), reset(), Ok(1)]);
@@ -200,7 +200,7 @@ async fn unanswered_request_is_sent_to_another_server() {
     assert!(servers.len() == 2 && servers[0] != servers[1], "{servers:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn stale_reads_go_to_the_followed_server() {
     let servers = scripted(Some("a"), &["a", "b"], vec![Ok(1), Ok(1), Ok(1), unsent(), Ok(1)]);
     let forward = forward_to(Scripted { followed: Some("b".into()), ..servers });
@@ -210,7 +210,7 @@ async fn stale_reads_go_to_the_followed_server() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn remote_request_uses_any_server() {
     let reset = || Err(AskError::Unknown("reset".into()));
     let fetch = |once| Fetch { datacenter: "dc2".into(), once, limit: Duration::from_secs(5), ..Fetch::default() };
@@ -224,7 +224,7 @@ async fn remote_request_uses_any_server() {
     assert_eq!(asked(&forward).len(), 2, "a read may be put to another");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn change_of_servers_and_restore_are_sent_once_to_the_confirmed_leader() {
     let reset = || Err(AskError::Unknown("reset".into()));
     let answers = vec![not_leader(Some("b")), Ok(1), reset(), Ok(1), reset(), Ok(1), Ok(7)];

@@ -118,6 +118,8 @@ async fn metrics_as_a_stream_end_with_the_node() {
 #[tokio::test]
 async fn the_log_can_be_watched() {
     let server = TestServer::start().await;
+    // With only one subscriber in the process, `tracing` lets any thread decide which events are enabled for all.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let _logging = tracing::subscriber::set_default(tracing_subscriber::registry().with(server.monitor.layer()));
     let mut text = Stream::open(&server, "/v1/agent/monitor?loglevel=WARN").await;
     let mut json = Stream::open(&server, "/v1/agent/monitor?loglevel=debug&logjson").await;
