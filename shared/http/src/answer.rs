@@ -1,13 +1,12 @@
-//! A response before it is sent: status, headers, body, and compression.
+//! A response before it is sent: status, headers and body.
 
 use std::{
-    fmt,
-    io::{self, Write},
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    cell::RefCell,
+    fmt, io,
+    sync::{Arc, Mutex, PoisonError},
 };
 
 use bytes::Bytes;
-use flate2::{Compression, write::GzEncoder};
 use futures_util::{
     Stream, StreamExt,
     stream::{self, BoxStream},
@@ -16,18 +15,14 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::{BodyExt, Either, Full, Limited, StreamBody};
 use hyper::body::Frame;
 use lictor_backend::ByteStream;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
-use super::{Failure, response_cache::CacheRef};
+use super::{Failure, compression::SharedBody, response_cache::CacheRef};
 
 /// Size limit in bytes of a response from another node or interface that must be read completely.
 pub(super) const WHOLE_BYTES: usize = 16 << 20;
-/// Bodies below this size in bytes are not compressed.
-const SMALLEST_COMPRESSED: usize = 1024;
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
-const GZIP: HeaderValue = HeaderValue::from_static("gzip");
-const ACCEPT_ENCODING: HeaderValue = HeaderValue::from_static("Accept-Encoding");
 
 /// The body of a response: complete or streamed.
 pub type Body = Either<Full<Bytes>, StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>>>;
@@ -43,7 +38,7 @@ pub struct Answer {
 }
 
 enum Content {
-    Whole(Arc<Encoded>),
+    Whole(Arc<SharedBody>),
     /// An error closes the connection, so that the client notices that the response is incomplete.
     Stream(BoxStream<'static, io::Result<Bytes>>),
 }
@@ -51,7 +46,7 @@ enum Content {
 impl fmt::Debug for Content {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Whole(encoded) => encoded.plain.fmt(formatter),
+            Self::Whole(body) => body.plain().fmt(formatter),
             Self::Stream(_) => formatter.write_str("a stream"),
         }
     }
@@ -108,7 +103,7 @@ impl Answer {
     /// Replaces the body, after reading it completely. The limit is [`WHOLE_BYTES`].
     pub(super) async fn map_body(self, change: impl FnOnce(Bytes) -> Bytes) -> Result<Self, Failure> {
         let body = match self.body {
-            Content::Whole(encoded) => encoded.plain.clone(),
+            Content::Whole(body) => body.plain().clone(),
             Content::Stream(pieces) => {
                 let body = StreamBody::new(pieces.map(|piece| piece.map(Frame::data)));
                 let whole = Limited::new(body, WHOLE_BYTES).collect();
@@ -119,10 +114,23 @@ impl Answer {
         Ok(Self { body: Content::whole(change(body)), ..self })
     }
 
+    /// The body, unless it is streamed.
+    pub(super) fn shared_body(&self) -> Option<&Arc<SharedBody>> {
+        match &self.body {
+            Content::Whole(body) => Some(body),
+            Content::Stream(_) => None,
+        }
+    }
+
+    /// Replaces the body.
+    pub(super) fn with_whole_body(self, body: Bytes) -> Self {
+        Self { body: Content::whole(body), ..self }
+    }
+
     /// The parts of the response, for sending it to another node; `None` if the body is streamed.
     pub(super) fn into_parts(self) -> Option<(StatusCode, HeaderMap, Bytes)> {
         match self.body {
-            Content::Whole(encoded) => Some((self.status, self.headers, encoded.plain.clone())),
+            Content::Whole(body) => Some((self.status, self.headers, body.plain().clone())),
             Content::Stream(_) => None,
         }
     }
@@ -140,17 +148,13 @@ impl Answer {
 
     /// Copies the response, sharing its body; `None` if the body is streamed.
     pub(super) fn again(&self) -> Option<Self> {
-        let Content::Whole(encoded) = &self.body else { return None };
-        let body = Content::Whole(encoded.clone());
+        let body = Content::Whole(self.shared_body()?.clone());
         Some(Self { status: self.status, headers: self.headers.clone(), body, repeat: None })
     }
 
     /// The memory that the body may use in bytes, including its compressed form.
     pub(super) fn weight_bytes(&self) -> usize {
-        match &self.body {
-            Content::Whole(encoded) => encoded.weight_bytes(),
-            Content::Stream(_) => 0,
-        }
+        self.shared_body().map_or(0, |body| body.weight_bytes())
     }
 
     /// Sets how the response can be repeated.
@@ -165,7 +169,7 @@ impl Answer {
 
     /// Whether the body is an empty JSON list.
     pub(super) fn is_empty_list(&self) -> bool {
-        matches!(&self.body, Content::Whole(encoded) if *encoded.plain == *b"[]")
+        matches!(&self.body, Content::Whole(body) if **body.plain() == *b"[]")
     }
 
     /// The status.
@@ -189,9 +193,9 @@ impl Answer {
 
     /// Creates the HTTP response, compressed if the client accepts gzip and the body is large enough.
     #[must_use]
-    pub fn into_response(mut self, packs: bool) -> Response<Body> {
+    pub fn into_response(mut self, accepts_gzip: bool) -> Response<Body> {
         let body = match self.body {
-            Content::Whole(encoded) => Either::Left(Full::new(encoded.choose(&mut self.headers, packs))),
+            Content::Whole(body) => Either::Left(Full::new(body.choose(&mut self.headers, accepts_gzip))),
             Content::Stream(pieces) => {
                 Either::Right(StreamBody::new(pieces.map(|piece| piece.map(Frame::data)).boxed()))
             }
@@ -220,48 +224,7 @@ impl Fixed {
 
 impl Content {
     fn whole(plain: Bytes) -> Self {
-        Self::Whole(Arc::new(Encoded { plain, packed: OnceLock::new() }))
-    }
-}
-
-/// A body shared by all recipients. It is compressed when the first client accepts that, and then reused.
-struct Encoded {
-    plain: Bytes,
-    /// Only used if it is at most half as long, which is always the case for JSON.
-    /// This limits the total size in advance.
-    packed: OnceLock<Bytes>,
-}
-
-impl Encoded {
-    fn weight_bytes(&self) -> usize {
-        let compressible = self.plain.len() >= SMALLEST_COMPRESSED;
-        self.plain.len() + if compressible { self.plain.len() / 2 } else { 0 }
-    }
-
-    /// Returns the body, compressed if possible and if the client accepts it, and sets the matching headers.
-    fn choose(&self, headers: &mut HeaderMap, packs: bool) -> Bytes {
-        if self.plain.len() < SMALLEST_COMPRESSED {
-            return self.plain.clone();
-        }
-        headers.insert(header::VARY, ACCEPT_ENCODING);
-        match packs.then(|| self.packed()) {
-            Some(Ok(packed)) => {
-                headers.insert(header::CONTENT_ENCODING, GZIP);
-                packed
-            }
-            _ => self.plain.clone(),
-        }
-    }
-
-    fn packed(&self) -> std::io::Result<Bytes> {
-        if let Some(packed) = self.packed.get() {
-            return Ok(packed.clone());
-        }
-        let packed = gzip(&self.plain)?;
-        if packed.len() <= self.plain.len() / 2 {
-            return Ok(self.packed.get_or_init(|| packed).clone());
-        }
-        Ok(packed)
+        Self::Whole(Arc::new(SharedBody::new(plain)))
     }
 }
 
@@ -288,70 +251,36 @@ pub fn encode(value: &impl Serialize, pretty: bool) -> Bytes {
     bytes.into()
 }
 
-fn gzip(body: &[u8]) -> std::io::Result<Bytes> {
-    let mut encoder = GzEncoder::new(Vec::with_capacity(body.len() / 4), Compression::fast());
-    encoder.write_all(body)?;
-    let mut packed = encoder.finish()?;
-    packed.shrink_to_fit();
-    Ok(packed.into())
-}
+/// Encodes rows as a JSON list. Only one row exists at a time.
+pub(super) fn encode_list<R: Serialize>(rows: &mut dyn Iterator<Item = R>, pretty: bool) -> Bytes {
+    struct List<'a, R>(RefCell<&'a mut dyn Iterator<Item = R>>);
 
-/// Whether `Accept-Encoding` contains gzip or `*` with a weight other than 0 (RFC 9110, 12.5.3).
-pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
-    let codings = headers.get_all(header::ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
-    codings.flat_map(|value| value.split(',')).any(|coding| {
-        let (name, weight) = coding.split_once(';').unwrap_or((coding, ""));
-        let refused = weight.trim().strip_prefix("q=").and_then(|q| q.trim().parse().ok()) == Some(0.0_f32);
-        name.trim().eq_ignore_ascii_case("gzip") && !refused
-    })
+    impl<R: Serialize> Serialize for List<'_, R> {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.collect_seq(&mut *self.0.borrow_mut())
+        }
+    }
+
+    encode(&List(RefCell::new(rows)), pretty)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::io::Read;
-
-    use http_body_util::BodyExt;
-
     use super::*;
-
-    fn accepting(codings: &'static str) -> HeaderMap {
-        [(header::ACCEPT_ENCODING, HeaderValue::from_static(codings))].into_iter().collect()
-    }
-
-    #[test]
-    fn gzip_requires_accept_encoding() {
-        for (codings, accepted) in [
-            ("", false),
-            ("gzip", true),
-            ("deflate, GZIP;q=0.5", true),
-            ("gzip;q=0, deflate", false),
-            ("gzip; q=0.0", false),
-            ("identity", false),
-        ] {
-            assert_eq!(accepts_gzip(&accepting(codings)), accepted, "{codings}");
-        }
-    }
-
-    #[tokio::test]
-    async fn only_large_bodies_are_compressed() {
-        for (length, compressed) in [(SMALLEST_COMPRESSED - 1, false), (SMALLEST_COMPRESSED, true)] {
-            let response = Answer::text("x".repeat(length)).into_response(true);
-            assert_eq!(response.headers().contains_key(header::CONTENT_ENCODING), compressed);
-            let body = response.into_body().collect().await.unwrap().to_bytes();
-            let mut plain = String::new();
-            if compressed {
-                flate2::read::GzDecoder::new(&body[..]).read_to_string(&mut plain).unwrap();
-                assert_eq!(plain.len(), length);
-            } else {
-                assert_eq!(body.len(), length);
-            }
-        }
-    }
 
     #[test]
     fn pretty_indents_by_four() {
         let value = serde_json::json!({"a": [1]});
         assert_eq!(encode(&value, true), "{\n    \"a\": [\n        1\n    ]\n}");
         assert_eq!(encode(&value, false), "{\"a\":[1]}");
+    }
+
+    #[test]
+    fn lists_of_unknown_length() {
+        for (below, compact, pretty) in [(0, "[]", "[]"), (2, "[0,1]", "[\n    0,\n    1\n]")] {
+            let rows = || (0..5).filter(|row| *row < below);
+            assert_eq!(encode_list(&mut rows(), false), compact);
+            assert_eq!(encode_list(&mut rows(), true), pretty);
+        }
     }
 }

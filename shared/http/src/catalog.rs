@@ -77,7 +77,7 @@ pub(super) async fn services(context: &Context, request: &Request) -> Result<Ans
     if !meta.is_empty() {
         question.topics.push(Topic::Nodes);
     }
-    question.uses_index = Rows::wanted(request, question.schema).is_ok_and(|rows| required_address(&rows).is_some());
+    question.uses_index = |rows| required_address(rows).is_some();
     read(context, request, question, |state, rows| {
         let mut services: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         let instances: &mut dyn Iterator<Item = _> = match required_address(rows) {

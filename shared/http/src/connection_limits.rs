@@ -1,5 +1,5 @@
-//! The resources that clients of the HTTP interface currently use: connections, blocking queries, memory for request
-//! bodies, and request rates. All listeners of a node share them, so several listeners do not multiply a limit.
+//! The resources that clients of the HTTP interface currently use: connections, blocking queries, memory for bodies,
+//! and request rates. All listeners of a node share them, so several listeners do not multiply a limit.
 //!
 //! This module only enforces the limits. `error` and `listener` have the responses.
 
@@ -18,6 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{
     Failure,
+    large_responses::LargeResponses,
     listener::{Caller, Limits},
 };
 
@@ -36,6 +37,7 @@ pub struct ConnectionLimiter {
     watches: PermitsByClient,
     watches_per_client: usize,
     bodies: Arc<Semaphore>,
+    pub(super) large_responses: LargeResponses,
     of_client: Option<Buckets>,
     of_token: Option<Buckets>,
 }
@@ -57,6 +59,7 @@ impl ConnectionLimiter {
             watches: PermitsByClient::measured(&HTTP_WATCHING_CLIENTS),
             watches_per_client: limits.watches_per_client.unwrap_or(usize::MAX),
             bodies: Arc::new(Semaphore::new(BODIES_BYTES)),
+            large_responses: LargeResponses::default(),
             of_client: limits.rate_per_client.map(Buckets::new),
             of_token: limits.rate_per_token.map(Buckets::new),
         }

@@ -33,7 +33,7 @@ pub(super) async fn node(context: &Context, request: &Request) -> Result<Answer,
     let name = named(&request.parameter, "Missing node name")?;
     let found = AtomicBool::new(false);
     // Not cached, because the status is determined after the response was created.
-    let question = Question { uses_index: true, ..Question::uncached(vec![Topic::Coordinates]) };
+    let question = Question { uses_index: |_| true, ..Question::uncached(vec![Topic::Coordinates]) };
     let answer = read(context, request, question, |state, rows| {
         let row = state.coordinate(name);
         found.store(row.is_some(), Ordering::Relaxed);

@@ -75,6 +75,9 @@ pub enum Failure {
     /// The bodies of concurrent requests have reached this limit in bytes: 503.
     #[error("This agent has reached its memory limit for large requests, {0} bytes; try again")]
     NoRoom(usize),
+    /// The large responses that are being sent have reached this limit in bytes: 503.
+    #[error("The memory limit for large responses, {0} bytes, is reached; try again, or ask for fewer rows")]
+    TooManyLargeResponses(usize),
     /// Another profile is in progress, and only one is allowed at a time: 503.
     #[error("Another profile is being taken; try again later")]
     ProfileUnderWay,
@@ -135,6 +138,7 @@ impl Failure {
             }
             Self::NoProfiler | Self::NoSuchProfile => StatusCode::NOT_IMPLEMENTED,
             Self::NoRoom(_)
+            | Self::TooManyLargeResponses(_)
             | Self::ProfileUnderWay
             | Self::NoIssuer
             | Self::Agent(AgentError::NoServers | AgentError::TooManyUnsent(_))

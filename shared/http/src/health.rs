@@ -98,7 +98,9 @@ pub(super) async fn state(context: &Context, request: &Request) -> Result<Answer
     // The row of a check contains its service's tags.
     let question = question.depends_on_if(true, Topic::Services);
     let mut question = question.depends_on_if(!near.is_empty(), Topic::Coordinates);
-    question.uses_index = status == Some(Status::Critical);
+    if status == Some(Status::Critical) {
+        question.uses_index = |_| true;
+    }
     if !meta.is_empty() {
         question.topics.push(Topic::Nodes);
     }

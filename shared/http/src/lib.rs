@@ -5,7 +5,8 @@
 //! - Handlers (`catalog`, `health`, `agent`, `status`) define the query, and `read` answers it from the node's own
 //!   view, optionally after waiting for a change.
 //! - `params` and `query` parse parameters, `json` defines Consul's JSON, `error` the HTTP
-//!   statuses, and `answer` creates the response.
+//!   statuses, `answer` creates the response, and `compression` compresses it.
+//! - `scans` runs reads of large tables, and `large_responses` limits the memory of their results.
 //! - `response_cache` caches encoded responses, with the limits of `bounded_cache`.
 //! - `local_calls` gives access without a connection. `remote` forwards requests to a server, for data that this node
 //!   does not hold, and to other datacenters. `failover` does that for prepared queries, `remote_copies` caches
@@ -27,6 +28,7 @@ pub mod audit;
 mod bounded_cache;
 mod catalog;
 mod changes;
+mod compression;
 mod connection_limits;
 mod consul_metrics;
 mod context;
@@ -46,6 +48,7 @@ pub mod json;
 mod key_copies;
 mod keyring;
 mod kv;
+mod large_responses;
 mod listener;
 mod local_calls;
 mod login;

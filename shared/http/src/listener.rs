@@ -35,7 +35,8 @@ use uuid::Uuid;
 
 use super::{
     Context, Failure,
-    answer::{Answer, Body, accepts_gzip},
+    answer::{Answer, Body},
+    compression::accepts_gzip,
     connection_limits::ReceivedBody,
     path_redirect, profile,
     read::again,
@@ -267,9 +268,9 @@ impl Server {
             .query()
             .is_some_and(|query| query.split('&').any(|own| own.starts_with("index=") || own.starts_with("hash=")))
             || head.uri.path() == profile::PATH;
-        let packs = accepts_gzip(&head.headers);
+        let is_gzip_accepted = accepts_gzip(&head.headers);
         let audited = self.context.audit.as_ref().map(|_| Audited::new(&head, peer, &self.context.authority));
-        let answer = match self.check_limits(&head, peer) {
+        let mut answer = match self.check_limits(&head, peer) {
             Err(failure) => {
                 route::count_unknown(failure.status());
                 failure.into()
@@ -293,7 +294,10 @@ impl Server {
         if answer.status() == StatusCode::FORBIDDEN {
             HTTP_DENIED.count(0);
         }
-        let mut response = answer.into_response(packs);
+        if is_gzip_accepted {
+            answer = self.context.guests.large_responses.compress(answer).await;
+        }
+        let mut response = answer.into_response(is_gzip_accepted);
         if !waits {
             HTTP_SECONDS.observe(began.elapsed());
         }

@@ -39,7 +39,7 @@ use serde::Serialize;
 
 use super::{
     Context, Failure,
-    answer::{Answer, encode},
+    answer::{Answer, encode, encode_list},
     context::datacenter_asked,
     params::{JITTER_PART, Mode, Options},
     partial_view,
@@ -76,7 +76,7 @@ pub(super) struct Question {
     /// for data on which clients base locks.
     pub insists: bool,
     /// Whether an index selects the rows, so that the cost does not depend on the size of the topics' tables.
-    pub uses_index: bool,
+    pub uses_index: fn(&Rows) -> bool,
 }
 
 impl Question {
@@ -92,7 +92,7 @@ impl Question {
 
     /// Creates a question without `?filter=` whose response is not cached.
     pub fn uncached(topics: Vec<Topic>) -> Self {
-        Self { topics, besides: None, schema: None, headers_on_failure: true, insists: false, uses_index: false }
+        Self { topics, besides: None, schema: None, headers_on_failure: true, insists: false, uses_index: |_| false }
     }
 
     /// The same, and about this too.
@@ -109,8 +109,8 @@ impl Question {
         self
     }
 
-    fn is_large_scan(&self, state: &State) -> bool {
-        !self.uses_index && self.topics.iter().any(|topic| scans::is_large(state, topic))
+    fn is_large_scan(&self, state: &State, rows: &Rows) -> bool {
+        self.topics.iter().any(|topic| scans::is_large(state, topic)) && !(self.uses_index)(rows)
     }
 
     fn index(&self, state: &State) -> Index {
@@ -186,7 +186,7 @@ impl Rows {
 
     /// Encodes the rows that the caller may see and that match the filter.
     pub fn list<R: Serialize + AccessControlled>(&self, rows: impl Iterator<Item = R>) -> Bytes {
-        self.value(&rows.filter(|row| self.keeps(row)).collect::<Vec<_>>())
+        encode_list(&mut rows.filter(|row| self.keeps(row)), self.pretty)
     }
 
     /// Encodes a value unchanged.
@@ -273,9 +273,10 @@ async fn answer_from_view(
 ) -> Option<Answer> {
     let encode = |state: &State| {
         let answer = question.is_covered(state).then(|| rows.mark_filtered(encode(state, rows)))?;
-        Some(answer.with_header(INDEX, question.index(state).0.max(1)))
+        let answer = answer.with_header(INDEX, question.index(state).0.max(1));
+        Some(context.guests.large_responses.admit(answer).unwrap_or_else(Answer::from))
     };
-    let (reader, is_large_scan) = (&context.reader, question.is_large_scan(&context.reader.load()));
+    let (reader, is_large_scan) = (&context.reader, question.is_large_scan(&context.reader.load(), rows));
     let Some(besides) = &question.besides else {
         let encode = || encode(&reader.load_full());
         return if is_large_scan { scans::run(encode).await } else { encode() };

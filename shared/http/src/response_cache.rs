@@ -266,10 +266,11 @@ fn with_indexes(topics: impl Iterator<Item = Topic>, state: &State) -> Box<[(Top
     topics.map(with_index).collect()
 }
 
-/// Puts a response into a slot, unless it is too large. Returns the size of the slot in bytes.
+/// Puts a response into a slot, unless it is too large or a temporary refusal. Returns the size of the slot in bytes.
 fn store(kept: &mut Option<CachedResponse>, answer: &Answer, made_of: Box<[(Topic, Index)]>) -> usize {
     let weight_bytes = answer.weight_bytes();
-    *kept = answer.again().filter(|_| weight_bytes <= ANSWER_BYTES).map(|answer| CachedResponse { answer, made_of });
+    let is_cacheable = weight_bytes <= ANSWER_BYTES && !answer.status().is_server_error();
+    *kept = answer.again().filter(|_| is_cacheable).map(|answer| CachedResponse { answer, made_of });
     SLOT_BYTES + kept.as_ref().map_or(0, |_| weight_bytes)
 }
 

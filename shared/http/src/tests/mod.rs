@@ -11,6 +11,7 @@ mod health;
 mod issuers;
 mod key_copies;
 mod kv;
+mod large_responses;
 mod login;
 mod page;
 mod prepared;

@@ -104,7 +104,7 @@ pub static GRPC_WATCHING_CLIENTS: Sizes = Sizes::new(
     "Client addresses with watch streams at this agent, by the number of streams.",
 );
 /// Connections, requests and packets refused because of a limit, by [`Refusal`].
-pub static REFUSED: Counter<13> = Counter::labelled(
+pub static REFUSED: Counter<14> = Counter::labelled(
     "lictor_refused_total",
     "Connections, requests and packets refused because of a limit, by limit.",
     "limit",
@@ -122,6 +122,7 @@ pub static REFUSED: Counter<13> = Counter::labelled(
         "grpc_streams",
         "dns_connections",
         "dns_responses",
+        "http_responses",
     ],
 );
 
@@ -154,6 +155,8 @@ pub enum Refusal {
     DnsConnections = 11,
     /// The rate of UDP responses to a network.
     DnsResponses = 12,
+    /// The total size of the large responses being sent.
+    HttpResponses = 13,
 }
 
 impl Refusal {

@@ -1,0 +1,53 @@
+//! Responses that are too large for the cache.
+
+use std::io::Read;
+
+use flate2::read::GzDecoder;
+
+use super::*;
+use crate::{answer::Answer, large_responses::LIMIT_BYTES, response_cache::ANSWER_BYTES, scans::pause};
+
+const ALL_CHECKS: &str = "/v1/health/state/any?stale";
+
+/// A server whose list of all checks is large.
+async fn server() -> TestServer {
+    let server = TestServer::start().await;
+    server.register("web", 80);
+    let (node, notes) = (Node { name: "noisy".into(), ..Node::default() }, "x".repeat(ANSWER_BYTES));
+    let check = Check { node: node.name.clone(), id: "noisy".into(), notes: notes.into(), ..Check::default() };
+    let registration = Registration { node, checks: vec![check], ..Registration::default() };
+    server.backend.apply(&Command::Register(Box::new(registration)));
+    server
+}
+
+#[tokio::test]
+async fn only_large_responses_are_refused_at_the_limit_and_only_until_it_is_left() {
+    let server = server().await;
+    assert_eq!(server.get(ALL_CHECKS).await.status, StatusCode::OK);
+    // Its pages are never touched, so it takes no memory.
+    let huge = Answer::json(vec![0; LIMIT_BYTES].into());
+    let being_sent = server.context.guests.large_responses.admit(huge).unwrap().into_response(false);
+    let refused = server.get(ALL_CHECKS).await;
+    assert_eq!((refused.status, refused.header("retry-after")), (StatusCode::SERVICE_UNAVAILABLE, Some("5")));
+    assert_eq!(server.get("/v1/health/service/web").await.json()[0]["Service"]["Port"], 80);
+    drop(being_sent);
+    assert_eq!(server.get(ALL_CHECKS).await.json()[0]["CheckID"], "noisy");
+}
+
+#[tokio::test]
+async fn compression_takes_turns_with_scans() {
+    let server = server().await;
+    let paused = pause().await;
+    let compressed = server.send_with(Method::GET, ALL_CHECKS, "", &[("accept-encoding", "gzip")]);
+    tokio::pin!(compressed);
+    let plain = tokio::select! {
+        biased;
+        _ = &mut compressed => panic!("the compression did not wait"),
+        plain = async { (server.get(ALL_CHECKS).await, server.get(ALL_CHECKS).await).1 } => plain,
+    };
+    drop(paused);
+    let (compressed, mut body) = (compressed.await, Vec::new());
+    assert_eq!(compressed.header("content-encoding"), Some("gzip"));
+    GzDecoder::new(&compressed.body[..]).read_to_end(&mut body).unwrap();
+    assert!(body == plain.body);
+}
