@@ -53,8 +53,8 @@ impl ServerContact {
     }
 
     /// Records that the server of the current stream has everything that the view has.
-    pub fn follow(&self, server: Option<SocketAddr>) {
-        self.heard().server = server;
+    pub fn follow(&self, server: SocketAddr) {
+        self.heard().server = Some(server);
     }
 
     /// That server, if it knows a leader. Otherwise it may be cut off from the others.
@@ -163,7 +163,7 @@ mod tests {
     #[test]
     fn server_is_followed_while_it_reports_a_leader() {
         let (contact, server) = (ServerContact::new(Duration::from_secs(60)), "127.0.0.1:8300".parse().unwrap());
-        contact.follow(Some(server));
+        contact.follow(server);
         assert_eq!(contact.followed(), None);
         for (leader, followed) in [("a", Some(server)), ("", None), ("a", Some(server))] {
             contact.hear(heartbeat(leader, 0));

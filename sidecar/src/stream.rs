@@ -74,6 +74,19 @@ impl Ended {
     }
 }
 
+/// The server of one stream.
+pub(super) struct FollowedServer {
+    address: SocketAddr,
+    /// Since when its state has been older than the view.
+    behind_since: Option<Instant>,
+}
+
+impl FollowedServer {
+    pub(super) fn new(address: SocketAddr) -> Self {
+        Self { address, behind_since: None }
+    }
+}
+
 /// The task that keeps the view up to date.
 pub struct Follow {
     pub(super) settings: SidecarSettings,
@@ -82,8 +95,6 @@ pub struct Follow {
     contact: Arc<ServerContact>,
     pub(super) client: Client,
     pub(super) policy: CopyPolicy,
-    /// The server of the current stream.
-    server: Option<SocketAddr>,
     /// Whether to request the whole state instead of resuming.
     anew: bool,
     /// The servers that are still to be tried in this round.
@@ -118,7 +129,6 @@ impl Follow {
             contact,
             client,
             policy,
-            server: None,
             anew: false,
             round: Vec::new(),
             cluster,
@@ -183,7 +193,6 @@ impl Follow {
     /// Follows one server until its stream ends.
     async fn follow(&mut self, server: SocketAddr) -> Ended {
         self.other_cluster = None;
-        self.server = Some(server);
         if !self.policy.copies_everything
             && let Some(ended) = self.follow_subscriptions(server).await
         {
@@ -201,7 +210,7 @@ impl Follow {
             Err(ended) => return ended,
         };
         info!(%server, resume = resume.0, "following server");
-        let mut behind = None;
+        let mut followed = FollowedServer::new(server);
         let mut sweep_at = Instant::now() + SWEEP_INTERVAL;
         loop {
             if Instant::now() >= sweep_at {
@@ -214,7 +223,7 @@ impl Follow {
                 Ok(Ok(None)) => return Ended::Closed,
                 Ok(Ok(Some(event))) => event,
             };
-            if let Err(ended) = self.take(event, &mut behind) {
+            if let Err(ended) = self.take(event, &mut followed) {
                 return ended;
             }
         }
@@ -237,8 +246,8 @@ impl Follow {
         }
     }
 
-    /// Handles one message. `behind` is the time since when the server's state has been older than the view.
-    fn take(&mut self, event: WatchEvent, behind: &mut Option<Instant>) -> Result<(), Ended> {
+    /// Handles one message.
+    fn take(&mut self, event: WatchEvent, server: &mut FollowedServer) -> Result<(), Ended> {
         match self.decoder.take(event, self.other_cluster.is_some())? {
             AppliedMessage::Part => Ok(()),
             AppliedMessage::State => {
@@ -248,7 +257,7 @@ impl Follow {
                 }
                 Ok(())
             }
-            AppliedMessage::Heartbeat(heartbeat) => self.take_heartbeat(heartbeat, behind),
+            AppliedMessage::Heartbeat(heartbeat) => self.take_heartbeat(heartbeat, server),
         }
     }
 
@@ -258,8 +267,8 @@ impl Follow {
         self.cluster.set(cluster);
     }
 
-    /// Handles a heartbeat. `behind` is the time since when the server's state has been older than the view.
-    pub(super) fn take_heartbeat(&mut self, heartbeat: Heartbeat, behind: &mut Option<Instant>) -> Result<(), Ended> {
+    /// Handles a heartbeat.
+    pub(super) fn take_heartbeat(&mut self, heartbeat: Heartbeat, server: &mut FollowedServer) -> Result<(), Ended> {
         self.note_cluster(&heartbeat.server_ids);
         let (theirs, ours) = (Index(heartbeat.index), self.decoder.index());
         // Servers that do not say how many there are only send everything.
@@ -271,12 +280,12 @@ impl Follow {
         }
         // The index of another cluster is not comparable, and its state may take long to arrive.
         if theirs >= ours || (self.other_cluster.is_some() && theirs > Index(0)) {
-            self.contact.follow(self.server);
-            *behind = None;
+            self.contact.follow(server.address);
+            server.behind_since = None;
             self.streams_behind = 0;
             return Ok(());
         }
-        let since = *behind.get_or_insert_with(Instant::now);
+        let since = *server.behind_since.get_or_insert_with(Instant::now);
         if since.elapsed() >= self.settings.behind_limit { Err(Ended::Behind(theirs)) } else { Ok(()) }
     }
 

@@ -23,7 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tracing::info;
 
 use crate::{
-    stream::{Ended, Follow},
+    stream::{Ended, Follow, FollowedServer},
     subscription_state::SubscriptionState,
 };
 
@@ -50,7 +50,7 @@ impl Follow {
         };
         info!(%server, "following server, with copies of used services only");
         let mut silent_at = Instant::now() + self.settings.silence_limit;
-        let (mut swept_at, mut behind) = (Instant::now(), None);
+        let (mut swept_at, mut followed) = (Instant::now(), FollowedServer::new(server));
         loop {
             tokio::select! {
                 event = timeout_at(silent_at, stream.message()) => {
@@ -61,7 +61,7 @@ impl Follow {
                         Ok(Ok(Some(event))) => event,
                     };
                     silent_at = Instant::now() + self.settings.silence_limit;
-                    if let Err(ended) = self.take_parts(event, &mut subscriptions, &mut behind) {
+                    if let Err(ended) = self.take_parts(event, &mut subscriptions, &mut followed) {
                         return Some(ended);
                     }
                 }
@@ -160,15 +160,15 @@ impl Follow {
         }
     }
 
-    /// Handles one message. `behind` is the time since when the server's state has been older than the view.
+    /// Handles one message.
     fn take_parts(
         &mut self,
         event: SubscribeEvent,
         subscriptions: &mut SubscriptionState,
-        behind: &mut Option<Instant>,
+        server: &mut FollowedServer,
     ) -> Result<(), Ended> {
         if let Some(heartbeat) = event.heartbeat {
-            self.take_heartbeat(heartbeat, behind)?;
+            self.take_heartbeat(heartbeat, server)?;
         }
         subscriptions.acknowledge(event.executed_requests);
         for part in &event.parts {
