@@ -522,35 +522,10 @@ impl<'a, R: Rng> Search<'a, R> {
 
     /// The PTR record for an address: the node's name or, if there is no such node, the service's.
     fn reverse(&self, addresses: Option<Network>) -> Answer {
-        let at = |address: &str| {
-            let ip = || address.parse::<IpAddr>().ok();
-            addresses.is_some_and(|addresses| ip().is_some_and(|ip| addresses.contains(ip)))
-        };
-        let node = || {
-            let node: &Arc<Node> = self.state.nodes().find(|node| at(&node.address) && self.order.sees_node(node))?;
-            records::node_name(node, self.settings, self.domain)
-        };
-        let service = || {
-            let instance = match addresses?.single() {
-                // Other addresses have too many spellings for the index.
-                Some(IpAddr::V4(ip)) => {
-                    let spellings = [ip.to_string(), ip.to_ipv6_mapped().to_string()];
-                    let found = spellings.iter().flat_map(|address| self.state.instances_at(address));
-                    found
-                        .filter(|instance| self.order.sees(instance))
-                        .min_by_key(|instance| instance.service.name.key())
-                }
-                _ => self
-                    .state
-                    .all_instances()
-                    .find(|instance| at(&instance.service.address) && self.order.sees(instance)),
-            }?;
-            records::service_name(&instance.service.name, self.settings, self.domain)
-        };
         // A partial state cannot tell that a network has none of our addresses.
         let may_be_parent = self.state.is_partial() && addresses.is_some_and(|addresses| !addresses.is_single());
         let asked = matches!(self.record_type, RecordType::PTR | RecordType::ANY);
-        match node().or_else(service) {
+        match addresses.and_then(|addresses| self.node_at(addresses).or_else(|| self.service_at(addresses))) {
             Some(target) if asked && addresses.is_some_and(Network::is_single) => {
                 let answers = vec![records::pointer(self.name.clone(), target)];
                 Answer { answers, ..Answer::with(ResponseCode::NoError) }
@@ -563,6 +538,31 @@ impl<'a, R: Rng> Search<'a, R> {
             // The address is not ours, so a recursor has to answer.
             _ => Answer { recursion_available: true, is_elsewhere: true, ..Answer::not_ours(ResponseCode::ServFail) },
         }
+    }
+
+    /// The name of a node with one of these addresses.
+    fn node_at(&self, addresses: Network) -> Option<Name> {
+        let node = self.state.nodes().find(|node| is_in(&node.address, addresses) && self.order.sees_node(node))?;
+        records::node_name(node, self.settings, self.domain)
+    }
+
+    /// The name of a service that has an instance with one of these addresses.
+    fn service_at(&self, addresses: Network) -> Option<Name> {
+        let is_visible = |instance: &&Arc<Instance>| self.order.sees(instance);
+        let instance = match addresses.single() {
+            Some(IpAddr::V4(ip)) => {
+                let spellings = [ip.to_string(), ip.to_ipv6_mapped().to_string()];
+                let found = spellings.iter().flat_map(|address| self.state.instances_at(address));
+                found.filter(is_visible).min_by_key(|instance| instance.service.name.key())
+            }
+            // Other addresses have too many spellings for the index.
+            _ => self
+                .state
+                .all_instances()
+                .filter(|instance| is_in(&instance.service.address, addresses))
+                .find(is_visible),
+        }?;
+        records::service_name(&instance.service.name, self.settings, self.domain)
     }
 
     fn start_of_authority(&mut self) -> Answer {
@@ -591,4 +591,9 @@ impl<'a, R: Rng> Search<'a, R> {
         }
         Answer { ordered, ..self.found(answers, glue) }
     }
+}
+
+/// Whether a text is an IP address in this network.
+fn is_in(address: &str, network: Network) -> bool {
+    address.parse().is_ok_and(|ip| network.contains(ip))
 }
