@@ -117,6 +117,11 @@ impl Agent {
         self
     }
 
+    /// Undoes [`Agent::of_program`], from the next start on.
+    pub fn upgrade(&mut self) {
+        self.program = None;
+    }
+
     /// Runs the agent on `host`, with all its interfaces at that host's address.
     #[must_use]
     pub fn on(mut self, host: &Host) -> Self {

@@ -62,6 +62,7 @@ mod systemd;
 mod telemetry;
 mod tls;
 mod traces;
+mod upgrade;
 mod vault;
 mod victoria_metrics;
 mod wan;

@@ -1,0 +1,97 @@
+//! A cluster is upgraded node by node, and all nodes give the right answers after every step.
+//!
+//! The cluster starts with the program that `LICTOR_FORMER` names, such as the last release:
+//! `LICTOR_FORMER=/usr/bin/lictor cargo test -p lictor-tests upgrade`. Without it, this tests restarts only.
+
+use std::{env, path::PathBuf, process::Command, thread, time::Duration};
+
+use hickory_proto::rr::RecordType;
+use lictor_tests::{agent::Agent, binary, cluster::Cluster, dns::Transport, wait};
+use serde_json::json;
+
+const LIMIT: Duration = Duration::from_secs(30);
+/// This sidecar has the current program before any server has.
+const EARLY_SIDECAR: &str = "sidecar-2";
+const USED_MODE: &str = r#"catalog_copy { mode = "used" }"#;
+
+#[test]
+fn former_and_current_nodes_work_together() {
+    let former = env::var_os("LICTOR_FORMER").map_or_else(|| binary::path("lictor"), PathBuf::from);
+    let mut cluster = Cluster::start_with(3, 3, |agent| {
+        let agent = agent.with_config_directory();
+        let is_current = agent.name == EARLY_SIDECAR;
+        if is_current || agent.name == "sidecar-1" {
+            agent.write_file("copy.hcl", USED_MODE);
+        }
+        if is_current {
+            return agent;
+        }
+        let validated = Command::new(&former).arg("validate").arg(agent.config_directory()).output().unwrap();
+        // A program from before partial copies does not know the setting.
+        if String::from_utf8_lossy(&validated.stderr).contains("catalog_copy") {
+            agent.remove_file("copy.hcl");
+        }
+        agent.of_program(&former)
+    });
+    change_and_ask(&cluster, 1);
+    let waiting = cluster.agents().map(|agent| agent.name.clone()).filter(|name| name != EARLY_SIDECAR);
+    for (step, name) in (2..).zip(waiting.collect::<Vec<_>>()) {
+        let agent = cluster.agents_mut().find(|agent| agent.name == name).unwrap();
+        assert!(agent.terminate().success(), "{name}");
+        agent.upgrade();
+        agent.start();
+        cluster.wait_until_complete();
+        change_and_ask(&cluster, step);
+    }
+}
+
+/// Writes through every sidecar while all of them watch. Then asks every node for the writes of this and earlier steps.
+fn change_and_ask(cluster: &Cluster, step: u16) {
+    thread::scope(|scope| {
+        for sidecar in &cluster.sidecars {
+            let before = sidecar.http().get("/v1/health/service/web").unwrap();
+            let index = before.header("x-consul-index").unwrap().to_owned();
+            scope.spawn(move || wait_for_instance_of_step(sidecar, index, step));
+        }
+        cluster.sidecars.iter().for_each(|sidecar| write(sidecar, step));
+    });
+    for agent in cluster.agents() {
+        wait::until(&format!("{} has step {step}", agent.name), LIMIT, || ask(agent, &cluster.sidecars, step));
+    }
+}
+
+/// Sends blocking queries that only a change can end in time.
+fn wait_for_instance_of_step(agent: &Agent, mut index: String, step: u16) {
+    wait::until(&format!("{} wakes a blocking query", agent.name), LIMIT, || {
+        let answer = agent.http().with_time_out(LIMIT).get(&format!("/v1/health/service/web?index={index}&wait=5m"))?;
+        answer.header("x-consul-index").ok_or_else(|| answer.text())?.clone_into(&mut index);
+        wait::ensure(answer.text().contains(&format!(r#""web-{step}""#)), || answer.text())
+    });
+}
+
+/// Registers an instance of `web`, and one of a new service. Writes a key.
+fn write(sidecar: &Agent, step: u16) {
+    let web = json!({"ID": format!("web-{step}"), "Name": "web", "Port": step});
+    let new = json!({"Name": format!("step-{step}"), "Address": format!("10.0.0.{step}"), "Port": sidecar.ports.http});
+    let register = "/v1/agent/service/register";
+    for (path, body) in [(register, web), (register, new), (&format!("/v1/kv/{}", sidecar.name), json!(step))] {
+        wait::until(&format!("{} accepts {path}", sidecar.name), LIMIT, || sidecar.http().put(path, &body));
+    }
+}
+
+fn ask(agent: &Agent, sidecars: &[Agent], step: u16) -> Result<(), String> {
+    let web = agent.passing("web")?;
+    wait::ensure(web.len() == usize::from(step) * sidecars.len(), || format!("instances of web: {web:?}"))?;
+    let ports = agent.dns().ports(&format!("step-{step}.service.consul"))?;
+    wait::ensure(ports.len() == sidecars.len(), || format!("ports of the new service: {ports:?}"))?;
+    let services = agent.http().json("/v1/catalog/services")?;
+    wait::ensure((1..=step).all(|step| services[format!("step-{step}")].is_array()), || services.to_string())?;
+    let reverse = agent.dns().ask(Transport::Udp, &format!("{step}.0.0.10.in-addr.arpa"), RecordType::PTR)?;
+    let names: Vec<String> = reverse.answers.iter().map(|record| record.data.to_string()).collect();
+    wait::ensure(names == [format!("step-{step}.service.dc1.consul.")], || format!("reverse lookup: {names:?}"))?;
+    for (sidecar, mode) in sidecars.iter().flat_map(|sidecar| ["raw", "raw&stale"].map(|mode| (sidecar, mode))) {
+        let value = agent.http().json(&format!("/v1/kv/{}?{mode}", sidecar.name))?;
+        wait::ensure(value == step, || format!("the key of {} with {mode}: {value}", sidecar.name))?;
+    }
+    Ok(())
+}
