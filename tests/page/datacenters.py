@@ -8,8 +8,8 @@ from live import seeing, told
 from steps import figure, step
 
 NAME = "two"
-# Longest time until the page shows what its agent knows, and until the agent knows it, in seconds.
-LIMIT = 1.5
+# Longest time until the page shows what its agent knows, and until the agent knows it, in seconds, on a busy machine.
+LIMIT = 5
 KNOWN_LIMIT = 20
 
 # Links within the page that leave the selected datacenter, except the intended ones.

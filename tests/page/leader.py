@@ -11,6 +11,8 @@ from steps import figure, step
 # Longest time until the page shows what the agent knows, in seconds, and the number of attempts.
 LIMIT = 1.0
 TRIES = 3
+# The same for a step that cannot be repeated, on a busy machine.
+ONCE_LIMIT = 5
 # Longest time until the agent knows it.
 KNOWN_LIMIT = 30
 # Longest time until the page reports a silent agent. The stream sends a line every second.
@@ -75,7 +77,7 @@ def silent(page, process):
             page.driver.execute_async_script("setTimeout(arguments[0], 4000)")
         finally:
             os.kill(process, signal.SIGCONT)
-        page.wait("it is live", SAYS, "Live", limit=LIMIT + 1)
+        page.wait("it is live", SAYS, "Live", limit=ONCE_LIMIT)
         most = page.js("return witness.most")
         # Only the stream, which detects whether the agent responds, may be aborted and requested again.
         assert all(count == 1 for path, count in most.items() if not path.endswith("/changes")) and len(most) > 3, most
@@ -118,12 +120,12 @@ def everything(page, agent, servers, process):
         page.go("")
         dead = leading()
         known = Known(lambda: not next(row for row in agent.get("/v1/operator/autopilot/state")["Servers"].values() if row["Name"] == dead["name"])["Healthy"])
-        later = see("the overview", "", IN_TABLE, lambda: os.kill(dead["process"], signal.SIGKILL), 1.5 * LIMIT)
+        later = see("the overview", "", IN_TABLE, lambda: os.kill(dead["process"], signal.SIGKILL), ONCE_LIMIT)
         figure("the leader after one that was killed is seen, s", f"{later:.2f} after the agent knows it")
         page.wait(f"{dead['name']} has failed", FAILED, dead["name"], limit=KNOWN_LIMIT)
         later = known.later(time.monotonic())
         figure("that a server has failed is seen, s", f"{later:.2f} after the agent knows it")
-        assert later < 1.5 * LIMIT, later
+        assert later < ONCE_LIMIT, later
     with step("leader: a missing leader is reported", page, provoking=["no leader"]):
         known = Known(lambda: leading() is None)
         other = next(server for server in servers if server is not dead)

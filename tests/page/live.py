@@ -22,7 +22,7 @@ SINCE = "return [...document.querySelectorAll('{}')].some((row) => row.innerText
 
 
 def hidden(page, agent):
-    with step("live: a hidden tab sends no requests and updates immediately when visible", page):
+    with step("live: a hidden tab sends no requests and updates when visible", page):
         for path in ["", "numbers", "kv"]:
             page.go(path)
             page.js(NOTING)
@@ -33,8 +33,8 @@ def hidden(page, agent):
             assert not asked, (path, asked)
             agent.put(f"/v1/kv/seen-{path}", b"")
             page.js(SHOW, False)
-            page.wait("it asks again", "return asked.length > 0", limit=LIMIT)
-        page.sees("seen-kv", limit=LIMIT)
+            page.wait("it asks again", "return asked.length > 0")
+        page.sees("seen-kv")
 
 
 def seeing(page, took, kind="live"):

@@ -10,7 +10,7 @@
 //! - [`mirror`] connects two registries with `lictor mirror`;
 //! - [`patroni`] runs PostgreSQL servers that elect their leader through an agent, [`lock`] competes for a lock;
 //! - [`membership`] disconnects and reconnects hosts, [`rolling`] restarts servers under load;
-//! - [`http`] and [`dns`] are clients, [`wait`] waits for a condition with a deadline;
+//! - [`http`] and [`dns`] are clients, [`wait`] waits for a condition with a deadline, [`stop`] ends threads;
 //! - [`conformance`] replays recorded requests and compares the responses; [`bodies`] varies the fields of requests.
 //!
 //! The harness is blocking code on threads: a test reads from top to bottom, and no async runtime
@@ -45,5 +45,6 @@ pub mod process;
 pub mod public_dns;
 pub mod python;
 pub mod rolling;
+pub mod stop;
 pub mod wait;
 pub mod web;

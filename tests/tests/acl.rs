@@ -103,8 +103,11 @@ fn unauthorized_peers_learn_nothing() {
     // A node without the gossip key cannot join the pool.
     let mut stranger = Agent::sidecar("stranger").joining([&server.ports]);
     stranger.start();
-    thread::sleep(Duration::from_secs(2));
-    assert!(!stranger.http().json("/v1/agent/members").unwrap().to_string().contains("server-1"));
+    let members = wait::until("it has tried to join", LIMIT, || {
+        wait::ensure(stranger.log().contains("cannot join"), || stranger.log())?;
+        stranger.http().json("/v1/agent/members")
+    });
+    assert!(!members.to_string().contains("server-1"));
     assert!(!server.http().json("/v1/agent/members").unwrap().to_string().contains("stranger"));
 }
 
@@ -305,6 +308,10 @@ fn a_sidecar_decides_without_servers_and_goes_on_after_a_restart() {
 fn is_in_files(directory: &Path, text: &str) -> bool {
     fs::read_dir(directory).into_iter().flatten().flatten().any(|entry| match entry.path() {
         path if path.is_dir() => is_in_files(&path, text),
-        path => fs::read(path).unwrap().windows(text.len()).any(|window| window == text.as_bytes()),
+        path => match fs::read(path) {
+            // A running agent renames its temporary files.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => false,
+            bytes => bytes.unwrap().windows(text.len()).any(|window| window == text.as_bytes()),
+        },
     })
 }

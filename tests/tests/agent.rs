@@ -102,8 +102,11 @@ fn a_ttl_check_expires_and_passes_again() {
     let service = json!({"Name": "beat", "Port": 1, "Check": {"CheckID": "beat-ttl", "TTL": "1s"}});
     agent.http().put("/v1/agent/service/register", &service).unwrap();
     for _ in 0..2 {
-        agent.http().put("/v1/agent/check/pass/beat-ttl", &json!(null)).unwrap();
-        wait_for_passing(&agent, "beat", &["beat"]);
+        // On a busy machine, the TTL may expire before the lookup.
+        wait::until("the check passes", CHECK_LIMIT, || {
+            agent.http().put("/v1/agent/check/pass/beat-ttl", &json!(null))?;
+            wait::ensure(agent.passing("beat")? == ["beat"], || "it does not".into())
+        });
         wait_for_passing(&agent, "beat", &[]);
     }
 }

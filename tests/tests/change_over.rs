@@ -12,6 +12,7 @@ use lictor_tests::{
     installed,
     mirror::Mirrored,
     patroni::{Database, FAIL_OVER_LIMIT, Member, Programs, SCOPE, START_LIMIT},
+    stop::Stop,
     wait,
 };
 
@@ -45,15 +46,6 @@ fn order(databases: [Database<'_>; 2], stop: &AtomicBool) -> BTreeSet<String> {
 /// The orders that a server has.
 fn orders(database: &Database<'_>) -> Result<BTreeSet<String>, String> {
     Ok(database.sql("SELECT name FROM orders")?.lines().map(str::to_owned).collect())
-}
-
-/// Ends the threads of a test, also when it fails.
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Relaxed);
-    }
 }
 
 #[test]

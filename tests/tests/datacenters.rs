@@ -91,6 +91,8 @@ fn ask_by_dns(world: &World) {
         assert_eq!(created.status, 200, "{}", created.text());
     }
     for agent in [&world.servers[0], &world.sidecar] {
+        // DNS answers from the agent's view, and this read waits until the view has the query.
+        assert_eq!(agent.http().json("/v1/query").unwrap()[0]["Name"], "pay");
         let dns = agent.dns();
         for name in [
             "payments.service.two.consul",

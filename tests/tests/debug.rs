@@ -96,11 +96,12 @@ fn an_archive_has_everything_but_secrets() {
     let agent = agent.started();
     let flags = ["-duration=3s", "-interval=500ms"];
     let mut capturing = Process::start("debug", place.path(), &mut debug(&agent, place.path(), &flags));
-    wait::until("the log is followed", LIMIT, || {
-        wait::ensure(capturing.output().contains("metrics.json: 1"), || capturing.output())
+    let status = wait::until("the capture ends", LIMIT, || {
+        // Nothing tells when it begins to follow the log.
+        agent.http().put("/v1/agent/reload", &Value::Null).unwrap();
+        capturing.exit_status().ok_or("it is running")
     });
-    agent.http().put("/v1/agent/reload", &Value::Null).unwrap();
-    assert!(capturing.wait(LIMIT).success(), "{}", capturing.log());
+    assert!(status.success(), "{}", capturing.log());
     assert!(capturing.output().ends_with("Saved capture.tar.gz\n"), "{}", capturing.output());
 
     let (bundle, index) = unpacked(place.path());

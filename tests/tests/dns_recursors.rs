@@ -162,10 +162,9 @@ fn failed_recursor_is_skipped() {
     let followed = thread::spawn(move || dns.ask(Udp, "www.example.test", RecordType::A).unwrap());
 
     for transport in [Udp, Tcp] {
-        let start = Instant::now();
         let got = ask(&agent, transport, "consul.service.consul", RecordType::A);
         assert_eq!(got.answers.len(), 1);
-        assert!(start.elapsed() < AT_ONCE, "{:?}", start.elapsed());
+        assert!(!waiting.is_finished(), "a question about the catalog has waited for the recursors");
     }
     // The first recursor does not respond, the second does.
     assert_eq!(texts(&followed.join().unwrap().answers), ["www.example.test. A 192.0.2.1"]);

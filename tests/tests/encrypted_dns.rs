@@ -1,9 +1,9 @@
 //! Encrypted DNS with the programs that people use: kdig over TLS and HTTPS, and curl, which resolves names over HTTPS.
 //! The book's page about systemd-resolved tests that program.
 
-use std::process::Command;
+use std::{process::Command, time::Duration};
 
-use lictor_tests::{agent::Agent, binary, containers::attempt, installed, ports};
+use lictor_tests::{agent::Agent, binary, containers::attempt, installed, ports, wait};
 use serde_json::json;
 
 #[test]
@@ -21,6 +21,10 @@ fn kdig_and_curl_get_answers_over_tls_and_https() {
     let settings = json!({"tls": {"dns": dns}, "ports": {"dns_tls": tls, "dns_https": https}});
     agent.write_file("dns.json", &settings.to_string());
     let agent = agent.started();
+    wait::until("the server is in the catalog", Duration::from_secs(20), || {
+        let found = agent.dns().addresses("consul.service.consul")?;
+        wait::ensure(found.len() == 1, || format!("{found:?}"))
+    });
 
     for (option, port) in [("+tls", tls), ("+https", https)] {
         let mut command = Command::new(&kdig);

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use lictor_tests::{agent::Agent, binary, cluster::Cluster, ports::Ports, wait};
+use lictor_tests::{agent::Agent, binary, cluster::Cluster, ports::Ports, stop::Stop, wait};
 
 const OLD: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
 /// Longest time to wait for a condition on a busy machine.
@@ -36,6 +36,7 @@ fn keys_are_rotated_on_a_live_cluster_and_strangers_stay_outside() {
     let new = new.trim();
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
+        let running = Stop(&done);
         let watcher = scope.spawn(|| {
             let mut failures = Vec::new();
             let mut writes = 0;
@@ -56,7 +57,7 @@ fn keys_are_rotated_on_a_live_cluster_and_strangers_stay_outside() {
         }
         // Longer than gossip takes to mark a member as failed.
         thread::sleep(Duration::from_secs(10));
-        done.store(true, Relaxed);
+        drop(running);
         let (failures, writes) = watcher.join().unwrap();
         assert!(failures.is_empty() && writes > 0, "{failures:?}");
     });

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lictor_tests::{agent::Agent, cluster::Cluster, installed, wait};
+use lictor_tests::{agent::Agent, cluster::Cluster, installed, stop::Stop, wait};
 use serde_json::{Value, json};
 
 /// The minimum session TTL.
@@ -293,14 +293,4 @@ fn a_lock_is_free_in_time_when_its_holder_and_the_leader_are_gone() {
         "the delay was not kept: {:?}",
         expired.elapsed()
     );
-}
-
-/// Stops the threads of a scope when dropped. Without it, a
-/// panic in the main part would leave the scope waiting forever.
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }

@@ -4,13 +4,13 @@ use std::{
     env,
     sync::{
         Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
     },
     thread,
     time::{Duration, Instant},
 };
 
-use lictor_tests::{agent::Agent, http::Client, installed, lock::Lock, mirror::Mirrored, wait, web::Web};
+use lictor_tests::{agent::Agent, http::Client, installed, lock::Lock, mirror::Mirrored, stop::Stop, wait, web::Web};
 use serde_json::{Value, json};
 
 /// Longest time until a change is copied, on a busy machine.
@@ -53,15 +53,6 @@ fn register(client: &Client, node: &str, port: u64) {
     let service = json!({"Service": "app", "Port": port, "Tags": ["a", "b"]});
     let body = json!({"Node": node, "Address": "192.0.2.1", "Service": service, "Check": check});
     put(client, "/v1/catalog/register", &body);
-}
-
-/// Ends the threads of a test, also when it fails.
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Relaxed);
-    }
 }
 
 /// Changes a registry at a constant rate until `stop` is set: creates, changes and deletes keys and instances.
@@ -201,10 +192,15 @@ fn without_both_only_this_cluster_is_written() {
     });
 }
 
-/// Acquires and releases a lock until `stop` is set. Notes when it was held.
-fn compete(client: &Client, stop: &AtomicBool, holder: &Mutex<Option<&'static str>>, name: &'static str) -> u32 {
+/// Acquires and releases a lock until `stop` is set. Counts in `held` how often it was held.
+fn compete(
+    client: &Client,
+    stop: &AtomicBool,
+    holder: &Mutex<Option<&'static str>>,
+    name: &'static str,
+    held: &AtomicU32,
+) {
     let lock = Lock::new(client, "job/.lock");
-    let mut held = 0;
     while !stop.load(Relaxed) {
         if !lock.acquire() {
             continue;
@@ -215,12 +211,10 @@ fn compete(client: &Client, stop: &AtomicBool, holder: &Mutex<Option<&'static st
         assert!(lock.is_held(), "the lock was taken from {name}");
         *holder.lock().unwrap() = None;
         lock.release();
-        held += 1;
-        if held % 2 == 0 {
+        if held.fetch_add(1, Relaxed) % 2 == 1 {
             lock.destroy();
         }
     }
-    held
 }
 
 /// Waits until a session holds the key.
@@ -242,21 +236,23 @@ fn a_lock_never_has_two_holders() {
     first.release();
 
     let (stop, holder) = (AtomicBool::new(false), Mutex::new(None));
-    let held: [u32; 2] = thread::scope(|scope| {
-        let running = Stop(&stop);
-        let first = scope.spawn(|| compete(&consul, &stop, &holder, "in Consul"));
-        let second = scope.spawn(|| compete(&lictor, &stop, &holder, "in Lictor"));
-        thread::sleep(Duration::from_secs(1));
-        assert_ne!(*holder.lock().unwrap(), Some("in Lictor"), "the lock's home is Consul");
+    let (in_consul, in_lictor) = (AtomicU32::new(0), AtomicU32::new(0));
+    let wait_for_turns = |what, held: &AtomicU32| {
+        let enough = held.load(Relaxed) + 5;
+        wait::until(what, LIMIT, || wait::ensure(held.load(Relaxed) >= enough, || format!("{held:?} times")));
+    };
+    thread::scope(|scope| {
+        let _running = Stop(&stop);
+        scope.spawn(|| compete(&consul, &stop, &holder, "in Consul", &in_consul));
+        scope.spawn(|| compete(&lictor, &stop, &holder, "in Lictor", &in_lictor));
+        wait_for_turns("the lock is held in Consul", &in_consul);
+        assert_eq!(in_lictor.load(Relaxed), 0, "the lock's home is Consul");
         let output = mirrored.command(&["move-locks", "job/", "-timeout=1m"]);
         assert!(output.status.success() && output.stdout == b"job/.lock\n", "{output:?}");
         mirrored.kill_mirror();
         mirrored.mirror(&["-both"]);
-        thread::sleep(Duration::from_secs(1));
-        drop(running);
-        [first.join().unwrap(), second.join().unwrap()]
+        wait_for_turns("the lock is held in Lictor", &in_lictor);
     });
-    assert!(held.iter().all(|held| *held > 0), "{held:?}");
 }
 
 /// Both commands create a session in Consul if they know of none.

@@ -37,6 +37,7 @@ fn one_server_goes_on_with_all_that_was_written_and_new_ones_join_it() {
     }
     // The remaining server is a follower, which knows only what the leader replicated to it.
     let left = (cluster.leader() + 1) % 3;
+    wait::until("it has the last key", CHANGE_LIMIT, || cluster.servers[left].http().json("/v1/kv/k/099?stale"));
     cluster.kill_servers();
     let mut survivor = cluster.servers.swap_remove(left);
     cluster.servers.clear();

@@ -230,6 +230,5 @@ fn unavailable_collector_delays_no_request() {
     let last = agent.http().send("GET", "/v1/status/peers", &[], b"").unwrap();
     assert_eq!(last.status, 200);
     agent.terminate();
-    let came = collector.spans().iter().any(|span| span.name == "GET /v1/status/peers");
-    assert!(came || agent.log().contains("timed out exporting the last traces"), "{:?}", collector.spans());
+    assert!(collector.spans().iter().any(|span| span.name == "GET /v1/status/peers"), "{:?}", collector.spans());
 }

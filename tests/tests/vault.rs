@@ -10,7 +10,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lictor_tests::{agent::Agent, http::Client, installed, mirror::Mirrored, ports, process::Process, wait};
+use lictor_tests::{
+    agent::Agent, http::Client, installed, mirror::Mirrored, ports, process::Process, stop::Stop, wait,
+};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -74,15 +76,6 @@ fn watch(servers: [Client; 2], stop: &AtomicBool) {
     while !stop.load(Relaxed) {
         assert!(!(is_active(first) && is_active(second) && is_active(first)), "two servers are active");
         thread::sleep(Duration::from_millis(20));
-    }
-}
-
-/// Ends the threads of a test, also when it fails.
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Relaxed);
     }
 }
 

@@ -1,17 +1,13 @@
 //! Rounds of load, crash, restart and audit, driven by one seed.
 
-use std::{
-    sync::atomic::{AtomicBool, Ordering},
-    thread,
-    time::Duration,
-};
+use std::{sync::atomic::AtomicBool, thread, time::Duration};
 
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::SliceRandom};
 use rustix::process::Signal;
 use serde_json::json;
 
 use super::{load::Account, registry_dump};
-use crate::{agent::Agent, cluster::Cluster, http::Client, wait};
+use crate::{agent::Agent, cluster::Cluster, http::Client, stop::Stop, wait};
 
 const SERVERS: usize = 3;
 /// Rounds per cluster. The next cluster uses the next snapshot settings.
@@ -123,15 +119,6 @@ impl Crash {
                 }
             }
         })
-    }
-}
-
-/// Stops the load when dropped. Without it, a panic during the crash would leave the thread scope waiting forever.
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
     }
 }
 

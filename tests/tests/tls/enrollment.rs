@@ -7,7 +7,7 @@ use std::{
     thread,
 };
 
-use lictor_tests::{agent::Agent, ports, wait};
+use lictor_tests::{agent::Agent, ports, stop::Stop, wait};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -72,6 +72,7 @@ fn servers_renew_the_certificates_of_sidecars_under_load() {
     let before = sidecars.each_ref().map(|(_, grpc)| shown(*grpc));
     let (done, writes) = (AtomicBool::new(false), AtomicUsize::new(0));
     thread::scope(|scope| {
+        let _stop = Stop(&done);
         for (sidecar, _) in &sidecars {
             let (done, writes, client) = (&done, &writes, sidecar.http());
             scope.spawn(move || {
@@ -88,7 +89,6 @@ fn servers_renew_the_certificates_of_sidecars_under_load() {
         }
         let written = writes.load(Relaxed);
         wait::until("writes continue", LIMIT, || wait::ensure(writes.load(Relaxed) > written + 20, || "no".into()));
-        done.store(true, Relaxed);
     });
 }
 

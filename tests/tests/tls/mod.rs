@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use lictor_tests::{agent::Agent, binary, cluster::Cluster, installed, ports, wait};
+use lictor_tests::{agent::Agent, binary, cluster::Cluster, installed, ports, stop::Stop, wait};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -240,6 +240,7 @@ fn certificates_are_renewed_under_load() {
     let (done, writes) = (AtomicBool::new(false), AtomicUsize::new(0));
     let clients = [secured.cluster.sidecars[0].http(), secured.cluster.servers[1].http()];
     thread::scope(|scope| {
+        let _stop = Stop(&done);
         for client in clients {
             let (done, writes) = (&done, &writes);
             scope.spawn(move || {
@@ -280,7 +281,6 @@ fn certificates_are_renewed_under_load() {
         assert_eq!(connect(ports[0], &renewed).certificate, shown);
         let writes_then = writes.load(Relaxed);
         wait::until("writes continue", LIMIT, || wait::ensure(writes.load(Relaxed) > writes_then + 20, || "no".into()));
-        done.store(true, Relaxed);
     });
     // Restarting the follower makes the leader open new Raft connections.
     let leader = secured.cluster.leader();
