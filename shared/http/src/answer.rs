@@ -3,7 +3,7 @@
 use std::{
     cell::RefCell,
     fmt, io,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, Weak},
 };
 
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use hyper::body::Frame;
 use lictor_backend::ByteStream;
 use serde::{Serialize, Serializer};
 
-use super::{Failure, compression::SharedBody, response_cache::CacheRef};
+use super::{Failure, response_cache::CacheRef, shared_body::SharedBody};
 
 /// Size limit in bytes of a response from another node or interface that must be read completely.
 pub(super) const WHOLE_BYTES: usize = 16 << 20;
@@ -115,22 +115,28 @@ impl Answer {
     }
 
     /// The body, unless it is streamed.
-    pub(super) fn shared_body(&self) -> Option<&Arc<SharedBody>> {
+    fn shared_body(&self) -> Option<&Arc<SharedBody>> {
         match &self.body {
             Content::Whole(body) => Some(body),
             Content::Stream(_) => None,
         }
     }
 
-    /// Replaces the body.
-    pub(super) fn with_whole_body(self, body: Bytes) -> Self {
-        Self { body: Content::whole(body), ..self }
+    /// The body, if it is too large for the response cache.
+    pub(super) fn large_body(&self) -> Option<Arc<SharedBody>> {
+        self.shared_body().filter(|body| body.is_large()).cloned()
+    }
+
+    /// Refers to the response without keeping its body; `None` if the body is streamed.
+    pub(super) fn downgrade(&self) -> Option<WeakAnswer> {
+        let body = Arc::downgrade(self.shared_body()?);
+        Some(WeakAnswer { status: self.status, headers: self.headers.clone(), body })
     }
 
     /// The parts of the response, for sending it to another node; `None` if the body is streamed.
     pub(super) fn into_parts(self) -> Option<(StatusCode, HeaderMap, Bytes)> {
         match self.body {
-            Content::Whole(body) => Some((self.status, self.headers, body.plain().clone())),
+            Content::Whole(body) => Some((self.status, self.headers, body.into_plain())),
             Content::Stream(_) => None,
         }
     }
@@ -195,7 +201,7 @@ impl Answer {
     #[must_use]
     pub fn into_response(mut self, accepts_gzip: bool) -> Response<Body> {
         let body = match self.body {
-            Content::Whole(body) => Either::Left(Full::new(body.choose(&mut self.headers, accepts_gzip))),
+            Content::Whole(body) => Either::Left(Full::new(body.negotiate(&mut self.headers, accepts_gzip))),
             Content::Stream(pieces) => {
                 Either::Right(StreamBody::new(pieces.map(|piece| piece.map(Frame::data)).boxed()))
             }
@@ -204,6 +210,22 @@ impl Answer {
         *response.status_mut() = self.status;
         *response.headers_mut() = self.headers;
         response
+    }
+}
+
+/// A response that can be copied as long as a client is receiving it.
+#[derive(Debug)]
+pub(super) struct WeakAnswer {
+    status: StatusCode,
+    headers: HeaderMap,
+    body: Weak<SharedBody>,
+}
+
+impl WeakAnswer {
+    /// Copies the response, if its body still exists.
+    pub fn upgrade(&self) -> Option<Answer> {
+        let body = Content::Whole(self.body.upgrade()?);
+        Some(Answer { status: self.status, headers: self.headers.clone(), body, repeat: None })
     }
 }
 
@@ -224,7 +246,7 @@ impl Fixed {
 
 impl Content {
     fn whole(plain: Bytes) -> Self {
-        Self::Whole(Arc::new(SharedBody::new(plain)))
+        Self::Whole(SharedBody::new(plain))
     }
 }
 

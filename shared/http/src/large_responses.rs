@@ -1,17 +1,16 @@
-//! Responses that are too large for the response cache, such as all checks of a million instances (300 MB).
+//! Limits the memory of responses that are too large for the response cache, such as all checks of a million instances.
 //!
-//! Such a response stays in memory until its slowest client has received it, so their total size has a limit. Clients that
-//! share a response count once. Smaller responses are never refused, and lookups therefore continue at the limit.
+//! Such a response stays in memory until its slowest client has received it. Clients that share a response count once.
+//! Smaller responses are never refused.
 
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-use bytes::Bytes;
 use lictor_telemetry::metrics::Refusal;
 
-use super::{Failure, answer::Answer, compression::SharedBody, response_cache::ANSWER_BYTES, scans};
+use super::{Failure, answer::Answer};
 
 /// A new large response is refused while the others have this many bytes. Its own size does not matter.
 pub(super) const LIMIT_BYTES: usize = 1 << 30;
@@ -23,53 +22,36 @@ pub(super) struct LargeResponses {
 }
 
 impl LargeResponses {
-    /// Counts a newly encoded response if it is large.
+    /// Counts the response to a read, if it is large and not yet counted.
     ///
     /// # Errors
-    /// The response is large, and the limit is reached.
-    pub fn admit(&self, answer: Answer) -> Result<Answer, Failure> {
-        let Some(body) = large_body(&answer) else { return Ok(answer) };
-        if self.used_bytes.load(Relaxed) >= LIMIT_BYTES {
-            Refusal::HttpResponses.count();
-            return Err(Failure::TooManyLargeResponses(LIMIT_BYTES));
+    /// It must be counted, and the limit is reached.
+    pub fn count_or_refuse(&self, answer: Answer) -> Result<Answer, Failure> {
+        let uncounted = answer.large_body().filter(|body| body.reservation.get().is_none());
+        if let Some(body) = uncounted {
+            if self.used_bytes.load(Relaxed) >= LIMIT_BYTES {
+                Refusal::HttpResponses.count();
+                return Err(Failure::TooManyLargeResponses(LIMIT_BYTES));
+            }
+            body.reservation.get_or_init(|| self.reserve(body.plain().len()));
         }
-        Ok(answer.with_whole_body(self.count(body.plain().clone())))
+        Ok(answer)
     }
 
-    /// Compresses a response if it is large, once for all clients that share it. This takes about as long as a scan.
-    pub async fn compress(&self, answer: Answer) -> Answer {
-        if let Some(body) = large_body(&answer).filter(|body| !body.is_compressed()) {
-            // Boxed, because every response passes through this future.
-            Box::pin(scans::run(|| body.compress(|compressed| self.count(compressed)))).await;
-        }
-        answer
-    }
-
-    /// Counts the bytes until the last reference to the result is dropped.
-    fn count(&self, bytes: Bytes) -> Bytes {
-        self.used_bytes.fetch_add(bytes.len(), Relaxed);
-        Bytes::from_owner(CountedBytes { bytes, used_bytes: self.used_bytes.clone() })
+    fn reserve(&self, bytes: usize) -> Reservation {
+        self.used_bytes.fetch_add(bytes, Relaxed);
+        Reservation { bytes, used_bytes: self.used_bytes.clone() }
     }
 }
 
-/// The body of a response, if it is large.
-fn large_body(answer: &Answer) -> Option<Arc<SharedBody>> {
-    answer.shared_body().filter(|body| body.plain().len() > ANSWER_BYTES).cloned()
-}
-
-struct CountedBytes {
-    bytes: Bytes,
+/// The part of the limit that one body uses, until this value is dropped.
+pub(super) struct Reservation {
+    bytes: usize,
     used_bytes: Arc<AtomicUsize>,
 }
 
-impl AsRef<[u8]> for CountedBytes {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
-impl Drop for CountedBytes {
+impl Drop for Reservation {
     fn drop(&mut self) {
-        self.used_bytes.fetch_sub(self.bytes.len(), Relaxed);
+        self.used_bytes.fetch_sub(self.bytes, Relaxed);
     }
 }

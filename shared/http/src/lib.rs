@@ -5,7 +5,7 @@
 //! - Handlers (`catalog`, `health`, `agent`, `status`) define the query, and `read` answers it from the node's own
 //!   view, optionally after waiting for a change.
 //! - `params` and `query` parse parameters, `json` defines Consul's JSON, `error` the HTTP
-//!   statuses, `answer` creates the response, and `compression` compresses it.
+//!   statuses, `answer` creates the response, and `shared_body` compresses it.
 //! - `scans` runs reads of large tables, and `large_responses` limits the memory of their results.
 //! - `response_cache` caches encoded responses, with the limits of `bounded_cache`.
 //! - `local_calls` gives access without a connection. `remote` forwards requests to a server, for data that this node
@@ -28,7 +28,6 @@ pub mod audit;
 mod bounded_cache;
 mod catalog;
 mod changes;
-mod compression;
 mod connection_limits;
 mod consul_metrics;
 mod context;
@@ -69,6 +68,7 @@ mod response_cache;
 mod route;
 mod scans;
 mod session;
+mod shared_body;
 mod shared_reads;
 mod snapshot;
 mod socket;

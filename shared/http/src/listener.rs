@@ -36,11 +36,11 @@ use uuid::Uuid;
 use super::{
     Context, Failure,
     answer::{Answer, Body},
-    compression::accepts_gzip,
     connection_limits::ReceivedBody,
     path_redirect, profile,
     read::again,
     route::{self, Found, Origin, Request, Router},
+    shared_body::accepts_gzip,
     shared_reads::SharedRead,
     socket::{Listener, Stream},
     spans,
@@ -270,7 +270,7 @@ impl Server {
             || head.uri.path() == profile::PATH;
         let is_gzip_accepted = accepts_gzip(&head.headers);
         let audited = self.context.audit.as_ref().map(|_| Audited::new(&head, peer, &self.context.authority));
-        let mut answer = match self.check_limits(&head, peer) {
+        let answer = match self.check_limits(&head, peer) {
             Err(failure) => {
                 route::count_unknown(failure.status());
                 failure.into()
@@ -294,8 +294,8 @@ impl Server {
         if answer.status() == StatusCode::FORBIDDEN {
             HTTP_DENIED.count(0);
         }
-        if is_gzip_accepted {
-            answer = self.context.guests.large_responses.compress(answer).await;
+        if is_gzip_accepted && let Some(body) = answer.large_body() {
+            Box::pin(body.compress()).await;
         }
         let mut response = answer.into_response(is_gzip_accepted);
         if !waits {

@@ -109,6 +109,7 @@ impl Source for HttpInterface {
             return Err(format!("Unexpected response code: {} ({})", head.status.as_u16(), reason.trim()));
         }
         let index = head.headers.get(INDEX).and_then(|index| index.to_str().ok()?.parse().ok());
-        Ok(Seen { found, index, body })
+        // The watch keeps the body, which must not count as being sent (`large_responses`).
+        Ok(Seen { found, index, body: Bytes::copy_from_slice(&body) })
     }
 }

@@ -273,8 +273,7 @@ async fn answer_from_view(
 ) -> Option<Answer> {
     let encode = |state: &State| {
         let answer = question.is_covered(state).then(|| rows.mark_filtered(encode(state, rows)))?;
-        let answer = answer.with_header(INDEX, question.index(state).0.max(1));
-        Some(context.guests.large_responses.admit(answer).unwrap_or_else(Answer::from))
+        Some(answer.with_header(INDEX, question.index(state).0.max(1)))
     };
     let (reader, is_large_scan) = (&context.reader, question.is_large_scan(&context.reader.load(), rows));
     let Some(besides) = &question.besides else {

@@ -6,6 +6,8 @@
 //! unchanged, and no invalidation is needed. A new response is encoded while the slot is locked, because concurrent
 //! callers would otherwise do the same work.
 //!
+//! A response above [`ANSWER_BYTES`] is only shared for as long as a client is receiving it.
+//!
 //! A *target* is the path and query string of a request. After a response from a slot, the cache remembers the target,
 //! and later requests with the same text get the response without being parsed ([`CacheRef`]).
 //!
@@ -32,7 +34,7 @@ use lictor_telemetry::metrics::HTTP_READS;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    answer::Answer,
+    answer::{Answer, WeakAnswer},
     bounded_cache::{Bounded, Limits},
     params::Mode,
     route::Request,
@@ -160,13 +162,15 @@ impl ResponseCache {
         if let Some(shared) = reuse(&last) {
             return Some(shared);
         }
+        *last = None;
         HTTP_READS.count(ENCODED);
         let scan = || {
             let state = reader.load_full();
             Some((encode(&state)?, with_indexes(made_of.into_iter(), &state)))
         };
         let (answer, made_of) = scans::run(scan).await?;
-        *last = answer.again().map(|answer| CachedResponse { answer, made_of: made_of.clone() });
+        *last =
+            answer.again().map(|answer| CachedResponse { answer: Stored::Strong(answer), made_of: made_of.clone() });
         let weight_bytes = store(&mut slot.lock(), &answer, made_of);
         self.slots.weigh(question, weight_bytes);
         Some((answer, Some(Arc::downgrade(&slot))))
@@ -236,8 +240,23 @@ type ScanQueue = tokio::sync::Mutex<Option<CachedResponse>>;
 
 #[derive(Debug)]
 struct CachedResponse {
-    answer: Answer,
+    answer: Stored,
     made_of: Box<[(Topic, Index)]>,
+}
+
+#[derive(Debug)]
+enum Stored {
+    Strong(Answer),
+    Weak(WeakAnswer),
+}
+
+impl Stored {
+    fn again(&self) -> Option<Answer> {
+        match self {
+            Self::Strong(answer) => answer.again(),
+            Self::Weak(answer) => answer.upgrade(),
+        }
+    }
 }
 
 impl CachedResponse {
@@ -266,17 +285,20 @@ fn with_indexes(topics: impl Iterator<Item = Topic>, state: &State) -> Box<[(Top
     topics.map(with_index).collect()
 }
 
-/// Puts a response into a slot, unless it is too large or a temporary refusal. Returns the size of the slot in bytes.
+/// Puts a response into a slot. Returns the size of the slot in bytes.
 fn store(kept: &mut Option<CachedResponse>, answer: &Answer, made_of: Box<[(Topic, Index)]>) -> usize {
-    let weight_bytes = answer.weight_bytes();
-    let is_cacheable = weight_bytes <= ANSWER_BYTES && !answer.status().is_server_error();
-    *kept = answer.again().filter(|_| is_cacheable).map(|answer| CachedResponse { answer, made_of });
-    SLOT_BYTES + kept.as_ref().map_or(0, |_| weight_bytes)
+    let (stored, body_bytes) = match answer.large_body() {
+        Some(_) => (answer.downgrade().map(Stored::Weak), 0),
+        None => (answer.again().map(Stored::Strong), answer.weight_bytes()),
+    };
+    *kept = stored.map(|answer| CachedResponse { answer, made_of });
+    SLOT_BYTES + body_bytes
 }
 
 impl CurrentAnswer for CacheSlot {
     fn current(&self, reader: &Reader) -> Option<Answer> {
-        let answer = self.lock().as_ref()?.current(&reader.load())?;
+        // A large response must pass `large_responses`.
+        let answer = self.lock().as_ref()?.current(&reader.load()).filter(|answer| answer.large_body().is_none())?;
         self.used.store(true, Relaxed);
         HTTP_READS.count(KEPT);
         Some(answer)

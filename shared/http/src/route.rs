@@ -177,6 +177,7 @@ pub(super) async fn handle(context: &Context, mut request: Request) -> Result<An
     };
     match handler(context, &request).await {
         Err(Failure::OtherDatacenter(name)) => remote::pass_on(context, &request, &name).await,
+        Ok(answer) if request.method == Method::GET => context.guests.large_responses.count_or_refuse(answer),
         answered => answered,
     }
 }

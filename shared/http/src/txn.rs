@@ -91,7 +91,7 @@ pub(super) async fn transact(context: &Context, request: &Request) -> Result<Ans
     let found: Vec<_> = found.into_iter().filter(is_visible).collect();
     let row = TransactionRow::new(&found, &errors, &state, context.datacenter());
     let body = encode(&LookRow::new(row, state.index(), contact), request.query.has("pretty"));
-    Ok(with_contact(answer(body, &errors), contact))
+    context.guests.large_responses.count_or_refuse(with_contact(answer(body, &errors), contact))
 }
 
 /// Lets the leader execute the transaction, and waits until later reads at this node see its changes.

@@ -3,9 +3,10 @@
 use std::io::Read;
 
 use flate2::read::GzDecoder;
+use lictor_acl::Credential;
 
 use super::*;
-use crate::{answer::Answer, large_responses::LIMIT_BYTES, response_cache::ANSWER_BYTES, scans::pause};
+use crate::{answer::Answer, large_responses::LIMIT_BYTES, response_cache::ANSWER_BYTES, route::Origin, scans::pause};
 
 const ALL_CHECKS: &str = "/v1/health/state/any?stale";
 
@@ -20,18 +21,37 @@ async fn server() -> TestServer {
     server
 }
 
-#[tokio::test]
-async fn only_large_responses_are_refused_at_the_limit_and_only_until_it_is_left() {
-    let server = server().await;
-    assert_eq!(server.get(ALL_CHECKS).await.status, StatusCode::OK);
+/// Reaches the limit, until the result is dropped.
+fn reach_limit(server: &TestServer) -> impl Sized + use<> {
     // Its pages are never touched, so it takes no memory.
     let huge = Answer::json(vec![0; LIMIT_BYTES].into());
-    let being_sent = server.context.guests.large_responses.admit(huge).unwrap().into_response(false);
-    let refused = server.get(ALL_CHECKS).await;
-    assert_eq!((refused.status, refused.header("retry-after")), (StatusCode::SERVICE_UNAVAILABLE, Some("5")));
+    server.context.guests.large_responses.count_or_refuse(huge).unwrap().into_response(false)
+}
+
+#[tokio::test]
+async fn limit_refuses_only_large_responses() {
+    let server = server().await;
+    let being_sent = reach_limit(&server);
+    let transaction = r#"[{"Check": {"Verb": "get", "Check": {"Node": "noisy", "CheckID": "noisy"}}}]"#;
+    for refused in [server.get(ALL_CHECKS).await, server.send(Method::PUT, "/v1/txn", transaction).await] {
+        assert_eq!((refused.status, refused.header("retry-after")), (StatusCode::SERVICE_UNAVAILABLE, Some("5")));
+    }
     assert_eq!(server.get("/v1/health/service/web").await.json()[0]["Service"]["Port"], 80);
     drop(being_sent);
     assert_eq!(server.get(ALL_CHECKS).await.json()[0]["CheckID"], "noisy");
+}
+
+#[tokio::test]
+async fn a_response_is_shared_while_it_is_being_sent() {
+    let server = server().await;
+    let interface = HttpInterface::new(server.context.clone(), server.tasks.stopping());
+    let ask = || interface.answer(Origin::Here, Method::GET, ALL_CHECKS, Bytes::new(), Credential::none());
+    let first = ask().await.into_parts().unwrap().2;
+    let _others = reach_limit(&server);
+    let second = ask().await.into_parts().unwrap().2;
+    assert_eq!((second.as_ptr(), second.len()), (first.as_ptr(), first.len()));
+    drop((first, second));
+    assert_eq!(ask().await.status(), StatusCode::SERVICE_UNAVAILABLE);
 }
 
 #[tokio::test]

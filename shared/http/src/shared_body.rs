@@ -1,25 +1,33 @@
-//! Compresses the bodies of responses with gzip, once for all recipients.
+//! The body of a response, shared by all its recipients and compressed once for those that accept gzip.
 
-use std::{io::Write, sync::OnceLock};
+use std::{
+    io::Write,
+    sync::{Arc, OnceLock},
+};
 
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use http::{HeaderMap, HeaderValue, header};
+use tokio::sync::OnceCell;
+
+use super::{large_responses::Reservation, response_cache::ANSWER_BYTES, scans};
 
 /// Bodies below this size in bytes are not compressed.
 const SMALLEST_COMPRESSED: usize = 1024;
 const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 const ACCEPT_ENCODING: HeaderValue = HeaderValue::from_static("Accept-Encoding");
 
-/// A body shared by all recipients. It is compressed when the first client accepts that, and then reused.
+/// A complete body.
 pub(super) struct SharedBody {
     plain: Bytes,
-    compressed: OnceLock<Bytes>,
+    compressed: OnceCell<Bytes>,
+    /// Set when a large body is counted (`large_responses`).
+    pub reservation: OnceLock<Reservation>,
 }
 
 impl SharedBody {
-    pub fn new(plain: Bytes) -> Self {
-        Self { plain, compressed: OnceLock::new() }
+    pub fn new(plain: Bytes) -> Arc<Self> {
+        Arc::new(Self { plain, compressed: OnceCell::new(), reservation: OnceLock::new() })
     }
 
     pub fn plain(&self) -> &Bytes {
@@ -32,34 +40,61 @@ impl SharedBody {
         self.plain.len() + if compressible { self.plain.len() / 2 } else { 0 }
     }
 
-    pub fn is_compressed(&self) -> bool {
-        self.compressed.get().is_some()
+    /// Whether the body is too large for the response cache.
+    pub fn is_large(&self) -> bool {
+        self.weight_bytes() > ANSWER_BYTES
     }
 
-    /// Stores the compressed form of a body that is not cached, after passing it through `wrap`. Concurrent callers wait.
-    pub fn compress(&self, wrap: impl FnOnce(Bytes) -> Bytes) {
-        self.compressed.get_or_init(|| wrap(gzip(&self.plain)));
+    /// Compresses a large body before it is sent, outside the runtime. This takes about as long as a scan.
+    pub async fn compress(&self) {
+        self.compressed.get_or_init(|| scans::run(|| gzip(&self.plain))).await;
     }
 
-    /// Returns the body, compressed if it is long enough and the client accepts that. Sets the matching headers.
-    pub fn choose(&self, headers: &mut HeaderMap, accepts_gzip: bool) -> Bytes {
+    /// The bytes to send, compressed if the body is long enough and the client accepts that. Sets the matching headers.
+    pub fn negotiate(self: Arc<Self>, headers: &mut HeaderMap, accepts_gzip: bool) -> Bytes {
         if self.plain.len() < SMALLEST_COMPRESSED {
-            return self.plain.clone();
+            return self.into_plain();
         }
         headers.insert(header::VARY, ACCEPT_ENCODING);
         if !accepts_gzip {
-            return self.plain.clone();
+            return self.into_plain();
         }
         headers.insert(header::CONTENT_ENCODING, GZIP);
-        if let Some(compressed) = self.compressed.get() {
-            return compressed.clone();
-        }
-        let compressed = gzip(&self.plain);
-        // A longer one would exceed `weight_bytes`. JSON of the catalog is always shorter.
-        if compressed.len() <= self.plain.len() / 2 {
-            return self.compressed.get_or_init(|| compressed).clone();
-        }
-        compressed
+        let compressed = self.compressed();
+        self.send(compressed)
+    }
+
+    /// The bytes to send without compression.
+    pub fn into_plain(self: Arc<Self>) -> Bytes {
+        let plain = self.plain.clone();
+        self.send(plain)
+    }
+
+    fn compressed(&self) -> Bytes {
+        self.compressed.get().cloned().unwrap_or_else(|| {
+            let compressed = gzip(&self.plain);
+            // A longer one would exceed `weight_bytes`. JSON of the catalog is always shorter.
+            if compressed.len() <= self.plain.len() / 2 {
+                let _ = self.compressed.set(compressed.clone());
+            }
+            compressed
+        })
+    }
+
+    /// Keeps a large body until these bytes of it are sent. So long it stays counted, and other clients can share it.
+    fn send(self: Arc<Self>, bytes: Bytes) -> Bytes {
+        if self.is_large() { Bytes::from_owner(BeingSent { bytes, _body: self }) } else { bytes }
+    }
+}
+
+struct BeingSent {
+    bytes: Bytes,
+    _body: Arc<SharedBody>,
+}
+
+impl AsRef<[u8]> for BeingSent {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }
 
@@ -105,7 +140,7 @@ mod tests {
     fn only_large_bodies_are_compressed() {
         for (length, compressed) in [(SMALLEST_COMPRESSED - 1, false), (SMALLEST_COMPRESSED, true)] {
             let mut headers = HeaderMap::new();
-            let body = SharedBody::new("x".repeat(length).into()).choose(&mut headers, true);
+            let body = SharedBody::new("x".repeat(length).into()).negotiate(&mut headers, true);
             assert_eq!(headers.contains_key(header::CONTENT_ENCODING), compressed);
             if compressed {
                 let mut plain = String::new();
