@@ -67,6 +67,7 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     searches(server, sidecar, give);
     start_together(server, give);
     fan_out(effort, server, hosts, give);
+    download(server, give);
 }
 
 /// Questions about the whole registry, which a server answers for the sidecar.
@@ -84,6 +85,19 @@ fn searches(server: &Agent, sidecar: &Agent, give: &mut dyn FnMut(Figure)) {
         thread::scope(|scope| (0..SEARCHES).for_each(|port| _ = scope.spawn(move || search(port))))
     });
     give(Figure::new(format!("longest write during {SEARCHES} searches"), longest_ms, "ms").at_most(500.0));
+}
+
+/// Several clients get the largest list, compressed as Consul's Go client asks for it.
+fn download(server: &Agent, give: &mut dyn FnMut(Figure)) {
+    let get = || {
+        let answer = server.http().send("GET", "/v1/health/state/any", &[("Accept-Encoding", "gzip")], b"");
+        assert_eq!(answer.map(|answer| answer.status), Ok(200));
+    };
+    let (took_ms, longest_ms) = longest_write(server, || {
+        milliseconds(|| thread::scope(|scope| (0..SEARCHES).for_each(|_| _ = scope.spawn(get))))
+    });
+    let figure = Figure::new(format!("longest write while {SEARCHES} clients get all checks"), longest_ms, "ms");
+    give(figure.at_most(500.0).noted(format!("all have them after {:.1} s", took_ms / 1000.0)));
 }
 
 /// Writes to a server during `work`. Returns the result of `work`, and the longest write in milliseconds.
