@@ -23,6 +23,7 @@ THREADS = 4
 PAUSE = THREADS / 200
 # The median time until an instance gets no more requests. A busy machine can delay a single change much longer.
 SEEN = 0.1
+MEDIAN_SAMPLES = 3
 # An instance is silent after this time without a request.
 SILENCE = 1.0
 # The time in which an instance must get its first request, or become silent.
@@ -84,8 +85,8 @@ class Load:
         self.count = 0
         # When each answered request was sent, by the port of its instance.
         self.sent: defaultdict[int, list[float]] = defaultdict(list)
-        # The times from a change until the last request to its instance.
-        self.delays: list[float] = []
+        # The times from a change until the last request to its instance, by the kind of change.
+        self.delays: defaultdict[str, list[float]] = defaultdict(list)
         self.stopped = threading.Event()
         self.threads = [threading.Thread(target=self.run, args=(client,)) for client in clients]
         for thread in self.threads:
@@ -120,7 +121,7 @@ class Load:
             if time.monotonic() > start + LIMIT:
                 raise TimeoutError(f"{what}: it still gets requests after {LIMIT} s")
             time.sleep(0.01)
-        self.delays.append(max(0.0, self.last_request(instance) - start))
+        self.delays[what].append(max(0.0, self.last_request(instance) - start))
 
     def stop(self) -> None:
         self.stopped.set()
@@ -209,8 +210,9 @@ def main() -> None:
     print(f"{load.count} requests in {seconds:.1f} s, {rounds} rounds of changes, {len(load.errors)} errors")
     if load.errors:
         sys.exit("\n".join(load.errors[:10]))
-    if statistics.median(load.delays) > SEEN:
-        sys.exit(f"changes take effect too late, in seconds: {load.delays}")
+    for what, delays in load.delays.items():
+        if len(delays) >= MEDIAN_SAMPLES and statistics.median(delays) > SEEN:
+            sys.exit(f"{what}: it got requests that were sent this many seconds later: {delays}")
 
 
 main()
