@@ -105,7 +105,8 @@ fn a_ttl_check_expires_and_passes_again() {
         // On a busy machine, the TTL may expire before the lookup.
         wait::until("the check passes", CHECK_LIMIT, || {
             agent.http().put("/v1/agent/check/pass/beat-ttl", &json!(null))?;
-            wait::ensure(agent.passing("beat")? == ["beat"], || "it does not".into())
+            let passing = agent.passing("beat")?;
+            wait::ensure(passing == ["beat"], || format!("passing: {passing:?}"))
         });
         wait_for_passing(&agent, "beat", &[]);
     }

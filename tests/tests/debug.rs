@@ -97,7 +97,7 @@ fn an_archive_has_everything_but_secrets() {
     let flags = ["-duration=3s", "-interval=500ms"];
     let mut capturing = Process::start("debug", place.path(), &mut debug(&agent, place.path(), &flags));
     let status = wait::until("the capture ends", LIMIT, || {
-        // Nothing tells when it begins to follow the log.
+        // The command does not report when it starts following the log.
         agent.http().put("/v1/agent/reload", &Value::Null).unwrap();
         capturing.exit_status().ok_or("it is running")
     });

@@ -48,7 +48,7 @@ async fn until_status(pool: &Pool, name: &str, status: MemberStatus) {
 async fn members_join_fail_return_and_leave() {
     let (one, _tasks) = start("one", anywhere()).await;
     let (two, _tasks) = start("two", anywhere()).await;
-    let port = ReservedPort::free();
+    let (port, _) = ReservedPort::with_udp_socket();
     let (three, three_tasks) = start("three", port.address).await;
     assert_eq!(two.join(&[one.local_address()]).await.unwrap(), 1);
     assert_eq!(three.join(&[one.local_address(), two.local_address()]).await.unwrap(), 2);
@@ -84,7 +84,7 @@ async fn members_join_fail_return_and_leave() {
 #[tokio::test]
 async fn a_failed_member_that_is_back_is_found_without_joining() {
     let (one, _tasks) = start("one", anywhere()).await;
-    let port = ReservedPort::free();
+    let (port, _) = ReservedPort::with_udp_socket();
     let (two, tasks) = start("two", port.address).await;
     two.join(&[one.local_address()]).await.unwrap();
     until_status(&one, "two", MemberStatus::Alive).await;
