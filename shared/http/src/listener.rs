@@ -279,8 +279,10 @@ impl Server {
                 if let Some(answer) = self.cached_response(&head, &body, began) {
                     answer
                 } else if let Some(read) = self.shared_read(&head, &body, peer) {
+                    // Releases the connection's buffer, which the next request can then use.
+                    drop(head);
                     let answered = span.around(read.answer()).await;
-                    conclude(answered, read.endpoint(), (&head.method, head.uri.path()), peer, began)
+                    conclude(answered, read.endpoint(), (&Method::GET, read.target()), peer, began)
                 } else {
                     // Boxed, so that the two cases above do not copy its large future.
                     span.around(Box::pin(self.dispatch(head, body, peer, began))).await

@@ -88,6 +88,11 @@ impl SharedRead {
         self.0.question().endpoint
     }
 
+    /// The path with the query string.
+    pub fn target(&self) -> &str {
+        &self.0.question().fetch.path_and_query
+    }
+
     /// Waits for the response to the next shared request, or sends a separate one if the response is streamed.
     pub async fn answer(&self) -> Result<Answer, Failure> {
         let (read, stopped) = (self.0.question(), || Failure::Rejected("this node is stopping".into()));
