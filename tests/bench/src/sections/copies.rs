@@ -134,7 +134,7 @@ fn fan_out(effort: Effort, server: &Agent, hosts: usize, give: &mut dyn FnMut(Fi
         thread::sleep(SETTLE);
         let before = streams.changes();
         let work = processes.during(|| {
-            change(server.http(), hosts, changes, &mut random);
+            change(server.address(server.ports.http), hosts, changes, &mut random);
             if !is_partial {
                 // The server may have fallen behind.
                 streams.wait_for_changes(before + changes * STREAMS);
@@ -156,16 +156,18 @@ fn used_services(host: usize) -> Vec<String> {
     (0..USED).map(|number| format!("service-{}", (host * 37 + number * 199) % SERVICES)).collect()
 }
 
-/// Changes the ports of random instances at an even pace.
-fn change(client: Client, hosts: usize, changes: usize, random: &mut SmallRng) {
-    let start = Instant::now();
+/// Changes the ports of random instances at an even pace. Like a sidecar, it keeps its connection.
+fn change(server: SocketAddr, hosts: usize, changes: usize, random: &mut SmallRng) {
+    let (start, mut connection) = (Instant::now(), Connection::new(server));
     for number in 1..=changes {
         let due = Duration::from_secs(1) * number as u32 / CHANGES_PER_SECOND as u32;
         thread::sleep(due.saturating_sub(start.elapsed()));
         let host = random.random_range(0..hosts);
         let row = service_row(host, random.random_range(0..INSTANCES_OF_HOST), registry::PORT + number);
         let body = json!({"Node": format!("host-{host}"), "Address": registry::address(host), "Service": row});
-        registry::register(client, &body);
+        let status =
+            connection.send("PUT", "/v1/catalog/register", body.to_string().as_bytes()).map(|(status, _)| status);
+        assert!(matches!(status, Ok(200)), "change {number}: {status:?}");
     }
 }
 
