@@ -213,7 +213,7 @@ impl Answer {
     }
 }
 
-/// A response that can be copied as long as a client is receiving it.
+/// A response that can be copied while a client is receiving it.
 #[derive(Debug)]
 pub(super) struct WeakAnswer {
     status: StatusCode,

@@ -6,7 +6,7 @@
 //! unchanged, and no invalidation is needed. A new response is encoded while the slot is locked, because concurrent
 //! callers would otherwise do the same work.
 //!
-//! A response above [`ANSWER_BYTES`] is only shared for as long as a client is receiving it.
+//! A response above [`ANSWER_BYTES`] is only shared while a client is receiving it.
 //!
 //! A *target* is the path and query string of a request. After a response from a slot, the cache remembers the target,
 //! and later requests with the same text get the response without being parsed ([`CacheRef`]).

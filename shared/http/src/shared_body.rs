@@ -81,7 +81,7 @@ impl SharedBody {
         })
     }
 
-    /// Keeps a large body until these bytes of it are sent. So long it stays counted, and other clients can share it.
+    /// Keeps a large body until these bytes of it are sent. Meanwhile it is counted, and other clients can share it.
     fn send(self: Arc<Self>, bytes: Bytes) -> Bytes {
         if self.is_large() { Bytes::from_owner(BeingSent { bytes, _body: self }) } else { bytes }
     }
