@@ -20,8 +20,8 @@ pub mod trace_spans;
 
 #[cfg(feature = "node")]
 pub use convert::{
-    DecodeError, decode_change, decode_command, decode_part, decode_record, encode_change, encode_command, encode_part,
-    encode_record,
+    DecodeError, decode_change, decode_cluster, decode_command, decode_epoch, decode_part, decode_record,
+    encode_change, encode_cluster, encode_command, encode_epoch, encode_part, encode_record,
 };
 
 /// `lictor.internal.v1`: the protocol between servers and sidecars. Not stable for other clients.

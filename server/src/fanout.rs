@@ -93,7 +93,7 @@ impl Fanout {
     pub fn push(&self, changes: &[Change]) {
         let encoded = changes
             .iter()
-            .map(|change| EncodedChange { index: change.index, encoded: lictor_proto::encode_change(change) });
+            .map(|change| EncodedChange { index: change.position.index, encoded: lictor_proto::encode_change(change) });
         let encoded: Vec<_> = encoded.collect();
         let newest = {
             let mut ring = self.ring();
@@ -193,12 +193,15 @@ impl Ring {
 
 #[cfg(test)]
 mod tests {
-    use lictor_catalog::state::Row;
+    use lictor_catalog::{history::Position, state::Row};
 
     use super::*;
 
     fn change(index: u64, name_bytes: usize) -> Change {
-        Change { index: Index(index), rows: vec![Row::NodeGone("n".repeat(name_bytes).as_str().into())] }
+        Change {
+            position: Position { epoch: None, index: Index(index) },
+            rows: vec![Row::NodeGone("n".repeat(name_bytes).as_str().into())],
+        }
     }
 
     fn push(fanout: &Fanout, indexes: std::ops::RangeInclusive<u64>) {
@@ -207,7 +210,7 @@ mod tests {
 
     fn indexes(after: ChangesAfter) -> Vec<u64> {
         let ChangesAfter::Changes { encoded, .. } = after else { panic!("no changes: {after:?}") };
-        encoded.iter().map(|bytes| lictor_proto::decode_change(bytes).unwrap().index.0).collect()
+        encoded.iter().map(|bytes| lictor_proto::decode_change(bytes).unwrap().position.index.0).collect()
     }
 
     #[test]

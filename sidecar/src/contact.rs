@@ -130,6 +130,7 @@ mod tests {
             leader_contact_ms,
             server_ids: vec![1, 2],
             instances: Some(0),
+            ..Heartbeat::default()
         }
     }
 

@@ -18,6 +18,7 @@ use std::{
 
 use lictor_base::{durable_files, time::Time};
 use lictor_catalog::{
+    history::{EpochId, Position},
     model::Index,
     state::{Indexes, Loader, Part, State},
 };
@@ -47,6 +48,9 @@ pub struct Header {
     pub server_ids: Vec<u64>,
     /// The state's index.
     pub index: Index,
+    /// The epoch of that index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<EpochId>,
     /// The time of the last contact with a leader.
     pub led_at: Time,
     /// When services and nodes were last used, if that matters for what the node copies.
@@ -163,7 +167,11 @@ fn read_parts(header: Header, mut frames: Frames<File>) -> Result<(Header, State
         parts.push(decode_part(&part).map_err(|error| LoadError::Damaged(error.to_string()))?);
     }
     let mut state = State::default().restricted_to([]);
-    state.absorb_parts(&parts, header.index, header.indexes.unwrap_or_default());
+    state.absorb_parts(
+        &parts,
+        Position { epoch: header.epoch, index: header.index },
+        header.indexes.unwrap_or_default(),
+    );
     Ok((header, state))
 }
 

@@ -13,6 +13,7 @@ use std::{
 
 use lictor_base::time::Time;
 use lictor_catalog::{
+    history::Position,
     model::{Index, Status},
     state::{State, Topic},
     view::Reader,
@@ -148,7 +149,8 @@ impl StateSaver {
         let led_at = Time(Time::now().0.saturating_sub(u64::try_from(contact.last.as_millis()).unwrap_or(u64::MAX)));
         let server_ids = self.cluster.ids();
         let last_uses = self.last_uses.to_stored();
-        let header = Header { server_ids, index: state.index(), led_at, last_uses, ..self.header.clone() };
+        let Position { epoch, index } = state.position();
+        let header = Header { server_ids, index, epoch, led_at, last_uses, ..self.header.clone() };
         let directory = self.directory.clone();
         let saved = tokio::task::spawn_blocking(move || last_good::save(&directory, &header, &state)).await;
         match saved.map_err(std::io::Error::other).flatten() {

@@ -243,6 +243,7 @@ impl Follow {
             resume_index: resume.0,
             protocol_version: PROTOCOL_VERSION,
             server_ids: self.cluster.ids(),
+            position: None,
         }
     }
 

@@ -138,11 +138,12 @@ impl StreamDecoder {
         let (mut state, mut touched) = (State::clone(&self.writer.state()), ChangedTopics::new());
         for encoded in &changes.changes {
             let change = decode_change(encoded)?;
-            if change.index <= state.index() {
+            let index = change.position.index;
+            if index <= state.index() {
                 continue;
             }
-            if change.index.0 != state.index().0 + 1 {
-                return Err(AbsorbError::Hole { had: state.index(), found: change.index });
+            if index.0 != state.index().0 + 1 {
+                return Err(AbsorbError::Hole { had: state.index(), found: index });
             }
             touched.extend(state.absorb(&change));
         }

@@ -7,12 +7,13 @@ use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use lictor_base::{insertion::CollectByInsertion, time::Time};
 use lictor_catalog::{
+    history::Position,
     model::Index,
     state::{State, Topic},
     view::Demand,
 };
 use lictor_proto::{
-    decode_part,
+    decode_epoch, decode_part,
     internal::{Indexes, SubscribeEvent, SubscribeRequest, Subscription},
 };
 use tokio::{
@@ -176,17 +177,18 @@ impl Follow {
                 .receive(decode_part(part).map_err(Ended::undecodable)?, |topic| self.policy.has_prefix(topic));
         }
         if event.index > 0 {
-            self.apply_parts(subscriptions, Index(event.index), event.indexes.unwrap_or_default());
+            let position = Position { epoch: decode_epoch(event.epoch), index: Index(event.index) };
+            self.apply_parts(subscriptions, position, event.indexes.unwrap_or_default());
         }
         Ok(())
     }
 
-    fn apply_parts(&mut self, subscriptions: &mut SubscriptionState, index: Index, indexes: Indexes) {
+    fn apply_parts(&mut self, subscriptions: &mut SubscriptionState, position: Position, indexes: Indexes) {
         let parts = &subscriptions.take_parts();
         let writer = &mut self.decoder.writer;
         if let Some(cluster) = self.other_cluster.take() {
             let mut state = State::default().restricted_to([]);
-            state.absorb_parts(parts, index, indexes.into());
+            state.absorb_parts(parts, position, indexes.into());
             writer.begin_anew(state);
             return self.switch_cluster(cluster);
         }
@@ -194,13 +196,13 @@ impl Follow {
         if base.is_partial() {
             let mut state = State::clone(&base);
             let mut touched = state.rejoin();
-            touched.extend(state.absorb_parts(parts, index, indexes.into()));
+            touched.extend(state.absorb_parts(parts, position, indexes.into()));
             writer.publish(state, &touched);
         } else {
             // Until now, the view had everything, or nothing. An empty one says nothing about the requested topics.
             let known = subscriptions.subscribed().iter().filter(|_| base.index() > Index(0)).cloned();
             let mut state = base.restricted_to(known);
-            state.absorb_parts(parts, index, indexes.into());
+            state.absorb_parts(parts, position, indexes.into());
             writer.replace(state);
         }
     }

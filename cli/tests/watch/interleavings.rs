@@ -49,6 +49,7 @@ impl Watcher {
             resume_index: self.state.index().0,
             protocol_version: PROTOCOL_VERSION,
             server_ids: IDS.to_vec(),
+            position: None,
         };
         self.stream = Some(service.watch(Request::new(request)).await.unwrap().into_inner());
     }
@@ -73,7 +74,7 @@ impl Watcher {
             watch_event::Event::Changes(changes) => {
                 assert!(self.loading.is_none(), "changes within a state");
                 for change in changes.changes.iter().map(|encoded| decode_change(encoded).unwrap()) {
-                    assert_eq!(change.index.0, self.state.index().0 + 1, "not the next change");
+                    assert_eq!(change.position.index.0, self.state.index().0 + 1, "not the next change");
                     self.state.absorb(&change);
                 }
             }

@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn tokens_are_sent_if_a_write_has_one() {
-        let command = || Command { command: None };
+        let command = || Command::default();
         let anonymous = request(vec![(command(), Credential::none()), (command(), Credential::none())]);
         assert_eq!((anonymous.commands.len(), anonymous.tokens), (2, Vec::new()));
         let mixed = request(vec![(command(), Credential::none()), (command(), Credential::new("secret"))]);

@@ -20,7 +20,8 @@ use crate::internal::{self, record, row};
 
 impl From<&Change> for internal::Change {
     fn from(change: &Change) -> Self {
-        Self { index: change.index.0, rows: change.rows.iter().map(Into::into).collect() }
+        let internal::Position { epoch, index } = change.position.into();
+        Self { index, epoch, rows: change.rows.iter().map(Into::into).collect() }
     }
 }
 
@@ -29,7 +30,7 @@ impl TryFrom<internal::Change> for Change {
 
     fn try_from(change: internal::Change) -> Result<Self, DecodeError> {
         let rows = change.rows.into_iter().map(Row::try_from).collect::<Result<_, DecodeError>>()?;
-        Ok(Self { index: Index(change.index), rows })
+        Ok(Self { position: internal::Position { epoch: change.epoch, index: change.index }.into(), rows })
     }
 }
 
@@ -76,7 +77,12 @@ impl TryFrom<internal::Row> for Row {
 
 impl From<&Record> for internal::Record {
     fn from(record: &Record) -> Self {
+        let mut history = None;
         let record = match record {
+            Record::History(content) => {
+                history = Some(content.into());
+                record::Record::ServiceIndex(internal::ServiceIndex::default())
+            }
             Record::Node(node, index) => {
                 record::Record::Node(internal::NodeRecord { node: Some((&**node).into()), index: index.0 })
             }
@@ -104,7 +110,7 @@ impl From<&Record> for internal::Record {
             }
             Record::Staged(records) => record::Record::Staged(part(0, records)),
         };
-        Self { record: Some(record) }
+        Self { record: Some(record), history }
     }
 }
 
@@ -112,6 +118,9 @@ impl TryFrom<internal::Record> for Record {
     type Error = DecodeError;
 
     fn try_from(record: internal::Record) -> Result<Self, DecodeError> {
+        if let Some(history) = record.history {
+            return Ok(Self::History(history.try_into()?));
+        }
         Ok(match required(record.record, "Record.record")? {
             record::Record::Node(record) => {
                 let node = required(record.node, "NodeRecord.node")?.try_into()?;

@@ -11,13 +11,18 @@ use lictor_catalog::{
 use super::{
     DecodeError,
     coordination::{id, id_bytes},
-    required,
+    decode_cluster, encode_cluster, required,
 };
 use crate::internal::{self, command, deregistration, outcome, refusal};
 
 impl From<&Command> for internal::Command {
     fn from(command: &Command) -> Self {
+        let mut identify = None;
         let command = match command {
+            Command::Identify(cluster) => {
+                identify = Some(*cluster);
+                command::Command::UpdateCoordinates(internal::UpdateCoordinates::default())
+            }
             Command::Register(registration) => command::Command::Register((&**registration).into()),
             Command::Deregister(what) => command::Command::Deregister(what.into()),
             Command::UpdateCoordinates(updates) => {
@@ -38,7 +43,7 @@ impl From<&Command> for internal::Command {
             Command::Restore(what) => command::Command::Restore(what.into()),
             Command::Access(what) => command::Command::Access(what.into()),
         };
-        Self { command: Some(command) }
+        Self { command: Some(command), identify: encode_cluster(identify) }
     }
 }
 
@@ -46,6 +51,9 @@ impl TryFrom<internal::Command> for Command {
     type Error = DecodeError;
 
     fn try_from(command: internal::Command) -> Result<Self, DecodeError> {
+        if let Some(cluster) = decode_cluster(&command.identify)? {
+            return Ok(Self::Identify(cluster));
+        }
         Ok(match required(command.command, "Command.command")? {
             command::Command::Register(registration) => Self::Register(Box::new(registration.try_into()?)),
             command::Command::Deregister(what) => Self::Deregister(what.try_into()?),

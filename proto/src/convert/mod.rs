@@ -4,7 +4,7 @@
 //! field. No input causes a panic. `model` contains the rows, `command` the commands, `coordination` and
 //! `transaction` those for keys and sessions, `query` prepared queries, `access` tokens and policies,
 //! `fetch` forwarded HTTP requests, `change` the data for watchers and snapshots, `restore` the parts of
-//! a restore, `copy` the parts of partial copies, `servers` the leader's report on the servers, and `public` the messages
+//! a restore, `history` positions, `copy` the parts of partial copies, `servers` the leader's report on the servers, and `public` the messages
 //! for applications.
 
 mod access;
@@ -13,6 +13,7 @@ mod command;
 mod coordination;
 mod copy;
 mod fetch;
+mod history;
 mod model;
 mod public;
 mod query;
@@ -29,7 +30,10 @@ use lictor_catalog::{
 };
 use prost::Message;
 
-pub use self::copy::{decode_part, encode_part};
+pub use self::{
+    copy::{decode_part, encode_part},
+    history::{decode_cluster, decode_epoch, encode_cluster, encode_epoch},
+};
 use crate::internal;
 
 /// Why bytes cannot be decoded.

@@ -3,12 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use lictor_backend::{ServerName, ServerReport, ServersChange, ServersReport};
-use lictor_base::{coordinate::Coordinate, time::Time};
+use lictor_base::{cluster::ClusterId, coordinate::Coordinate, time::Time};
 use lictor_catalog::{
     command::{
         CatalogRow, Deregistration, KeyCommand, KeyEntry, Operation, OperationError, OperationResult, Outcome,
         QueryCommand, Refusal, Registration, RestoreCommand, SessionCommand, Written,
     },
+    history::{Epoch, EpochCause, EpochId, History, Position},
     model::{
         Autopilot, Behavior, Check, CheckDefinition, CheckId, ConsulRecord, Failover, FailoverTarget, Index, KeyValue,
         Mesh, MeshFields, Node, NodeCoordinate, Origin, PreparedQuery, SentEmpty, Service, ServiceAddress,
@@ -230,7 +231,8 @@ fn command() -> BoxedStrategy<Command> {
         id().prop_map(QueryCommand::Delete),
     ];
     let query = query.prop_map(Command::Query);
-    prop_oneof![registration, gone, coordinates, autopilot, coordination, query].boxed()
+    let identify = id().prop_map(|id| Command::Identify(ClusterId(id)));
+    prop_oneof![registration, gone, coordinates, autopilot, coordination, query, identify].boxed()
 }
 
 fn id() -> impl Strategy<Value = Uuid> {
@@ -459,8 +461,22 @@ fn record() -> BoxedStrategy<Record> {
         (id(), any::<u64>()).prop_map(|(id, time)| Record::Restoring(id, Time(time))),
         vec(coordination_record(), 0..4).prop_map(|records| Record::Staged(records.into())),
         indexes,
+        history().prop_map(Record::History),
     ]
     .boxed()
+}
+
+fn history() -> BoxedStrategy<History> {
+    let cause = prop_oneof![Just(EpochCause::Command), Just(EpochCause::Election), Just(EpochCause::Recovery)];
+    let epoch = (index(), cause).prop_map(|(start, cause)| Epoch { id: EpochId::derive(&[start.0]), start, cause });
+    (option::of(id()), index(), index(), vec(epoch, 0..4))
+        .prop_map(|(id, index, restored, epochs)| History {
+            cluster: id.map(ClusterId),
+            index,
+            restored,
+            epochs: epochs.into(),
+        })
+        .boxed()
 }
 
 proptest! {
@@ -471,7 +487,7 @@ proptest! {
 
     #[test]
     fn a_change_comes_back(index in index(), rows in vec(row(), 0..5)) {
-        let change = Change { index, rows };
+        let change = Change { position: Position { epoch: decode_epoch(index.0 / 2), index }, rows };
         prop_assert_eq!(decode_change(&encode_change(&change)), Ok(change));
     }
 

@@ -1046,6 +1046,10 @@ pub mod query_command {
 /// A command.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Command {
+    /// If not empty, the command gives the cluster this ID (16 bytes). `command` is then an empty `update_coordinates`, which
+    /// has no effect on earlier versions.
+    #[prost(bytes = "bytes", tag = "11")]
+    pub identify: ::prost::bytes::Bytes,
     #[prost(oneof = "command::Command", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -1276,6 +1280,84 @@ pub struct NameTaken {
     #[prost(string, tag = "3")]
     pub address: ::prost::alloc::string::String,
 }
+/// Identifies a state.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Position {
+    /// 0 if the state has no epoch.
+    #[prost(fixed64, tag = "1")]
+    pub epoch: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+}
+/// How a state came about.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct History {
+    /// 16 bytes. Empty if the cluster has no ID yet.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster: ::prost::bytes::Bytes,
+    /// The state's index.
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    /// The index of the last restore.
+    #[prost(uint64, tag = "3")]
+    pub restored: u64,
+    /// The latest epochs, oldest first.
+    #[prost(message, repeated, tag = "4")]
+    pub epochs: ::prost::alloc::vec::Vec<Epoch>,
+}
+/// A part of the log. It ends where the next one starts.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Epoch {
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    #[prost(uint64, tag = "2")]
+    pub start: u64,
+    #[prost(enumeration = "epoch::Cause", tag = "3")]
+    pub cause: i32,
+}
+/// Nested message and enum types in `Epoch`.
+pub mod epoch {
+    /// The kind of its first entry.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Cause {
+        Command = 0,
+        Election = 1,
+        Recovery = 2,
+    }
+    impl Cause {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Command => "CAUSE_COMMAND",
+                Self::Election => "CAUSE_ELECTION",
+                Self::Recovery => "CAUSE_RECOVERY",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "CAUSE_COMMAND" => Some(Self::Command),
+                "CAUSE_ELECTION" => Some(Self::Election),
+                "CAUSE_RECOVERY" => Some(Self::Recovery),
+                _ => None,
+            }
+        }
+    }
+}
 /// The effects of one log entry, in order. Without rows if the entry changed nothing.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Change {
@@ -1283,6 +1365,9 @@ pub struct Change {
     pub index: u64,
     #[prost(message, repeated, tag = "2")]
     pub rows: ::prost::alloc::vec::Vec<Row>,
+    /// The epoch of the entry. 0 if the server knows none.
+    #[prost(fixed64, tag = "3")]
+    pub epoch: u64,
 }
 /// The new value of a row, or its removal.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1324,6 +1409,9 @@ pub mod row {
 /// A part of a whole state. A node precedes its services, and a service precedes its checks.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Record {
+    /// If present, it is the record. `record` is then an empty `service_index`, which has no effect on earlier versions.
+    #[prost(message, optional, tag = "18")]
+    pub history: ::core::option::Option<History>,
     #[prost(
         oneof = "record::Record",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
@@ -1705,6 +1793,9 @@ pub struct Unsent {
 pub struct BarrierRequest {
     #[prost(enumeration = "Consistency", tag = "1")]
     pub consistency: i32,
+    /// The position of the caller's view. The leader gives no index to a view of another history.
+    #[prost(message, optional, tag = "2")]
+    pub position: ::core::option::Option<Position>,
 }
 /// The index for a read.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1997,10 +2088,13 @@ pub struct WatchRequest {
     /// The version of this protocol. A server rejects versions that it does not support.
     #[prost(uint32, tag = "4")]
     pub protocol_version: u32,
-    /// The Raft IDs of the cluster that the state came from, as last received. If none of them belong to
-    /// the server's cluster, the index is meaningless there and the watcher receives the whole state.
+    /// The Raft IDs of the cluster that the state came from, as last received. They stand for the history where one side has
+    /// no epochs: if none of them belong to the server's cluster, the watcher receives the whole state.
     #[prost(fixed64, repeated, tag = "5")]
     pub server_ids: ::prost::alloc::vec::Vec<u64>,
+    /// The position of the watcher's state, even if it requests the whole state. Absent from earlier versions.
+    #[prost(message, optional, tag = "6")]
+    pub position: ::core::option::Option<Position>,
 }
 /// A message of a watch stream. A stream starts with the whole state (InitBegin, Records..., InitDone), unless
 /// the watcher can resume, and continues with Changes. Heartbeats can appear anywhere. The whole state may be
@@ -2073,6 +2167,12 @@ pub struct Heartbeat {
     /// The number of service instances in the registry. Absent from servers without the method Subscribe.
     #[prost(uint64, optional, tag = "7")]
     pub instances: ::core::option::Option<u64>,
+    /// The cluster's ID, 16 bytes. Empty if it has none yet.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub cluster: ::prost::bytes::Bytes,
+    /// How the stream began.
+    #[prost(enumeration = "Resumption", tag = "9")]
+    pub resumption: i32,
 }
 /// A message of a subscriber.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2137,6 +2237,9 @@ pub struct SubscribeEvent {
     /// The number of the subscriber's messages that the server has executed. Absent from earlier servers.
     #[prost(uint64, optional, tag = "5")]
     pub executed_requests: ::core::option::Option<u64>,
+    /// The epoch of `index`. 0 if the server knows none.
+    #[prost(fixed64, tag = "6")]
+    pub epoch: u64,
 }
 /// The consistency of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -2166,6 +2269,43 @@ impl Consistency {
             "CONSISTENCY_UNSPECIFIED" => Some(Self::Unspecified),
             "CONSISTENCY_LEADER" => Some(Self::Leader),
             "CONSISTENCY_QUORUM" => Some(Self::Quorum),
+            _ => None,
+        }
+    }
+}
+/// The result of comparing a watcher's position with the server's history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Resumption {
+    /// The server has an earlier version, which compares only `server_ids`.
+    Unspecified = 0,
+    /// The server's state follows from the watcher's, by changes or by a restore.
+    Continued = 1,
+    /// The server cannot tell, and sends everything.
+    Unverified = 2,
+    /// The watcher's state belongs to another history. The server sends everything, whatever its index.
+    Diverged = 3,
+}
+impl Resumption {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "RESUMPTION_UNSPECIFIED",
+            Self::Continued => "RESUMPTION_CONTINUED",
+            Self::Unverified => "RESUMPTION_UNVERIFIED",
+            Self::Diverged => "RESUMPTION_DIVERGED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RESUMPTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "RESUMPTION_CONTINUED" => Some(Self::Continued),
+            "RESUMPTION_UNVERIFIED" => Some(Self::Unverified),
+            "RESUMPTION_DIVERGED" => Some(Self::Diverged),
             _ => None,
         }
     }

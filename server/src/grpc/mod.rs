@@ -391,6 +391,7 @@ impl Inner {
             server_ids: self.executor.consensus.server_ids(),
             leader_contact_ms: u64::try_from(contact.as_millis()).unwrap_or(u64::MAX),
             instances: Some(self.reader.load().instance_count() as u64),
+            ..internal::Heartbeat::default()
         }
     }
 }

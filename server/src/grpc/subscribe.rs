@@ -23,7 +23,7 @@ use lictor_catalog::{
     view::ChangeTracker,
 };
 use lictor_proto::{
-    encode_part,
+    encode_epoch, encode_part,
     internal::{Heartbeat, SubscribeEvent, SubscribeRequest, Subscription},
 };
 use lictor_telemetry::metrics::WATCH_STREAMS;
@@ -238,6 +238,7 @@ impl Subscriber {
             let has_reached = self.wanted_index > self.sent_index && state.index() >= self.wanted_index;
             if has_parts || has_reached || now >= self.progress_at {
                 (event.index, event.indexes) = (state.index().0, Some(state.indexes().into()));
+                event.epoch = encode_epoch(state.position().epoch);
                 (self.sent_index, self.progress_at) = (state.index(), now + PROGRESS);
             }
             self.sent = Some(state);

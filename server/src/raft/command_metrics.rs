@@ -26,7 +26,10 @@ impl CommandMetrics {
             Command::Query(_) => (&consul::QUERY_WRITES, &consul::APPLIED_QUERIES),
             Command::Transaction(_) => (&consul::TRANSACTIONS, &consul::APPLIED_TRANSACTIONS),
             Command::Access(command) => return Self::of_access(command),
-            Command::UpdateCoordinates(_) | Command::SetAutopilot { .. } | Command::Restore(_) => {
+            Command::UpdateCoordinates(_)
+            | Command::SetAutopilot { .. }
+            | Command::Restore(_)
+            | Command::Identify(_) => {
                 return Self::default();
             }
         };

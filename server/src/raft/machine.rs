@@ -24,6 +24,7 @@ use super::{
     Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig,
     command_metrics::CommandMetrics,
     environment,
+    epochs::Epochs,
     snapshot::{Snapshot, SnapshotData},
     store::{StateStore, Stored},
 };
@@ -49,6 +50,7 @@ pub(super) struct Machine {
     state: State,
     applied: Option<LogId>,
     membership: StoredMembership,
+    epochs: Epochs,
     view: view::Writer,
     sink: Arc<dyn ChangeSink>,
     store: Arc<StateStore>,
@@ -73,7 +75,8 @@ impl Machine {
         let Stored { meta, state } = stored;
         let (applied, membership) = (meta.last_log_id, meta.last_membership);
         let stored_keys = store.keys_index();
-        let mut machine = Self { state, applied, membership, view, sink, store, stored_keys };
+        let epochs = Epochs::after(&state);
+        let mut machine = Self { state, applied, membership, epochs, view, sink, store, stored_keys };
         if machine.applied.is_some() {
             machine.replace_view();
         }
@@ -87,6 +90,9 @@ impl Machine {
         batch: &mut Batch,
     ) -> io::Result<()> {
         let index = self.state.next_index(entry.log_id.index);
+        if let Some(epoch) = self.epochs.begun_by(&entry, self.applied, &self.state) {
+            self.state.begin_epoch(epoch);
+        }
         let outcome = match entry.payload {
             EntryPayload::Normal(proposal) => {
                 let command = proposal.take_command().map_err(io::Error::other)?;
@@ -126,7 +132,7 @@ impl Machine {
 
     fn skip(&mut self, index: Index, batch: &mut Batch) -> Outcome {
         self.state.skip_to(index);
-        batch.changes.push(Change { index, rows: Vec::new() });
+        batch.changes.push(Change { position: self.state.position(), rows: Vec::new() });
         Outcome::Done
     }
 
@@ -200,6 +206,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             Ok(store.install(received)?)
         };
         self.state = environment::blocking(install).await??;
+        self.epochs = Epochs::after(&self.state);
         self.stored_keys = self.store.keys_index();
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();

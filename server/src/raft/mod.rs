@@ -13,6 +13,7 @@
 //! | `log` | the durable log: segments of frames, group commit from one writer thread, reads from an in-memory tail |
 //! | `command_metrics` | Consul's metrics for the durations of commands |
 //! | `machine` | applies committed entries to the state, one view swap for each batch |
+//! | `epochs` | derives the epochs of the registry's history from the log |
 //! | `store` | the state on disk, which follows the state machine |
 //! | `snapshot` | the state as it is sent to another server |
 //! | `network` | client and server side of Raft's RPCs, on the port that sidecars use, too |
@@ -29,6 +30,7 @@
 mod command_metrics;
 pub mod data_dir;
 mod environment;
+mod epochs;
 mod fail_point;
 mod former_lease;
 mod log;

@@ -38,7 +38,9 @@ pub fn authorize(rights: &Rights, state: &State, command: &Command) -> Result<()
         }
         // A server decides whether bootstrapping is allowed, based on a file on its disk, and
         // executes that with its own credential.
-        Command::Access(_) | Command::Restore(_) => rights.require(Resource::Acl, Level::Write, ""),
+        Command::Access(_) | Command::Restore(_) | Command::Identify(_) => {
+            rights.require(Resource::Acl, Level::Write, "")
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! What every crate of a node uses: text formats, durable files, tasks and child processes. It knows nothing about the
 //! registry.
 
+pub mod cluster;
 pub mod coordinate;
 pub mod durable_files;
 pub mod duration;

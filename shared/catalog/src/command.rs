@@ -9,6 +9,7 @@ mod queries;
 mod restore;
 pub mod sizes;
 
+use lictor_base::cluster::ClusterId;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use uuid::Uuid;
@@ -52,6 +53,8 @@ pub enum Command {
     Restore(RestoreCommand),
     /// Write a token, a policy, a role, or an auth method.
     Access(AccessCommand),
+    /// Give the cluster this ID unless it has one, and begin an epoch. Only a leader proposes it.
+    Identify(ClusterId),
 }
 
 /// The content of [`Command::Register`].
@@ -98,7 +101,7 @@ impl Command {
     #[must_use]
     pub fn is_idempotent(&self) -> bool {
         match self {
-            Self::Register(_) | Self::Deregister(_) | Self::UpdateCoordinates(_) => true,
+            Self::Register(_) | Self::Deregister(_) | Self::UpdateCoordinates(_) | Self::Identify(_) => true,
             // The second attempt would find the modify index that the first one wrote.
             Self::SetAutopilot { expected, .. } => expected.is_none(),
             // Another client may have written between the two attempts, and the second would overwrite that.

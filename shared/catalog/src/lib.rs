@@ -6,6 +6,7 @@
 
 pub mod command;
 pub mod fields;
+pub mod history;
 pub mod model;
 pub mod state;
 pub mod view;

@@ -417,6 +417,9 @@ endpoints! {
         Read "The config entries of the service mesh. There are never any." right "service:read" => "200:[any] 404";
     DELETE "/v1/config/" "{config-entry}" => mesh::delete_config_entry, Open,
         Local "Has no effect, because there are no config entries." => "200:object 500";
+    GET "/v1/status/cluster" => status::cluster, Member,
+        Write "The ID of the cluster and the epochs of its log, which show whether the registry continues an earlier state."
+        query "stale consistent" => "200:ClusterHistory";
     GET "/v1/status/leader" => status::leader, Open,
         Write "The address of the leader, or an empty string if no leader is known." => "200:string";
     GET "/v1/status/peers" => status::peers, Member,

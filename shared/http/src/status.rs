@@ -1,6 +1,14 @@
-//! `/v1/status/...`: the leader and the voting servers.
+//! `/v1/status/...`: the leader, the voting servers, and the identity of the cluster.
 
-use super::{Context, Failure, answer::Answer, context::datacenter_asked, read::Rows, route::Request};
+use super::{
+    Context, Failure,
+    answer::Answer,
+    context::datacenter_asked,
+    params::Options,
+    read::{Rows, ensure_consistency, finish},
+    remote,
+    route::Request,
+};
 
 pub(super) async fn leader(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.refuse_other_datacenter(datacenter_asked(&request.query))?;
@@ -10,4 +18,15 @@ pub(super) async fn leader(context: &Context, request: &Request) -> Result<Answe
 
 pub(super) async fn peers(context: &Context, request: &Request) -> Result<Answer, Failure> {
     Ok(Answer::json(Rows::wanted(request, None)?.value(&context.backend.peers())))
+}
+
+/// Only servers have the whole history.
+pub(super) async fn cluster(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    if !context.holds_keys() {
+        return remote::fetch(context, request).await;
+    }
+    let mode = Options::parse(&request.query)?.mode;
+    let freshness = ensure_consistency(context, mode).await?;
+    let history = Rows::wanted(request, None)?.value(&context.reader.base().history());
+    Ok(finish(Answer::json(history), mode, freshness))
 }

@@ -193,7 +193,8 @@ impl Command {
             | Self::SetAutopilot { .. }
             | Self::Session(SessionCommand::Destroy(_))
             | Self::Query(QueryCommand::Delete(_))
-            | Self::Restore(_) => Ok(()),
+            | Self::Restore(_)
+            | Self::Identify(_) => Ok(()),
         }
     }
 }

@@ -65,6 +65,10 @@ impl State {
                 Ok(()) => Outcome::Done,
                 Err(refusal) => Outcome::Refused(refusal),
             },
+            Command::Identify(cluster) => {
+                self.identify(*cluster, time);
+                Outcome::Done
+            }
             Command::Transaction(operations) => self.transact(operations, &mut changes),
             Command::Restore(command) => match self.restore(command, time) {
                 Ok(done) => {
@@ -74,7 +78,7 @@ impl State {
                 Err(refusal) => Outcome::Refused(refusal),
             },
         };
-        let change = Change { index: self.index, rows: changes.rows };
+        let change = Change { position: self.position(), rows: changes.rows };
         Applied { change, touched: changes.touched, outcome, replaced }
     }
 

@@ -18,7 +18,10 @@ use super::{
     ChangedTopics, CommonPart, Indexes, NodeEntry, NodePart, Part, Queries, ServiceEntry, ServicePart, State, Topic,
     UseMarks, access::AccessTables,
 };
-use crate::model::{Index, Key, Status};
+use crate::{
+    history::Position,
+    model::{Index, Key, Status},
+};
 
 /// The copied topics. Each has a mark that is set when the topic is used.
 pub(super) type CopiedTopics = OrdMap<Topic, Arc<AtomicBool>>;
@@ -31,14 +34,14 @@ impl State {
         let parts = topics.into_iter().filter_map(|topic| self.part(&topic, None));
         let parts: Vec<Part> = parts.chain(self.common_part(None).map(Part::Common)).collect();
         let mut copy = Self { copied: Some(CopiedTopics::new()), ..Self::default() };
-        copy.absorb_parts(&parts, self.index, self.indexes);
+        copy.absorb_parts(&parts, self.position(), self.indexes);
         copy
     }
 
-    /// Applies everything that has changed about the copied topics up to `index`, where the whole state has these
+    /// Applies everything that has changed about the copied topics up to `position`, where the whole state has these
     /// `indexes`. The topics of new parts are copied from then on.
-    pub fn absorb_parts(&mut self, parts: &[Part], index: Index, indexes: Indexes) -> ChangedTopics {
-        self.index = index;
+    pub fn absorb_parts(&mut self, parts: &[Part], position: Position, indexes: Indexes) -> ChangedTopics {
+        self.move_to(position);
         let mut touched = self.touched_tables(&indexes);
         for part in parts {
             let topic = part.topic();

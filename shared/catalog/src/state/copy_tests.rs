@@ -107,7 +107,7 @@ proptest! {
             let parts = topics.iter().filter_map(|topic| whole.part(topic, since(topic)));
             let parts: Vec<_> = parts.chain(whole.common_part(Some(&sent)).map(super::Part::Common)).collect();
             let before = copy.clone();
-            let touched = copy.absorb_parts(&parts, whole.index(), whole.indexes());
+            let touched = copy.absorb_parts(&parts, whole.position(), whole.indexes());
             sent = whole.clone();
             prop_assert!(topics.iter().eq(copy.copied_topics()));
             for topic in topics.iter().chain([&Topic::Queries]) {
@@ -215,6 +215,6 @@ fn renamed_node_is_found_by_its_id() {
     let (mut copy, sent) = (whole.restricted_to(topics.clone()), whole.clone());
     whole.apply(Index(2), Time(0), &register("new"));
     let parts = topics.map(|topic| whole.part(&topic, Some(&sent)).unwrap());
-    copy.absorb_parts(&parts, whole.index(), whole.indexes());
+    copy.absorb_parts(&parts, whole.position(), whole.indexes());
     assert_eq!(copy.node_by_id(id).map(|node| node.name.as_str()), Some("new"));
 }

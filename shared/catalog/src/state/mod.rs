@@ -20,7 +20,8 @@
 //!
 //! The state also contains the autopilot configuration. Separate modules hold the tables of prepared queries
 //! (`queries`, `template`), tokens and policies (`access`), keys (`keys`, `key_rows`) and sessions (`sessions`); sidecars do not
-//! have the last two. `transaction` covers all tables, and `restore` replaces the whole state.
+//! have the last two. `transaction` covers all tables, `restore` replaces the whole state, and `history` says which
+//! state of which registry this is.
 //!
 //! A clone costs a few reference counts. `row_set` orders rows by names in them, so that large tables need no keys. `rows`
 //! inserts and removes rows, `apply` executes commands, `topic` defines what a reader can wait for, `difference` compares
@@ -39,6 +40,7 @@ mod copy_tests;
 mod difference;
 mod distance;
 mod expiring;
+mod history;
 mod key_rows;
 mod keys;
 mod minimum_index;
@@ -91,8 +93,9 @@ use self::{
     row_set::{ByAddress, ByNode, BySubject, RowSet},
     sessions::Sessions,
 };
-use crate::model::{
-    Autopilot, Check, ConsulRecord, Index, Key, Node, NodeCoordinate, NodeName, Service, ServiceName, Status,
+use crate::{
+    history::History,
+    model::{Autopilot, Check, ConsulRecord, Index, Key, Node, NodeCoordinate, NodeName, Service, ServiceName, Status},
 };
 
 /// The whole registry at one index.
@@ -118,6 +121,8 @@ pub struct State {
     /// What a restored archive of Consul had and nothing here uses; empty on sidecars.
     consul: Vector<Arc<ConsulRecord>>,
     indexes: Indexes,
+    /// The cluster and the epochs. Its indexes are not kept up to date: see [`State::history`].
+    history: History,
     /// Difference between the registry's index and the log's (see `restore`); 0 on sidecars.
     ahead: u64,
     /// A restore in progress.

@@ -12,9 +12,12 @@ use smol_str::SmolStr;
 use uuid::Uuid;
 
 use super::{AccessRow, ChangedTopics, CoordinationIndexes, Indexes, Instance, NodeEntry, ServiceEntry, State, Topic};
-use crate::model::{
-    Autopilot, Check, CheckId, ConsulRecord, Index, Key, KeyValue, Node, NodeCoordinate, NodeName, PreparedQuery,
-    Service, ServiceId, ServiceName, Session, Status,
+use crate::{
+    history::{History, Position},
+    model::{
+        Autopilot, Check, CheckId, ConsulRecord, Index, Key, KeyValue, Node, NodeCoordinate, NodeName, PreparedQuery,
+        Service, ServiceId, ServiceName, Session, Status,
+    },
 };
 
 /// One row of a change. `...Gone` removes a row; its dependent rows are removed earlier in the same change.
@@ -49,8 +52,8 @@ pub enum Row {
 /// The effects of one command, sufficient to repeat them on another node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change {
-    /// The command's index.
-    pub index: Index,
+    /// The position of the state after the command.
+    pub position: Position,
     /// The changed rows in order; empty if nothing changed.
     pub rows: Vec<Row>,
 }
@@ -76,6 +79,8 @@ pub enum Record {
     Access(AccessRow),
     /// The catalog's indexes that do not belong to a row.
     Indexes(Indexes),
+    /// The cluster and the epochs. Archives do not have it, because a restore does not change them.
+    History(History),
     /// A key.
     Key(Arc<KeyValue>),
     /// A deleted key with the index of its deletion and its expiry time.
@@ -98,7 +103,7 @@ impl State {
     /// Applies a change from a server.
     pub fn absorb(&mut self, change: &Change) -> ChangedTopics {
         let mut touched = ChangedTopics::new();
-        self.index = change.index;
+        self.move_to(change.position);
         for row in &change.rows {
             self.put(row, &mut touched);
         }
@@ -109,7 +114,7 @@ impl State {
     pub fn records(&self) -> impl Iterator<Item = Record> {
         let access = self.access_rows().map(Record::Access);
         let rows = self.catalog(Arc::clone).chain(access).chain(self.coordination_records());
-        rows.chain(self.staged_records())
+        rows.chain(self.history_record()).chain(self.staged_records())
     }
 
     /// As [`State::records`], without a restore in progress and without the secrets of tokens, for archives.
@@ -123,7 +128,7 @@ impl State {
     /// The state without keys, sessions and secrets, for sidecars.
     pub fn catalog_records(&self) -> impl Iterator<Item = Record> {
         let access = self.access_rows().filter_map(|row| row.without_secret().map(Record::Access));
-        self.catalog(PreparedQuery::without_secret).chain(access)
+        self.catalog(PreparedQuery::without_secret).chain(access).chain(self.history_record())
     }
 
     fn catalog(&self, shown: fn(&Arc<PreparedQuery>) -> Arc<PreparedQuery>) -> impl Iterator<Item = Record> {
@@ -401,6 +406,7 @@ pub struct Loader {
     node_indexes: Vector<(Key, Index)>,
     service_indexes: Vector<(ServiceName, Index)>,
     indexes: Indexes,
+    history: History,
 }
 
 impl Loader {
@@ -420,6 +426,7 @@ impl Loader {
             Record::Access(row) => self.state.put(&Row::Access(row), &mut self.touched),
             Record::ServiceIndex(name, index) => self.service_indexes.push_back((name, index)),
             Record::Indexes(indexes) => self.indexes = indexes,
+            Record::History(history) => self.history = history,
             Record::Key(row) => {
                 let keys = &mut self.state.keys;
                 let former_holder = keys.rows.get(&row.key).and_then(|former| former.session);
@@ -465,6 +472,7 @@ impl Loader {
         }
         state.indexes = self.indexes;
         (state.index, state.keys.rows.loaded) = (index, index);
+        state.load_history(self.history);
         state
     }
 }

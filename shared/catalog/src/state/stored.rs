@@ -186,6 +186,7 @@ impl State {
                 ("autopilot", state.autopilot.clone().map(Record::Autopilot)),
                 ("bootstrapped", bootstrapped.map(Record::Access)),
                 ("coordination-indexes", Some(Record::CoordinationIndexes(state.coordination_indexes()))),
+                ("history", state.history_record()),
                 ("indexes", Some(Record::Indexes(state.indexes))),
                 ("restoring", state.staged.as_ref().map(|staged| Record::Restoring(staged.id, staged.time))),
                 ("servers", access.servers.clone().map(|secret| Record::Access(AccessRow::Servers(secret)))),

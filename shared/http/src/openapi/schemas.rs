@@ -275,6 +275,16 @@ pub(super) const ANSWERS: &str = lines![
         "..ServerState, NodeStatus, ReadReplica: bool, Status, Meta: Texts?, NodeType",
     ),
     (
+        "ClusterHistory",
+        "The cluster, the registry's index, that of its last restore, and its latest epochs.",
+        "ClusterID: Uuid?, Index: Index, Restored: Index, Epochs: [Epoch]"
+    ),
+    (
+        "Epoch",
+        "A part of the log. It begins with an `election`, a `command` or a `recovery`.",
+        "ID, Start: Index, Cause"
+    ),
+    (
         "Usage",
         "The number of registered objects, by datacenter.",
         "Usage: {UsageCounts}, ..Freshness, ResultsFilteredByACLs: bool"

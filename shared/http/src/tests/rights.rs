@@ -161,6 +161,7 @@ fn reading() -> Vec<Row> {
         Row(GET, "/v1/config/*", "service-defaults", "", WEB, Open(200)),
         Row(DELETE, "/v1/config/*", "service-defaults/web", "", "", Open(200)),
         Row(GET, "/v1/status/leader", "", "", "", Open(200)),
+        Row(GET, "/v1/status/cluster", "", "", "", Member(200)),
         Row(GET, "/v1/status/peers", "", "", "", Member(200)),
     ]
 }

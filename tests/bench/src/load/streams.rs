@@ -155,6 +155,7 @@ fn request(number: usize) -> WatchRequest {
         resume_index: 0,
         protocol_version: PROTOCOL_VERSION,
         server_ids: Vec::new(),
+        position: None,
     }
 }
 

@@ -191,7 +191,7 @@ struct Observer {
 
 impl ChangeSink for Observer {
     fn applied(&self, changes: Vec<Change>) {
-        let indexes: Vec<u64> = changes.iter().map(|change| change.index.0).collect();
+        let indexes: Vec<u64> = changes.iter().map(|change| change.position.index.0).collect();
         let digest = digest(&self.reader.load());
         shared_state::note(|| format!("{} applied {indexes:?} {digest:x}", name(self.server)));
         shared_state::with(|world| {

@@ -1,0 +1,105 @@
+//! Histories and positions.
+
+use std::num::NonZeroU64;
+
+use bytes::Bytes;
+use lictor_base::cluster::ClusterId;
+use lictor_catalog::{
+    history::{Epoch, EpochCause, EpochId, History, MAX_EPOCHS, Position},
+    model::Index,
+};
+
+use super::{
+    DecodeError,
+    coordination::{id, id_bytes},
+    required,
+};
+use crate::internal::{self, epoch::Cause};
+
+/// The number of an epoch in messages; 0 if there is none.
+#[must_use]
+pub fn encode_epoch(epoch: Option<EpochId>) -> u64 {
+    epoch.map_or(0, |epoch| epoch.0.get())
+}
+
+/// Decodes a number from [`encode_epoch`].
+#[must_use]
+pub fn decode_epoch(number: u64) -> Option<EpochId> {
+    NonZeroU64::new(number).map(EpochId)
+}
+
+/// The bytes of a cluster's ID in messages; empty if there is none.
+#[must_use]
+pub fn encode_cluster(cluster: Option<ClusterId>) -> Bytes {
+    cluster.map(|cluster| id_bytes(cluster.0)).unwrap_or_default()
+}
+
+/// Decodes the bytes from [`encode_cluster`].
+///
+/// # Errors
+/// They are not an ID.
+pub fn decode_cluster(bytes: &[u8]) -> Result<Option<ClusterId>, DecodeError> {
+    (!bytes.is_empty()).then(|| id(bytes, "cluster").map(ClusterId)).transpose()
+}
+
+impl From<Position> for internal::Position {
+    fn from(position: Position) -> Self {
+        Self { epoch: encode_epoch(position.epoch), index: position.index.0 }
+    }
+}
+
+impl From<internal::Position> for Position {
+    fn from(position: internal::Position) -> Self {
+        Self { epoch: decode_epoch(position.epoch), index: Index(position.index) }
+    }
+}
+
+impl From<&History> for internal::History {
+    fn from(history: &History) -> Self {
+        Self {
+            cluster: encode_cluster(history.cluster),
+            index: history.index.0,
+            restored: history.restored.0,
+            epochs: history.epochs.iter().map(Into::into).collect(),
+        }
+    }
+}
+
+impl TryFrom<internal::History> for History {
+    type Error = DecodeError;
+
+    fn try_from(history: internal::History) -> Result<Self, DecodeError> {
+        // A later version may remember more.
+        let latest = &history.epochs[history.epochs.len().saturating_sub(MAX_EPOCHS)..];
+        Ok(Self {
+            cluster: decode_cluster(&history.cluster)?,
+            index: Index(history.index),
+            restored: Index(history.restored),
+            epochs: latest.iter().map(Epoch::try_from).collect::<Result<_, DecodeError>>()?,
+        })
+    }
+}
+
+impl From<&Epoch> for internal::Epoch {
+    fn from(epoch: &Epoch) -> Self {
+        let cause = match epoch.cause {
+            EpochCause::Command => Cause::Command,
+            EpochCause::Election => Cause::Election,
+            EpochCause::Recovery => Cause::Recovery,
+        };
+        Self { id: epoch.id.0.get(), start: epoch.start.0, cause: cause.into() }
+    }
+}
+
+impl TryFrom<&internal::Epoch> for Epoch {
+    type Error = DecodeError;
+
+    fn try_from(epoch: &internal::Epoch) -> Result<Self, DecodeError> {
+        let cause = match epoch.cause() {
+            Cause::Command => EpochCause::Command,
+            Cause::Election => EpochCause::Election,
+            Cause::Recovery => EpochCause::Recovery,
+        };
+        Ok(Self { id: required(decode_epoch(epoch.id), "Epoch.id")?, start: Index(epoch.start), cause })
+    }
+}

@@ -1,0 +1,57 @@
+//! The place of a state in the history of its registry (see `crate::history`).
+//!
+//! A server's state has the cluster's ID and the latest epochs. A sidecar's state needs only its own position.
+
+use lictor_base::{cluster::ClusterId, time::Time};
+
+use super::{Record, State};
+use crate::history::{Epoch, EpochCause, EpochId, History, Position};
+
+impl State {
+    /// Identifies this state.
+    #[must_use]
+    pub fn position(&self) -> Position {
+        Position { index: self.index, ..self.history.position() }
+    }
+
+    /// How this state came about.
+    #[must_use]
+    pub fn history(&self) -> History {
+        History { index: self.index, restored: self.indexes.restored, ..self.history.clone() }
+    }
+
+    /// Begins an epoch, before its first entry is applied.
+    pub fn begin_epoch(&mut self, epoch: Epoch) {
+        self.history.begin(epoch);
+    }
+
+    /// Moves a sidecar's state to the position of the server's state that it copies.
+    pub(super) fn move_to(&mut self, position: Position) {
+        self.index = position.index;
+        if self.position() != position {
+            let epoch = position.epoch.map(|id| Epoch { id, start: position.index, cause: EpochCause::Command });
+            self.history.epochs = epoch.into_iter().collect();
+        }
+    }
+
+    /// Executes [`Command::Identify`](crate::command::Command::Identify). The new epoch is the first one for a server
+    /// whose state was stored by an earlier version.
+    pub(super) fn identify(&mut self, cluster: ClusterId, time: Time) {
+        self.history.cluster.get_or_insert(cluster);
+        let (high, low) = cluster.0.as_u64_pair();
+        let id = EpochId::derive(&[high, low, self.index.0, time.0]);
+        self.begin_epoch(Epoch { id, start: self.index, cause: EpochCause::Command });
+    }
+
+    /// The record of the history, unless that is empty.
+    pub(super) fn history_record(&self) -> Option<Record> {
+        (self.history.cluster.is_some() || !self.history.epochs.is_empty()).then(|| Record::History(self.history()))
+    }
+
+    /// Takes a loaded history. An earlier version keeps the record without updating it, so its epochs count only if it has
+    /// the index of the state.
+    pub(super) fn load_history(&mut self, loaded: History) {
+        let epochs = if loaded.index == self.index { loaded.epochs } else { [].into() };
+        self.history = History { cluster: loaded.cluster, epochs, ..History::default() };
+    }
+}
