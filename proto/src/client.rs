@@ -37,6 +37,7 @@ use crate::{
         EnrollRequest, SubscribeEvent, SubscribeRequest, WatchEvent, WatchRequest, WatchingRequest, enroll_reply,
         registry_client::RegistryClient,
     },
+    origin::{Origin, OriginChannel},
     trace_spans::TracedChannel,
 };
 
@@ -70,15 +71,16 @@ pub struct Client {
     connections: Mutex<HashMap<String, Connection>>,
     /// The name of this node, and its token.
     own: Option<(NodeName, TokenProvider)>,
+    origin: Option<Origin>,
     tls: Arc<Tls>,
     /// The datacenter of the servers.
     datacenter: String,
 }
 
 /// The channel to a server.
-type ServerChannel = TracedChannel<Channel>;
+type ServerChannel = OriginChannel<TracedChannel<Channel>>;
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 struct Connection {
     channel: ServerChannel,
     writes: Arc<WriteBatches<Server>>,
@@ -101,6 +103,18 @@ impl Client {
     #[must_use]
     pub fn of_node(self, node: NodeName, shown: impl Fn() -> Credential + Send + Sync + 'static) -> Self {
         Self { own: Some((node, Arc::new(shown))), ..self }
+    }
+
+    /// Sets the node's cluster and view. Servers of another cluster or history then refuse its requests.
+    #[must_use]
+    pub fn with_origin(self, origin: Origin) -> Self {
+        Self { origin: Some(origin), ..self }
+    }
+
+    /// Sends no position, so that servers with another history answer, too.
+    #[must_use]
+    pub fn without_position(self) -> Self {
+        Self { origin: self.origin.map(|origin| Origin { view: None, ..origin }), ..self }
     }
 
     /// A request on this node's own behalf.
@@ -183,7 +197,8 @@ impl Client {
         } else {
             endpoint.connect_with_connector_lazy(connector)
         };
-        let channel = TracedChannel::new(channel, server);
+        let (service, origin) = (TracedChannel::new(channel, server), self.origin.clone());
+        let channel = OriginChannel { service, origin, server: server.into() };
         let connection = Connection { writes: WriteBatches::new(Server(channel.clone())), channel };
         connections.insert(server.to_owned(), connection.clone());
         Ok(connection)

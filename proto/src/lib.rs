@@ -3,7 +3,8 @@
 //! The `.proto` files are in `proto/`, by package. The generated code is committed in `src/generated/` (see
 //! `tests/generated.rs`), so builds do not need protoc. Only `convert` uses the generated model types; other
 //! code uses `encode_command` and its counterparts. `client` sends requests to servers, `connection` accepts
-//! connections on a port, `frames` is the format of state files, and `trace_spans` creates spans for requests.
+//! connections on a port, `frames` is the format of state files, `origin` adds the caller's cluster to requests, and
+//! `trace_spans` creates spans for them.
 //!
 //! Applications only need [`v1`]. Everything else requires the feature `node`.
 
@@ -16,12 +17,15 @@ pub mod convert;
 #[cfg(feature = "node")]
 pub mod frames;
 #[cfg(feature = "node")]
+pub mod origin;
+#[cfg(feature = "node")]
 pub mod trace_spans;
 
 #[cfg(feature = "node")]
 pub use convert::{
-    DecodeError, decode_change, decode_cluster, decode_command, decode_epoch, decode_part, decode_record,
-    encode_change, encode_cluster, encode_command, encode_epoch, encode_part, encode_record,
+    DecodeError, decode_change, decode_cluster, decode_command, decode_epoch, decode_history, decode_part,
+    decode_record, encode_change, encode_cluster, encode_command, encode_epoch, encode_history, encode_part,
+    encode_record,
 };
 
 /// `lictor.internal.v1`: the protocol between servers and sidecars. Not stable for other clients.

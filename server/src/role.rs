@@ -3,12 +3,13 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use lictor_acl::Authority;
 use lictor_backend::{Backend, datacenters::Datacenters};
-use lictor_base::tasks::Tasks;
+use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_config::{Config, RoleConfig};
 use lictor_net::tls::Tls;
 use lictor_node::{NodeContext, Role, RoleError};
-use lictor_proto::{client::Client, trace_spans::TracedService};
+use lictor_proto::{client::Client, origin::Origin, trace_spans::TracedService};
 use tokio::net::TcpListener;
 use uuid::Uuid;
 
@@ -19,9 +20,9 @@ use crate::{
     enrollment::EnrollmentService,
     execute::Executor,
     fanout::Fanout,
-    grpc::{self, DirectRaft, PeerAuthorization, RegistryService},
+    grpc::{self, DirectRaft, PeerAuthorization, RegistryService, ServerParts},
     leader::{
-        Duties,
+        Duties, leaving,
         replication::Replicator,
         sessions::{self, SessionTimers},
         watch_streams::WatchStreamMonitor,
@@ -47,9 +48,17 @@ struct BindError {
 #[derive(Default)]
 pub struct ServerRole {
     prepared: Option<Prepared>,
-    raft: Option<RaftNode>,
+    running: Option<Running>,
     /// Locks the directory until the process ends.
     data_dir: Option<DataDir>,
+}
+
+/// What a server needs in order to stop.
+struct Running {
+    raft: RaftNode,
+    node_id: Uuid,
+    client: Client,
+    authority: Arc<Authority>,
 }
 
 struct Prepared {
@@ -60,7 +69,7 @@ struct Prepared {
 
 #[async_trait]
 impl Role for ServerRole {
-    async fn prepare(&mut self, config: &Config) -> Result<Uuid, RoleError> {
+    async fn prepare(&mut self, config: &Config, cluster: &OwnCluster) -> Result<Uuid, RoleError> {
         let address = SocketAddr::new(config.listen.bind, config.listen.server);
         let listener = grpc::listen(address).await.map_err(|reason| BindError { address, reason })?;
         let (raft_id, node_id) = match &config.data_dir {
@@ -73,6 +82,7 @@ impl Role for ServerRole {
                 };
                 let data_dir = DataDir::open(path, &owner)?;
                 let ids = (data_dir.identity().raft_id, data_dir.identity().node_id);
+                data_dir.cluster()?.into_iter().for_each(|id| cluster.set(id));
                 self.data_dir = Some(data_dir);
                 ids
             }
@@ -83,18 +93,23 @@ impl Role for ServerRole {
 
     async fn start(&mut self, ground: NodeContext) -> Result<Arc<dyn Backend>, RoleError> {
         let prepared = self.prepared.take().ok_or("the server role was not prepared exactly once")?;
-        let NodeContext { config, pool, wan, tags, writer, reader, tls, interface, authority, tasks } = ground;
+        let NodeContext { config, cluster, pool, wan, tags, writer, reader, tls, interface, authority, tasks } = ground;
         let RoleConfig::Server { expect, .. } = config.role else {
             return Err("not a server configuration".into());
         };
         let rpc = SocketAddr::new(config.advertise, config.listen.server).to_string();
         let address =
             ServerAddress { rpc: rpc.clone(), node_id: prepared.node_id, name: config.node_name.as_str().into() };
-        let settings = raft_settings(&config, RaftSettings::new(prepared.raft_id, address.clone()), &tls);
+        let defaults =
+            RaftSettings { cluster: cluster.clone(), ..RaftSettings::new(prepared.raft_id, address.clone()) };
+        let settings = raft_settings(&config, defaults, &tls);
         let fanout = Arc::new(Fanout::new());
         let sink: Arc<dyn ChangeSink> = fanout.clone();
         let raft = RaftNode::start(settings, writer, sink, &tasks).await?;
-        self.raft = Some(raft.clone());
+        let origin = Origin { cluster: cluster.clone(), view: Some(reader.clone()) };
+        let own_client = || own_client(&config, &tls, &authority, &origin);
+        let (node_id, client) = (prepared.node_id, own_client());
+        self.running = Some(Running { raft: raft.clone(), node_id, client, authority: authority.clone() });
 
         let consensus: Arc<dyn Consensus> = Arc::new(raft.clone());
         let timers = SessionTimers::new(reader.clone());
@@ -103,28 +118,27 @@ impl Role for ServerRole {
         let executor = Executor::new(consensus, timers.clone(), archives, authority.clone());
         let enrollment = EnrollmentService::new(&config, &pool, &reader, &tls, &authority, &executor.consensus);
         enrollment.iter().for_each(|enrollment| enrollment.start(&tasks));
-        let registry = RegistryService::new(
-            executor.clone(),
-            enrollment.clone(),
+        let datacenters = Datacenters::new(wan, RemoteDatacenterClient::new(tls.clone()), &tasks);
+        let own = LocalServer { executor: executor.clone(), address: rpc, datacenters };
+        let backend: Arc<dyn Backend> = Arc::new(server_backend(own, own_client(), reader.clone(), &tasks));
+        let issues_certificates = enrollment.is_some();
+        let parts = ServerParts {
+            executor,
+            backend: backend.clone(),
+            cluster: cluster.clone(),
+            enrollment,
             interface,
-            reader.clone(),
+            reader: reader.clone(),
             fanout,
-            &config.datacenter,
-            &tasks,
-        );
-        let own_client = || {
-            let authority = authority.clone();
-            let client = Client::secured(tls.clone(), &config.datacenter);
-            client.of_node(config.node_name.as_str().into(), move || authority.own_credential())
         };
+        let registry = RegistryService::new(parts, &config.datacenter, &tasks);
         let witness = WatchStreamMonitor::new(registry.watchers(), own_client());
         serve(prepared.listener, &config, registry, &raft, &tls, &tasks);
         sessions::start(timers, raft.clone(), reader.clone(), &tasks);
-        let datacenters = Datacenters::new(wan, RemoteDatacenterClient::new(tls.clone()), &tasks);
-        let client = own_client();
-        let own = LocalServer { executor, address: rpc, datacenters };
-        let backend = server_backend(own, client, reader.clone(), &tasks);
-        let (replicating, replicated) = (raft.clone(), reader.clone());
+        let (tokens, replicates) = (config.acl.replicates_tokens, backend.clone());
+        let (raft_node, view) = (raft.clone(), reader.clone());
+        Replicator { backend: replicates, raft: raft_node, reader: view, authority: authority.clone(), tokens }
+            .start(&tasks);
         let duties = Duties {
             raft_id: prepared.raft_id,
             address,
@@ -133,29 +147,23 @@ impl Role for ServerRole {
             datacenter: config.datacenter.clone(),
             tags,
             pool,
+            cluster,
             raft,
+            client: own_client(),
+            authority,
             reader,
             witness,
             failing_nodes_share: config.gossip.failing_nodes_share,
             forget_after: config.gossip.reconnect_timeout,
             acl: config.acl.clone(),
-            issues_certificates: enrollment.is_some(),
+            issues_certificates,
         };
         duties.start(&tasks)?;
-        let backend: Arc<dyn Backend> = Arc::new(backend);
-        let replicator = Replicator {
-            backend: backend.clone(),
-            raft: replicating,
-            reader: replicated,
-            authority,
-            tokens: config.acl.replicates_tokens,
-        };
-        replicator.start(&tasks);
         Ok(backend)
     }
 
     async fn hand_over(&mut self) {
-        let Some(raft) = &self.raft else { return };
+        let Some(Running { raft, .. }) = &self.running else { return };
         // Without a majority there is no server to transfer leadership to.
         let (confirmed, _) = raft.contact();
         if raft.is_leader() && confirmed && raft.servers().len() > 1 {
@@ -168,11 +176,23 @@ impl Role for ServerRole {
         }
     }
 
+    async fn finish_leaving(&mut self) -> Result<(), String> {
+        let Some(Running { raft, node_id, client, authority }) = &self.running else { return Ok(()) };
+        leaving::wait_for_removal(raft, *node_id, client, &authority.own_credential()).await
+    }
+
     async fn stop(&mut self) {
-        if let Some(raft) = self.raft.take() {
+        if let Some(Running { raft, .. }) = self.running.take() {
             raft.shutdown().await;
         }
     }
+}
+
+/// A client for the other servers of this datacenter.
+fn own_client(config: &Config, tls: &Arc<Tls>, authority: &Arc<Authority>, origin: &Origin) -> Client {
+    let authority = authority.clone();
+    let client = Client::secured(tls.clone(), &config.datacenter).with_origin(origin.clone());
+    client.of_node(config.node_name.as_str().into(), move || authority.own_credential())
 }
 
 /// The `defaults` with the values of the configuration.

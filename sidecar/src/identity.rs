@@ -1,70 +1,95 @@
-//! The node ID of a sidecar.
+//! The node ID of a sidecar, and the ID of its cluster.
 //!
 //! With a data directory, the ID is in its file `node-id`, as in Consul: a host that returns under another name
 //! remains the same node, and two sidecars on one machine are different nodes. Without one, the ID is derived
 //! from the machine and the node's name (RFC 9562, section 5.5): it survives a restart but not a rename.
+//!
+//! The file `cluster-id` keeps a restarted sidecar from joining another cluster while its own servers run.
 
 use std::{
-    fs, io,
+    convert::Infallible,
+    fs,
     path::{Path, PathBuf},
 };
 
-use lictor_base::durable_files;
+use lictor_base::{
+    cluster::{ClusterId, OwnCluster},
+    tasks::Tasks,
+};
+use lictor_node::node_id::{self, NodeIdError};
 use uuid::Uuid;
 
 /// The UUID namespace of Lictor's node IDs.
 const SPACE: Uuid = Uuid::from_u128(0x6c69_6374_6f72_4e0d_8e1d_5d1c_3c6a_91b2);
 /// The host's ID, created when the system was installed (machine-id(5)).
 const MACHINE_ID: &str = "/etc/machine-id";
-/// The file in the data directory that contains the UUID as text.
-const FILE: &str = "node-id";
+/// The file in the data directory with the ID of the cluster.
+const CLUSTER_FILE: &str = "cluster-id";
 /// Files that show that a data directory was used before sidecars stored their IDs.
 const OLDER_FILES: [&str; 2] = [crate::last_good::FILE_NAME, "gossip"];
-
-/// The file does not contain a valid ID.
-#[derive(Debug, thiserror::Error)]
-#[error("{path}: {found:?} is not a node ID (a UUID); correct it, or remove the file to get a new one", path = path.display())]
-pub struct InvalidNodeId {
-    path: PathBuf,
-    found: String,
-}
 
 /// The ID of the node with this name. A data directory without an ID gets a new one. Blocks.
 ///
 /// # Errors
-/// [`InvalidNodeId`]. An unusable data directory is treated as a missing one, because a sidecar does not depend on it.
-pub fn node_id(node_name: &str, datacenter: &str, data_dir: Option<&Path>) -> Result<Uuid, InvalidNodeId> {
+/// The file contains no ID. An unusable data directory is treated as a missing one, because a sidecar does not depend on it.
+pub fn node_id(node_name: &str, datacenter: &str, data_dir: Option<&Path>) -> Result<Uuid, NodeIdError> {
     // On a host without a machine ID, only the name distinguishes nodes.
     let machine = fs::read_to_string(MACHINE_ID).unwrap_or_default();
     let derived = derive(machine.trim(), node_name, datacenter);
     let Some(directory) = data_dir else { return Ok(derived) };
     match load_or_create_id(directory, derived) {
-        Ok(text) => text
-            .trim()
-            .parse()
-            .map_err(|_| InvalidNodeId { path: directory.join(FILE), found: text.trim().chars().take(64).collect() }),
-        Err(error) => {
+        Err(error @ NodeIdError::Io { .. }) => {
             let directory = directory.display();
             tracing::warn!(%directory, %error, "cannot store the node ID: renaming this node will change its ID");
             Ok(derived)
         }
+        loaded => loaded,
     }
 }
 
-/// Returns the content of the file, or creates it with a random ID: the derived ID may belong
+/// Returns the ID in the file, or creates it with a random ID: the derived ID may belong
 /// to another sidecar on this machine that had the name before. A directory that is older than
 /// the file keeps the derived ID, which its node has used so far.
-fn load_or_create_id(directory: &Path, derived: Uuid) -> io::Result<String> {
-    let path = directory.join(FILE);
-    match fs::read_to_string(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        read => return read,
+fn load_or_create_id(directory: &Path, derived: Uuid) -> Result<Uuid, NodeIdError> {
+    if let Some(id) = node_id::load(directory)? {
+        return Ok(id);
     }
     let is_older = OLDER_FILES.iter().any(|file| directory.join(file).exists());
-    let id = if is_older { derived } else { Uuid::new_v4() }.to_string();
-    durable_files::create_directory(directory)?;
-    durable_files::replace(&path, &id)?;
-    Ok(id)
+    let id = if is_older { derived } else { Uuid::new_v4() };
+    node_id::save(directory, id).map(|()| id)
+}
+
+/// Sets the cluster that the data directory names. A file that cannot be used is logged and ignored. Blocks.
+pub fn load_cluster(directory: &Path, cluster: &OwnCluster) {
+    let file = directory.join(CLUSTER_FILE);
+    match ClusterId::load(&file) {
+        Ok(stored) => stored.into_iter().for_each(|id| cluster.set(id)),
+        Err(error) => tracing::warn!(file = %file.display(), %error, "cannot use the file of the cluster ID"),
+    }
+}
+
+/// Writes each change of the cluster to the data directory.
+pub fn store_cluster(directory: PathBuf, cluster: OwnCluster, tasks: &Tasks) {
+    let (stopping, mut changes) = (tasks.stopping(), cluster.changes());
+    let save = move |id: ClusterId| {
+        let file = directory.join(CLUSTER_FILE);
+        if ClusterId::load(&file).ok().flatten() != Some(id)
+            && let Err(error) = id.save(&file)
+        {
+            tracing::warn!(file = %file.display(), %error, "cannot use the file of the cluster ID");
+        }
+    };
+    tasks.spawn("cluster ID", async move {
+        loop {
+            if let Some(id) = cluster.get() {
+                let save = save.clone();
+                drop(tokio::task::spawn_blocking(move || save(id)).await);
+            }
+            if stopping.run_until_cancelled(changes.changed()).await.is_none() {
+                return Ok::<(), Infallible>(());
+            }
+        }
+    });
 }
 
 fn derive(machine: &str, node_name: &str, datacenter: &str) -> Uuid {
@@ -111,7 +136,7 @@ mod tests {
     #[test]
     fn a_damaged_id_is_an_error_and_a_directory_that_cannot_be_used_is_none() {
         let directory = tempfile::tempdir().unwrap();
-        let file = directory.path().join(FILE);
+        let file = directory.path().join(node_id::FILE);
         fs::write(&file, "my-node").unwrap();
         let error = node_id("a", "dc1", Some(directory.path())).unwrap_err().to_string();
         assert!(error.contains("node-id: \"my-node\"") && error.contains("remove the file"), "{error}");

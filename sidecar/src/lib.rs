@@ -14,9 +14,9 @@
 //! directory, `state_saver` also stores that state in a file (`last_good`), from which a sidecar
 //! answers if it starts while no server is reachable. The file can be deleted without losing data.
 //!
-//! **A wiped cluster** that is formed again starts at index 1. The sidecar recognises it by the servers' Raft IDs, none
-//! of which belong to the cluster that the view came from. It then does not resume, and the new cluster's whole state
-//! replaces the view, whatever its index. The index that readers see continues to increase (`lictor_catalog::view`).
+//! **Another history.** Each stream begins with the view's position, which the server compares with its history. If the
+//! servers were rebuilt or have lost the end of their log, their whole state replaces the view, whatever its index, but
+//! only if no other server continues it. The index that readers see continues to increase (`lictor_catalog::view`).
 
 mod backend;
 mod contact;
@@ -36,7 +36,7 @@ mod subscriptions;
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use lictor_backend::{Backend, forward::Forward};
-use lictor_base::tasks::Tasks;
+use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_catalog::{model::NodeName, view::Writer};
 use lictor_config::CatalogCopy;
 use lictor_proto::client::Client;
@@ -46,7 +46,7 @@ use self::{
     backend::KnownServers,
     contact::ServerContact,
     copy_policy::{CopyPolicy, LastUses},
-    state_saver::{Cluster, StateSaver},
+    state_saver::{ServerIds, StateSaver},
     stream::Follow,
 };
 pub use self::{copy_policy::CopyLimits, role::SidecarRole, state_saver::LastKnown};
@@ -58,11 +58,14 @@ pub struct SidecarSettings {
     pub node: NodeName,
     /// The node's datacenter. Servers of another one reject the stream.
     pub datacenter: String,
+    /// The node's cluster. If it has none, it takes that of the server that it follows.
+    pub cluster: OwnCluster,
     /// How long a server may take to open the stream.
     pub open_limit: Duration,
     /// How long a server may be silent before the sidecar switches to another. Heartbeats arrive every 1 to 1.5 s.
     pub silence_limit: Duration,
-    /// How long a server's state may be older than the view before the sidecar switches to another server.
+    /// How long a server's state may be older than the view before the sidecar switches to another server. Half
+    /// of it is also the time after which the sidecar looks for a leader that its server does not know.
     pub behind_limit: Duration,
     /// The longest delay between attempts when no server can be followed.
     pub max_backoff: Duration,
@@ -83,6 +86,7 @@ impl SidecarSettings {
         Self {
             node: node.into(),
             datacenter: datacenter.to_owned(),
+            cluster: OwnCluster::default(),
             open_limit: Duration::from_secs(3),
             silence_limit: Duration::from_secs(4),
             behind_limit: Duration::from_secs(4),
@@ -113,14 +117,14 @@ impl Sidecar {
         tasks: &Tasks,
     ) -> Arc<dyn Backend> {
         let mut contact = ServerContact::new(settings.silence_limit);
-        let (cluster, last_uses) = (Arc::new(Cluster::default()), LastUses::default());
+        let (server_ids, last_uses) = (Arc::new(ServerIds::default()), LastUses::default());
         let policy = CopyPolicy::new(&settings.node, &settings.copy, settings.copy_limits, last_uses.clone());
         if policy.needs_uses() {
             writer.record_uses();
         }
         if let Some(last_known) = settings.last_known.take() {
             contact = contact.of_earlier_life(last_known.age);
-            cluster.set(last_known.server_ids);
+            server_ids.set(last_known.server_ids);
             last_uses.load(last_known.last_uses);
             writer.replace(last_known.state);
         }
@@ -128,11 +132,11 @@ impl Sidecar {
         let known = KnownServers::new(servers.clone(), contact.clone(), connect);
         let reader = writer.reader();
         if let Some(directory) = settings.data_dir.clone() {
-            let sources = (contact.clone(), cluster.clone(), last_uses);
+            let sources = (contact.clone(), server_ids.clone(), last_uses);
             let keeper = StateSaver::new(directory, &settings, reader.clone(), sources);
             tasks.spawn("last good state", keeper.run(tasks.stopping()));
         }
-        let follow = Follow::new(settings, servers, writer, contact, cluster, connect(), policy);
+        let follow = Follow::new(settings, servers, writer, contact, server_ids, connect().without_position(), policy);
         tasks.spawn("watch stream", follow.run(tasks.stopping()));
         Arc::new(Forward::new(known, reader, tasks))
     }

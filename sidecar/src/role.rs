@@ -4,11 +4,11 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use lictor_backend::Backend;
-use lictor_base::tasks::Tasks;
+use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_config::Config;
 use lictor_gossip::{MemberStatus, Pool, tags};
 use lictor_node::{Enrolled, NodeContext, Role, RoleError};
-use lictor_proto::client::Client;
+use lictor_proto::{client::Client, origin::Origin};
 use rand::seq::IteratorRandom;
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
@@ -35,7 +35,8 @@ impl Role for SidecarRole {
         Enrolled { certificates: enrollment.certificates(), settings: enrollment.settings().cloned() }
     }
 
-    async fn prepare(&mut self, config: &Config) -> Result<Uuid, RoleError> {
+    async fn prepare(&mut self, config: &Config, cluster: &OwnCluster) -> Result<Uuid, RoleError> {
+        config.data_dir.iter().for_each(|directory| identity::load_cluster(directory, cluster));
         if let Some(id) = config.node_id {
             return Ok(id);
         }
@@ -45,17 +46,22 @@ impl Role for SidecarRole {
     async fn start(&mut self, ground: NodeContext) -> Result<Arc<dyn Backend>, RoleError> {
         let servers = follow_servers(ground.pool, ground.config.datacenter.clone(), &ground.tasks);
         let config = &ground.config;
+        if let Some(directory) = config.data_dir.clone() {
+            identity::store_cluster(directory, ground.cluster.clone(), &ground.tasks);
+        }
         // If stale answers are disabled, there is no use for a stored state.
         let max_age = config.values.discovery_max_stale;
         let data_dir = config.data_dir.clone().filter(|_| !max_age.is_zero());
         let usual = SidecarSettings::new(&config.node_name, &config.datacenter);
-        let mut settings = SidecarSettings { data_dir, copy: config.catalog_copy.clone(), ..usual };
+        let mut settings =
+            SidecarSettings { data_dir, copy: config.catalog_copy.clone(), cluster: ground.cluster.clone(), ..usual };
         settings.last_known = state_saver::last_known(&settings, max_age).await;
         let (node, datacenter) = (settings.node.clone(), settings.datacenter.clone());
         let (tls, authority) = (ground.tls.clone(), ground.authority);
+        let origin = Origin { cluster: ground.cluster, view: Some(ground.reader) };
         let connect = move || {
             let authority = authority.clone();
-            let client = Client::secured(tls.clone(), &datacenter);
+            let client = Client::secured(tls.clone(), &datacenter).with_origin(origin.clone());
             client.of_node(node.clone(), move || authority.own_credential())
         };
         let backend = Sidecar::start(settings, servers.clone(), ground.writer, &connect, &ground.tasks);
@@ -108,7 +114,9 @@ fn follow_servers(pool: Pool, datacenter: String, tasks: &Tasks) -> watch::Recei
 
 async fn ask_again(pool: &Pool, failed: Option<SocketAddr>) {
     tokio::time::sleep(ASK_AGAIN.mul_f64(rand::random_range(0.5..1.5))).await;
-    if let Err(error) = pool.join(failed.as_slice()).await {
+    if let Some(failed) = failed
+        && let Err(error) = pool.reconnect(failed).await
+    {
         tracing::debug!(%error, "no server available yet");
     }
 }

@@ -36,11 +36,12 @@ const REFRESH: Duration = Duration::from_secs(300);
 /// The delay before the first check, and after a check that wrote nothing.
 const FIRST_LOOK: Duration = Duration::from_secs(2);
 
-/// The Raft IDs of the cluster that the view came from, as reported by the stream.
+/// The Raft IDs of the cluster that the view came from, as reported by the stream. They stand for its
+/// history if the view or the server has no epochs.
 #[derive(Debug, Default)]
-pub struct Cluster(Mutex<Vec<u64>>);
+pub struct ServerIds(Mutex<Vec<u64>>);
 
-impl Cluster {
+impl ServerIds {
     /// The Raft IDs.
     #[must_use]
     pub fn ids(&self) -> Vec<u64> {
@@ -97,7 +98,7 @@ pub struct StateSaver {
     header: Header,
     reader: Reader,
     contact: Arc<ServerContact>,
-    cluster: Arc<Cluster>,
+    server_ids: Arc<ServerIds>,
     last_uses: LastUses,
     /// The stored state, and when it was written.
     written: Option<(Vec<Index>, Instant)>,
@@ -111,14 +112,14 @@ impl StateSaver {
         directory: PathBuf,
         settings: &SidecarSettings,
         reader: Reader,
-        (contact, cluster, last_uses): (Arc<ServerContact>, Arc<Cluster>, LastUses),
+        (contact, server_ids, last_uses): (Arc<ServerContact>, Arc<ServerIds>, LastUses),
     ) -> Self {
         let (node, datacenter) = (settings.node.to_string(), settings.datacenter.clone());
         let header = Header { node, datacenter, ..Header::default() };
         // A state loaded at startup is already on disk.
         let state = reader.base();
         let written = (state.index() > Index(0)).then(|| (marks(&state), Instant::now()));
-        Self { directory, header, reader, contact, cluster, last_uses, written, failing: false }
+        Self { directory, header, reader, contact, server_ids, last_uses, written, failing: false }
     }
 
     /// Runs until `stopping`, then writes a last time.
@@ -147,7 +148,7 @@ impl StateSaver {
             return false;
         }
         let led_at = Time(Time::now().0.saturating_sub(u64::try_from(contact.last.as_millis()).unwrap_or(u64::MAX)));
-        let server_ids = self.cluster.ids();
+        let server_ids = self.server_ids.ids();
         let last_uses = self.last_uses.to_stored();
         let Position { epoch, index } = state.position();
         let header = Header { server_ids, index, epoch, led_at, last_uses, ..self.header.clone() };
@@ -170,10 +171,13 @@ impl StateSaver {
 
 /// The indexes whose changes are worth a write.
 fn marks(state: &State) -> Vec<Index> {
+    // Another history may have the same indexes.
+    let replacements = Index(state.replacements());
     if state.is_partial() {
-        return state.copied_topics().map(|topic| state.index_of(topic)).chain([state.common_index()]).collect();
+        let copies = state.copied_topics().map(|topic| state.index_of(topic));
+        return copies.chain([state.common_index(), replacements]).collect();
     }
     let [passing, warning, critical] = Status::ALL.map(Topic::Status);
     let topics = [Topic::Nodes, Topic::Services, Topic::Checks, Topic::Queries, passing, warning, critical];
-    topics.iter().map(|topic| state.index_of(topic)).collect()
+    topics.iter().map(|topic| state.index_of(topic)).chain([replacements]).collect()
 }

@@ -3,25 +3,31 @@
 //! All servers are equivalent, so they are tried in random order; the one that failed last comes last. After
 //! a stream that worked, the next server is tried immediately. When no server can be followed, the delays
 //! grow, with jitter; a change to the list of servers ends a delay early. A stream resumes from the view's
-//! index. The whole state is requested only after a gap or for an empty view. If a server stays behind this
-//! node's view, the sidecar switches to another one (see the crate's documentation for a wiped cluster).
+//! position. The whole state is requested only after a gap or for an empty view. The sidecar leaves a server that stays
+//! behind its view, or that knows no leader while another one does. A server with another history is followed only after
+//! all others have been tried.
 //!
 //! `copy_policy` decides whether the sidecar follows everything, as here, or only some services and nodes
 //! (`subscriptions`). Each heartbeat contains the size of the registry, on which that may depend.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use lictor_backend::forward::AskError;
-use lictor_catalog::{model::Index, view::Writer};
+use futures_util::future::join_all;
+use lictor_backend::{Consistency, forward::AskError};
+use lictor_catalog::{
+    model::Index,
+    view::{Contact, Writer},
+};
 use lictor_proto::{
     DecodeError,
     client::{Client, PROTOCOL_VERSION},
-    internal::{Heartbeat, WatchEvent, WatchRequest},
+    decode_cluster,
+    internal::{Heartbeat, Resumption, WatchEvent, WatchRequest},
 };
 use rand::seq::SliceRandom;
 use tokio::{
     sync::watch,
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
@@ -31,8 +37,8 @@ use crate::{
     SidecarSettings,
     contact::ServerContact,
     copy_policy::CopyPolicy,
-    state_saver::Cluster,
-    stream_decoder::{AbsorbError, AppliedMessage, StreamDecoder},
+    state_saver::ServerIds,
+    stream_decoder::{AbsorbError, AppliedMessage, Replacement, StreamDecoder},
     subscriptions::SWEEP_INTERVAL,
 };
 
@@ -62,6 +68,12 @@ pub(super) enum Ended {
     Behind(Index),
     #[error("the registry's size has changed what this node copies")]
     Switched,
+    #[error("the server has another history, and other servers have not been tried yet")]
+    OtherHistory,
+    #[error("the server belongs to another cluster")]
+    OtherCluster,
+    #[error("the server knows no leader, but others do")]
+    Leaderless(Vec<SocketAddr>),
 }
 
 impl Ended {
@@ -79,11 +91,13 @@ pub(super) struct FollowedServer {
     address: SocketAddr,
     /// Since when its state has been older than the view.
     behind_since: Option<Instant>,
+    /// The Raft IDs of its cluster; `None` before the first heartbeat that has them.
+    server_ids: Option<Vec<u64>>,
 }
 
 impl FollowedServer {
     pub(super) fn new(address: SocketAddr) -> Self {
-        Self { address, behind_since: None }
+        Self { address, behind_since: None, server_ids: None }
     }
 }
 
@@ -93,16 +107,16 @@ pub struct Follow {
     servers: watch::Receiver<Vec<SocketAddr>>,
     pub(super) decoder: StreamDecoder,
     contact: Arc<ServerContact>,
-    pub(super) client: Client,
+    pub(super) client: Arc<Client>,
     pub(super) policy: CopyPolicy,
     /// Whether to request the whole state instead of resuming.
     anew: bool,
     /// The servers that are still to be tried in this round.
     round: Vec<SocketAddr>,
+    /// Whether a server with another history waits at the end of this round.
+    has_deferred: bool,
     /// The Raft IDs of the cluster that the view came from.
-    cluster: Arc<Cluster>,
-    /// The Raft IDs of the followed cluster, if it is another one.
-    pub(super) other_cluster: Option<Vec<u64>>,
+    server_ids: Arc<ServerIds>,
     /// The number of consecutive streams whose servers were behind the view.
     streams_behind: u32,
 }
@@ -115,7 +129,7 @@ impl Follow {
         servers: watch::Receiver<Vec<SocketAddr>>,
         writer: Writer,
         contact: Arc<ServerContact>,
-        cluster: Arc<Cluster>,
+        server_ids: Arc<ServerIds>,
         client: Client,
         mut policy: CopyPolicy,
     ) -> Self {
@@ -127,12 +141,12 @@ impl Follow {
             servers,
             decoder: StreamDecoder::new(writer),
             contact,
-            client,
+            client: Arc::new(client),
             policy,
             anew: false,
             round: Vec::new(),
-            cluster,
-            other_cluster: None,
+            has_deferred: false,
+            server_ids,
             streams_behind: 0,
         }
     }
@@ -162,6 +176,12 @@ impl Follow {
                 continue;
             }
             self.contact.lose();
+            if matches!(ended, Ended::OtherHistory) {
+                if !std::mem::replace(&mut self.has_deferred, true) {
+                    self.round.insert(0, server);
+                }
+                continue;
+            }
             // A stream from a server that lags has not worked, so the next server of the round is tried.
             let worked = opened.elapsed() >= LIVED && !ended.is_behind();
             self.log_end(server, &ended, worked);
@@ -169,6 +189,9 @@ impl Follow {
             if worked {
                 backoff = MIN_BACKOFF;
                 self.begin_round(Some(server));
+                if let Ended::Leaderless(with_leader) = ended {
+                    self.round.retain(|server| with_leader.contains(server));
+                }
             } else if self.round.is_empty() {
                 if backoff == MIN_BACKOFF {
                     warn!(%server, %ended, "no server available; lookups use the last known state");
@@ -192,7 +215,16 @@ impl Follow {
 
     /// Follows one server until its stream ends.
     async fn follow(&mut self, server: SocketAddr) -> Ended {
-        self.other_cluster = None;
+        let (client, contact, servers) = (self.client.clone(), self.contact.clone(), self.servers.clone());
+        let interval = self.settings.behind_limit / 2;
+        tokio::select! {
+            ended = self.follow_stream(server) => ended,
+            others = servers_with_leader(server, interval, &client, &contact, &servers) => Ended::Leaderless(others),
+        }
+    }
+
+    async fn follow_stream(&mut self, server: SocketAddr) -> Ended {
+        self.decoder.begin();
         if !self.policy.copies_everything
             && let Some(ended) = self.follow_subscriptions(server).await
         {
@@ -204,7 +236,6 @@ impl Follow {
     async fn follow_everything(&mut self, server: SocketAddr) -> Ended {
         let is_resumable = !self.anew && !self.decoder.writer.state().is_partial();
         let resume = if is_resumable { self.decoder.index() } else { Index(0) };
-        self.decoder.begin();
         let mut stream = match self.open(server, resume).await {
             Ok(stream) => stream,
             Err(ended) => return ended,
@@ -242,35 +273,49 @@ impl Follow {
             datacenter: self.settings.datacenter.clone(),
             resume_index: resume.0,
             protocol_version: PROTOCOL_VERSION,
-            server_ids: self.cluster.ids(),
-            position: None,
+            server_ids: self.server_ids.ids(),
+            position: Some(self.decoder.writer.state().position().into()),
         }
     }
 
     /// Handles one message.
     fn take(&mut self, event: WatchEvent, server: &mut FollowedServer) -> Result<(), Ended> {
-        match self.decoder.take(event, self.other_cluster.is_some())? {
+        match self.decoder.take(event)? {
             AppliedMessage::Part => Ok(()),
             AppliedMessage::State => {
                 self.anew = false;
-                if let Some(cluster) = self.other_cluster.take() {
-                    self.switch_cluster(cluster);
-                }
+                self.remember_servers(server);
                 Ok(())
             }
             AppliedMessage::Heartbeat(heartbeat) => self.take_heartbeat(heartbeat, server),
         }
     }
 
-    /// Records that the view is now from the cluster with these Raft IDs.
-    pub(super) fn switch_cluster(&self, cluster: Vec<u64>) {
-        warn!("switched to the registry of a newly formed cluster");
-        self.cluster.set(cluster);
+    /// Records the servers of the followed cluster, once the view is from there.
+    pub(super) fn remember_servers(&self, server: &FollowedServer) {
+        if let Some(ids) = server.server_ids.as_ref().filter(|_| self.decoder.replacement.is_none()) {
+            self.server_ids.set(ids.clone());
+        }
     }
 
     /// Handles a heartbeat.
     pub(super) fn take_heartbeat(&mut self, heartbeat: Heartbeat, server: &mut FollowedServer) -> Result<(), Ended> {
-        self.note_cluster(&heartbeat.server_ids);
+        if !heartbeat.server_ids.is_empty() && server.server_ids.replace(heartbeat.server_ids.clone()).is_none() {
+            self.decoder.replacement = self.replacement(&heartbeat);
+        }
+        let has_diverged = matches!(self.decoder.replacement, Some(Replacement::Diverged | Replacement::NewCluster));
+        let (own, cluster) =
+            (self.settings.cluster.get(), decode_cluster(&heartbeat.cluster).map_err(Ended::undecodable)?);
+        // A new cluster has its ID a moment after its leader. Until then its servers refuse nobody.
+        let may_be_ours = cluster.is_none() && !(has_diverged && heartbeat.resumption() != Resumption::Unspecified);
+        if own.is_some() && own != cluster && !may_be_ours {
+            return Err(Ended::OtherCluster);
+        }
+        if has_diverged && !self.round.is_empty() {
+            return Err(Ended::OtherHistory);
+        }
+        self.remember_servers(server);
+        cluster.into_iter().filter(|_| own.is_none()).for_each(|cluster| self.settings.cluster.set(cluster));
         let (theirs, ours) = (Index(heartbeat.index), self.decoder.index());
         // Servers that do not say how many there are only send everything.
         let wants_everything = self.decoder.writer.is_whole_required()
@@ -279,8 +324,8 @@ impl Follow {
         if wants_everything != self.policy.copies_everything && theirs > Index(0) {
             return Err(Ended::Switched);
         }
-        // The index of another cluster is not comparable, and its state may take long to arrive.
-        if theirs >= ours || (self.other_cluster.is_some() && theirs > Index(0)) {
+        // The index of another history is not comparable, and its state may take long to arrive.
+        if theirs >= ours || (has_diverged && theirs > Index(0)) {
             self.contact.follow(server.address);
             server.behind_since = None;
             self.streams_behind = 0;
@@ -290,15 +335,15 @@ impl Follow {
         if since.elapsed() >= self.settings.behind_limit { Err(Ended::Behind(theirs)) } else { Ok(()) }
     }
 
-    fn note_cluster(&mut self, server_ids: &[u64]) {
-        if server_ids.is_empty() {
-            return;
-        }
-        let known = self.cluster.ids();
-        if known.is_empty() || server_ids.iter().any(|id| known.contains(id)) {
-            self.cluster.set(server_ids.to_vec());
-        } else {
-            self.other_cluster = Some(server_ids.to_vec());
+    /// How the state that follows the first heartbeat of a stream relates to the view.
+    fn replacement(&self, heartbeat: &Heartbeat) -> Option<Replacement> {
+        let known = self.server_ids.ids();
+        let is_new_cluster = !known.is_empty() && !heartbeat.server_ids.iter().any(|id| known.contains(id));
+        match heartbeat.resumption() {
+            Resumption::Unspecified | Resumption::Diverged if is_new_cluster => Some(Replacement::NewCluster),
+            Resumption::Unspecified | Resumption::Continued => None,
+            Resumption::Unverified => Some(Replacement::Unverified),
+            Resumption::Diverged => Some(Replacement::Diverged),
         }
     }
 
@@ -312,6 +357,7 @@ impl Follow {
     /// Starts a round with all servers in random order. `last` is tried last.
     fn begin_round(&mut self, last: Option<SocketAddr>) {
         self.round = self.servers.borrow_and_update().clone();
+        self.has_deferred = false;
         self.round.shuffle(&mut rand::rng());
         if let Some(position) = self.round.iter().position(|server| Some(*server) == last) {
             self.round.swap(0, position);
@@ -353,6 +399,33 @@ impl Follow {
                  serving its own state. To use theirs, stop this agent, delete last-good.state and \
                  last-used.state in its data directory, and start it again"
             );
+        }
+    }
+}
+
+/// Returns other servers that know a leader, while the followed one knows none: that one may be cut off from the majority, or
+/// the cluster may have been recovered without it.
+async fn servers_with_leader(
+    followed: SocketAddr,
+    interval: Duration,
+    client: &Client,
+    contact: &ServerContact,
+    servers: &watch::Receiver<Vec<SocketAddr>>,
+) -> Vec<SocketAddr> {
+    loop {
+        sleep(interval).await;
+        let Contact { known_leader, last } = contact.contact();
+        if known_leader || last < interval {
+            continue;
+        }
+        let others: Vec<SocketAddr> = servers.borrow().iter().copied().filter(|server| *server != followed).collect();
+        let ask = async |server: SocketAddr| {
+            let index = timeout(interval, client.barrier(&server.to_string(), Consistency::Leader)).await;
+            matches!(index, Ok(Ok(_) | Err(AskError::NotLeader { leader: Some(_) }))).then_some(server)
+        };
+        let with_leader: Vec<_> = join_all(others.into_iter().map(ask)).await.into_iter().flatten().collect();
+        if !with_leader.is_empty() {
+            return with_leader;
         }
     }
 }

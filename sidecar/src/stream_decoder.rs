@@ -3,7 +3,7 @@
 //! A whole state is buffered and replaces the view once it is complete. Changes are applied to a copy of the
 //! state (which costs a few reference counts), which is published once per message. Changes that the view
 //! already has are skipped. A gap is an error, after which the next stream must start with the whole state. The
-//! index of the view never decreases, whatever a server sends, unless the server belongs to another cluster.
+//! index of the view never decreases, whatever a server sends, unless the server has another history.
 
 use lictor_catalog::{
     model::Index,
@@ -14,6 +14,7 @@ use lictor_proto::{
     DecodeError, decode_change, decode_record,
     internal::{Changes, Heartbeat, Records, WatchEvent, watch_event::Event},
 };
+use tracing::warn;
 
 /// The most records accepted in one whole state. Far above the size of a real registry.
 const MAX_RECORDS: usize = 20_000_000;
@@ -59,19 +60,32 @@ pub enum AppliedMessage {
     Part,
 }
 
+/// Why the next whole state does not simply follow the view.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Replacement {
+    /// The server cannot tell whether it has the view's history.
+    Unverified,
+    /// The server has another history.
+    Diverged,
+    /// The server has another history, and none of the servers that the view came from.
+    NewCluster,
+}
+
 /// Applies the messages of successive streams.
 pub struct StreamDecoder {
     /// The writer of the view.
     pub writer: Writer,
     /// The whole state that is being received, and its number of records.
     loading: Option<(Loader, usize)>,
+    /// Set from the first heartbeat of a stream until its whole state has arrived.
+    pub replacement: Option<Replacement>,
 }
 
 impl StreamDecoder {
     /// Creates an absorber that updates the view of `writer`.
     #[must_use]
     pub fn new(writer: Writer) -> Self {
-        Self { writer, loading: None }
+        Self { writer, loading: None, replacement: None }
     }
 
     /// The index of the view.
@@ -82,20 +96,20 @@ impl StreamDecoder {
 
     /// Prepares for a new stream. Drops an incomplete state from the previous one.
     pub fn begin(&mut self) {
-        self.loading = None;
+        (self.loading, self.replacement) = (None, None);
     }
 
-    /// Applies a message. `of_another` states that it comes from another cluster than the view.
+    /// Applies a message.
     ///
     /// # Errors
     /// [`AbsorbError`]. The view is then unchanged.
-    pub fn take(&mut self, event: WatchEvent, of_another: bool) -> Result<AppliedMessage, AbsorbError> {
+    pub fn take(&mut self, event: WatchEvent) -> Result<AppliedMessage, AbsorbError> {
         match event.event {
             Some(Event::Heartbeat(heartbeat)) => return Ok(AppliedMessage::Heartbeat(heartbeat)),
             Some(Event::InitBegin(_)) => self.loading = Some((Loader::default(), 0)),
             Some(Event::Records(records)) => self.load(&records)?,
             Some(Event::InitDone(done)) => {
-                self.finish(Index(done.index), of_another)?;
+                self.finish(Index(done.index))?;
                 return Ok(AppliedMessage::State);
             }
             Some(Event::Changes(changes)) => self.absorb(&changes)?,
@@ -116,18 +130,28 @@ impl StreamDecoder {
         Ok(())
     }
 
-    fn finish(&mut self, index: Index, of_another: bool) -> Result<(), AbsorbError> {
+    fn finish(&mut self, index: Index) -> Result<(), AbsorbError> {
         let (loader, _) = self.loading.take().ok_or(AbsorbError::OutOfPlace("the end of a state"))?;
-        if of_another {
-            self.writer.begin_anew(loader.finish(index));
-            return Ok(());
-        }
         let had = self.index();
-        if index < had {
+        if index < had && self.replacement.is_none_or(|replacement| replacement == Replacement::Unverified) {
             return Err(AbsorbError::Older { had, found: index });
         }
-        self.writer.replace(loader.finish(index));
+        self.replace(loader.finish(index));
         Ok(())
+    }
+
+    /// Replaces the view by a state that shares nothing with it.
+    pub fn replace(&mut self, state: State) {
+        let (former, new) = (self.writer.state().position(), state.position());
+        match self.replacement.take() {
+            None => return self.writer.replace(state),
+            Some(Replacement::Unverified) => return self.writer.reload(state),
+            Some(Replacement::Diverged) => {
+                warn!(%former, %new, "switched to a registry with another history: the servers have lost changes");
+            }
+            Some(Replacement::NewCluster) => warn!("switched to the registry of a newly formed cluster"),
+        }
+        self.writer.begin_anew(state);
     }
 
     fn absorb(&mut self, changes: &Changes) -> Result<(), AbsorbError> {

@@ -118,7 +118,7 @@ fn open(server: &mut Server, absorber: &mut StreamDecoder, told_again: u64) {
 fn deliver(server: &mut Server, absorber: &mut StreamDecoder, count: usize) {
     for event in server.stream.iter_mut().flat_map(|stream| stream.drain(..count.min(stream.len()))) {
         let before = absorber.index();
-        absorber.take(WatchEvent { event: Some(event) }, false).unwrap();
+        absorber.take(WatchEvent { event: Some(event) }).unwrap();
         assert!(absorber.index() >= before, "the index went back from {before}");
     }
 }

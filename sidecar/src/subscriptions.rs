@@ -179,19 +179,19 @@ impl Follow {
         if event.index > 0 {
             let position = Position { epoch: decode_epoch(event.epoch), index: Index(event.index) };
             self.apply_parts(subscriptions, position, event.indexes.unwrap_or_default());
+            self.remember_servers(server);
         }
         Ok(())
     }
 
     fn apply_parts(&mut self, subscriptions: &mut SubscriptionState, position: Position, indexes: Indexes) {
         let parts = &subscriptions.take_parts();
-        let writer = &mut self.decoder.writer;
-        if let Some(cluster) = self.other_cluster.take() {
+        if self.decoder.replacement.is_some() {
             let mut state = State::default().restricted_to([]);
             state.absorb_parts(parts, position, indexes.into());
-            writer.begin_anew(state);
-            return self.switch_cluster(cluster);
+            return self.decoder.replace(state);
         }
+        let writer = &mut self.decoder.writer;
         let base = writer.state();
         if base.is_partial() {
             let mut state = State::clone(&base);

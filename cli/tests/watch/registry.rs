@@ -12,8 +12,8 @@ use std::{
 
 use async_trait::async_trait;
 use lictor_acl::Authority;
-use lictor_backend::{Consistency, ServersReport, forward::AskError};
-use lictor_base::{tasks::Tasks, time::Time};
+use lictor_backend::{Consistency, ServersReport, datacenters::Datacenters, forward::AskError};
+use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
 use lictor_catalog::{
     command::{Command, Outcome, Written},
     model::Index,
@@ -23,12 +23,14 @@ use lictor_catalog::{
 use lictor_http::Interface;
 use lictor_net::limits::Connections;
 use lictor_ports::ReservedPort;
+use lictor_proto::client::Client;
 use lictor_server::{
     archive::ArchiveService,
+    backend::{LocalServer, RemoteDatacenterClient, server_backend},
     consensus::Consensus,
     execute::Executor,
     fanout::Fanout,
-    grpc::{self, RegistryService, Watchers},
+    grpc::{self, RegistryService, ServerParts, Watchers},
     leader::sessions::SessionTimers,
 };
 use tokio::{net::TcpListener, sync::Semaphore};
@@ -113,7 +115,12 @@ impl Store {
             Arc::new(Authority::open(self.reader.clone())),
         );
         let (reader, fanout) = (self.reader.clone(), self.fanout.clone());
-        RegistryService::new(executor, None, Interface::default(), reader, fanout, "dc1", tasks)
+        let datacenters = Datacenters::new(None, RemoteDatacenterClient::new(Arc::default()), tasks);
+        let own = LocalServer { executor: executor.clone(), address: self.port.address.to_string(), datacenters };
+        let backend = Arc::new(server_backend(own, Client::new(), reader.clone(), tasks));
+        let (cluster, interface) = (OwnCluster::default(), Interface::default());
+        let parts = ServerParts { executor, backend, cluster, enrollment: None, interface, reader, fanout };
+        RegistryService::new(parts, "dc1", tasks)
     }
 
     /// Applies the log up to `index`, with one view swap and one publication for all changes.

@@ -8,7 +8,7 @@ use std::error::Error;
 use lictor_backend::forward::AskError;
 use tonic::{Code, ConnectError, Status};
 
-use crate::{DecodeError, internal};
+use crate::{DecodeError, internal, origin::OTHER_CLUSTER};
 
 impl From<internal::NotLeader> for AskError {
     fn from(hint: internal::NotLeader) -> Self {
@@ -63,7 +63,7 @@ pub(super) fn refused(status: Status) -> AskError {
     }
     match status.code() {
         // The statuses that a server returns before it executes anything.
-        Code::ResourceExhausted | Code::Unimplemented => AskError::Unsent(reason),
+        Code::ResourceExhausted | Code::Unimplemented | OTHER_CLUSTER => AskError::Unsent(reason),
         Code::InvalidArgument | Code::FailedPrecondition => AskError::Rejected(reason),
         Code::PermissionDenied => AskError::Denied(reason),
         code => AskError::Unknown(format!("{code:?}: {reason}")),

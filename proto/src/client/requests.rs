@@ -65,7 +65,7 @@ impl Client {
     /// # Errors
     /// [`AskError`].
     pub async fn barrier(&self, server: &str, consistency: Consistency) -> Result<Index, AskError> {
-        let request = BarrierRequest { consistency: internal::Consistency::from(consistency).into(), position: None };
+        let request = BarrierRequest { consistency: internal::Consistency::from(consistency).into() };
         let reply = self.registry(server)?.barrier(self.own(request)).await.map_err(refused)?;
         match reply.into_inner().reply {
             Some(barrier_reply::Reply::Index(index)) => Ok(Index(index)),

@@ -16,7 +16,6 @@ use super::{
 use crate::internal::{Command, WriteOutcome, WriteRequest, write_outcome};
 
 /// The server at the other end of a connection.
-#[derive(Debug)]
 pub(super) struct Server(pub ServerChannel);
 
 impl Recipient for Server {

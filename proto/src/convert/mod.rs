@@ -26,6 +26,7 @@ mod transaction;
 use bytes::Bytes;
 use lictor_catalog::{
     command::Command,
+    history::History,
     state::{Change, Record},
 };
 use prost::Message;
@@ -111,6 +112,20 @@ pub fn encode_record(record: &Record) -> Bytes {
 /// [`DecodeError`], also for a record from a later version.
 pub fn decode_record(bytes: &[u8]) -> Result<Record, DecodeError> {
     decode::<internal::Record>("Record", bytes)?.try_into()
+}
+
+/// Encodes a history for Raft's messages.
+#[must_use]
+pub fn encode_history(history: &History) -> Vec<u8> {
+    internal::History::from(history).encode_to_vec()
+}
+
+/// Decodes a history from [`encode_history`].
+///
+/// # Errors
+/// [`DecodeError`].
+pub fn decode_history(bytes: &[u8]) -> Result<History, DecodeError> {
+    decode::<internal::History>("History", bytes)?.try_into()
 }
 
 fn decode<M: Message + Default>(what: &'static str, bytes: &[u8]) -> Result<M, DecodeError> {

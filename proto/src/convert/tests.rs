@@ -9,7 +9,7 @@ use lictor_catalog::{
         CatalogRow, Deregistration, KeyCommand, KeyEntry, Operation, OperationError, OperationResult, Outcome,
         QueryCommand, Refusal, Registration, RestoreCommand, SessionCommand, Written,
     },
-    history::{Epoch, EpochCause, EpochId, History, Position},
+    history::{Epoch, EpochCause, EpochId, Position},
     model::{
         Autopilot, Behavior, Check, CheckDefinition, CheckId, ConsulRecord, Failover, FailoverTarget, Index, KeyValue,
         Mesh, MeshFields, Node, NodeCoordinate, Origin, PreparedQuery, SentEmpty, Service, ServiceAddress,

@@ -1793,9 +1793,6 @@ pub struct Unsent {
 pub struct BarrierRequest {
     #[prost(enumeration = "Consistency", tag = "1")]
     pub consistency: i32,
-    /// The position of the caller's view. The leader gives no index to a view of another history.
-    #[prost(message, optional, tag = "2")]
-    pub position: ::core::option::Option<Position>,
 }
 /// The index for a read.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2170,7 +2167,7 @@ pub struct Heartbeat {
     /// The cluster's ID, 16 bytes. Empty if it has none yet.
     #[prost(bytes = "bytes", tag = "8")]
     pub cluster: ::prost::bytes::Bytes,
-    /// How the stream began.
+    /// How the stream has begun.
     #[prost(enumeration = "Resumption", tag = "9")]
     pub resumption: i32,
 }

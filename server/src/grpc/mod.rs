@@ -7,10 +7,10 @@
 //!
 //! - `operator` contains the operators' requests, `enroll` issues certificates, and `fetch` splits responses.
 //! - `watch` is a stream with everything, `encoded_state` its initial state, and `subscribe` a stream of some services
-//!   and nodes, made of `encoded_parts`. `watchers` tracks which nodes hold a stream.
+//!   and nodes, made of `encoded_parts`. `resumption` decides where they begin. `watchers` tracks which nodes hold one.
 //! - [`listen`] opens the port for this service and Raft's, and [`serve`] serves it; `direct` separates Raft's
 //!   connections. With TLS, `peer_authorization` restricts which methods a connection may call. `access` checks
-//!   permissions.
+//!   permissions, and `same_history` the caller's cluster.
 
 mod access;
 mod direct;
@@ -20,6 +20,8 @@ mod enroll;
 mod fetch;
 mod operator;
 mod peer_authorization;
+mod resumption;
+mod same_history;
 mod subscribe;
 mod watch;
 mod watchers;
@@ -28,8 +30,8 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::StreamExt;
 use lictor_acl::Credential;
-use lictor_backend::{self as backend, Consistency, forward::AskError};
-use lictor_base::tasks::Tasks;
+use lictor_backend::{self as backend, Backend, Consistency, forward::AskError};
+use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_catalog::{
     command::{Command, Written},
     model::NodeName,
@@ -42,7 +44,7 @@ use lictor_net::{
 };
 use lictor_proto::{
     client::{MAX_MESSAGE_BYTES, PROTOCOL_VERSION},
-    connection,
+    connection, encode_cluster,
     internal::{
         self, BarrierReply, BarrierRequest, ChangeServersReply, ChangeServersRequest, Denied, EnrollReply,
         EnrollRequest, FetchRequest, NotLeader, Rejected, RenewReply, RenewRequest, RestoreArchivePiece,
@@ -64,7 +66,7 @@ use uuid::Uuid;
 use self::watchers::WatcherEntry;
 pub use self::{
     direct::DirectRaft, fetch::FetchStream, operator::ArchiveStream, peer_authorization::PeerAuthorization,
-    subscribe::SubscribeStream, watch::HEARTBEAT, watch::WatchStream, watchers::Watchers,
+    same_history::SameHistory, subscribe::SubscribeStream, watch::HEARTBEAT, watch::WatchStream, watchers::Watchers,
 };
 use crate::{enrollment::EnrollmentService, execute::Executor, fanout::Fanout};
 
@@ -99,8 +101,28 @@ pub struct RegistryService {
     inner: Arc<Inner>,
 }
 
+/// The parts of a server that its Registry service uses.
+pub struct ServerParts {
+    /// Executes requests.
+    pub executor: Arc<Executor>,
+    /// Reaches the leader.
+    pub backend: Arc<dyn Backend>,
+    /// The cluster's ID.
+    pub cluster: OwnCluster,
+    /// Issues the certificates of sidecars.
+    pub enrollment: Option<Arc<EnrollmentService>>,
+    /// Answers the HTTP requests that sidecars forward.
+    pub interface: Interface,
+    /// The view.
+    pub reader: Reader,
+    /// The changes of the view.
+    pub fanout: Arc<Fanout>,
+}
+
 struct Inner {
     executor: Arc<Executor>,
+    backend: Arc<dyn Backend>,
+    cluster: OwnCluster,
     enrollment: Option<Arc<EnrollmentService>>,
     interface: Interface,
     reader: Reader,
@@ -116,20 +138,14 @@ struct Inner {
 }
 
 impl RegistryService {
-    /// Creates the service for a server of `datacenter`, with its view (`reader`) and its changes (`fanout`). `interface`
-    /// answers the HTTP requests that sidecars forward, and `enrollment` issues their certificates.
+    /// Creates the service for a server of `datacenter`.
     #[must_use]
-    pub fn new(
-        executor: Arc<Executor>,
-        enrollment: Option<Arc<EnrollmentService>>,
-        interface: Interface,
-        reader: Reader,
-        fanout: Arc<Fanout>,
-        datacenter: &str,
-        tasks: &Tasks,
-    ) -> Self {
+    pub fn new(parts: ServerParts, datacenter: &str, tasks: &Tasks) -> Self {
+        let ServerParts { executor, backend, cluster, enrollment, interface, reader, fanout } = parts;
         let inner = Inner {
             executor,
+            backend,
+            cluster,
             enrollment,
             interface,
             reader,
@@ -154,9 +170,10 @@ impl RegistryService {
 
     /// The service for a tonic server.
     #[must_use]
-    pub fn into_server(self) -> RegistryServer<Self> {
-        let server = RegistryServer::new(self);
-        server.max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES)
+    pub fn into_server(self) -> SameHistory<RegistryServer<Self>> {
+        let inner = self.inner.clone();
+        let server = RegistryServer::new(self).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        SameHistory { service: server.max_encoding_message_size(MAX_MESSAGE_BYTES), inner }
     }
 }
 
@@ -306,7 +323,8 @@ impl Registry for RegistryService {
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<WatchStream>, Status> {
         let (shown, held) = self.inner.admit(&request, request.get_ref())?;
-        Ok(Response::new(watch::start(self.inner.clone(), request.into_inner(), shown, held)))
+        let beginning = self.inner.begin(request.get_ref()).await?;
+        Ok(Response::new(watch::start(self.inner.clone(), request.into_inner(), beginning, shown, held)))
     }
 
     async fn subscribe(
@@ -319,7 +337,8 @@ impl Registry for RegistryService {
         let begin = first.begin.clone().unwrap_or_default();
         let request = Request::from_parts(metadata, extensions, ());
         let (shown, held) = self.inner.admit(&request, &begin)?;
-        Ok(Response::new(subscribe::start(self.inner.clone(), &first, requests, shown, held)?))
+        let beginning = self.inner.begin(&begin).await?;
+        Ok(Response::new(subscribe::start(self.inner.clone(), first, beginning, requests, shown, held)?))
     }
 }
 
@@ -334,6 +353,9 @@ impl Inner {
         for (place, command) in commands.into_iter().enumerate() {
             let by = Credential::new(tokens.get(place).map_or("", String::as_str));
             outcomes.push(match Command::try_from(command) {
+                Ok(Command::Identify(_)) => {
+                    Some(Outcome::Rejected(rejected("only a leader creates the cluster's ID".into())))
+                }
                 Ok(command) => match self.executor.authority.authorize(&by, &command) {
                     Ok(()) => {
                         readable.push(command);
@@ -380,7 +402,7 @@ impl Inner {
         Ok(())
     }
 
-    fn heartbeat(&self) -> internal::Heartbeat {
+    fn heartbeat(&self, resumption: internal::Resumption) -> internal::Heartbeat {
         let leader = self.executor.consensus.leader();
         let contact = self.executor.consensus.last_contact().unwrap_or_default();
         internal::Heartbeat {
@@ -391,7 +413,8 @@ impl Inner {
             server_ids: self.executor.consensus.server_ids(),
             leader_contact_ms: u64::try_from(contact.as_millis()).unwrap_or(u64::MAX),
             instances: Some(self.reader.load().instance_count() as u64),
-            ..internal::Heartbeat::default()
+            cluster: encode_cluster(self.cluster.get()),
+            resumption: resumption.into(),
         }
     }
 }

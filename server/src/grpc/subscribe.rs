@@ -4,8 +4,8 @@
 //! heartbeats. For each changed topic, it sends the difference between the state that the subscriber has and the current
 //! one. So a subscriber that does not read costs nothing but its last state, and later gets all changes at once.
 //!
-//! A subscriber that returns names the indexes of its copies, and gets only the changed topics. If it is ahead of this
-//! server, it gets heartbeats until the server has caught up. If its copies are from another cluster, it gets everything.
+//! A subscriber that returns names the indexes of its copies, and gets only the changed topics. If its copies are of
+//! another history, it gets everything (`resumption`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,6 +37,7 @@ use tracing::{Instrument, debug, debug_span};
 
 use super::{
     Inner,
+    resumption::Beginning,
     watch::{Ended, HEARTBEAT, next_heartbeat, send},
     watchers::WatcherEntry,
 };
@@ -67,7 +68,8 @@ pub type SubscribeStream = ReceiverStream<Result<SubscribeEvent, Status>>;
 /// Starts a stream. `first` is the subscriber's first message.
 pub(super) fn start(
     inner: Arc<Inner>,
-    first: &SubscribeRequest,
+    mut first: SubscribeRequest,
+    beginning: Beginning,
     requests: Streaming<SubscribeRequest>,
     token: Option<Credential>,
     registration: WatcherEntry,
@@ -76,6 +78,10 @@ pub(super) fn start(
     let (stopping, tasks) = (inner.tasks.stopping(), inner.tasks.clone());
     let begin = first.begin.clone().unwrap_or_default();
     let span = debug_span!("subscriptions", node = begin.node, resume = begin.resume_index);
+    if !beginning.trusts_indexes() {
+        first.common_index = 0;
+        first.subscribe.iter_mut().for_each(|subscription| subscription.index = 0);
+    }
     let mut subscriber = Subscriber {
         token,
         requests,
@@ -86,8 +92,7 @@ pub(super) fn start(
         common_index: Index(first.common_index),
         prefixes: first.service_prefixes.iter().take(MAX_PREFIXES).cloned().collect(),
         incremental_nodes: first.incremental_nodes,
-        cluster: Some(begin.server_ids),
-        resume_index: Index(begin.resume_index),
+        beginning,
         sent: None,
         sent_index: Index(0),
         wanted_index: Index(0),
@@ -97,7 +102,7 @@ pub(super) fn start(
         inner,
     };
     [Topic::Queries, Topic::Access].into_iter().for_each(|topic| subscriber.tracker.add(topic));
-    subscriber.execute(first)?;
+    subscriber.execute(&first)?;
     let task = async move {
         let _counted = WATCH_STREAMS.hold();
         if let Some(Err(ended)) = stopping.run_until_cancelled(subscriber.run()).await {
@@ -130,10 +135,7 @@ struct Subscriber {
     prefixes: Vec<String>,
     /// Whether the subscriber can apply changes of a node. Earlier versions need the whole node each time.
     incremental_nodes: bool,
-    /// The Raft IDs of the cluster that the subscriber's copies came from, until they have been compared.
-    cluster: Option<Vec<u64>>,
-    /// The index of the subscriber's copies at the start of the stream. It never gets anything older.
-    resume_index: Index,
+    beginning: Beginning,
     /// The state from which the subscriber has all subscribed topics.
     sent: Option<Arc<State>>,
     /// The last index in a message; 0 before the first one.
@@ -205,26 +207,10 @@ impl Subscriber {
         Ok(())
     }
 
-    /// Whether this server has everything that the subscriber has. Forgets the indexes of copies from another cluster.
-    fn has_caught_up(&mut self, state: &State) -> bool {
-        if let Some(theirs) = &self.cluster {
-            let ours = self.inner.executor.consensus.server_ids();
-            if ours.is_empty() {
-                return false;
-            }
-            if !ours.iter().any(|id| theirs.contains(id)) {
-                (self.resume_index, self.common_index) = (Index(0), Index(0));
-                self.added.values_mut().for_each(|index| *index = Index(0));
-            }
-            self.cluster = None;
-        }
-        state.index() > Index(0) && state.index() >= self.resume_index
-    }
-
     /// Sends the changes since the last call, and a heartbeat if it is due, or soon due and there are changes.
     async fn send_changes(&mut self, has_changes: bool) -> Result<(), Ended> {
         let (state, now) = (self.inner.reader.base(), Instant::now());
-        let has_caught_up = self.has_caught_up(&state);
+        let has_caught_up = state.index() > Index(0) && state.index() >= self.beginning.floor;
         let mut event = SubscribeEvent::default();
         let advance = if has_changes { HEARTBEAT_ADVANCE } else { Duration::ZERO };
         if now + advance >= self.heartbeat_at || (has_caught_up && self.sent.is_none()) {
@@ -251,7 +237,7 @@ impl Subscriber {
         if let Some(token) = &self.token {
             self.inner.executor.authority.authorize_node(token, &self.node)?;
         }
-        let heartbeat = self.inner.heartbeat();
+        let heartbeat = self.inner.heartbeat(self.beginning.resumption);
         self.heartbeat_at = next_heartbeat(if heartbeat.known_leader { QUIET_HEARTBEAT } else { HEARTBEAT });
         Ok(heartbeat)
     }

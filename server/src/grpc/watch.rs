@@ -9,9 +9,7 @@
 //! been evicted when it reads again, it receives the whole state. A stream that accepts nothing for [`STALL_LIMIT`]
 //! ends. Heartbeats are sent every [`HEARTBEAT`], also between other messages, so a silent stream is a dead one.
 //!
-//! If the watcher is ahead of this server, the stream waits until the server has caught up and
-//! never sends older data. If the watcher's state is from another cluster, because this one was
-//! wiped and formed again, its index is meaningless here and it receives the whole state.
+//! A stream never sends older data than the watcher has, unless that belongs to another history (`resumption`).
 
 use std::{
     pin::Pin,
@@ -23,7 +21,9 @@ use std::{
 use futures_util::{Stream, StreamExt};
 use lictor_acl::{Credential, Denial};
 use lictor_catalog::model::Index;
-use lictor_proto::internal::{Changes, InitBegin, InitDone, Records, WatchEvent, WatchRequest, watch_event::Event};
+use lictor_proto::internal::{
+    Changes, InitBegin, InitDone, Records, Resumption, WatchEvent, WatchRequest, watch_event::Event,
+};
 use lictor_telemetry::metrics::WATCH_STREAMS;
 use tokio::{
     sync::mpsc,
@@ -33,7 +33,7 @@ use tokio_stream::wrappers::WatchStream as News;
 use tonic::Status;
 use tracing::{Instrument, debug, debug_span};
 
-use super::{Inner, watchers::WatcherEntry};
+use super::{Inner, resumption::Beginning, watchers::WatcherEntry};
 use crate::fanout::ChangesAfter;
 
 /// The time between two heartbeats.
@@ -63,16 +63,11 @@ pub struct WatchStream {
     messages: mpsc::Receiver<Event>,
     /// Requests a whole state with at least this index from the second task.
     wants: mpsc::Sender<Index>,
-    /// Notifications of new changes, with the newest index.
+    /// Notifications of new changes.
     news: News<Index>,
-    newest: Index,
     /// The index up to which the watcher has everything. `None` while a whole state is being sent.
     cursor: Option<Index>,
-    /// The Raft IDs of the servers that the watcher's state came from.
-    cluster: Vec<u64>,
-    /// Whether the cursor is known to be an index of this cluster.
-    resumed: bool,
-    /// Whether the first heartbeat, which identifies the cluster, has been sent.
+    /// Whether the first heartbeat, which says how the stream begins, has been sent.
     has_begun: bool,
 }
 
@@ -90,7 +85,6 @@ impl Stream for WatchStream {
         self.has_begun = true;
         if let Some(Event::InitDone(done)) = &event {
             self.cursor = Some(Index(done.index));
-            self.resumed = true;
         }
         Poll::Ready(event.map(|event| Ok(WatchEvent { event: Some(event) })))
     }
@@ -104,15 +98,8 @@ impl WatchStream {
         loop {
             let Some(cursor) = self.cursor else { return Poll::Pending };
             // Read the notifications before the ring, so that a later change wakes this task again.
-            while let Poll::Ready(Some(newest)) = self.news.poll_next_unpin(context) {
-                self.newest = newest;
-            }
-            let after = match self.resume(cursor) {
-                Some(true) => self.inner.fanout.after(cursor),
-                Some(false) => ChangesAfter::TooOld { floor: Index(0) },
-                None => ChangesAfter::Nothing,
-            };
-            match after {
+            while let Poll::Ready(Some(_)) = self.news.poll_next_unpin(context) {}
+            match self.inner.fanout.after(cursor) {
                 ChangesAfter::Changes { encoded, last } => {
                     self.cursor = Some(last);
                     return Poll::Ready(Event::Changes(Changes { changes: encoded }));
@@ -127,25 +114,13 @@ impl WatchStream {
             }
         }
     }
-
-    /// Whether the watcher can resume from its state. `None` while this server lags behind and cannot know.
-    fn resume(&mut self, cursor: Index) -> Option<bool> {
-        if !self.resumed {
-            let servers = self.inner.executor.consensus.server_ids();
-            let same = servers.iter().any(|id| self.cluster.contains(id));
-            if self.newest < cursor && (same || servers.is_empty()) {
-                return None;
-            }
-            self.resumed = same;
-        }
-        Some(self.resumed)
-    }
 }
 
 /// Starts a watch stream and its second task.
 pub(super) fn start(
     inner: Arc<Inner>,
     request: WatchRequest,
+    beginning: Beginning,
     shown: Option<Credential>,
     held: WatcherEntry,
 ) -> WatchStream {
@@ -153,13 +128,13 @@ pub(super) fn start(
     let (wants, wanted) = mpsc::channel(1);
     let (stopping, tasks) = (inner.tasks.stopping(), inner.tasks.clone());
     let span = debug_span!("watch", node = request.node, resume = request.resume_index);
-    let cursor = Some(Index(request.resume_index)).filter(|index| *index > Index(0));
+    let cursor = Some(Index(request.resume_index)).filter(|index| *index > Index(0) && beginning.trusts_indexes());
     if cursor.is_none() {
         // The empty channel has room for one request.
-        let _ = wants.try_send(Index(0));
+        let _ = wants.try_send(beginning.floor);
     }
-    let beside =
-        HeartbeatTask { inner: inner.clone(), node: request.node.clone(), shown, sender, wanted, beat: Instant::now() };
+    let (node, resumption, beat) = (request.node, beginning.resumption, Instant::now());
+    let beside = HeartbeatTask { inner: inner.clone(), node, shown, resumption, sender, wanted, beat };
     let life = async move {
         let _counted = WATCH_STREAMS.hold();
         if let Some(Err(ended)) = stopping.run_until_cancelled(beside.run()).await {
@@ -169,9 +144,7 @@ pub(super) fn start(
     };
     tasks.spawn_short(life.instrument(span));
     let news = News::new(inner.fanout.newest());
-    let cluster = request.server_ids;
-    let (newest, resumed, has_begun) = (Index(0), false, false);
-    WatchStream { inner, messages, wants, news, newest, cursor, cluster, resumed, has_begun }
+    WatchStream { inner, messages, wants, news, cursor, has_begun: false }
 }
 
 /// Why a watch stream ended.
@@ -201,6 +174,7 @@ struct HeartbeatTask {
     /// The watcher's node, and its token if it was admitted by one.
     node: String,
     shown: Option<Credential>,
+    resumption: Resumption,
     sender: mpsc::Sender<Event>,
     /// Requests for a whole state with at least this index.
     wanted: mpsc::Receiver<Index>,
@@ -259,7 +233,7 @@ impl HeartbeatTask {
         if let Some(shown) = &self.shown {
             self.inner.executor.authority.authorize_node(shown, &self.node)?;
         }
-        self.send(Event::Heartbeat(self.inner.heartbeat())).await?;
+        self.send(Event::Heartbeat(self.inner.heartbeat(self.resumption))).await?;
         self.beat = next_heartbeat(HEARTBEAT);
         Ok(())
     }

@@ -21,7 +21,10 @@ use std::{
 };
 
 use lictor_base::durable_files;
-use lictor_gossip::{Member, MemberStatus, tags};
+use lictor_gossip::{
+    Member, MemberStatus,
+    tags::{self, FORMED},
+};
 use serde::{Deserialize, Serialize};
 
 use crate::raft::ServerAddress;
@@ -32,8 +35,6 @@ pub const RAFT_ID: &str = "_raft_id";
 pub const EXPECT: &str = "expect";
 /// The tag with the digest of the agreed set. Kept after the cluster has been formed.
 pub const AGREED: &str = "_agreed";
-/// The tag that marks a member of a cluster.
-pub const FORMED: &str = "_formed";
 
 /// The most candidates among which [`proposed`] searches for a set: 65,536 subsets, which takes milliseconds.
 const CANDIDATES_MAX: usize = 16;

@@ -7,6 +7,8 @@
 
 pub mod access;
 pub mod formation;
+mod identity;
+pub mod leaving;
 pub mod reaper;
 pub mod reconcile;
 pub mod replication;
@@ -19,12 +21,14 @@ pub mod watch_streams;
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
     path::PathBuf,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use futures_util::{StreamExt, stream};
+use lictor_acl::Authority;
 use lictor_backend::Consistency;
-use lictor_base::{tasks::Tasks, time::Time};
+use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
 use lictor_catalog::{
     command::{Command, Outcome},
     model::{Autopilot, Index, Key, NodeName},
@@ -33,6 +37,7 @@ use lictor_catalog::{
 use lictor_config::Acl;
 use lictor_gossip::{Member, MemberStatus, Pool, tags};
 use lictor_http::json::operator::HealthRow;
+use lictor_proto::client::Client;
 use lictor_telemetry::metrics::consul::{AUTOPILOT_HEALTHY, FAILURE_TOLERANCE, RECONCILE};
 use tokio::{
     sync::watch,
@@ -76,8 +81,14 @@ pub struct Duties {
     pub tags: BTreeMap<String, String>,
     /// The LAN pool.
     pub pool: Pool,
+    /// The cluster's ID.
+    pub cluster: OwnCluster,
     /// The Raft node.
     pub raft: RaftNode,
+    /// Asks other servers for their cluster.
+    pub client: Client,
+    /// Has the token for that.
+    pub authority: Arc<Authority>,
     /// The view.
     pub reader: Reader,
     /// Confirms that nodes are alive by their watch streams.
@@ -182,7 +193,7 @@ impl Run {
         let mut tags = self.duties.tags.clone();
         tags.insert(formation::RAFT_ID.into(), format!("{:016x}", self.duties.raft_id));
         if self.formed {
-            tags.insert(formation::FORMED.into(), "1".into());
+            tags.insert(tags::FORMED.into(), "1".into());
         } else {
             tags.insert(formation::EXPECT.into(), self.duties.expect.to_string());
         }
@@ -266,7 +277,9 @@ impl Run {
         // The first pass may make further commands possible, for example by freeing a name for another node.
         for _ in 0..2 {
             let state = duties.reader.base();
-            let mut commands = reconcile::commands(&members, &state, &duties.datacenter, &lost, &may_fail);
+            let mut commands =
+                Vec::from_iter(identity::command(&state, duties.cluster.get(), &duties.raft.servers(), &members));
+            commands.extend(reconcile::commands(&members, &state, &duties.datacenter, &lost, &may_fail));
             commands.extend(reconcile::forget(&lost, &state, Time::now(), duties.forget_after));
             commands.extend(reaper::commands(&state, Time::now()));
             commands.extend(access::commands(&state, &duties.acl, duties.issues_certificates, Time::now()));
@@ -324,8 +337,11 @@ impl Run {
         }
     }
 
-    /// Adds new servers, updates the addresses of moved ones and removes those that have left.
+    /// Adds new servers, updates the addresses and names of moved ones and removes those that have left.
     async fn sync_servers(&self, members: &[Member]) {
+        if let Ok(Err(error)) = timeout(SERVER_CHANGE, self.duties.raft.complete_change()).await {
+            tracing::debug!(%error, "change to the set of servers still in progress");
+        }
         for member in members {
             let Ok(changed) = timeout(SERVER_CHANGE, self.sync_server(member)).await else {
                 tracing::debug!(server = %member.name, "change to the set of servers still in progress");
@@ -352,6 +368,10 @@ impl Run {
         let address = formation::address(member, rpc);
         match (member.status, known) {
             (MemberStatus::Alive, None) => {
+                let (ours, by) = ((duties.cluster.get(), &present[..]), duties.authority.own_credential());
+                if !identity::may_add((member, &address.rpc), ours, &duties.client, &by).await {
+                    return Ok(false);
+                }
                 for former in previous_identities(&present, &address, id) {
                     duties.raft.remove_server(former).await?;
                 }
@@ -359,7 +379,7 @@ impl Run {
             }
             // Its promotion was interrupted by a timeout or a change of leader.
             (MemberStatus::Alive, Some(known)) if !known.voter => duties.raft.add_server(id, address, true).await?,
-            (MemberStatus::Alive, Some(known)) if known.address.rpc != address.rpc => {
+            (MemberStatus::Alive, Some(known)) if known.address != address => {
                 duties.raft.update_server(id, address).await?;
             }
             (MemberStatus::Left, Some(_)) if id != duties.raft_id => duties.raft.remove_server(id).await?,

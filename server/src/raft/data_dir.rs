@@ -1,10 +1,9 @@
 //! The data directory of a server: its identity, its format and its lock.
 //!
-//! A directory belongs to one node in one datacenter and is used by one process at a time. A server
-//! refuses the directory of another node and overwrites nothing: with an old log under a new name it could
-//! cast votes that violate Raft's safety. The Raft ID is random and created together with the directory,
+//! A directory belongs to one node in one datacenter and is used by one process at a time. The node's ID identifies it, so
+//! a server may start under another name. The Raft ID is random and created together with the directory,
 //! so a server whose directory was wiped rejoins as a new member and cannot vote twice under its old ID.
-//! The identity is in `server.json`; the log and the state are in `raft/` (see `log` and `store`). A directory in the
+//! The identity is in `server.json`, and the node's ID also in `node-id`; the log and the state are in `raft/` (see `log` and `store`). A directory in the
 //! former format is converted when it is opened (see `migration`).
 
 use std::{
@@ -13,13 +12,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use lictor_base::durable_files;
+use lictor_base::{cluster::ClusterId, durable_files};
 use lictor_catalog::model::NodeName;
+use lictor_node::node_id::{self, NodeIdError};
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use uuid::Uuid;
 
 use super::{
+    admission::CLUSTER_FILE,
     fail_point::FailPoint,
     migration::{self, FORMER_FORMAT, MigrationError},
 };
@@ -33,14 +34,15 @@ const LOCK: &str = "lock";
 /// Entries that a directory without an identity may contain: leftovers of an interrupted start,
 /// `lost+found`, and the files of a sidecar that is now started as a server, whose gossip keys
 /// and registrations remain valid. (`server.new` is the former name of `server.json.new`.)
-const HARMLESS: [&str; 9] = [
+const HARMLESS: [&str; 10] = [
     LOCK,
     "server.json.new",
     "server.new",
     "lost+found",
     "gossip",
     "registrations.journal",
-    "node-id",
+    node_id::FILE,
+    "cluster-id",
     "last-good.state",
     "last-used.state",
 ];
@@ -63,7 +65,7 @@ pub struct Identity {
 /// The identity of the server that opens a directory.
 #[derive(Clone, Debug)]
 pub struct Owner {
-    /// The configured node ID. A new directory gets a random one if this is `None`.
+    /// The configured node ID. If this is `None`, a new directory gets the one in its file `node-id`, or a random one.
     pub node_id: Option<Uuid>,
     /// The node's name.
     pub name: NodeName,
@@ -88,10 +90,25 @@ pub enum DataDirError {
         path = .0.display()
     )]
     InUse(PathBuf),
-    /// The directory belongs to another server or has another format.
+    /// The directory has a format that this version does not read.
     #[error(
-        "{path}: {what} is {found:?}, but this server's is {wanted:?}; set another -data-dir, or empty this one if \
-         nothing in it is needed",
+        "{path}: format is \"{found}\", but this server's is \"{FORMAT}\"; use the version of Lictor that wrote it, or set \
+         another -data-dir",
+        path = path.display()
+    )]
+    Format {
+        /// The identity file.
+        path: PathBuf,
+        /// Its format.
+        found: u64,
+    },
+    /// The file `node-id` cannot be used.
+    #[error(transparent)]
+    NodeId(#[from] NodeIdError),
+    /// The directory belongs to another server.
+    #[error(
+        "{path}: {what} is {found:?}, but this server's is {wanted:?}; start with that value to keep the data, or set \
+         another -data-dir",
         path = path.display()
     )]
     NotOurs {
@@ -169,7 +186,7 @@ impl DataDir {
         durable_files::sync_directory(path).map_err(|reason| io_error(path, reason))?;
         let mut identity = match fs::read(&file) {
             Ok(bytes) => check(&file, &bytes, owner)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => create(&file, owner)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => create(path, &file, owner)?,
             Err(reason) => return Err(io_error(&file, reason)),
         };
         let raft = path.join(RAFT);
@@ -180,6 +197,15 @@ impl DataDir {
             FailPoint::FormatChanged.pass();
         }
         migration::clean(&raft)?;
+        if identity.name != owner.name {
+            tracing::info!(former = %identity.name, "this server has another name than at its last start");
+            identity.name = owner.name.clone();
+            write(&file, &identity)?;
+        }
+        // The other servers know this one by the ID in its identity, whatever the file says.
+        if node_id::load(path).ok().flatten() != Some(identity.node_id) {
+            node_id::save(path, identity.node_id)?;
+        }
         Ok(Self { path: path.to_owned(), identity, _lock: lock })
     }
 
@@ -187,6 +213,17 @@ impl DataDir {
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// The ID of the cluster that the server has joined; `None` before it has learned one.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn cluster(&self) -> Result<Option<ClusterId>, DataDirError> {
+        let file = self.path.join(RAFT).join(CLUSTER_FILE);
+        let remedy =
+            |error: io::Error| io::Error::other(format!("{error}; remove the file, and the server restores it"));
+        ClusterId::load(&file).map_err(|error| io_error(&file, remedy(error)))
     }
 
     /// The identity of the server that owns the directory.
@@ -227,10 +264,11 @@ fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
     Ok(())
 }
 
-fn create(file: &Path, owner: &Owner) -> Result<Identity, DataDirError> {
+fn create(path: &Path, file: &Path, owner: &Owner) -> Result<Identity, DataDirError> {
+    let node_id = if owner.node_id.is_some() { owner.node_id } else { node_id::load(path)? };
     let identity = Identity {
         format: FORMAT,
-        node_id: owner.node_id.unwrap_or_else(Uuid::new_v4),
+        node_id: node_id.unwrap_or_else(Uuid::new_v4),
         name: owner.name.clone(),
         datacenter: owner.datacenter.clone(),
         raft_id: new_raft_id(),
@@ -253,14 +291,11 @@ fn check(file: &Path, bytes: &[u8], owner: &Owner) -> Result<Identity, DataDirEr
     let json: serde_json::Value = serde_json::from_slice(bytes).map_err(unreadable)?;
     let format = json.get("format").and_then(serde_json::Value::as_u64);
     if let Some(format) = format.filter(|format| ![FORMER_FORMAT, FORMAT].map(u64::from).contains(format)) {
-        return Err(differs("format", format.to_string(), FORMAT.to_string()));
+        return Err(DataDirError::Format { path: file.into(), found: format });
     }
     let found: Identity = serde_json::from_value(json).map_err(unreadable)?;
     if found.datacenter != owner.datacenter {
         return Err(differs("datacenter", found.datacenter.into(), owner.datacenter.clone().into()));
-    }
-    if found.name.key() != owner.name.key() {
-        return Err(differs("name", found.name.to_string(), owner.name.to_string()));
     }
     match owner.node_id.filter(|id| *id != found.node_id) {
         Some(wanted) => Err(differs("node_id", found.node_id.to_string(), wanted.to_string())),
@@ -316,7 +351,6 @@ mod tests {
     #[test]
     fn the_directory_of_another_is_refused_and_left_alone() {
         let cases = [
-            ("name", Owner { name: "two".into(), ..owner() }),
             ("datacenter", Owner { datacenter: "dc2".into(), ..owner() }),
             ("node_id", Owner { node_id: Some(Uuid::from_u128(7)), ..owner() }),
         ];
@@ -327,6 +361,27 @@ mod tests {
             assert!(error.contains("server.json") && error.contains(field) && error.contains("-data-dir"), "{error}");
         }
         assert_eq!(*DataDir::open(dir.path(), &owner()).unwrap().identity(), identity);
+    }
+
+    #[test]
+    fn a_renamed_server_keeps_its_ids() {
+        let dir = tempfile::tempdir().unwrap();
+        let first = DataDir::open(dir.path(), &owner()).unwrap().identity().clone();
+        let renamed = DataDir::open(dir.path(), &Owner { name: "two".into(), ..owner() }).unwrap().identity().clone();
+        assert_eq!(renamed, Identity { name: "two".into(), ..first });
+    }
+
+    #[test]
+    fn the_file_node_id_sets_the_first_id_and_shows_it_afterwards() {
+        let (dir, id) = (tempfile::tempdir().unwrap(), Uuid::new_v4());
+        let (file, owner) = (dir.path().join("node-id"), Owner { node_id: None, ..owner() });
+        fs::write(&file, "mine").unwrap();
+        assert!(DataDir::open(dir.path(), &owner).unwrap_err().to_string().contains("\"mine\" is not a node ID"));
+        for content in [format!("{id}\n"), Uuid::new_v4().to_string(), String::new()] {
+            fs::write(&file, content).unwrap();
+            assert_eq!(DataDir::open(dir.path(), &owner).unwrap().identity().node_id, id);
+            assert_eq!(node_id::load(dir.path()).unwrap(), Some(id));
+        }
     }
 
     #[test]
@@ -356,7 +411,7 @@ mod tests {
     fn the_directory_of_something_else_is_refused_and_left_alone() {
         let dir = tempfile::tempdir().unwrap();
         for harmless in HARMLESS {
-            fs::write(dir.path().join(harmless), "").unwrap();
+            fs::write(dir.path().join(harmless), Uuid::new_v4().to_string()).unwrap();
         }
         let other = tempfile::tempdir().unwrap();
         fs::write(other.path().join("letter.txt"), "").unwrap();

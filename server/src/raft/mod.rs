@@ -17,6 +17,7 @@
 //! | `store` | the state on disk, which follows the state machine |
 //! | `snapshot` | the state as it is sent to another server |
 //! | `network` | client and server side of Raft's RPCs, on the port that sidecars use, too |
+//! | `admission` | refuses servers of another cluster or history, and candidates that lack committed entries |
 //! | `former_lease` | rejects votes that would break a read lease granted before a restart |
 //! | `data_dir` | identity, format and lock of the data directory |
 //! | `migration` | moves the data of the former format over |
@@ -27,6 +28,7 @@
 //! Invariants: a storage error ends the process (`Tasks::fail`) and is never only logged. A Raft ID is created with its
 //! data directory and not reused after the directory was wiped. An acknowledged write is on the disks of a majority.
 
+mod admission;
 mod command_metrics;
 pub mod data_dir;
 mod environment;

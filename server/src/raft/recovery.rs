@@ -2,13 +2,13 @@
 //! server continues with them.
 //!
 //! The list is `raft/peers.json` in the data directory, read once at startup before Raft runs. Recovery
-//! appends one membership entry to the log, as a leader of a later term would have written it. It
+//! appends one membership entry to the log, as the next leader would have written it. It
 //! truncates nothing and declares nothing committed, so acknowledged writes are kept. If several servers
 //! remain, each with this file, Raft's own rules choose between their logs: the longest log wins and the
 //! others follow it. The servers keep the Raft IDs that the log knows; old data never gets a new ID.
 //!
-//! The file is renamed to `peers.json.done` once the entry is durable. A server left out must never start again with
-//! its old data: its vote still counts in the old membership.
+//! The file is renamed to `peers.json.done` once the entry is durable. A server left out should never start again with
+//! its old data: its vote still counts in the old membership. If its log has diverged, the others refuse it (`admission`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -71,9 +71,11 @@ pub(super) async fn recover(
     };
     let members = members(&peers, raft_id, &present).map_err(failed)?;
     let voted = log.vote().map_or(0, |vote| vote.leader_id.term);
-    let term = voted.max(last.leader_id.term) + 1;
-    let entry = Entry::new_membership(LogId::new(LeaderId::new_committed(term, raft_id), last.index + 1), members);
-    let vote = Vote::new(term, raft_id);
+    // Raft compares logs by the leader of their last entry first. The next leader in that order keeps the ranks of the
+    // remaining servers, whereas their own IDs or votes could let a short log win.
+    let leader = LeaderId::new_committed(last.leader_id.term, last.leader_id.node_id.saturating_add(1));
+    let entry = Entry::new_membership(LogId::new(leader, last.index + 1), members);
+    let vote = Vote::new(voted.max(last.leader_id.term) + 1, raft_id);
     log.force(last, vote, entry).await.map_err(|error| failed(error.to_string()))?;
     durable_files::rename(&path, &dir.join(DONE)).map_err(|error| {
         failed(format!("the recovery succeeded, but the file cannot be renamed to {DONE}: {error}"))
@@ -97,7 +99,8 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
 
 fn parse(text: &[u8]) -> Result<Vec<Peer>, String> {
     let form = r#"a list such as [{"id": "NODE-ID", "address": "IP:PORT", "non_voter": false}]"#;
-    let peers: Vec<Peer> = serde_json::from_slice(text).map_err(|error| format!("{error}; expected {form}"))?;
+    let peers: Vec<Peer> = serde_json::from_slice(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text))
+        .map_err(|error| format!("{error}; expected {form}"))?;
     if peers.is_empty() {
         return Err(format!("it lists no server; expected {form}"));
     }

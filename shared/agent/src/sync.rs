@@ -25,7 +25,7 @@ use std::{
 };
 
 use lictor_acl::Credential;
-use lictor_backend::{BackendError, Consistency};
+use lictor_backend::{BackendError, Consistency, forward::REACH_LIMIT};
 use lictor_base::{insertion::CollectByInsertion, time::Time};
 use lictor_catalog::{
     command::{Command, Deregistration, Outcome, Refusal, Written},
@@ -35,7 +35,7 @@ use lictor_catalog::{
 use lictor_telemetry::metrics::UNSENT_GROUPS;
 use tokio::{
     task::{JoinError, JoinSet},
-    time::Instant,
+    time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -87,6 +87,8 @@ struct Sync {
     floor: Index,
     /// The index of the view at the last pass.
     seen: Index,
+    /// How often the view had been replaced at the last pass.
+    replacements: u64,
     next_pass: Instant,
     adopted: bool,
     /// Whether a leader was known at the last pass.
@@ -122,6 +124,7 @@ enum WriteError {
 impl Sync {
     fn new(agent: Agent) -> Self {
         Self {
+            replacements: agent.inner.reader.base().replacements(),
             agent,
             pending: BTreeSet::new(),
             flying: BTreeMap::new(),
@@ -183,9 +186,9 @@ impl Sync {
         let inner = self.agent.inner.clone();
         let base = inner.reader.base();
         let now = Instant::now();
-        if base.index() < self.seen {
-            // The view is of another registry, so the old index has no meaning.
-            self.floor = Index(0);
+        if std::mem::replace(&mut self.replacements, base.replacements()) != base.replacements() {
+            // The registry may have lost this agent's writes, and their indexes mean nothing in it.
+            (self.floor, self.next_pass, self.show_due) = (Index(0), now, true);
         }
         self.show_due |= base.index() != self.seen;
         self.seen = base.index();
@@ -409,7 +412,9 @@ fn wait_for_current_view(agent: &Agent) -> impl Future<Output = ()> + use<> {
     async move {
         for tries in 1_u32.. {
             match inner.backend.barrier(Consistency::Leader).await {
-                Ok(index) => return inner.reader.reach(index).await,
+                Ok(index) if timeout(REACH_LIMIT, inner.reader.reach(index)).await.is_ok() => return,
+                // The view may now have another history, which does not reach the index.
+                Ok(_) => continue,
                 Err(error) => tracing::debug!(%error, "cannot read this node's registrations yet"),
             }
             tokio::time::sleep(wait_after(tries, OUTAGE_WAIT_MAX)).await;

@@ -142,7 +142,8 @@ impl History {
     #[must_use]
     pub fn continuity(&self, position: Position) -> Continuity {
         if position.index > self.index {
-            return Continuity::Ahead;
+            let has_ended = self.epochs.iter().rev().skip(1).any(|epoch| Some(epoch.id) == position.epoch);
+            return if has_ended { Continuity::Diverged } else { Continuity::Ahead };
         }
         let epoch = self.epochs.iter().rev().find(|epoch| epoch.start <= position.index);
         match epoch.zip(position.epoch) {
@@ -157,14 +158,6 @@ impl History {
     #[must_use]
     pub fn diverges_from(&self, other: &Self) -> bool {
         [self.continuity(other.position()), other.continuity(self.position())].contains(&Continuity::Diverged)
-    }
-
-    /// Whether this history has a recovery at or after the point where `other` has diverged from it.
-    #[must_use]
-    pub fn has_recovery_without(&self, other: &Self) -> bool {
-        let Some(oldest) = other.epochs.first() else { return false };
-        let recoveries = self.epochs.iter().filter(|epoch| epoch.cause == EpochCause::Recovery);
-        recoveries.filter(|recovery| recovery.start >= oldest.start).any(|recovery| !other.epochs.contains(recovery))
     }
 
     /// Appends an epoch. It replaces one with the same start, which has no entries.
@@ -206,7 +199,8 @@ mod tests {
             (Some(1), 30, Diverged),
             (Some(7), 25, Diverged),
             (Some(7), 12, Diverged),
-            (Some(1), 31, Ahead),
+            (Some(1), 31, Diverged),
+            (Some(7), 31, Ahead),
             (Some(2), 31, Ahead),
             (None, 31, Ahead),
             (None, 25, Unknown),
@@ -232,16 +226,6 @@ mod tests {
         ] {
             assert_eq!([one.diverges_from(other), other.diverges_from(one)], [diverge; 2], "{one:?} {other:?}");
         }
-    }
-
-    #[test]
-    fn a_recovery_counts_only_where_the_other_history_would_show_it() {
-        let mut recovered = history(&[(1, 1)], 60);
-        recovered.begin(Epoch { id: id(2), start: Index(51), cause: EpochCause::Recovery });
-        let excluded = history(&[(1, 1), (3, 70)], 100);
-        assert!(recovered.has_recovery_without(&excluded) && !excluded.has_recovery_without(&recovered));
-        assert!(!recovered.has_recovery_without(&recovered));
-        assert!(!recovered.has_recovery_without(&history(&[(9, 55)], 100)));
     }
 
     #[test]

@@ -12,7 +12,7 @@
 //! **Indexes.** The index of a topic in the shown state never decreases, and it grows whenever a response about the
 //! topic changes, whatever happens on the servers, this node and the network (`catalog::minimum_index`). So a response
 //! may be cached while the indexes of its topics stay the same. [`State::index`] is the index of the base. It decreases
-//! only when a new cluster has been formed ([`Writer::begin_anew`]).
+//! only when a state of another history replaces it ([`Writer::begin_anew`], [`State::replacements`]).
 //!
 //! **Partial states.** In a large registry, the base of a sidecar has only some services and nodes. [`Reader::copy`]
 //! waits until it has a topic, and the sidecar requests what readers wait for ([`Writer::demand`]).
@@ -101,8 +101,11 @@ enum Step<'a> {
     ChangedTopics(&'a ChangedTopics),
     /// The whole state was replaced.
     Whole,
-    /// The whole state was replaced by that of another registry.
-    Anew,
+    /// The whole state was replaced by one that may have other rows at the same indexes.
+    Anew {
+        /// Whether it is known to belong to another history.
+        has_diverged: bool,
+    },
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -158,10 +161,16 @@ impl Writer {
         self.shared.put(state, &Step::Whole);
     }
 
-    /// Publishes the complete state of a newly formed registry, whatever its index. Wakes all waiting readers
-    /// and raises the index of every topic.
+    /// Publishes the complete state of another history, whatever its index. Wakes all waiting readers and raises the index
+    /// of every topic.
     pub fn begin_anew(&mut self, state: State) {
-        self.shared.put(state, &Step::Anew);
+        self.shared.put(state, &Step::Anew { has_diverged: true });
+    }
+
+    /// As [`Writer::replace`], for a state of which nobody can tell whether it continues the current one. Raises the index of
+    /// every topic, so that no cached response stays valid.
+    pub fn reload(&mut self, state: State) {
+        self.shared.put(state, &Step::Anew { has_diverged: false });
     }
 }
 
@@ -170,9 +179,12 @@ impl Shared {
         self.use_marks.get().iter().for_each(|marks| state.record_uses(Arc::clone(marks)));
         let mut layers = lock(&self.layers);
         let index = state.index();
-        if index < layers.base.index() && !matches!(step, Step::Anew) {
+        let (base, has_diverged) = (&layers.base, matches!(step, Step::Anew { has_diverged: true }));
+        if index < base.index() && !has_diverged {
             return;
         }
+        let is_restored = base.index() > Index(0) && state.restored() != base.restored();
+        state.replacements = base.replacements + u64::from(has_diverged || is_restored);
         layers.base = Arc::new(state);
         self.show(&mut layers, step);
         let trackers = layers.trackers.mark(step);
@@ -192,7 +204,7 @@ impl Shared {
     fn show(&self, layers: &mut Layers, step: &Step<'_>) {
         let previous = self.state.load();
         let plain = layers.local.is_empty() && layers.local_touched.is_empty() && !previous.has_floors();
-        if plain && !matches!(step, Step::Anew) {
+        if plain && !matches!(step, Step::Anew { .. }) {
             self.state.store(layers.base.clone());
             return self.wake(step);
         }
@@ -210,7 +222,7 @@ impl Shared {
                 state.raise_indexes_over(&previous, &touched);
             }
             // The differences are unknown, so raise the index of every topic.
-            Step::Whole | Step::Anew => state.raise_all_indexes_over(&previous),
+            Step::Whole | Step::Anew { .. } => state.raise_all_indexes_over(&previous),
         }
         self.state.store(Arc::new(state));
         match step {
@@ -228,7 +240,7 @@ impl Shared {
                 Step::ChangedTopics(touched) => {
                     touched.iter().for_each(|topic| for_each_woken(&topics, topic, &mut keep))
                 }
-                Step::Whole | Step::Anew => topics.iter().for_each(|(topic, notify)| keep(topic, notify)),
+                Step::Whole | Step::Anew { .. } => topics.iter().for_each(|(topic, notify)| keep(topic, notify)),
             }
         }
         // Without holding the lock: there may be ten thousand waiting readers, while others subscribe and unsubscribe.

@@ -7,6 +7,8 @@ use std::{
     time::Duration,
 };
 
+use lictor_base::cluster::OwnCluster;
+
 use super::{envelope::SEAL_BYTES, keyring::Keyring, limits::MAX_PACKET_BYTES};
 
 /// Minimum of all intervals.
@@ -35,6 +37,8 @@ pub struct PoolConfig {
     pub rejoin: Vec<SocketAddr>,
     /// The encryption keys; empty: no encryption.
     pub keyring: Keyring,
+    /// The node's cluster, which the pool publishes and keeps apart from others. `None`: any member is accepted.
+    pub cluster: Option<OwnCluster>,
 }
 
 impl PoolConfig {
@@ -51,6 +55,7 @@ impl PoolConfig {
             timing: Timing::lan(),
             rejoin: Vec::new(),
             keyring: Keyring::default(),
+            cluster: None,
         }
     }
 }

@@ -113,7 +113,10 @@ impl Shared {
         let Some(claimant) = theirs.records.first() else { return };
         let holder = || {
             let protocol = self.lock();
-            let held = protocol.holder(claimant).filter(|held| held.name != protocol.name);
+            // A node of another cluster is refused whatever its name.
+            let held = protocol
+                .holder(claimant)
+                .filter(|held| held.name != protocol.name && protocol.check_cluster(claimant).is_ok());
             held.map(|held| (held.name.clone(), held.identity.address))
         };
         let mut changes = self.revision.subscribe();

@@ -14,6 +14,7 @@ use super::{
     member::{DepartureFacts, MemberStatus, Record, RecordError, check_tags},
     protocol::{Presence, Protocol},
     table::Merge,
+    tags::CLUSTER,
     user_event::{EventError, UserEvent},
 };
 
@@ -21,6 +22,11 @@ impl Protocol {
     /// Handles an item received in a packet.
     pub(super) fn take_item(&mut self, item: Broadcast, now: Duration) {
         match &item {
+            Broadcast::Description(record) if self.check_cluster(record).is_err() => {
+                if record.identity.address != self.foca.identity().address {
+                    self.expel(now, record.identity);
+                }
+            }
             Broadcast::Description(record) if self.is_about_us(record) => {
                 self.handle_own_record(now, record.clone());
             }
@@ -98,10 +104,11 @@ impl Protocol {
         }
     }
 
-    /// Replaces this node's tags and announces them.
-    pub fn set_tags(&mut self, now: Duration, tags: BTreeMap<String, String>) -> Result<(), RecordError> {
-        check_tags(&self.name, &tags)?;
+    /// Replaces this node's tags, except that of its cluster, and announces them.
+    pub fn set_tags(&mut self, now: Duration, mut tags: BTreeMap<String, String>) -> Result<(), RecordError> {
         let own = self.own().clone();
+        tags.extend(own.tags.get(CLUSTER).map(|cluster| (CLUSTER.to_owned(), cluster.clone())));
+        check_tags(&self.name, &tags)?;
         if own.tags == tags {
             return Ok(());
         }

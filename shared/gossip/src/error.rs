@@ -2,7 +2,9 @@
 
 use std::{fmt, io, net::SocketAddr, time::Duration};
 
-use super::member::RecordError;
+use lictor_base::cluster::OtherCluster;
+
+use super::{clusters, member::RecordError};
 
 /// Why a pool could not start.
 #[derive(Debug, thiserror::Error)]
@@ -98,9 +100,20 @@ pub enum ExchangeError {
         /// The peer's reason.
         reason: String,
     },
+    /// This node rejected the peer.
+    #[error(transparent)]
+    OtherCluster(#[from] OtherCluster),
     /// This node has left the pool.
     #[error("this node has left the pool; restart it to join again")]
     Left,
+}
+
+impl ExchangeError {
+    /// Whether one side has refused the other as a node of another cluster.
+    pub(super) fn is_other_cluster(&self) -> bool {
+        matches!(self, Self::OtherCluster(_))
+            || matches!(self, Self::Refused { reason, .. } if clusters::is_refusal(reason))
+    }
 }
 
 /// The wording that Consul's clients know for common errors.

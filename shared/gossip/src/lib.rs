@@ -25,6 +25,7 @@
 //! | `health_score`, `suspicion` | adapt timeouts to the node's own health and to other members' suspicions (Lifeguard) |
 //! | `pending_updates` | updates the table from the failure detector |
 //! | `conflicts` | two nodes that claim the same name or node ID |
+//! | `clusters`, `join` | keep the pools of different clusters apart; join a pool, and change to another cluster |
 //! | `tcp_probe` | probes over TCP, for networks that block UDP |
 //! | `user_event` | messages to all nodes and which of them are kept, pure |
 //! | `coordinate`, `round_trip` | this node's network coordinate, pure; the measurements for it |
@@ -34,6 +35,7 @@
 //! | `transport`, `runtime` | sockets and tasks |
 
 mod broadcast;
+mod clusters;
 mod config;
 mod conflicts;
 mod coordinate;
@@ -42,6 +44,7 @@ mod envelope;
 mod error;
 mod health_score;
 mod identity;
+mod join;
 mod key_rounds;
 mod keyring;
 mod limits;
@@ -77,7 +80,6 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use futures_util::{StreamExt, stream};
 use lictor_base::{coordinate::Coordinate, tasks::Tasks};
 use tokio::{
     sync::{broadcast as channel, watch},
@@ -94,8 +96,7 @@ pub use self::{
 };
 use self::{
     identity::{Identity, is_reachable},
-    limits::MAX_JOINS_AT_ONCE,
-    protocol::{Presence, Protocol},
+    protocol::Protocol,
     runtime::Shared,
 };
 
@@ -129,7 +130,7 @@ impl Pool {
         }
         let identity = Identity { address, generation: wall_clock_ms(), renewal: 0 };
         let protocol = Protocol::new(&config, identity, rand::random());
-        let shared = Shared::start(protocol, socket, listener, tasks).map_err(listen)?;
+        let shared = Shared::start(protocol, config.cluster.clone(), socket, listener, tasks).map_err(listen)?;
         Ok(Self { shared })
     }
 
@@ -143,33 +144,6 @@ impl Pool {
     #[must_use]
     pub fn encryption_key(&self) -> Option<String> {
         self.shared.envelope.keyring.reveal().into_iter().next()
-    }
-
-    /// Exchanges tables with each address. Returns how many of them responded; this node's own address counts.
-    ///
-    /// # Errors
-    /// No address responded. The error has the cause for each of them.
-    pub async fn join(&self, addresses: &[SocketAddr]) -> Result<usize, JoinError> {
-        let attempts = stream::iter(addresses.iter().copied().map(|address| self.join_one(address)));
-        let results: Vec<_> = attempts.buffered(MAX_JOINS_AT_ONCE).collect().await;
-        let mut failures = Vec::new();
-        for (address, result) in addresses.iter().zip(results) {
-            if let Err(error) = result {
-                failures.push((*address, error));
-            }
-        }
-        let joined = addresses.len() - failures.len();
-        if joined == 0 && !failures.is_empty() { Err(JoinError { failures }) } else { Ok(joined) }
-    }
-
-    async fn join_one(&self, address: SocketAddr) -> Result<(), ExchangeError> {
-        let request = self.shared.with(|protocol, now| match protocol.presence {
-            Presence::Present => Ok(protocol.push_pull_request(now)),
-            Presence::Leaving | Presence::Left => Err(ExchangeError::Left),
-        })?;
-        let theirs = transport::ask(address, &self.shared.envelope, &request).await?;
-        self.shared.with(|protocol, now| protocol.finish_join(now, theirs));
-        Ok(())
     }
 
     /// Leaves the pool: announces the intent, waits until that has spread (at most [`Timing::leave`]), then

@@ -26,6 +26,7 @@ use lictor_telemetry::metrics::{
 
 use super::{
     broadcast::{Broadcast, Relay},
+    clusters::Expelled,
     config::{PoolConfig, Timing},
     conflicts::Conflicts,
     envelope::{Envelope, Kind, OpenError},
@@ -38,6 +39,7 @@ use super::{
     round_trip::RoundTrips,
     suspicion::Suspicions,
     table::Table,
+    tags,
     tcp_probe::TcpProbe,
     user_event::{EventBuffer, UserEvent},
     wire::{Knowledge, Request},
@@ -90,8 +92,10 @@ pub(super) struct Protocol {
     pub(super) undescribed: BTreeMap<SocketAddr, Duration>,
     /// Down identities without a record, as found when expired members were last removed.
     forgettable: HashSet<Identity>,
-    in_flight: HashSet<SocketAddr>,
-    rejoin: Vec<SocketAddr>,
+    /// The addresses of the exchanges in progress, and whether each requests only a description.
+    in_flight: HashMap<SocketAddr, bool>,
+    pub(super) expelled: Expelled,
+    pub(super) rejoin: Vec<SocketAddr>,
     rejoin_turn: usize,
     push_pull_at: Duration,
     reconnect_at: Duration,
@@ -155,7 +159,8 @@ impl Protocol {
             unswept: PendingUpdates::default(),
             undescribed: BTreeMap::new(),
             forgettable: HashSet::new(),
-            in_flight: HashSet::new(),
+            in_flight: HashMap::new(),
+            expelled: Expelled::default(),
             rejoin: config.rejoin.clone(),
             rejoin_turn: 0,
             push_pull_at: Duration::ZERO,
@@ -172,7 +177,10 @@ impl Protocol {
             output: Output::default(),
         };
         protocol.push_pull_at = protocol.jittered(timing.push_pull);
-        let (name, tags) = (config.name.clone(), config.tags.clone());
+        let (name, mut tags) = (config.name.clone(), config.tags.clone());
+        if let Some(cluster) = &config.cluster {
+            tags.insert(tags::CLUSTER.into(), cluster.get().map(|id| id.to_string()).unwrap_or_default());
+        }
         let own = Record { name, identity, tags, revision: 1, facts: DepartureFacts::default(), age_s: 0 };
         protocol.broadcast(&Broadcast::describing(&own));
         protocol.table.set_own(own, Duration::ZERO);
@@ -227,6 +235,9 @@ impl Protocol {
         if kind == Kind::RoundTrip {
             self.take_trip(now, &opened.payload);
             return Ok(());
+        }
+        if self.expelled.sent(&opened.payload) {
+            return Err(GossipDrop::OtherPool);
         }
         if !self.has_room_for(&opened.payload) {
             return Err(GossipDrop::NoRoom);
@@ -364,7 +375,7 @@ impl Protocol {
             let own = self.foca.identity().address;
             let alive: Vec<_> = self.table.addresses(MemberStatus::Alive).filter(|address| *address != own).collect();
             if let Some(address) = self.pick(&alive) {
-                self.start_exchange(address, self.push_pull_request(now));
+                self.start_push_pull(now, address);
             }
         }
         if self.reconnect_at <= now {
@@ -375,7 +386,7 @@ impl Protocol {
             let pause = if former.is_some() { self.timing.probe_period } else { self.timing.reconnect };
             self.reconnect_at = now + self.jittered(pause);
             for address in known.into_iter().chain(former) {
-                self.start_exchange(address, self.push_pull_request(now));
+                self.start_push_pull(now, address);
             }
         }
         self.fetch_descriptions(now);
@@ -398,7 +409,7 @@ impl Protocol {
         }
         if due.len() > MAX_FETCHES {
             if let Some(address) = self.pick(&due) {
-                self.start_exchange(address, self.push_pull_request(now));
+                self.start_push_pull(now, address);
             }
         } else {
             for address in due {
@@ -407,19 +418,26 @@ impl Protocol {
         }
     }
 
+    fn start_push_pull(&mut self, now: Duration, address: SocketAddr) {
+        self.start_exchange(address, self.push_pull_request(now, self.addressee(address)));
+    }
+
     pub(super) fn start_exchange(&mut self, address: SocketAddr, request: Request) {
-        if self.in_flight.len() < MAX_EXCHANGES && self.in_flight.insert(address) {
+        if self.in_flight.len() < MAX_EXCHANGES && !self.in_flight.contains_key(&address) {
+            self.in_flight.insert(address, request == Request::Describe);
             self.output.exchanges.push((address, request));
         }
     }
 
     /// Ends an exchange of [`Output`], with its response if there was one.
     pub fn finish_exchange(&mut self, now: Duration, address: SocketAddr, answer: Option<Knowledge>) {
-        self.in_flight.remove(&address);
-        if let Some(theirs) = answer {
-            self.take_stream_answer(address, &theirs);
-            self.merge_remote(now, theirs);
+        let is_description = self.in_flight.remove(&address).unwrap_or_default();
+        let Some(theirs) = answer else { return };
+        if is_description && theirs.records.first().is_some_and(|record| !self.accepts_description(now, record)) {
+            return self.settle(now);
         }
+        self.take_stream_answer(address, &theirs);
+        self.merge_remote(now, theirs);
     }
 
     /// Handles the response to a join. Announces this node again, since the first announcement may have reached no
@@ -486,6 +504,7 @@ impl Protocol {
         match notification {
             OwnedNotification::Rejoin(_) => {
                 self.health.was_declared_down();
+                self.log_new_identity();
                 self.identity_changed(now);
             }
             // There was no other member until now, so earlier packets may have reached none.
@@ -497,13 +516,17 @@ impl Protocol {
         }
     }
 
+    pub(super) fn log_new_identity(&self) {
+        let Identity { address, generation, renewal } = *self.foca.identity();
+        tracing::info!(%address, generation, renewal,
+            "other members reported this node as failed: rejoining with a new identity");
+    }
+
     /// Foca uses a new identity. Updates this node's record and announces it.
     pub(super) fn identity_changed(&mut self, now: Duration) {
         let identity = *self.foca.identity();
         let leaves = self.presence != Presence::Present;
         let facts = DepartureFacts { leaves, ..DepartureFacts::default() };
-        tracing::info!(address = %identity.address, generation = identity.generation, renewal = identity.renewal,
-            "other members reported this node as failed: rejoining with a new identity");
         self.announce_own_record(now, Record { identity, facts, ..self.own().clone() });
         if leaves {
             self.broadcast(&Broadcast::Departure { identity, facts });

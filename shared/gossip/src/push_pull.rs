@@ -11,7 +11,7 @@ use foca::{Member as Update, State};
 use super::{
     envelope::SEAL_BYTES,
     identity::{Identity, MAX_GENERATION},
-    limits::{MAX_EVENTS, MAX_FRAME_BYTES, MAX_SEALED_EVENT_BYTES},
+    limits::{MAX_EVENTS, MAX_FRAME_BYTES, MAX_NAME_BYTES, MAX_SEALED_EVENT_BYTES},
     member::{DepartureFacts, Record},
     protocol::{Presence, Protocol},
     table::Merge,
@@ -20,19 +20,19 @@ use super::{
 };
 
 impl Protocol {
-    /// The request that starts an exchange, with this node's data.
-    pub fn push_pull_request(&self, now: Duration) -> Request {
-        Request::PushPull(self.knowledge(now))
+    /// The request that starts an exchange, with this node's data. Only a join has no `addressee`.
+    pub fn push_pull_request(&self, now: Duration, addressee: Option<String>) -> Request {
+        Request::PushPull(Knowledge { addressee, ..self.knowledge(now) })
     }
 
     fn knowledge(&self, now: Duration) -> Knowledge {
         let events = self.user_events.events().map(|event| UserEvent::clone(event)).collect();
-        Knowledge { records: self.records(now), events, event_time: self.user_events.time() }
+        Knowledge { records: self.records(now), events, event_time: self.user_events.time(), addressee: None }
     }
 
     /// This node's record first, then as many others as fit into a frame. Gossip spreads the rest.
     fn records(&self, now: Duration) -> Vec<Record> {
-        let mut room = MAX_FRAME_BYTES - SEAL_BYTES - MAX_EVENTS * MAX_SEALED_EVENT_BYTES - 32;
+        let mut room = MAX_FRAME_BYTES - SEAL_BYTES - MAX_EVENTS * MAX_SEALED_EVENT_BYTES - MAX_NAME_BYTES - 32;
         let others = self.table.records(now).filter(|record| record.name != self.name);
         let all = std::iter::once(self.own().clone()).chain(others);
         all.take_while(|record| {
@@ -50,7 +50,8 @@ impl Protocol {
             _ if self.presence == Presence::Left => Reply::Refused("this node has left the pool".into()),
             Request::Describe => Reply::Known(Knowledge { records: vec![self.own().clone()], ..Knowledge::default() }),
             Request::PushPull(theirs) => {
-                if let Some(reason) = theirs.records.first().and_then(|sender| self.objection(now, sender)) {
+                let objection = self.cluster_objection(&theirs);
+                if let Some(reason) = objection.or_else(|| self.objection(now, theirs.records.first()?)) {
                     return Reply::Refused(reason);
                 }
                 self.merge_remote(now, theirs);
@@ -64,7 +65,9 @@ impl Protocol {
         if self.presence == Presence::Left {
             return;
         }
-        let Knowledge { records, events, event_time } = theirs;
+        let Knowledge { mut records, events, event_time, .. } = theirs;
+        let clusters = self.known_clusters();
+        records.retain(|record| clusters.check(record).is_ok());
         self.user_events.witness(event_time);
         let news: Vec<_> = events.into_iter().filter_map(|event| self.user_events.take(event)).collect();
         self.output.events.extend(news);
@@ -77,6 +80,9 @@ impl Protocol {
                 continue;
             }
             let (identity, name) = (record.identity, record.name.clone());
+            if record.cluster().is_some() {
+                self.expelled.forget(identity.address);
+            }
             let ours = held.get(&identity.address).filter(|held| *held.id() == identity);
             let is_alive = !record.facts.down;
             let answers_us = ours.is_some_and(|held| held.state() != State::Down);
@@ -159,14 +165,21 @@ impl Protocol {
     /// Reacts to a previous run with a later generation, which means that the clock was
     /// set back: takes the next generation.
     pub(super) fn advance_generation(&mut self, now: Duration, former: Identity) {
-        let generation = former.generation + 1;
+        if self.take_generation(now, former.generation + 1) {
+            self.log_new_identity();
+        }
+    }
+
+    /// Takes a new identity with this generation. Returns false if there is none.
+    pub(super) fn take_generation(&mut self, now: Duration, generation: u64) -> bool {
         if generation > MAX_GENERATION {
-            return;
+            return false;
         }
         let identity = Identity { generation, renewal: 0, ..*self.foca.identity() };
-        match self.foca.change_identity(identity, &mut self.events) {
-            Ok(()) => self.identity_changed(now),
-            Err(error) => tracing::debug!(%error, "cannot change identity"),
-        }
+        let changed = self.foca.change_identity(identity, &mut self.events);
+        changed
+            .map(|()| self.identity_changed(now))
+            .inspect_err(|error| tracing::debug!(%error, "cannot change identity"))
+            .is_ok()
     }
 }

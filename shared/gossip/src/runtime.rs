@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use lictor_base::tasks::Tasks;
+use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_telemetry::metrics::consul::{GOSSIP_SENDING, GOSSIP_TCP_ACCEPT, GOSSIP_UDP_RECEIVED, GOSSIP_UDP_SENT};
 use tokio::{
     net::{TcpListener, TcpStream, UdpSocket},
@@ -48,6 +48,10 @@ pub(super) struct Shared {
     pub progress: Notify,
     /// Permits for joins in [`Shared::settle_claim`].
     pub claims: Semaphore,
+    /// The node's cluster, if the pool has the tag for it.
+    pub cluster: Option<OwnCluster>,
+    /// Locked during a join while the node knows no cluster.
+    pub first_joins: tokio::sync::Mutex<()>,
     /// A weak reference: the port is released when the tasks end, even if handles remain.
     socket: Weak<UdpSocket>,
     tasks: Tasks,
@@ -55,7 +59,13 @@ pub(super) struct Shared {
 
 impl Shared {
     /// Starts the tasks of a pool.
-    pub fn start(protocol: Protocol, socket: UdpSocket, listener: TcpListener, tasks: &Tasks) -> io::Result<Arc<Self>> {
+    pub fn start(
+        protocol: Protocol,
+        cluster: Option<OwnCluster>,
+        socket: UdpSocket,
+        listener: TcpListener,
+        tasks: &Tasks,
+    ) -> io::Result<Arc<Self>> {
         let socket = Arc::new(socket);
         let shared = Arc::new(Self {
             started: Instant::now(),
@@ -67,11 +77,16 @@ impl Shared {
             events: broadcast::Sender::new(MAX_WAITING_EVENTS),
             progress: Notify::new(),
             claims: Semaphore::new(MAX_CLAIMS),
+            cluster,
+            first_joins: tokio::sync::Mutex::default(),
             socket: Arc::downgrade(&socket),
             tasks: tasks.clone(),
         });
         tasks.spawn("gossip packets", run_packets(Arc::clone(&shared), socket));
         tasks.spawn("gossip streams", run_streams(Arc::clone(&shared), listener));
+        if let Some(cluster) = shared.cluster.clone() {
+            tasks.spawn("gossip cluster", publish_cluster(Arc::clone(&shared), cluster));
+        }
         Ok(shared)
     }
 
@@ -139,6 +154,19 @@ async fn exchange(shared: &Arc<Shared>, address: SocketAddr, request: Request) {
         tracing::debug!(%error, "gossip exchange failed");
     }
     shared.with(|protocol, now| protocol.finish_exchange(now, address, answer.ok()));
+}
+
+/// Passes each change of the node's cluster to the protocol.
+async fn publish_cluster(shared: Arc<Shared>, cluster: OwnCluster) -> Result<(), Infallible> {
+    let (stopping, mut changes) = (shared.tasks.stopping(), cluster.changes());
+    loop {
+        if let Some(id) = cluster.get() {
+            shared.with(|protocol, now| protocol.set_cluster(now, id));
+        }
+        if stopping.run_until_cancelled(changes.changed()).await.is_none() {
+            return Ok(());
+        }
+    }
 }
 
 /// Receives packets and runs the timers.

@@ -353,7 +353,7 @@ fn a_name_moves_to_another_address_only_when_its_holder_is_not_alive() {
     let mut network = Network::started(3, 4);
     network.until("all see all", 5 * SECOND, Network::is_whole);
     let double = network.start("node-003", 2003);
-    let request = network.call(double, |protocol, now| protocol.push_pull_request(now));
+    let request = network.call(double, |protocol, now| protocol.push_pull_request(now, None));
     let Reply::Refused(reason) = network.call(0, |protocol, now| protocol.answer(now, request)) else {
         panic!("a second alive node-003 was taken");
     };

@@ -243,10 +243,31 @@ impl Table {
         self.by_name.get(name).map(|held| &held.record)
     }
 
+    /// The record of the member that has this address.
+    pub fn record_at(&self, address: SocketAddr) -> Option<&Record> {
+        self.at(address).map(|held| &held.record)
+    }
+
+    /// All records, including those of pruned members.
+    pub fn all(&self) -> impl Iterator<Item = &Record> {
+        self.by_name.values().map(|held| &held.record)
+    }
+
+    /// Removes the record of this run of a process.
+    pub fn remove(&mut self, identity: Identity) {
+        let is_it = |record: &&Record| {
+            (record.identity.address, record.identity.generation) == (identity.address, identity.generation)
+        };
+        let name = self.all().find(is_it).map(|record| record.name.clone());
+        if let Some((name, held)) = name.and_then(|name| self.by_name.remove_entry(&name)) {
+            release(&mut self.by_address, &held.record);
+            self.touch(name);
+        }
+    }
+
     /// The records with this value of a tag.
     pub fn tagged<'table>(&'table self, tag: &'table str, value: &'table str) -> impl Iterator<Item = &'table Record> {
-        let records = self.by_name.values().map(|held| &held.record);
-        records.filter(move |record| record.tags.get(tag).is_some_and(|held| held == value))
+        self.all().filter(move |record| record.tags.get(tag).is_some_and(|held| held == value))
     }
 
     /// The facts about exactly this identity.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
-use lictor_base::insertion::CollectByInsertion;
+use lictor_base::{cluster::ClusterId, insertion::CollectByInsertion};
 use uuid::Uuid;
 
 use crate::Member;
@@ -15,6 +15,13 @@ const ROLE: &str = "role";
 const SERVER: &str = "consul";
 /// Consul's value for a client, here a sidecar.
 const CLIENT: &str = "node";
+
+/// The tag with the member's datacenter.
+pub(crate) const DATACENTER: &str = "dc";
+/// The tag with the ID of the member's cluster. Empty until the member knows it; earlier versions do not have the tag.
+pub const CLUSTER: &str = "_cluster";
+/// The tag that marks a server that is a member of a cluster.
+pub const FORMED: &str = "_formed";
 
 /// The tag with a server's port in the WAN pool.
 pub const WAN_PORT: &str = "wan_join_port";
@@ -32,7 +39,7 @@ pub fn own(datacenter: &str, id: Uuid, server: Option<(u16, u16)>) -> BTreeMap<S
         (ROLE, role),
         (ACCESS_CONTROL, "0"),
         ("build", &build),
-        ("dc", datacenter),
+        (DATACENTER, datacenter),
         ("id", &id),
         ("segment", ""),
         ("vsn", "2"),
@@ -68,13 +75,29 @@ pub fn is_of(member: &Member, datacenter: &str) -> bool {
 /// The member's datacenter.
 #[must_use]
 pub fn datacenter(member: &Member) -> Option<&str> {
-    member.tags.get("dc").map(String::as_str)
+    member.tags.get(DATACENTER).map(String::as_str)
+}
+
+/// Whether the member is a server.
+#[must_use]
+pub fn is_server(member: &Member) -> bool {
+    has_server_role(&member.tags)
+}
+
+pub(crate) fn has_server_role(tags: &BTreeMap<String, String>) -> bool {
+    tags.get(ROLE).map(String::as_str) == Some(SERVER)
+}
+
+/// The member's cluster, if it knows one.
+#[must_use]
+pub fn cluster(member: &Member) -> Option<ClusterId> {
+    member.tags.get(CLUSTER)?.parse().ok()
 }
 
 /// The RPC address of a member, if it is a server of this datacenter.
 #[must_use]
 pub fn server_address(member: &Member, datacenter: &str) -> Option<SocketAddr> {
-    if member.tags.get(ROLE).map(String::as_str) != Some(SERVER) || !is_of(member, datacenter) {
+    if !is_server(member) || !is_of(member, datacenter) {
         return None;
     }
     let port = member.tags.get("port")?.parse().ok()?;

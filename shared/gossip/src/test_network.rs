@@ -230,7 +230,7 @@ impl Network {
     }
 
     pub fn join(&mut self, node: usize, other: usize) {
-        let request = self.call(node, |protocol, now| protocol.push_pull_request(now));
+        let request = self.call(node, |protocol, now| protocol.push_pull_request(now, None));
         if let Reply::Known(theirs) = self.call(other, |protocol, now| protocol.answer(now, request)) {
             self.call(node, |protocol, now| protocol.finish_join(now, theirs));
         }

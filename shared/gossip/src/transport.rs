@@ -4,9 +4,12 @@
 
 use std::{io, net::SocketAddr};
 
-use lictor_telemetry::metrics::{
-    GOSSIP_DROPPED,
-    consul::{GOSSIP_TCP_CONNECT, GOSSIP_TCP_SENT},
+use lictor_telemetry::{
+    metrics::{
+        GOSSIP_DROPPED,
+        consul::{GOSSIP_TCP_CONNECT, GOSSIP_TCP_SENT},
+    },
+    refusals,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -15,6 +18,7 @@ use tokio::{
 };
 
 use super::{
+    clusters,
     envelope::{Envelope, Kind},
     error::{ExchangeError, PoolError},
     key_rounds,
@@ -72,7 +76,12 @@ pub(super) async fn ask(
     let opened = envelope.open_as(Kind::Reply, nonce, &frame).map_err(|error| protocol(error.to_string()))?;
     match wire::decode(&opened.payload).map_err(|error| protocol(error.to_string()))? {
         Reply::Known(knowledge) => Ok(knowledge),
-        Reply::Refused(reason) => Err(ExchangeError::Refused { address, reason }),
+        Reply::Refused(reason) => {
+            if clusters::is_refusal(&reason) {
+                refusals::report(refusals::Protocol::Gossip, address, &reason);
+            }
+            Err(ExchangeError::Refused { address, reason })
+        }
     }
 }
 

@@ -31,6 +31,10 @@ pub(super) struct Knowledge {
     pub events: Vec<UserEvent>,
     /// The Lamport time of the sender's event clock.
     pub event_time: u64,
+    /// The name of the member that a request is meant for (see `clusters`). Earlier versions neither send nor read it, which
+    /// works only for the last field of a message.
+    #[serde(deserialize_with = "if_present")]
+    pub addressee: Option<String>,
 }
 
 /// The request of the peer that opened the stream.
@@ -70,6 +74,11 @@ pub(super) fn decode<M: DeserializeOwned + ContainsKnowledge>(payload: &[u8]) ->
         record.check()?;
     }
     Ok(message)
+}
+
+/// Decodes a field that is missing if the message ends before it.
+fn if_present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    Ok(Option::deserialize(deserializer).unwrap_or_default())
 }
 
 /// Decodes at most `MOST` items. The frame size alone would allow many times that.

@@ -24,6 +24,8 @@ struct Newest<S: Subject> {
     /// Identifies the snapshot by its address only. The weak reference prevents the address
     /// from being reused, but does not keep the rows alive.
     state: Weak<State>,
+    /// Orders the snapshots of a view, whose index may decrease when it is replaced.
+    order: (u64, Index),
     seen: FeedSnapshot<S>,
 }
 
@@ -44,19 +46,24 @@ impl<S: Subject> Clone for FeedSnapshot<S> {
 impl<S: Subject> Feed<S> {
     /// Creates a feed without content.
     pub fn new(subject: S) -> Self {
-        let newest = Newest { state: Weak::new(), seen: FeedSnapshot { index: Index(0), content: Arc::default() } };
+        let newest = Newest {
+            state: Weak::new(),
+            order: (0, Index(0)),
+            seen: FeedSnapshot { index: Index(0), content: Arc::default() },
+        };
         Self { subject, newest: Mutex::new(newest) }
     }
 
     /// The subject's content in `state`, or in a newer snapshot that another stream has already seen.
     pub fn at(&self, state: &Arc<State>) -> FeedSnapshot<S> {
         let mut newest = lock(&self.newest);
-        if state.index() < newest.seen.index || std::ptr::eq(newest.state.as_ptr(), Arc::as_ptr(state)) {
+        let order = (state.replacements(), state.index());
+        if order < newest.order || std::ptr::eq(newest.state.as_ptr(), Arc::as_ptr(state)) {
             return newest.seen.clone();
         }
         let content = self.subject.list(state, &newest.seen.content);
         newest.state = Arc::downgrade(state);
-        newest.seen.index = state.index();
+        (newest.order, newest.seen.index) = (order, state.index());
         if !content.is_same(&newest.seen.content) {
             newest.seen.content = Arc::new(content);
         }

@@ -234,7 +234,11 @@ impl Updater {
                     }
                     PAUSE_MIN
                 }
-                Response::Failed => (pause * 2).min(PAUSE_MAX),
+                Response::Failed => {
+                    // The servers may return with another history, in which the index means nothing.
+                    index = 0;
+                    (pause * 2).min(PAUSE_MAX)
+                }
                 Response::Unsuitable => {
                     lock(&self.copy.kept).answer = None;
                     // Until then, reads do not start another attempt.

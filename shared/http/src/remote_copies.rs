@@ -303,9 +303,8 @@ impl CopyUpdater {
             .get(INDEX)
             .and_then(|index| index.to_str().ok()?.parse().ok())
             .ok_or("the response has no index")?;
-        let is_same = before.is_reachable && index == before.index;
-        let rows = if is_same { before.rows } else { Some(rows(&body)?) };
-        let contact = Some(contact(&headers));
+        // Also for the same index: the datacenter may have another history now.
+        let (rows, contact) = (Some(rows(&body)?), Some(contact(&headers)));
         Ok(CopyContent { rows, index, confirmed: Some(Instant::now()), contact, is_reachable: true })
     }
 }

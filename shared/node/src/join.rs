@@ -1,6 +1,7 @@
 //! Joins the LAN or WAN pool: resolves host names, asks cloud providers, and retries (`-retry-join`).
 
 use std::{
+    net::SocketAddr,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
@@ -30,8 +31,8 @@ pub struct Joining {
     pub join: Join,
 }
 
-/// Resolves and joins all targets. Returns the number of members contacted.
-async fn join(pool: &Pool, targets: &[String], default_port: u16) -> Result<usize, String> {
+/// The addresses of all targets, and why some targets have none.
+pub(super) async fn resolve_all(targets: &[String], default_port: u16) -> (Vec<SocketAddr>, Vec<String>) {
     let mut addresses = Vec::new();
     let mut causes = Vec::new();
     for target in targets {
@@ -40,6 +41,12 @@ async fn join(pool: &Pool, targets: &[String], default_port: u16) -> Result<usiz
             Err(cause) => causes.push(cause),
         }
     }
+    (addresses, causes)
+}
+
+/// Resolves and joins all targets. Returns the number of members contacted.
+async fn join(pool: &Pool, targets: &[String], default_port: u16) -> Result<usize, String> {
+    let (addresses, causes) = resolve_all(targets, default_port).await;
     match pool.join(&addresses).await {
         Ok(joined) if joined > 0 => Ok(joined),
         Ok(_) => Err(causes.join("; ")),

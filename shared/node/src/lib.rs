@@ -15,9 +15,11 @@ mod leaderless;
 mod log_file;
 pub mod logging;
 mod metric_sinks;
+pub mod node_id;
 mod notify;
 mod pid_file;
 mod protection;
+mod rejoin;
 mod rejoin_addresses;
 mod run;
 mod server_addresses;
@@ -31,7 +33,7 @@ use std::{collections::BTreeMap, error::Error, sync::Arc};
 use async_trait::async_trait;
 use lictor_acl::Authority;
 use lictor_backend::Backend;
-use lictor_base::tasks::Tasks;
+use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_catalog::view::{Reader, Writer};
 use lictor_config::Config;
 use lictor_gossip::Pool;
@@ -54,6 +56,8 @@ pub type RoleError = Box<dyn Error + Send + Sync>;
 pub struct NodeContext {
     /// The node's settings.
     pub config: Arc<Config>,
+    /// The node's cluster. The role sets and stores it; the pool of a sidecar may change it.
+    pub cluster: OwnCluster,
     /// The LAN pool, which the node has already joined.
     pub pool: Pool,
     /// The WAN pool; `None` if this node is not in it.
@@ -92,11 +96,11 @@ pub trait Role: Send {
         Enrolled::default()
     }
 
-    /// Binds and opens what the role needs before the pool is joined. Returns the node's ID.
+    /// Binds and opens what the role needs before the pool is joined, and sets the stored `cluster`. Returns the node's ID.
     ///
     /// # Errors
     /// A port is in use, or the data directory belongs to another node, is unreadable or has another version.
-    async fn prepare(&mut self, config: &Config) -> Result<Uuid, RoleError>;
+    async fn prepare(&mut self, config: &Config, cluster: &OwnCluster) -> Result<Uuid, RoleError>;
 
     /// Starts the role. Returns the node's connection to the servers.
     ///
@@ -109,6 +113,14 @@ pub trait Role: Send {
 
     /// Hands over responsibilities in the cluster before this node stops, whether permanently or for a restart.
     async fn hand_over(&mut self);
+
+    /// Waits until the cluster no longer depends on this node, which has left the pool.
+    ///
+    /// # Errors
+    /// It still does, with the remedy.
+    async fn finish_leaving(&mut self) -> Result<(), String> {
+        Ok(())
+    }
 
     /// Stops everything that does not stop with the tasks.
     async fn stop(&mut self);

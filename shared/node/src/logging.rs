@@ -116,6 +116,11 @@ fn filter(level: &str) -> Targets {
         "err" | "error" => LevelFilter::ERROR,
         _ => LevelFilter::INFO,
     };
+    // openraft warns of every failed request, ten times a second. Lictor logs the cause once.
+    let openraft = if level == LevelFilter::DEBUG { LevelFilter::WARN } else { LevelFilter::OFF };
     // The target of every event of Lictor's crates starts with this name.
-    Targets::new().with_default(level.min(LevelFilter::WARN)).with_target("lictor", level)
+    Targets::new()
+        .with_default(level.min(LevelFilter::WARN))
+        .with_target("lictor", level)
+        .with_target("openraft", openraft)
 }

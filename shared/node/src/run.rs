@@ -8,7 +8,7 @@ use lictor_acl::{
 };
 use lictor_agent::{Agent, AgentSettings, events::Events};
 use lictor_backend::{Backend, MeasuredBackend, RateLimitedBackend};
-use lictor_base::tasks::Tasks;
+use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_catalog::{
     model::Node,
     view::{self, Reader},
@@ -36,7 +36,7 @@ use super::{
     metric_sinks,
     notify::{Notifier, State},
     pid_file::PidFile,
-    protection, rejoin_addresses,
+    protection, rejoin, rejoin_addresses,
     signals::{ReceivedSignal, Signals},
     wan, wan_flood_join,
 };
@@ -143,20 +143,19 @@ async fn start<R: Role>(
     raise_descriptors();
     let (flags, config, tls) = enroll(&mut role, flags, config).await?;
     let mut sockets = Sockets::bind(&config, &tls).await?;
-    let id = role.prepare(&config).await?;
-    let (tasks, agent_tasks) = (Tasks::new(), Tasks::new());
+    let (cluster, tasks, agent_tasks) = (OwnCluster::default(), Tasks::new(), Tasks::new());
+    let id = role.prepare(&config, &cluster).await?;
     tls.start(&tasks);
     let tags = own_tags(&config, id);
-    let pool = Pool::start(pool_config(&config, tags.clone())?, &tasks).await?;
-    let wan = wan::start(&config, tags.clone(), &tasks).await?;
+    let (pool, wan) = start_pools(&config, &tags, &cluster, &tasks).await?;
     announce(&config, id);
-    rejoin_addresses::keep_all(&config, &pool, wan.as_ref(), &tasks);
     let joining = join_all(&config, &pool, wan.as_ref(), &tasks).await?;
     let (writer, reader) = view::new();
     let interface = lictor_http::Interface::default();
     let authority = Arc::new(Authority::new(config.acl.settings.clone(), own_tokens(&config)?, reader.clone()));
     let ground = NodeContext {
         config: config.clone(),
+        cluster,
         pool: pool.clone(),
         wan: wan.clone(),
         tags,
@@ -203,10 +202,24 @@ async fn start<R: Role>(
     interface.open(context.clone(), tasks.stopping());
     metric_sinks::start(&config.telemetry, &context, &tasks);
     let watches = start_watches(&config, &context, &tasks);
+    rejoin::start(config.clone(), pool.clone(), context.backend.clone(), &tasks);
     sockets.serve(&config, context, &reader, &tasks);
     joining.into_iter().for_each(|pool| pool.retry(&tasks));
     let started = config.clone();
     Ok(Running { flags, started, config, level, role, tls, authority, pool, wan, agent, watches, tasks, agent_tasks })
+}
+
+/// Starts the LAN pool and, on a server, the WAN pool.
+async fn start_pools(
+    config: &Config,
+    tags: &BTreeMap<String, String>,
+    cluster: &OwnCluster,
+    tasks: &Tasks,
+) -> Result<(Pool, Option<Pool>), RoleError> {
+    let lan = Pool::start(pool_config(config, tags.clone(), cluster)?, tasks).await?;
+    let wan = wan::start(config, tags.clone(), cluster, tasks).await?;
+    rejoin_addresses::keep_all(config, &lan, wan.as_ref(), tasks);
+    Ok((lan, wan))
 }
 
 /// Starts the watches of the configuration.
@@ -368,13 +381,18 @@ impl Sockets {
     }
 }
 
-fn pool_config(config: &Config, tags: BTreeMap<String, String>) -> Result<PoolConfig, KeyringError> {
+fn pool_config(
+    config: &Config,
+    tags: BTreeMap<String, String>,
+    cluster: &OwnCluster,
+) -> Result<PoolConfig, KeyringError> {
     let bind = SocketAddr::new(config.listen.serf_lan_bind, config.listen.serf_lan);
     Ok(PoolConfig {
         label: format!("lan {}", config.datacenter),
         shows_health: true,
         advertise: Some(SocketAddr::new(config.advertise, config.listen.serf_lan)),
         tags,
+        cluster: Some(cluster.clone()),
         keyring: keyring::open(config, "lan")?,
         rejoin: rejoin_addresses::load(rejoin_addresses::file(config, "lan").as_deref()),
         timing: Timing {
@@ -497,6 +515,15 @@ impl<R: Role> Running<R> {
         }
     }
 
+    async fn leave(&mut self) -> Result<(), String> {
+        tracing::info!("leaving");
+        if let Some(wan) = &self.wan {
+            wan.leave().await;
+        }
+        self.pool.leave().await;
+        self.role.finish_leaving().await.inspect_err(|reason| tracing::warn!(reason, "leave is incomplete"))
+    }
+
     async fn stop(mut self, ended: Ended, requests: mpsc::Receiver<Request>) -> Result<(), RoleError> {
         drop(requests);
         // Stop the agent first, so that it does not restore the registrations that leaving removes.
@@ -507,16 +534,10 @@ impl<R: Role> Running<R> {
             Ended::Told { leave, answer } => {
                 self.role.hand_over().await;
                 left = leave && self.agent.keep_for_return().await;
-                if left {
-                    tracing::info!("leaving");
-                    if let Some(wan) = &self.wan {
-                        wan.leave().await;
-                    }
-                    self.pool.leave().await;
-                }
+                let outcome = if left { self.leave().await } else { Ok(()) };
                 if let Some(answer) = answer {
                     // An error means that the caller gave up. The agent leaves nevertheless.
-                    let _ = answer.send(Ok(()));
+                    let _ = answer.send(outcome);
                 }
                 Ok(())
             }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
-use lictor_base::tasks::Tasks;
+use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_config::Config;
 use lictor_gossip::{KeyringError, Pool, PoolConfig, Timing};
 
@@ -12,15 +12,20 @@ use super::{RoleError, keyring, rejoin_addresses};
 pub(super) async fn start(
     config: &Config,
     tags: BTreeMap<String, String>,
+    cluster: &OwnCluster,
     tasks: &Tasks,
 ) -> Result<Option<Pool>, RoleError> {
     if !config.is_server() || config.listen.serf_wan == 0 {
         return Ok(None);
     }
-    Ok(Some(Pool::start(pool_config(config, tags)?, tasks).await?))
+    Ok(Some(Pool::start(pool_config(config, tags, cluster)?, tasks).await?))
 }
 
-fn pool_config(config: &Config, mut tags: BTreeMap<String, String>) -> Result<PoolConfig, KeyringError> {
+fn pool_config(
+    config: &Config,
+    mut tags: BTreeMap<String, String>,
+    cluster: &OwnCluster,
+) -> Result<PoolConfig, KeyringError> {
     let bind = SocketAddr::new(config.listen.serf_wan_bind, config.listen.serf_wan);
     let advertised = config.tagged_addresses.get("wan").and_then(|address| address.parse().ok());
     // This tag is for servers that have not joined the WAN pool yet.
@@ -29,6 +34,7 @@ fn pool_config(config: &Config, mut tags: BTreeMap<String, String>) -> Result<Po
         label: "wan".into(),
         advertise: Some(SocketAddr::new(advertised.unwrap_or(config.advertise), config.listen.serf_wan)),
         tags,
+        cluster: Some(cluster.clone()),
         timing: Timing {
             reap: config.gossip.reconnect_timeout_wan,
             reap_left: config.gossip.left_timeout,

@@ -3,5 +3,6 @@
 pub mod host;
 pub mod metrics;
 pub mod monitor;
+pub mod refusals;
 pub mod sinks;
 pub mod traces;

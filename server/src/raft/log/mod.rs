@@ -132,6 +132,17 @@ impl LogReader {
     pub fn commits(&self) -> u64 {
         self.shared.lock().commits
     }
+
+    /// The ID of the last entry.
+    pub fn last(&self) -> Option<LogId> {
+        self.shared.lock().last
+    }
+
+    /// The durable vote, and the last entry that is known to be committed.
+    pub fn vote_and_committed(&self) -> (Option<Vote>, Option<LogId>) {
+        let log = self.shared.lock();
+        (log.vote, log.committed.max(log.purged))
+    }
 }
 
 impl LogStore {
@@ -183,7 +194,7 @@ impl LogStore {
             log.last = Some(copy.log_id());
             log.tail.push(copy);
         })?;
-        done.await.map_err(|_| io::Error::other("the Raft log's writer has stopped"))?
+        durable(done).await
     }
 
     fn purge_to(&self, upto: LogId) -> io::Result<()> {
@@ -327,6 +338,11 @@ impl Shared {
     }
 }
 
+/// Waits for the result of a job.
+async fn durable(done: oneshot::Receiver<io::Result<()>>) -> io::Result<()> {
+    done.await.map_err(|_| io::Error::other("the Raft log's writer has stopped"))?
+}
+
 fn first(range: &impl RangeBounds<u64>) -> u64 {
     match range.start_bound() {
         Bound::Included(index) => *index,
@@ -396,7 +412,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let (sender, saved) = oneshot::channel();
         self.shared.queue(LogOperation::Vote(*vote), OnDurable::Waiting(sender), |_| {})?;
-        saved.await.map_err(|_| io::Error::other("the Raft log's writer has stopped"))?
+        durable(saved).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
@@ -425,12 +441,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         })
     }
 
+    /// Returns once the truncation is durable: a snapshot may follow, which is committed to another file.
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        let from = last.map_or(0, |id| id.index() + 1);
-        self.shared.queue(LogOperation::Truncate(from), OnDurable::Nobody, |log| {
+        let (from, (sender, done)) = (last.map_or(0, |id| id.index() + 1), oneshot::channel());
+        self.shared.queue(LogOperation::Truncate(from), OnDurable::Waiting(sender), |log| {
             log.tail.truncate(from);
             log.last = log.last.min(last);
-        })
+        })?;
+        durable(done).await
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {

@@ -5,24 +5,31 @@
 //! .proto file. Every request contains the Raft ID of its target, and a server rejects requests for another ID: a server
 //! restarted with an empty directory has a new ID and must not answer for the old one.
 //!
-//! `peer` is the client, `service` the server. Most requests use `direct` connections without gRPC.
+//! A request is followed by the description of its sender, and a response by the last entry that its sender knows to be
+//! committed (`admission`). Earlier versions ignore these bytes, and do not send them.
+//!
+//! `peer` is the client, which logs with `peer_log`, and `service` is the server. Most requests use `direct` connections without gRPC.
 
 mod direct;
 mod frame;
 mod peer;
+mod peer_log;
 mod service;
 
 pub use self::{
     direct::{DirectService, is_direct},
     service::RaftService,
 };
-pub(super) use self::{peer::Peers, service::Contact};
+pub(super) use self::{
+    peer::Peers,
+    service::{Contact, Server},
+};
 
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, VoteRequest};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{SnapshotMeta, TypeConfig, Vote};
+use super::{LogId, SnapshotMeta, TypeConfig, Vote, admission::Sender};
 
 /// The gRPC service name.
 const SERVICE: &str = "lictor.raft.v1.Raft";
@@ -32,6 +39,9 @@ const SNAPSHOT: &str = "/lictor.raft.v1.Raft/Snapshot";
 const MAX_MESSAGE_BYTES: usize = super::MAX_PROPOSAL_BYTES + (4 << 20);
 /// The chunk size of a snapshot stream, in bytes.
 const PIECE_BYTES: usize = 256 << 10;
+
+/// The status with which a server refuses a sender of another cluster or history.
+const NOT_ADMITTED: tonic::Code = tonic::Code::Aborted;
 
 /// A method with one request and one response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,8 +86,19 @@ fn encode<T: Serialize>(value: &T) -> Result<Bytes, postcard::Error> {
     postcard::to_stdvec(value).map(Bytes::from)
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, postcard::Error> {
-    postcard::from_bytes(bytes)
+/// Decodes a message, and what follows it unless its sender has an earlier version.
+fn decode<T: DeserializeOwned, Rest: DeserializeOwned>(bytes: &[u8]) -> Result<(T, Option<Rest>), postcard::Error> {
+    let (message, rest) = postcard::take_from_bytes(bytes)?;
+    Ok((message, (!rest.is_empty()).then(|| postcard::from_bytes(rest)).transpose()?))
+}
+
+fn decode_request<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, Option<Sender>), postcard::Error> {
+    decode(bytes).map(|(Addressed { body, .. }, sender)| (body, sender))
+}
+
+/// Decodes a response, and the committed entry that it reports.
+fn decode_response<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, Option<LogId>), postcard::Error> {
+    decode(bytes).map(|(response, committed)| (response, Option::flatten(committed)))
 }
 
 /// Decodes bytes as a server does with a received message. For the fuzzer.
@@ -85,10 +106,10 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, postcard::Error> {
 #[must_use]
 pub fn is_readable(kind: u8, bytes: &[u8]) -> bool {
     match kind % 4 {
-        0 => decode::<Addressed<AppendEntriesRequest<TypeConfig>>>(bytes)
-            .is_ok_and(|read| service::consecutive(&read.body)),
-        1 => decode::<Addressed<VoteRequest<TypeConfig>>>(bytes).is_ok(),
-        2 => decode::<Addressed<TransferLeaderRequest<TypeConfig>>>(bytes).is_ok(),
-        _ => decode::<Addressed<SnapshotOpening>>(bytes).is_ok(),
+        0 => decode_request::<AppendEntriesRequest<TypeConfig>>(bytes)
+            .is_ok_and(|(request, _)| service::consecutive(&request)),
+        1 => decode_request::<VoteRequest<TypeConfig>>(bytes).is_ok(),
+        2 => decode_request::<TransferLeaderRequest<TypeConfig>>(bytes).is_ok(),
+        _ => decode_request::<SnapshotOpening>(bytes).is_ok(),
     }
 }

@@ -21,7 +21,10 @@ use std::{
 use bytes::Bytes;
 use lictor_net::tls::Tls;
 use lictor_proto::client::Secured;
-use lictor_telemetry::metrics::consul::{RAFT_APPEND_ENTRIES, RAFT_APPENDED_ENTRIES, RAFT_HEARTBEAT};
+use lictor_telemetry::{
+    metrics::consul::{RAFT_APPEND_ENTRIES, RAFT_APPENDED_ENTRIES, RAFT_HEARTBEAT},
+    refusals::{self, Protocol},
+};
 use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2},
@@ -41,13 +44,17 @@ use tonic::{
 };
 
 use super::{
-    Addressed, MAX_MESSAGE_BYTES, Method, PIECE_BYTES, SNAPSHOT, SnapshotAnswer, SnapshotOpening, decode,
+    Addressed, MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT, SnapshotAnswer, SnapshotOpening,
+    decode_response,
     direct::{self, ConnectError, DirectConnection},
     encode,
     frame::Frames,
+    peer_log::PeerLog,
 };
 use crate::raft::{
-    RaftSettings, ServerAddress, TypeConfig, Vote, environment,
+    RaftSettings, ServerAddress, TypeConfig, Vote,
+    admission::Admission,
+    environment,
     snapshot::{Snapshot, SnapshotData},
 };
 
@@ -70,6 +77,9 @@ pub(in crate::raft) struct Peers {
     id: u64,
     /// The time limit of a replication request.
     append: Duration,
+    heartbeat: Duration,
+    admission: Arc<Admission>,
+    log: Arc<PeerLog>,
     channels: Arc<Mutex<HashMap<String, Channel>>>,
     direct: Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<Direct>>>>>,
     /// The last discovered RPC address of each Raft ID.
@@ -90,10 +100,13 @@ enum Direct {
 
 impl Peers {
     /// Creates the clients of the server with these settings.
-    pub fn new(settings: &RaftSettings) -> Self {
+    pub fn new(settings: &RaftSettings, admission: Arc<Admission>) -> Self {
         Self {
             id: settings.raft_id,
             append: settings.append_limit(),
+            heartbeat: settings.heartbeat(),
+            admission,
+            log: Arc::default(),
             channels: Arc::default(),
             direct: Arc::default(),
             found: Arc::default(),
@@ -202,7 +215,7 @@ impl Peer {
         body: Q,
         limit: Duration,
     ) -> Result<A, CallError> {
-        let body = encode(&Addressed { target: self.target, body }).map_err(internal)?;
+        let body = self.request(body)?;
         let address = self.address();
         let mut connection = None;
         let answer = async {
@@ -218,7 +231,41 @@ impl Peer {
             connection.iter().for_each(|connection| connection.close());
             return Err(CallError::TimedOut(limit));
         };
-        decode(&answer.map_err(CallError::Failed)?).map_err(internal)
+        self.response(answer)
+    }
+
+    fn request(&self, body: impl Serialize) -> Result<Bytes, CallError> {
+        encode(&(Addressed { target: self.target, body }, self.peers.admission.sender())).map_err(internal)
+    }
+
+    fn response<A: DeserializeOwned>(&self, answer: Result<Bytes, Status>) -> Result<A, CallError> {
+        if let Some(refusal) = answer.as_ref().err().filter(|status| status.code() == NOT_ADMITTED) {
+            refusals::report(Protocol::Raft, self.address(), refusal.message());
+        }
+        let (response, committed) = decode_response(&answer.map_err(CallError::Failed)?).map_err(internal)?;
+        self.peers.admission.note_committed(committed);
+        Ok(response)
+    }
+
+    /// Requests a vote or a pre-vote. A vote does not count while this server lacks committed entries.
+    async fn request_vote(
+        &self,
+        method: Method,
+        rpc: VoteRequest<TypeConfig>,
+        option: &RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let (admission, last) = (&self.peers.admission, rpc.last_log_id);
+        let is_first = matches!(method, Method::PreVote) && !admission.has_report();
+        let answer = self.call(method, rpc, option.hard_ttl()).await;
+        let answer: VoteResponse<TypeConfig> = answer.map_err(|error| self.rpc_error(RPCTypes::Vote, error))?;
+        if answer.vote_granted && is_first {
+            // Both servers may have returned from older disks. Give the others time to say what is committed.
+            tokio::time::sleep(self.peers.heartbeat).await;
+        }
+        if answer.vote_granted && admission.lacks_committed(last) {
+            return Err(Unreachable::from_string("this server lacks committed entries, and cannot lead").into());
+        }
+        Ok(answer)
     }
 
     async fn call_grpc(&self, address: &str, method: Method, body: Bytes) -> Result<Bytes, Status> {
@@ -235,7 +282,7 @@ impl Peer {
 
     async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot) -> Result<SnapshotAnswer, CallError> {
         let body = SnapshotOpening { vote, meta: snapshot.meta };
-        let opening = encode(&Addressed { target: self.target, body }).map_err(internal)?;
+        let opening = self.request(body)?;
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
         // A separate connection, so that heartbeats do not queue behind megabytes of snapshot.
         let address = self.address();
@@ -249,7 +296,7 @@ impl Peer {
         // If reading the snapshot failed, the peer has rejected the incomplete snapshot. Report the
         // read error, which is the cause.
         sent.map_err(internal)?;
-        decode(answer.map_err(CallError::Failed)?.get_ref()).map_err(internal)
+        self.response(answer.map(tonic::Response::into_inner))
     }
 
     fn rpc_error(&self, action: RPCTypes, error: CallError) -> RPCError<TypeConfig> {
@@ -300,8 +347,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let limit = option.hard_ttl().max(self.peers.append);
         let (from_the_start, entries, began) = (rpc.prev_log_id.is_none(), rpc.entries.len(), Instant::now());
+        let (leader, previous) = (rpc.vote, rpc.prev_log_id);
         let answer: Result<AppendEntriesResponse<TypeConfig>, _> = self.call(Method::Append, rpc, limit).await;
-        let answer = answer.map_err(|error| self.rpc_error(RPCTypes::AppendEntries, error))?;
+        let answer = answer.map_err(|error| self.rpc_error(RPCTypes::AppendEntries, error));
+        self.peers.log.appended((self.target, &self.member), (leader, previous), &answer);
+        let answer = answer?;
         let histogram = if entries == 0 { &RAFT_HEARTBEAT } else { &RAFT_APPEND_ENTRIES };
         histogram.observe(began.elapsed());
         RAFT_APPENDED_ENTRIES.add(0, entries as u64);
@@ -317,7 +367,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.call(Method::Vote, rpc, option.hard_ttl()).await.map_err(|error| self.rpc_error(RPCTypes::Vote, error))
+        self.request_vote(Method::Vote, rpc, &option).await
     }
 
     async fn pre_vote(
@@ -325,7 +375,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.call(Method::PreVote, rpc, option.hard_ttl()).await.map_err(|error| self.rpc_error(RPCTypes::Vote, error))
+        self.request_vote(Method::PreVote, rpc, &option).await
     }
 
     async fn full_snapshot(

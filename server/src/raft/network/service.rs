@@ -1,4 +1,4 @@
-//! The server of Raft's RPCs: checks the target of a request, passes it to openraft and returns the answer.
+//! The server of Raft's RPCs: checks the target and the sender of a request, passes it to openraft and returns the answer.
 //!
 //! A peer can neither cause a panic nor unbounded memory use: message sizes are limited, and only one
 //! snapshot is received at a time. A snapshot is read and verified completely before openraft receives it.
@@ -12,9 +12,12 @@ use std::{
 };
 
 use bytes::Bytes;
+use lictor_base::tasks::Tasks;
 use lictor_proto::connection::ConnectInfo;
+use lictor_telemetry::refusals::{self, Protocol};
 use openraft::{
     Raft, RaftState,
+    async_runtime::WatchReceiver,
     raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse},
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -29,11 +32,13 @@ use tonic::{
 };
 
 use super::{
-    Addressed, MAX_MESSAGE_BYTES, Method, SERVICE, SNAPSHOT, SnapshotOpening, decode, direct::DirectService, encode,
-    frame::Frames,
+    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, SERVICE, SNAPSHOT, SnapshotOpening, decode_request, direct::DirectService,
+    encode, frame::Frames,
 };
 use crate::raft::{
-    SnapshotMeta, TypeConfig, environment,
+    LogId, SnapshotMeta, TypeConfig, Vote,
+    admission::{Admission, Sender},
+    environment,
     former_lease::FormerLease,
     machine::Machine,
     node::LatestConnection,
@@ -70,15 +75,18 @@ pub struct RaftService {
     server: Arc<Server>,
 }
 
-pub(super) struct Server {
-    id: u64,
-    raft: Raft<TypeConfig, Machine>,
-    contact: Arc<Contact>,
-    leader_connection: Arc<LatestConnection>,
-    former_lease: Option<FormerLease>,
-    store: Arc<StateStore>,
+/// The parts of a node that answer requests.
+pub(in crate::raft) struct Server {
+    pub id: u64,
+    pub raft: Raft<TypeConfig, Machine>,
+    pub contact: Arc<Contact>,
+    pub leader_connection: Arc<LatestConnection>,
+    pub former_lease: Option<FormerLease>,
+    pub admission: Arc<Admission>,
+    pub store: Arc<StateStore>,
+    pub tasks: Tasks,
     /// Limits incoming snapshots to one at a time.
-    receiving: Semaphore,
+    pub receiving: Semaphore,
 }
 
 impl fmt::Debug for RaftService {
@@ -88,16 +96,7 @@ impl fmt::Debug for RaftService {
 }
 
 impl RaftService {
-    pub(in crate::raft) fn new(
-        id: u64,
-        raft: Raft<TypeConfig, Machine>,
-        contact: Arc<Contact>,
-        leader_connection: Arc<LatestConnection>,
-        former_lease: Option<FormerLease>,
-        store: Arc<StateStore>,
-    ) -> Self {
-        let receiving = Semaphore::new(1);
-        let server = Server { id, raft, contact, leader_connection, former_lease, store, receiving };
+    pub(in crate::raft) fn new(server: Server) -> Self {
         Self { server: Arc::new(server) }
     }
 
@@ -118,54 +117,89 @@ impl Server {
         match method {
             Method::Append => self.append(self.read(request)?, peer).await,
             Method::Vote | Method::PreVote => {
-                let request: VoteRequest<TypeConfig> = self.read(request)?;
+                let (request, sender): (VoteRequest<TypeConfig>, _) = self.read(request)?;
+                self.admit(&request.vote, sender, []).await?;
                 if self.former_lease.is_some_and(|lease| lease.forbids(&request)) {
+                    tracing::info!("vote rejected: the previous leader's lease may still be valid");
+                    return self.refuse_vote().await;
+                }
+                if self.admission.lacks_committed(request.last_log_id) {
                     return self.refuse_vote().await;
                 }
                 let is_vote = matches!(method, Method::Vote);
                 let answer = if is_vote { self.raft.vote(request).await } else { self.raft.pre_vote(request).await };
-                reply(&answer.map_err(refused)?)
+                self.reply(&answer.map_err(refused)?)
             }
             Method::Transfer => {
-                let request: TransferLeaderRequest<TypeConfig> = self.read(request)?;
-                reply(&self.raft.handle_transfer_leader(request).await.map_err(refused)?)
+                let (request, sender): (TransferLeaderRequest<TypeConfig>, _) = self.read(request)?;
+                self.admit(request.from_leader(), sender, []).await?;
+                self.reply(&self.raft.handle_transfer_leader(request).await.map_err(refused)?)
             }
         }
     }
 
+    /// Refuses a sender of another cluster or history. `entries` are IDs from its log, if it leads.
+    async fn admit(
+        &self,
+        vote: &Vote,
+        sender: Option<Sender>,
+        entries: impl IntoIterator<Item = LogId>,
+    ) -> Result<(), Status> {
+        let theirs = sender.as_ref().and_then(|sender| sender.history.cluster);
+        let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        if let Err(refusal) = self.admission.check((vote, sender.as_ref()), &members, entries.into_iter()) {
+            let peer = sender.map_or_else(|| format!("Raft ID {}", vote.leader_id.node_id), |sender| sender.address);
+            refusals::report(Protocol::Raft, peer, &refusal);
+            return Err(Status::new(NOT_ADMITTED, refusal.to_string()));
+        }
+        let is_ours = self.admission.adopt(theirs).await;
+        match is_ours.inspect_err(|error| self.tasks.fail(error.to_string())).map_err(refused)? {
+            true => Ok(()),
+            false => Err(Status::unavailable("this server has just joined another cluster")),
+        }
+    }
+
+    fn reply<T: Serialize>(&self, answer: &T) -> Result<Bytes, Status> {
+        encode(&(answer, self.admission.committed())).map_err(internal)
+    }
+
     /// Rejects a vote as openraft does while a leader's lease is valid.
     async fn refuse_vote(&self) -> Result<Bytes, Status> {
-        tracing::info!("vote rejected: the previous leader's lease may still be valid");
         let answer = |state: &RaftState<TypeConfig>| {
             VoteResponse::<TypeConfig>::new(state.vote_ref(), state.log_ids.last().copied(), false)
         };
-        reply(&self.raft.with_raft_state(answer).await.map_err(refused)?)
+        self.reply(&self.raft.with_raft_state(answer).await.map_err(refused)?)
     }
 
     async fn append(
         &self,
-        request: AppendEntriesRequest<TypeConfig>,
+        (request, sender): (AppendEntriesRequest<TypeConfig>, Option<Sender>),
         peer: Option<&ConnectInfo>,
     ) -> Result<Bytes, Status> {
         if !consecutive(&request) {
             return Err(Status::invalid_argument("the entries are not consecutive"));
         }
         let leader = request.vote;
+        let entries = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
+        self.admit(&leader, sender, entries.collect::<Vec<_>>()).await?;
+        let committed = request.leader_commit;
         let answer = self.raft.append_entries(request).await.map_err(refused)?;
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
             self.contact.now();
+            self.admission.note_committed(committed);
             if let Some(peer) = peer {
                 self.leader_connection.used(&leader, &peer.closed);
             }
         }
-        reply(&answer)
+        self.reply(&answer)
     }
 
     async fn take_snapshot(&self, mut pieces: Streaming<Bytes>) -> Result<Bytes, Status> {
         let busy = || Status::resource_exhausted("another snapshot is being received");
         let _one_at_a_time = self.receiving.try_acquire().map_err(|_| busy())?;
         let opening = pieces.message().await?.ok_or_else(|| Status::invalid_argument("an empty stream"))?;
-        let SnapshotOpening { vote, meta } = self.read(&opening)?;
+        let (SnapshotOpening { vote, meta }, sender) = self.read(&opening)?;
+        self.admit(&vote, sender, meta.last_log_id).await?;
         let store = self.store.clone();
         let mut receiving = blocking(move || {
             let keys = store.receive_keys().map_err(internal)?;
@@ -179,10 +213,10 @@ impl Server {
         }
         let expected = meta.clone();
         let snapshot = blocking(move || checked(receiving, &expected)).await?;
-        reply(&self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await.map_err(refused)?)
+        self.reply(&self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await.map_err(refused)?)
     }
 
-    fn read<T: DeserializeOwned>(&self, request: &[u8]) -> Result<T, Status> {
+    fn read<T: DeserializeOwned>(&self, request: &[u8]) -> Result<(T, Option<Sender>), Status> {
         let malformed = |error: postcard::Error| Status::invalid_argument(format!("a Raft message: {error}"));
         // The target comes first and can be decoded even if the rest has another format.
         let (target, _) = postcard::take_from_bytes::<u64>(request).map_err(malformed)?;
@@ -190,8 +224,7 @@ impl Server {
             let reason = format!("wrong Raft ID: the request is for {target}, this server is {}", self.id);
             return Err(Status::failed_precondition(reason));
         }
-        let Addressed { body, .. } = decode(request).map_err(malformed)?;
-        Ok(body)
+        decode_request(request).map_err(malformed)
     }
 }
 
@@ -219,10 +252,6 @@ fn rejected(error: SnapshotError) -> Status {
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, Status> + Send + 'static) -> Result<T, Status> {
     environment::blocking(work).await.map_err(internal)?
-}
-
-fn reply<T: Serialize>(answer: &T) -> Result<Bytes, Status> {
-    encode(answer).map_err(internal)
 }
 
 fn internal(error: impl Display) -> Status {

@@ -197,6 +197,8 @@ impl RaftNode {
                     self.show();
                     self.count_state(&mut state);
                     self.store_large_changes().await;
+                    let cluster = self.inner.reader.load().history().cluster;
+                    self.inner.admission.adopt(cluster).await.map_err(|error| error.to_string())?;
                 }
             }
         }

@@ -82,6 +82,19 @@ impl RaftNode {
         }
     }
 
+    /// Completes a change of the voters that a timeout or a new leader has interrupted after its first step. Until then, every
+    /// commit needs a majority of both the former and the new voters.
+    ///
+    /// # Errors
+    /// [`MembershipError`].
+    pub async fn complete_change(&self) -> Result<(), MembershipError> {
+        let membership = self.inner.raft.server_metrics().borrow_watched().membership_config.clone();
+        match membership.membership().get_joint_config().as_slice() {
+            [_, new] => self.change(ChangeMembers::ReplaceAllVoters(new.clone()), false).await,
+            _ => Ok(()),
+        }
+    }
+
     async fn change(&self, change: ChangeMembers<u64, ServerAddress>, retain: bool) -> Result<(), MembershipError> {
         let raft = &self.inner.raft;
         let changed = async {

@@ -20,6 +20,7 @@ mod start;
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use lictor_backend::Consistency;
+use lictor_base::tasks::Tasks;
 use lictor_catalog::{model::Index, view::Reader};
 use openraft::{Raft, ReadPolicy, async_runtime::WatchReceiver};
 use tokio::{
@@ -34,11 +35,13 @@ pub use self::{
     settings::RaftSettings,
 };
 use super::{
-    RaftService, ServerAddress, TypeConfig, environment,
+    RaftService, ServerAddress, TypeConfig,
+    admission::Admission,
+    environment,
     former_lease::FormerLease,
     log::LogReader,
     machine::Machine,
-    network::{Contact, Peers},
+    network::{Contact, Peers, Server},
     store::StateStore,
 };
 
@@ -56,6 +59,8 @@ struct Inner {
     contact: Arc<Contact>,
     leader_connection: Arc<LatestConnection>,
     former_lease: Option<FormerLease>,
+    admission: Arc<Admission>,
+    tasks: Tasks,
     peers: Peers,
     reader: Reader,
     /// One permit is one KiB of commands.
@@ -81,9 +86,17 @@ impl RaftNode {
     #[must_use]
     pub fn service(&self) -> RaftService {
         let inner = &self.inner;
-        let (raft, contact) = (inner.raft.clone(), inner.contact.clone());
-        let (connection, store) = (inner.leader_connection.clone(), inner.store.clone());
-        RaftService::new(self.id(), raft, contact, connection, inner.former_lease, store)
+        RaftService::new(Server {
+            id: self.id(),
+            raft: inner.raft.clone(),
+            contact: inner.contact.clone(),
+            leader_connection: inner.leader_connection.clone(),
+            former_lease: inner.former_lease,
+            admission: inner.admission.clone(),
+            store: inner.store.clone(),
+            tasks: inner.tasks.clone(),
+            receiving: Semaphore::new(1),
+        })
     }
 
     /// The index that a view must have reached before it can answer a read of this consistency.

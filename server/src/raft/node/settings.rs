@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
+use lictor_base::cluster::OwnCluster;
 use lictor_net::tls::Tls;
 use openraft::{Config, ConfigError, SnapshotPolicy};
 
@@ -43,6 +44,8 @@ pub struct RaftSettings {
     pub tls: Arc<Tls>,
     /// The datacenter of the cluster.
     pub datacenter: String,
+    /// The cluster's ID: the one in the data directory, if any. The node sets it once it has stored one.
+    pub cluster: OwnCluster,
     /// How long a proposal may wait to be applied before it fails with an unknown outcome.
     pub propose_limit: Duration,
 }
@@ -60,6 +63,7 @@ impl RaftSettings {
             kept_entries: 4096,
             tls: Arc::default(),
             datacenter: String::new(),
+            cluster: OwnCluster::default(),
             propose_limit: Duration::from_secs(10),
         }
     }
@@ -74,7 +78,7 @@ impl RaftSettings {
     }
 
     /// The heartbeat interval, at which the node also checks for leadership changes.
-    pub(super) fn heartbeat(&self) -> Duration {
+    pub(in crate::raft) fn heartbeat(&self) -> Duration {
         Duration::from_millis(self.times(HEARTBEAT_MS))
     }
 
@@ -99,6 +103,8 @@ impl RaftSettings {
             // commit index could be behind what it had acknowledged, so its reads would miss
             // writes, and it could lack entries that only the other servers have on disk.
             enable_leader_restore: Some(false),
+            // A follower may return from an older disk. It then counts for nothing until it has the entries again.
+            allow_log_reversion: Some(true),
             max_payload_entries: REQUEST_ENTRIES,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
             max_in_snapshot_log_to_keep: self.kept_entries,

@@ -17,7 +17,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Inner, LatestConnection, RaftNode, RaftSettings, StartError, propose::IN_FLIGHT_KIB};
 use crate::raft::{
-    ChangeSink, environment,
+    ChangeSink,
+    admission::Admission,
+    environment,
     former_lease::FormerLease,
     log::LogStore,
     machine::Machine,
@@ -61,7 +63,12 @@ impl RaftNode {
         config.enable_elect = former_lease.is_none();
         let (log_reader, reader) = (log.reader(), writer.reader());
         let machine = Machine::new(writer, sink, store.clone(), stored);
-        let peers = Peers::new(&settings);
+        let (own, directory) =
+            ((settings.raft_id, settings.server.rpc.clone()), settings.data_dir.as_ref().map(|dir| dir.join(RAFT_DIR)));
+        let admission =
+            Admission::new(own, settings.cluster.clone(), directory.as_deref(), reader.clone(), log.reader());
+        let admission = Arc::new(admission);
+        let peers = Peers::new(&settings, admission.clone());
         let raft = Raft::new(settings.raft_id, Arc::new(config), peers.clone(), log, machine);
         let raft = raft.await.map_err(|error| StartError::Storage(error.to_string()))?;
         let inner = Inner {
@@ -72,6 +79,8 @@ impl RaftNode {
             contact: Arc::new(Contact::never()),
             leader_connection: Arc::new(LatestConnection::none()),
             former_lease,
+            admission,
+            tasks: tasks.clone(),
             peers,
             reader,
             in_flight: Semaphore::new(IN_FLIGHT_KIB),

@@ -44,6 +44,10 @@ impl Local {
     /// current state. Registrations made since the start take precedence.
     pub(crate) fn adopt(&mut self, state: &State, now: Instant) {
         self.adopted = true;
+        if state.replacements() > 0 {
+            // The registry has lost what the last known state had. That is no sign of a deregistration.
+            self.provisional.clear();
+        }
         self.confirm_provisional(state);
         self.take_up(state, now);
         self.forgotten.clear();

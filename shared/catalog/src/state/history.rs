@@ -20,6 +20,13 @@ impl State {
         History { index: self.index, restored: self.indexes.restored, ..self.history.clone() }
     }
 
+    /// How often a restore or another history has replaced the view that this state comes from. While the number stays the
+    /// same, later states of the view have higher indexes and contain the changes of earlier ones.
+    #[must_use]
+    pub fn replacements(&self) -> u64 {
+        self.replacements
+    }
+
     /// Begins an epoch, before its first entry is applied.
     pub fn begin_epoch(&mut self, epoch: Epoch) {
         self.history.begin(epoch);

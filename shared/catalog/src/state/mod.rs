@@ -135,6 +135,8 @@ pub struct State {
     use_marks: Option<Arc<UseMarks>>,
     /// Whether a partial state is used without servers.
     is_alone: bool,
+    /// See [`State::replacements`].
+    pub(crate) replacements: u64,
 }
 
 #[derive(Clone, Debug, PartialEq)]

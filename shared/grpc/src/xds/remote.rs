@@ -108,11 +108,10 @@ async fn follow(
     loop {
         match read(name, token, backend, index).await {
             Ok((new_index, instances)) => {
-                if new_index != index || new_index == 0 {
-                    sender.send_modify(|kept| {
-                        *kept = RemoteInstances { index: Index(kept.index.0 + 1), instances: instances.into() };
-                    });
-                }
+                // Also for the same index: the datacenter may have another history now. Streams send only what differs.
+                sender.send_modify(|kept| {
+                    *kept = RemoteInstances { index: Index(kept.index.0 + 1), instances: instances.into() };
+                });
                 (index, pause) = (new_index, PAUSE_MIN);
             }
             Err(reason) => {

@@ -266,6 +266,14 @@ pub static HELD_BACK_NODES: Gauge = Gauge::new(
     "Failed nodes that are not critical yet, because too many failed at the same time.",
 );
 
+/// Refusals between this node and nodes of another cluster or history, by [`Protocol`](crate::refusals::Protocol).
+pub static CLUSTER_REFUSALS: Counter<3> = Counter::labelled(
+    "lictor_cluster_refusals_total",
+    "Refusals between this node and nodes of another cluster or history, by protocol.",
+    "protocol",
+    crate::refusals::PROTOCOLS,
+);
+
 /// Dropped gossip packets and requests, by [`GossipDrop`].
 pub static GOSSIP_DROPPED: Counter<9> = Counter::labelled(
     "lictor_gossip_dropped_total",
@@ -467,6 +475,7 @@ pub fn read() -> Vec<Series> {
         ISSUER_REQUESTS.read(),
         SPANS.read(),
         SYSLOG_LOST.read(),
+        CLUSTER_REFUSALS.read(),
     ];
     let mut all: Vec<Series> = counters.into_iter().chain(reads).chain(tls).chain(limits).flatten().collect();
     all.extend([&DNS_SECONDS, &HTTP_SECONDS, &WRITE_SECONDS, &BARRIER_SECONDS].map(Histogram::read));

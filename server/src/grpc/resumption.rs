@@ -1,0 +1,82 @@
+//! Decides whether a stream may continue from the state that its watcher has.
+//!
+//! A server that lags cannot tell a position in its future from one in another history. It first catches up with its
+//! leader, which has everything that a watcher of the same history can have seen. Without a leader it refuses the stream, so
+//! a server that the cluster has left behind never replaces a watcher's state.
+
+use std::time::Duration;
+
+use lictor_backend::Consistency;
+use lictor_catalog::{
+    history::{Continuity, Position},
+    model::Index,
+};
+use lictor_proto::internal::{Resumption, WatchRequest};
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::Inner;
+
+/// How long this server may take to catch up. Shorter than the watcher's time limit.
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(2);
+
+/// How a stream begins.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Beginning {
+    pub resumption: Resumption,
+    /// The lowest index that the stream may send a state for.
+    pub floor: Index,
+}
+
+impl Beginning {
+    /// Whether the indexes of the watcher's data mean the same here.
+    pub fn trusts_indexes(self) -> bool {
+        self.resumption == Resumption::Continued
+    }
+}
+
+impl Inner {
+    /// Compares the watcher's position with this server's history.
+    pub(super) async fn begin(&self, request: &WatchRequest) -> Result<Beginning, Status> {
+        let index = Index(request.position.map_or(request.resume_index, |position| position.index));
+        let resumption = match self.resumption(request, index) {
+            Some(resumption) => resumption,
+            None => {
+                let behind =
+                    || Status::unavailable("this server cannot compare the watcher's state: it lags, or has no leader");
+                timeout(CATCH_UP_LIMIT, self.catch_up(request, index))
+                    .await
+                    .map_err(|_| behind())?
+                    .ok_or_else(behind)?
+            }
+        };
+        Ok(Beginning { resumption, floor: if resumption == Resumption::Diverged { Index(0) } else { index } })
+    }
+
+    /// `None` if the position is not in this server's history so far.
+    fn resumption(&self, request: &WatchRequest, index: Index) -> Option<Resumption> {
+        if index == Index(0) {
+            return Some(Resumption::Continued);
+        }
+        let (history, ours) = (self.reader.load().history(), self.executor.consensus.server_ids());
+        let has_common_server = ours.iter().any(|id| request.server_ids.contains(id));
+        // Without epochs on one side, the servers stand for the history, and the stream waits until it has the index.
+        let Some(position) = request.position.filter(|_| !history.epochs.is_empty()) else {
+            let resumption = if has_common_server { Resumption::Continued } else { Resumption::Diverged };
+            return (!ours.is_empty()).then_some(resumption);
+        };
+        match history.continuity(Position::from(position)) {
+            // After a restore, the indexes of all topics have grown, and the ring has no earlier changes.
+            Continuity::Continues | Continuity::Restored => Some(Resumption::Continued),
+            Continuity::Unknown => has_common_server.then_some(Resumption::Unverified),
+            Continuity::Ahead | Continuity::Diverged => None,
+        }
+    }
+
+    /// Compares again when this server has everything that its leader has committed. `None` without a leader.
+    async fn catch_up(&self, request: &WatchRequest, index: Index) -> Option<Resumption> {
+        let committed = self.backend.barrier(Consistency::Quorum).await.ok()?;
+        self.reader.reach(committed).await;
+        Some(self.resumption(request, index).unwrap_or(Resumption::Diverged))
+    }
+}

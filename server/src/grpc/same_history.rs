@@ -1,0 +1,89 @@
+//! Refuses requests from nodes of another cluster, or whose view belongs to another history. An address in their memory may
+//! have passed to this server, and they would write to the wrong registry or take its indexes for their own.
+
+use std::{
+    convert::Infallible,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use lictor_catalog::history::{Continuity, Position};
+use lictor_proto::{
+    connection::ConnectInfo,
+    origin::{self, OTHER_CLUSTER},
+};
+use lictor_telemetry::refusals::{self, Protocol};
+use tonic::{
+    Status,
+    codegen::{BoxFuture, Service, http},
+    server::NamedService,
+};
+
+use super::Inner;
+
+/// Wraps the Registry service.
+#[derive(Clone)]
+pub struct SameHistory<S> {
+    pub(super) service: S,
+    pub(super) inner: Arc<Inner>,
+}
+
+impl<S> SameHistory<S> {
+    fn check<B>(&self, request: &http::Request<B>) -> Result<(), Status> {
+        if let Err(other) = self.inner.cluster.check(origin::cluster(request.headers())) {
+            let peer = request.extensions().get::<ConnectInfo>().and_then(|info| info.remote);
+            refusals::report(Protocol::Rpc, peer.map(|peer| peer.ip().to_string()).unwrap_or_default(), other);
+            return Err(Status::new(OTHER_CLUSTER, other.to_string()));
+        }
+        match origin::position(request.headers()).filter(|position| self.is_of_other_history(*position)) {
+            // The caller tries again, and its stream replaces its view in the meantime.
+            Some(position) => {
+                Err(Status::resource_exhausted(format!("the caller's view ({position}) has another history")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn is_of_other_history(&self, position: Position) -> bool {
+        let history = self.inner.reader.load().history();
+        match history.continuity(position) {
+            Continuity::Diverged => true,
+            // A follower and its sidecars may apply an entry a moment before the leader does, but rarely a new epoch.
+            Continuity::Ahead => {
+                let epochs = position.epoch.zip(history.position().epoch);
+                epochs.is_some_and(|(theirs, ours)| theirs != ours)
+                    && self.inner.executor.consensus.report(false).is_ok()
+            }
+            Continuity::Continues | Continuity::Restored | Continuity::Unknown => false,
+        }
+    }
+}
+
+impl<S: NamedService> NamedService for SameHistory<S> {
+    const NAME: &'static str = S::NAME;
+}
+
+impl<S, B> Service<http::Request<B>> for SameHistory<S>
+where
+    S: Service<
+            http::Request<B>,
+            Response = http::Response<tonic::body::Body>,
+            Error = Infallible,
+            Future = BoxFuture<http::Response<tonic::body::Body>, Infallible>,
+        >,
+{
+    type Response = S::Response;
+    type Error = Infallible;
+    type Future = S::Future;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.service.poll_ready(context)
+    }
+
+    fn call(&mut self, request: http::Request<B>) -> Self::Future {
+        match self.check(&request) {
+            Ok(()) => self.service.call(request),
+            Err(status) => Box::pin(async move { Ok(status.into_http()) }),
+        }
+    }
+}

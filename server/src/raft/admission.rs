@@ -1,0 +1,195 @@
+//! Decides whether a Raft message comes from a server with the same cluster and history. openraft assumes that, and would
+//! overwrite one log with the other.
+//!
+//! Every request ends with a [`Sender`]. The receiver refuses it in these cases:
+//!
+//! | evidence | cause |
+//! |---|---|
+//! | another cluster ID | a foreign data directory, a reused address, a join of two clusters |
+//! | one side has no cluster ID, and the sender is no known member | the same, with an earlier version |
+//! | the epochs have diverged | the others were recovered without this server, or returned from older disks |
+//! | the leader's entries contradict a committed one | the same, before the leader has applied anything |
+//!
+//! **Lost entries.** A server from an older disk lacks entries that it has acknowledged, and cannot know that. So servers
+//! tell each other what is committed. Nobody votes for a candidate that lacks such an entry, not even for itself.
+//!
+//! A server without a cluster ID takes that of the first admitted sender, or of its state. Both are committed.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::{Mutex, PoisonError},
+};
+
+use lictor_base::cluster::{ClusterId, OtherCluster, OwnCluster};
+use lictor_catalog::{
+    history::{History, Position},
+    view::Reader,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{LogId, StoredMembership, Vote, environment, log::LogReader};
+
+/// The file in `raft/` with the cluster's ID. The gossip pool needs the ID before the log is replayed.
+pub(super) const CLUSTER_FILE: &str = "cluster-id";
+
+/// What a server says about itself. Earlier versions neither send nor read it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Sender {
+    /// Its RPC address, for messages.
+    pub address: String,
+    /// The last entry that it knows to be committed.
+    pub committed: Option<LogId>,
+    /// The history of its state, with the cluster ID that it has stored.
+    #[serde(with = "as_protobuf")]
+    pub history: History,
+}
+
+/// Postcard cannot skip fields that a later version adds to a history.
+mod as_protobuf {
+    use lictor_catalog::history::History;
+    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+
+    pub fn serialize<S: Serializer>(history: &History, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&lictor_proto::encode_history(history))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<History, D::Error> {
+        lictor_proto::decode_history(<&[u8]>::deserialize(deserializer)?).map_err(D::Error::custom)
+    }
+}
+
+/// Why a message is refused. The texts read the same at both servers.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Refusal {
+    #[error(transparent)]
+    OtherCluster(#[from] OtherCluster),
+    #[error(
+        "the server at {0} belongs to a cluster without the other one; check the join addresses, or empty the data \
+         directory of the server that should change its cluster"
+    )]
+    Stranger(String),
+    #[error(
+        "the logs of the servers have diverged: the one at {address} has reached {position} in another history, because \
+         servers were recovered by peers.json or restored from older disks; save what you need of the server that the \
+         majority does not follow (snapshot save -stale), and empty its data directory"
+    )]
+    Diverged { address: String, position: Position },
+}
+
+/// The cluster and the history of this server.
+pub(super) struct Admission {
+    id: u64,
+    address: String,
+    cluster: OwnCluster,
+    /// `None` without a data directory.
+    file: Option<PathBuf>,
+    /// Locked while the cluster ID is stored.
+    storing: tokio::sync::Mutex<()>,
+    reader: Reader,
+    log: LogReader,
+    /// Whether this process has started without a log.
+    began_empty: bool,
+    /// The last entry that another member has reported as committed. A restart forgets it, so that servers can continue
+    /// from older disks if that member is lost.
+    reported: Mutex<Option<LogId>>,
+}
+
+impl Admission {
+    /// Creates the admission of the server with this Raft ID and address. `directory` is that of the log.
+    pub fn new(
+        (id, address): (u64, String),
+        cluster: OwnCluster,
+        directory: Option<&Path>,
+        reader: Reader,
+        log: LogReader,
+    ) -> Self {
+        let file = directory.map(|directory| directory.join(CLUSTER_FILE));
+        let (storing, began_empty, reported) = (Default::default(), log.last().is_none(), Mutex::default());
+        Self { id, address, cluster, file, storing, reader, log, began_empty, reported }
+    }
+
+    /// Describes this server.
+    pub fn sender(&self) -> Sender {
+        let history = History { cluster: self.cluster.get(), ..self.reader.load().history() };
+        Sender { address: self.address.clone(), committed: self.committed(), history }
+    }
+
+    /// The last entry of this server's log that it knows to be committed.
+    pub fn committed(&self) -> Option<LogId> {
+        self.log.vote_and_committed().1
+    }
+
+    /// Checks a request with this vote, which names its sender. `entries` are IDs from the log of a sender that leads.
+    pub fn check(
+        &self,
+        (vote, sender): (&Vote, Option<&Sender>),
+        members: &StoredMembership,
+        mut entries: impl Iterator<Item = LogId>,
+    ) -> Result<(), Refusal> {
+        let (id, theirs) = (vote.leader_id.node_id, sender.and_then(|sender| sender.history.cluster));
+        self.cluster.check(theirs)?;
+        let (own_vote, committed) = self.log.vote_and_committed();
+        let is_member = members.get_node(&id).is_some();
+        // A new server receives the log from its beginning, where the leader may not be a member yet.
+        let is_joining = self.began_empty && members.get_node(&self.id).is_none();
+        let is_known = is_member || is_joining || own_vote.is_some_and(|own| own.leader_id.node_id == id);
+        if !is_known && self.cluster.get().zip(theirs).is_none() {
+            return Err(Refusal::Stranger(self.address.clone()));
+        }
+        // A deposed leader may have uncommitted entries of any kind. openraft refuses it.
+        let committed = committed.filter(|_| own_vote.is_none_or(|own| vote.leader_id >= own.leader_id));
+        let history = self.reader.load().history();
+        if sender.is_some_and(|sender| sender.history.diverges_from(&history))
+            || committed.is_some_and(|committed| entries.any(|entry| contradicts(entry, committed)))
+        {
+            return Err(Refusal::Diverged { address: self.address.clone(), position: history.position() });
+        }
+        if is_member {
+            self.note_committed(sender.and_then(|sender| sender.committed));
+        }
+        Ok(())
+    }
+
+    /// Records what a member has reported as committed.
+    pub fn note_committed(&self, committed: Option<LogId>) {
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        *reported = committed.max(*reported);
+    }
+
+    /// Whether a log with this last entry lacks one that a member has reported as committed.
+    pub fn lacks_committed(&self, last: Option<LogId>) -> bool {
+        let reported = *self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        reported.is_some_and(|reported| last.is_none_or(|last| last < reported || last.index < reported.index))
+    }
+
+    /// Whether a member has reported a committed entry since this process has started.
+    pub fn has_report(&self) -> bool {
+        self.reported.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+    }
+
+    /// Stores the cluster's ID unless this server has one. Durable on return. Returns false if the server has another.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub async fn adopt(&self, cluster: Option<ClusterId>) -> io::Result<bool> {
+        let Some(cluster) = cluster.filter(|cluster| self.cluster.get() != Some(*cluster)) else { return Ok(true) };
+        let _one_at_a_time = self.storing.lock().await;
+        if let Some(own) = self.cluster.get() {
+            return Ok(own == cluster);
+        }
+        if let Some(file) = self.file.clone() {
+            let named = |error: io::Error, file: &Path| io::Error::other(format!("{}: {error}", file.display()));
+            environment::blocking(move || cluster.save(&file).map_err(|error| named(error, &file))).await??;
+        }
+        tracing::info!(%cluster, "cluster ID stored");
+        self.cluster.set(cluster);
+        Ok(true)
+    }
+}
+
+/// Whether two entries cannot be in the same log, in which later entries never have earlier leaders.
+fn contradicts(entry: LogId, committed: LogId) -> bool {
+    (entry.index <= committed.index && entry.leader_id > committed.leader_id)
+        || (entry.index >= committed.index && entry.leader_id < committed.leader_id)
+}

@@ -1,0 +1,50 @@
+//! Logs what a leader notices about the other servers, once for each change.
+
+use std::{
+    collections::HashMap,
+    sync::{Mutex, PoisonError},
+};
+
+use openraft::{errors::RPCError, raft::AppendEntriesResponse};
+
+use crate::raft::{LogId, TypeConfig, Vote};
+
+/// The state of each server, by Raft ID, as long as this one has the same leadership.
+#[derive(Default)]
+pub(super) struct PeerLog(Mutex<(Option<Vote>, HashMap<u64, PeerState>)>);
+
+#[derive(Default)]
+struct PeerState {
+    is_failing: bool,
+    /// The last entry that the server has confirmed.
+    confirmed: Option<LogId>,
+}
+
+impl PeerLog {
+    /// Records the result of a request of `leader` to append entries after `previous`.
+    pub fn appended(
+        &self,
+        (id, server): (u64, &str),
+        (leader, previous): (Vote, Option<LogId>),
+        result: &Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>>,
+    ) {
+        let mut log = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (leadership, peers) = &mut *log;
+        if leadership.replace(leader) != Some(leader) {
+            peers.clear();
+        }
+        let peer = peers.entry(id).or_default();
+        match (result, std::mem::replace(&mut peer.is_failing, result.is_err())) {
+            (Err(error), false) => tracing::warn!(server, %error, "cannot replicate to server; retrying"),
+            (Ok(_), true) => tracing::info!(server, "replication to server works again"),
+            _ => {}
+        }
+        match result {
+            Ok(AppendEntriesResponse::Success) => peer.confirmed = peer.confirmed.max(previous),
+            Ok(AppendEntriesResponse::Conflict) if previous <= peer.confirmed && peer.confirmed.take().is_some() => {
+                tracing::warn!(server, "server has lost log entries that it had confirmed; sending them again");
+            }
+            _ => {}
+        }
+    }
+}
