@@ -100,3 +100,52 @@ fn a_query_written_at_one_host_is_answered_at_every_other_with_and_without_serve
         wait::until("it is deleted everywhere", LIMIT, || is_gone(agent, "my-web"));
     }
 }
+
+#[test]
+fn only_acl_write_reads_the_token_of_a_query_and_can_write_it_back() {
+    const MANAGEMENT: &str = "9e1d1e4f-0000-4000-8000-000000000001";
+    const WEAKER: &str = "9e1d1e4f-0000-4000-8000-000000000002";
+    const SECRET: &str = "9e1d1e4f-0000-4000-8000-000000000003";
+    let acl = format!(
+        r#"-hcl=acl {{ enabled = true default_policy = "deny"
+            tokens {{ initial_management = "{MANAGEMENT}" agent = "{MANAGEMENT}" }} }}"#
+    );
+    let mut cluster = Cluster::start_with(1, 1, |agent| agent.argument(&acl).shown(MANAGEMENT));
+    let sidecar = &cluster.sidecars[0];
+    let rules = r#"acl = "read" query_prefix "" { policy = "write" }"#;
+    send(sidecar, "PUT", "/v1/acl/policy", &json!({"Name": "weaker", "Rules": rules}));
+    send(sidecar, "PUT", "/v1/acl/token", &json!({"SecretID": WEAKER, "Policies": [{"Name": "weaker"}]}));
+    let id = create(sidecar, &json!({"Name": "q", "Service": {"Service": "web"}}));
+    let own = format!("/v1/query/{id}");
+
+    // The query gets its token while a read waits at the sidecar, or just before.
+    let index = sidecar.http().get(&own).unwrap().header("x-consul-index").unwrap().to_owned();
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| sidecar.http().with_time_out(LIMIT).json(&format!("{own}?index={index}")));
+        send(&cluster.servers[0], "PUT", &own, &json!({"Name": "q", "Token": SECRET, "Service": {"Service": "web"}}));
+        assert_eq!(waiting.join().unwrap().unwrap()[0]["Token"], SECRET);
+    });
+    for agent in cluster.agents() {
+        for (path, pointer) in [("/v1/query", "/0/Token"), (&own, "/0/Token"), ("/v1/query/q/explain", "/Query/Token")]
+        {
+            for mode in ["", "?stale", "?cached"] {
+                // Each caller follows the other, so that it would get the other's cached response.
+                for (token, expected) in [(MANAGEMENT, SECRET), (WEAKER, "<hidden>")].repeat(3) {
+                    let answer = agent.http().showing(Some(token)).json(&format!("{path}{mode}")).unwrap();
+                    assert_eq!(answer.pointer(pointer).unwrap(), expected, "{path}{mode} at {}", agent.name);
+                }
+            }
+        }
+        let mut query = agent.http().json(&own).unwrap()[0].clone();
+        query["DNS"]["TTL"] = "5s".into();
+        send(agent, "PUT", &own, &query);
+        assert_eq!(agent.http().json(&own).unwrap()[0]["Token"], SECRET);
+    }
+
+    // The sidecar has kept nothing of these responses.
+    cluster.kill_servers();
+    wait::until("the sidecar answers from its copy", LIMIT, || {
+        let answer = cluster.sidecars[0].http().json("/v1/query?stale")?;
+        wait::ensure(answer[0]["Token"] == "<hidden>", || answer.to_string())
+    });
+}

@@ -61,6 +61,7 @@ mod partial_view;
 mod path_redirect;
 mod prepared;
 mod profile;
+mod query_tokens;
 mod read;
 mod remote;
 mod remote_copies;

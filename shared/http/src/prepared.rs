@@ -26,8 +26,8 @@ use super::{
         session::created,
     },
     params::{Options, switch, uuid},
-    partial_view,
-    read::{AccessControlled, INDEX, Question, Rows, ensure_consistency, finish, read},
+    partial_view, query_tokens,
+    read::{AccessControlled, INDEX, Rows, ensure_consistency, finish, read},
     remote,
     route::{Origin, Request},
 };
@@ -66,10 +66,11 @@ async fn write(context: &Context, request: &Request, command: QueryCommand) -> R
 }
 
 pub(super) async fn all(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    read(context, request, Question::unfiltered(Topic::Queries), |state, rows| {
-        rows.list(state.queries().map(|query| QueryRow::new(query)))
-    })
-    .await
+    let from_view = read(context, request, query_tokens::question(context, request, Topic::Queries), |state, rows| {
+        let shows_tokens = query_tokens::are_shown(context, rows.rights());
+        rows.list(state.queries().map(|query| QueryRow::new(query, shows_tokens)))
+    });
+    query_tokens::answer(context, request, |state| state.queries().any(|query| has_token(query)), from_view).await
 }
 
 pub(super) async fn get(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -80,16 +81,22 @@ pub(super) async fn get(context: &Context, request: &Request) -> Result<Answer, 
         return explain(context, request, name).await;
     }
     let id = id(&request.parameter)?;
-    read(context, request, Question::unfiltered(Topic::Query(id)), |state, rows| match state.query(id) {
-        Some(query) => row(query, rows).map_or_else(Answer::from, |row| rows.value(&[row]).into()),
+    let question = query_tokens::question(context, request, Topic::Query(id));
+    let from_view = read(context, request, question, |state, rows| match state.query(id) {
+        Some(query) => row(context, query, rows).map_or_else(Answer::from, |row| rows.value(&[row]).into()),
         None => Answer::from(not_found()),
-    })
-    .await
+    });
+    query_tokens::answer(context, request, |state| state.query(id).is_some_and(|query| has_token(query)), from_view)
+        .await
+}
+
+fn has_token(query: &PreparedQuery) -> bool {
+    !query.token.0.is_empty()
 }
 
 /// The row of a query, if the caller may see it. A query without a name is visible to every caller that knows its ID.
-fn row<'a>(query: &'a PreparedQuery, rows: &Rows) -> Result<QueryRow<'a>, Failure> {
-    let row = QueryRow::new(query);
+fn row<'a>(context: &Context, query: &'a PreparedQuery, rows: &Rows) -> Result<QueryRow<'a>, Failure> {
+    let row = QueryRow::new(query, query_tokens::are_shown(context, rows.rights()));
     if query.is_only_known_by_id() || row.is_visible(rows.rights()) { Ok(row) } else { Err(denied(query)) }
 }
 
@@ -159,10 +166,11 @@ async fn answer_from_server(context: &Context, request: &Request, name: &str) ->
 }
 
 async fn explain(context: &Context, request: &Request, name: &str) -> Result<Answer, Failure> {
-    find(context, request, name, |_, rows, query, freshness| {
-        Ok(rows.value(&ExplanationRow { query: row(query, rows)?, freshness }))
-    })
-    .await
+    let from_view = find(context, request, name, |_, rows, query, freshness| {
+        Ok(rows.value(&ExplanationRow { query: row(context, query, rows)?, freshness }))
+    });
+    let found_has_token = |state: &State| state.find_query(name).ok().flatten().is_some_and(|query| has_token(&query));
+    query_tokens::answer(context, request, found_has_token, from_view).await
 }
 
 /// Finds the query in a view with the requested consistency.

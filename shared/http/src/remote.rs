@@ -55,7 +55,7 @@ const ANSWERED: [(Method, &str); 19] = [
     (Method::GET, "/v1/session/"),
     (Method::PUT, "/v1/session/renew/"),
     (Method::PUT, "/v1/txn"),
-    (Method::GET, "/v1/query/"),
+    (Method::GET, "/v1/query"),
     (Method::GET, "/v1/status/cluster"),
     (Method::GET, "/v1/operator/usage"),
     (Method::GET, "/v1/operator/keyring"),

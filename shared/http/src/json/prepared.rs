@@ -100,7 +100,7 @@ struct DnsRow<'a> {
     ttl: &'a str,
 }
 
-/// A prepared query. A placeholder replaces its token.
+/// A prepared query.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct QueryRow<'a> {
@@ -108,7 +108,7 @@ pub struct QueryRow<'a> {
     id: Uuid,
     name: &'a str,
     session: String,
-    token: &'static str,
+    token: &'a str,
     template: TemplateRow<'a>,
     service: ServiceQueryRow<'a>,
     #[serde(rename = "DNS")]
@@ -118,9 +118,9 @@ pub struct QueryRow<'a> {
 }
 
 impl<'a> QueryRow<'a> {
-    /// Creates the row of a query.
+    /// Creates the row of a query. If `shows_token` is false, a placeholder replaces its token.
     #[must_use]
-    pub fn new(query: &'a PreparedQuery) -> Self {
+    pub fn new(query: &'a PreparedQuery, shows_token: bool) -> Self {
         let template = query.template.as_ref().map(|template| TemplateRow {
             kind: TEMPLATE_TYPE,
             regexp: &template.regexp,
@@ -130,7 +130,7 @@ impl<'a> QueryRow<'a> {
             id: query.id,
             name: &query.name,
             session: query.session.map(|session| session.to_string()).unwrap_or_default(),
-            token: query.token.shown(),
+            token: if shows_token { &query.token.0 } else { query.token.shown() },
             template: template.unwrap_or_default(),
             service: ServiceQueryRow::new(&query.service),
             dns: DnsRow { ttl: &query.dns_ttl },
@@ -359,7 +359,7 @@ mod tests {
         });
         let (query, id) = query(body.to_string().as_bytes()).unwrap();
         assert_eq!((id.as_str(), query.token.0.as_str()), ("x", "secret"));
-        let mut shown = serde_json::to_value(QueryRow::new(&query)).unwrap();
+        let mut shown = serde_json::to_value(QueryRow::new(&query, false)).unwrap();
         let mut wanted = body;
         (wanted["ID"], wanted["Token"]) = (Uuid::nil().to_string().into(), "<hidden>".into());
         for name in ["CreateIndex", "ModifyIndex"] {
