@@ -92,6 +92,8 @@ pub struct Answer {
     pub index: Option<u64>,
     /// Whether rows that the caller may not see are missing.
     pub is_filtered: bool,
+    /// All headers.
+    pub headers: HeaderMap,
     /// The complete body.
     pub body: Bytes,
 }
@@ -250,8 +252,7 @@ impl Agent {
     pub async fn put_file(&self, path: &str, file: File) -> Result<Answer, ClientError> {
         let exchange = async {
             let exchange = self.begin_with(Method::PUT, path, StreamBody::new(pieces(file))).await?;
-            let (status, index, is_filtered) = (exchange.status, exchange.index, exchange.is_filtered);
-            Ok((status, Answer { found: true, index, is_filtered, body: exchange.whole(self.body_max_bytes).await? }))
+            exchange.finish(self.body_max_bytes).await
         };
         let answer = timeout(self.limit, exchange).await.unwrap_or_else(|_| Err(self.late()));
         let (status, answer) = answer.map_err(|reason| self.no_answer("Put", path, reason))?;
@@ -294,12 +295,7 @@ impl Agent {
             Method::POST => "Post",
             _ => "Put",
         };
-        let exchange = async {
-            let exchange = self.begin(method, path, body).await?;
-            let (status, index, is_filtered) = (exchange.status, exchange.index, exchange.is_filtered);
-            let found = status != StatusCode::NOT_FOUND;
-            Ok((status, Answer { found, index, is_filtered, body: exchange.whole(self.body_max_bytes).await? }))
-        };
+        let exchange = async { self.begin(method, path, body).await?.finish(self.body_max_bytes).await };
         let answer = timeout(self.limit, exchange).await.unwrap_or_else(|_| Err(self.late()));
         answer.map_err(|reason| self.no_answer(verb, path, reason))
     }
@@ -341,9 +337,8 @@ impl Agent {
             answer = sender.send_request(request) => answer.map_err(|error| reason_of(&error))?,
             never = &mut connection => match never {},
         };
-        let index = answer.headers().get(INDEX).and_then(|index| index.to_str().ok()?.parse().ok());
-        let is_filtered = answer.headers().get(FILTERED).is_some_and(|filtered| filtered == "true");
-        Ok(Exchange { status: answer.status(), index, is_filtered, body: answer.into_body(), connection })
+        let (head, body) = answer.into_parts();
+        Ok(Exchange { status: head.status, headers: head.headers, body, connection })
     }
 }
 
@@ -358,8 +353,7 @@ async fn run_connection(connection: impl Future<Output = hyper::Result<()>>) -> 
 /// A response whose body is still being received.
 pub struct Exchange {
     status: StatusCode,
-    index: Option<u64>,
-    is_filtered: bool,
+    headers: HeaderMap,
     body: Incoming,
     connection: Connection,
 }
@@ -367,7 +361,12 @@ pub struct Exchange {
 impl Exchange {
     /// The index, if the response has one.
     pub fn index(&self) -> Option<u64> {
-        self.index
+        self.headers.get(INDEX).and_then(|index| index.to_str().ok()?.parse().ok())
+    }
+
+    /// All headers.
+    pub fn headers(&self) -> &HeaderMap {
+        &self.headers
     }
 
     /// The next piece of the body, or `None` at its end.
@@ -391,6 +390,13 @@ impl Exchange {
                 Some(Err(error)) => return Err(reason_of(&error)),
             }
         }
+    }
+
+    async fn finish(mut self, max_bytes: usize) -> Result<(StatusCode, Answer), String> {
+        let (status, index, headers) = (self.status, self.index(), std::mem::take(&mut self.headers));
+        let is_filtered = headers.get(FILTERED).is_some_and(|filtered| filtered == "true");
+        let found = status != StatusCode::NOT_FOUND;
+        Ok((status, Answer { found, index, is_filtered, headers, body: self.whole(max_bytes).await? }))
     }
 
     async fn whole(mut self, max_bytes: usize) -> Result<Bytes, String> {

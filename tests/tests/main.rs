@@ -58,6 +58,7 @@ mod resolver;
 mod rolling;
 mod sidecar;
 mod snapshot;
+mod snapshot_safeguards;
 mod systemd;
 mod telemetry;
 mod tls;

@@ -237,7 +237,9 @@ fn the_command_saves_inspects_and_restores_and_what_is_no_snapshot_changes_nothi
         assert!(code == Some(1) && err.contains(reason), "{err}");
         assert_eq!(agent.http().get("/v1/kv/a?raw").unwrap().text(), "after");
     }
-    assert_eq!(said(&["snapshot", "restore", path]), (Some(0), "Restored snapshot\n".into(), String::new()));
+    let (code, out, err) = said(&["snapshot", "restore", path]);
+    assert_eq!((code, out.as_str()), (Some(0), "Restored snapshot\n"));
+    assert!(err.starts_with("The previous state is saved in ") && err.lines().count() == 1, "{err}");
     assert_eq!(agent.http().get("/v1/kv/a?raw").unwrap().text(), "before");
     // A failed write leaves no file behind.
     let (code, _, err) = said(&["snapshot", "save", "/nonexistent/backup.snap"]);

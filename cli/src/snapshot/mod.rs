@@ -1,6 +1,7 @@
 //! `lictor snapshot`: saves the registry to a file and restores it. `lictor_server::archive` describes the file format.
 
 mod inspect;
+mod notices;
 mod restore;
 mod save;
 

@@ -12,7 +12,7 @@ use clap::Args;
 use lictor_server::archive::UnusedRecords;
 use tokio::fs::File;
 
-use super::{TRANSFER_LIMIT, read};
+use super::{TRANSFER_LIMIT, notices, read};
 use crate::{
     query::Query,
     target::{self, HttpFlags},
@@ -38,8 +38,9 @@ pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Resul
     let query = Query::new("/v1/snapshot").in_datacenter(&flags.http);
     // Read the file while the servers verify it. If they reject it, the thread ends with the process.
     let reading = thread::spawn(move || unused(&flags.file));
-    agent.put_file(query.as_str(), file).await.context("Error restoring snapshot")?;
+    let answer = agent.put_file(query.as_str(), file).await.context("Error restoring snapshot")?;
     writeln!(out, "Restored snapshot")?;
+    notices::print(&answer.headers);
     if let Ok(Some(unused)) = reading.join() {
         writeln!(out, "Stored without effect: {unused}")?;
     }

@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context, anyhow};
 use clap::{Args, ValueEnum};
 
-use super::{TRANSFER_LIMIT, read};
+use super::{TRANSFER_LIMIT, notices, read};
 use crate::{
     client::Exchange,
     query::Query,
@@ -70,6 +70,7 @@ pub async fn run(flags: SaveFlags, out: &mut impl Write) -> anyhow::Result<ExitC
         .and_then(|()| fs::File::open(directory(&flags.file))?.sync_all())
         .with_context(|| format!("Error writing snapshot file {}", flags.file.display()))?;
     writeln!(out, "Saved and verified snapshot to index {}", manifest.index.max(index))?;
+    notices::print(snapshot.headers());
     Ok(ExitCode::SUCCESS)
 }
 

@@ -111,7 +111,7 @@ impl Store {
         let executor = Executor::new(
             self.clone(),
             SessionTimers::new(self.reader.clone()),
-            ArchiveService::new(self.clone(), self.reader.clone(), "dc1", None),
+            ArchiveService::new(self.clone(), self.reader.clone(), "server", "dc1", None),
             Arc::new(Authority::open(self.reader.clone())),
         );
         let (reader, fanout) = (self.reader.clone(), self.fanout.clone());

@@ -11,8 +11,8 @@ use std::{
 use futures_util::{Stream, StreamExt, ready};
 use lictor_acl::Credential;
 use lictor_backend::{
-    Archive, BackendError, ByteStream, Consistency, Fetch, Fetched, Request, Response, SaveOptions, ServersChange,
-    ServersReport, forward::AskError,
+    Archive, BackendError, ByteStream, Consistency, Fetch, Fetched, PreviousArchive, Request, Response, Restored,
+    SaveOptions, ServersChange, ServersReport, forward::AskError,
 };
 use lictor_catalog::{
     command::{Command, Written},
@@ -138,10 +138,10 @@ impl Client {
         });
         let last = Duration::from_millis(head.leader_contact_ms);
         let contact = Contact { known_leader: head.known_leader, last };
-        Ok(Archive { index: Index(head.index), contact, pieces: ByteStream::new(pieces) })
+        Ok(Archive { index: Index(head.index), contact, warnings: head.warnings, pieces: ByteStream::new(pieces) })
     }
 
-    /// Restores an archive at `server`. Returns the registry's index.
+    /// Restores an archive at `server`.
     ///
     /// # Errors
     /// [`AskError`]. Only `Unknown` means that the archive may have been restored.
@@ -150,13 +150,17 @@ impl Client {
         server: &str,
         pieces: ByteStream,
         asks: &Credential,
-    ) -> Result<Index, AskError> {
+    ) -> Result<Restored, AskError> {
         let broken = UploadError::default();
         let pieces = UploadChunks { pieces, broken: broken.clone() };
         let reply = self.registry(server)?.restore_archive(by(pieces, asks)).await.map_err(refused)?;
         let broken = broken.lock().unwrap_or_else(PoisonError::into_inner).take();
-        match reply.into_inner().reply {
-            Some(restore_archive_reply::Reply::Index(index)) => Ok(Index(index)),
+        let internal::RestoreArchiveReply { reply, warnings, previous } = reply.into_inner();
+        match reply {
+            Some(restore_archive_reply::Reply::Index(index)) => {
+                let previous = previous.map(|file| PreviousArchive { server: file.server, path: file.path });
+                Ok(Restored { index: Index(index), warnings, previous })
+            }
             Some(restore_archive_reply::Reply::NotLeader(hint)) => Err(hint.into()),
             Some(restore_archive_reply::Reply::Unknown(unknown)) => Err(unknown.into()),
             Some(restore_archive_reply::Reply::Rejected(rejected)) => {

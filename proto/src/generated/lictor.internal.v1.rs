@@ -1984,7 +1984,7 @@ pub mod save_archive_piece {
     }
 }
 /// Metadata of an archive.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ArchiveHead {
     #[prost(uint64, tag = "1")]
     pub index: u64,
@@ -1992,6 +1992,9 @@ pub struct ArchiveHead {
     pub known_leader: bool,
     #[prost(uint64, tag = "3")]
     pub leader_contact_ms: u64,
+    /// What the archive lacks, as sentences for the operator.
+    #[prost(string, repeated, tag = "4")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A part of an archive to restore.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2002,6 +2005,12 @@ pub struct RestoreArchivePiece {
 /// The result of a restore.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreArchiveReply {
+    /// With `index`: sentences for the operator.
+    #[prost(string, repeated, tag = "5")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// With `index`, unless the server has no data directory or an earlier version.
+    #[prost(message, optional, tag = "6")]
+    pub previous: ::core::option::Option<PreviousArchive>,
     #[prost(oneof = "restore_archive_reply::Reply", tags = "1, 2, 3, 4")]
     pub reply: ::core::option::Option<restore_archive_reply::Reply>,
 }
@@ -2022,6 +2031,15 @@ pub mod restore_archive_reply {
         #[prost(message, tag = "4")]
         Rejected(super::Rejected),
     }
+}
+/// The location of the archive that a server has saved before a restore.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreviousArchive {
+    /// The server's node name.
+    #[prost(string, tag = "1")]
+    pub server: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub path: ::prost::alloc::string::String,
 }
 /// Transfers leadership, or removes a server.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

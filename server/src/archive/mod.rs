@@ -9,14 +9,17 @@
 //! | `SHA256SUMS` | the SHA-256 of both |
 //!
 //! `write` writes a state as an archive, and `read` verifies an archive and returns its records. Both stream, so memory
-//! does not grow with the archive. `service` saves and restores on a server. `consul` reads and writes the `state.bin`
-//! of Consul's archives, which contain the same three files.
+//! does not grow with the archive. `service` saves and restores on a server; before a restore, `warnings` looks for signs
+//! of a wrong archive, and `previous` keeps the current state. `consul` reads and writes the `state.bin` of Consul's
+//! archives, which contain the same three files.
 
 mod consul;
 mod kind;
+mod previous;
 mod read;
 mod service;
 pub mod tar;
+mod warnings;
 mod write;
 
 use std::{borrow::Cow, collections::BTreeMap, fmt};
@@ -63,6 +66,9 @@ pub struct Manifest {
     /// The datacenter; empty in Consul's.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub datacenter: String,
+    /// In Consul's, the datacenter that the records of nodes name; empty if none does. Not a part of `meta.json`.
+    #[serde(skip)]
+    pub nodes_datacenter: String,
 }
 
 fn is_zero(number: &u32) -> bool {
@@ -74,6 +80,12 @@ impl Manifest {
     #[must_use]
     pub fn is_consul(&self) -> bool {
         self.format.is_empty()
+    }
+
+    /// The datacenter in which the archive was saved, if it shows that.
+    #[must_use]
+    pub fn origin(&self) -> Option<&str> {
+        [&self.datacenter, &self.nodes_datacenter].into_iter().map(String::as_str).find(|name| !name.is_empty())
     }
 }
 

@@ -36,8 +36,8 @@ pub fn read(
     }
     let mut archive = GzDecoder::new(input);
     let meta = small(&mut archive, META)?;
-    let manifest = manifest(&meta)?;
-    let state_sum = state(&mut archive, &manifest, &mut take)?;
+    let mut manifest = manifest(&meta)?;
+    let state_sum = state(&mut archive, &mut manifest, &mut take)?;
     let sums = small(&mut archive, SUMS)?;
     for (name, sum) in [(META, sum_of(&meta)), (STATE, state_sum)] {
         if !String::from_utf8_lossy(&sums).lines().any(|line| line == format!("{sum}  {name}")) {
@@ -90,10 +90,10 @@ fn manifest(meta: &[u8]) -> Result<Manifest, ArchiveError> {
     Ok(manifest)
 }
 
-/// Reads the state and returns its checksum.
+/// Reads the state, completes the manifest from it, and returns its checksum.
 fn state(
     archive: &mut impl Read,
-    manifest: &Manifest,
+    manifest: &mut Manifest,
     take: &mut impl FnMut(Entry) -> Result<(), ArchiveError>,
 ) -> Result<String, ArchiveError> {
     let size = expect(archive, STATE)?;
@@ -105,7 +105,7 @@ fn state(
     }
     let mut summed = ChecksumReader { input: (&mut *archive).take(size), sum: Context::new(&SHA256) };
     if manifest.is_consul() {
-        consul::read(BufReader::new(&mut summed), take)?;
+        manifest.nodes_datacenter = consul::read(BufReader::new(&mut summed), take)?;
     } else {
         frames(&mut summed, manifest, take)?;
     }

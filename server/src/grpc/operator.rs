@@ -3,11 +3,11 @@
 use futures_util::{StreamExt, stream, stream::BoxStream};
 use lictor_acl::Credential;
 use lictor_backend::{
-    Archive, BackendError, ByteStream, Request, Response, SaveOptions, ServersChange, forward::AskError,
+    Archive, BackendError, ByteStream, Request, Response, Restored, SaveOptions, ServersChange, forward::AskError,
 };
 use lictor_proto::internal::{
-    ArchiveHead, ChangeServersReply, ChangeServersRequest, RestoreArchivePiece, RestoreArchiveReply, SaveArchivePiece,
-    SaveArchiveRequest, ServersChanged, Unknown, change_servers_reply, restore_archive_reply,
+    ArchiveHead, ChangeServersReply, ChangeServersRequest, PreviousArchive, RestoreArchivePiece, RestoreArchiveReply,
+    SaveArchivePiece, SaveArchiveRequest, ServersChanged, Unknown, change_servers_reply, restore_archive_reply,
     save_archive_piece::Piece,
 };
 use tonic::{Status, Streaming};
@@ -45,13 +45,16 @@ impl Inner {
         });
         use restore_archive_reply::Reply;
         let reply = match self.execute(Request::RestoreArchive(ByteStream::new(pieces)), by).await {
-            Ok(Response::Restored(index)) => Reply::Index(index.0),
+            Ok(Response::Restored(Restored { index, warnings, previous })) => {
+                let previous = previous.map(|file| PreviousArchive { server: file.server, path: file.path });
+                return Ok(RestoreArchiveReply { reply: Some(Reply::Index(index.0)), warnings, previous });
+            }
             Err(AskError::NotLeader { leader }) => Reply::NotLeader(not_leader(leader)),
             Err(AskError::Unknown(reason)) => Reply::Unknown(Unknown { reason }),
             Err(AskError::Rejected(reason) | AskError::Unsent(reason)) => Reply::Rejected(rejected(reason)),
             other => return Err(status(other)),
         };
-        Ok(RestoreArchiveReply { reply: Some(reply) })
+        Ok(RestoreArchiveReply { reply: Some(reply), ..RestoreArchiveReply::default() })
     }
 
     pub(super) async fn change_servers(
@@ -77,6 +80,7 @@ fn pieces_of(archive: Archive) -> ArchiveStream {
         index: archive.index.0,
         known_leader: archive.contact.known_leader,
         leader_contact_ms: u64::try_from(archive.contact.last.as_millis()).unwrap_or(u64::MAX),
+        warnings: archive.warnings,
     };
     let head = SaveArchivePiece { piece: Some(Piece::Head(head)) };
     let pieces = archive.pieces.map(|piece| match piece {

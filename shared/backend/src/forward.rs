@@ -181,7 +181,7 @@ impl<S: Servers> Backend for Forward<S> {
         // After a change, wait until this node's view shows it.
         let (index, limit) = match &response {
             Response::Written(written) => (written.index, REACH_LIMIT),
-            Response::Restored(index) => (*index, RESTORE_REACH_LIMIT),
+            Response::Restored(restored) => (restored.index, RESTORE_REACH_LIMIT),
             _ => return Ok(response),
         };
         if timeout(limit, self.reader.reach(index)).await.is_err() {

@@ -164,6 +164,8 @@ pub struct Archive {
     pub index: Index,
     /// How current the archived state is.
     pub contact: Contact,
+    /// What the file lacks, as sentences for the operator.
+    pub warnings: Vec<String>,
     /// The content of the file.
     pub pieces: ByteStream,
 }
@@ -171,6 +173,32 @@ pub struct Archive {
 impl fmt::Debug for Archive {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Archive").field("index", &self.index).finish_non_exhaustive()
+    }
+}
+
+/// The result of a restore.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Restored {
+    /// The registry's index after the restore.
+    pub index: Index,
+    /// Signs that it was the wrong archive, as sentences for the operator.
+    pub warnings: Vec<String>,
+    /// `None` if the leader has no data directory, or an earlier version.
+    pub previous: Option<PreviousArchive>,
+}
+
+/// The location of the archive of the state that a restore has replaced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PreviousArchive {
+    /// The node name of the server that has the file.
+    pub server: String,
+    /// The file's path on that server.
+    pub path: String,
+}
+
+impl fmt::Display for PreviousArchive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} on the server {}", self.path, self.server)
     }
 }
 

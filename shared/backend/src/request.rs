@@ -12,7 +12,8 @@ use lictor_catalog::{
 use uuid::Uuid;
 
 use crate::{
-    Archive, Backend, BackendError, ByteStream, Consistency, Fetch, Fetched, SaveOptions, ServersChange, ServersReport,
+    Archive, Backend, BackendError, ByteStream, Consistency, Fetch, Fetched, Restored, SaveOptions, ServersChange,
+    ServersReport,
 };
 
 /// Timeout of a change of the servers: the leader may have to wait for an election or for a quorum.
@@ -57,8 +58,8 @@ pub enum Response {
     Renewed(bool),
     /// The registry as a file.
     Archive(Archive),
-    /// The registry's index after the restore.
-    Restored(Index),
+    /// The registry was replaced.
+    Restored(Restored),
     /// The set of servers was changed.
     Changed(()),
 }
@@ -184,11 +185,11 @@ impl dyn Backend + '_ {
     }
 
     /// Replaces the registry with the content of an archive and waits until this
-    /// node's view shows it. Returns its index.
+    /// node's view shows it.
     ///
     /// # Errors
     /// [`BackendError`]. Nothing was changed, except after `TimedOut`, when the outcome is unknown.
-    pub async fn restore_archive(&self, archive: ByteStream, by: &Credential) -> Result<Index, BackendError> {
+    pub async fn restore_archive(&self, archive: ByteStream, by: &Credential) -> Result<Restored, BackendError> {
         content!(self.send(Request::RestoreArchive(archive), by).await?, Restored)
     }
 

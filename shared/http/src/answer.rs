@@ -197,6 +197,16 @@ impl Answer {
         self
     }
 
+    /// Adds a header for each text. Control characters, which a header cannot carry, become spaces.
+    pub(super) fn with_texts(mut self, name: &HeaderName, texts: impl IntoIterator<Item = String>) -> Self {
+        for text in texts {
+            if let Ok(value) = HeaderValue::try_from(text.replace(char::is_control, " ")) {
+                self.headers.append(name, value);
+            }
+        }
+        self
+    }
+
     /// Creates the HTTP response, compressed if the client accepts gzip and the body is large enough.
     #[must_use]
     pub fn into_response(mut self, accepts_gzip: bool) -> Response<Body> {

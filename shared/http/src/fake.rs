@@ -14,7 +14,8 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use lictor_acl::{Authority, Credential};
 use lictor_backend::{
-    Archive, Backend, BackendError, ByteStream, Fetch, Fetched, Request, Response, ServerReport, ServersReport,
+    Archive, Backend, BackendError, ByteStream, Fetch, Fetched, Request, Response, Restored, ServerReport,
+    ServersReport,
 };
 use lictor_base::time::Time;
 use lictor_catalog::{
@@ -192,16 +193,16 @@ impl Fake {
     fn save_archive(&self) -> Archive {
         let pieces = ["the ", "snapshot"].map(|piece| Ok(Bytes::from_static(piece.as_bytes())));
         let (index, contact) = (self.reader.load().index(), self.contact());
-        Archive { index, contact, pieces: ByteStream::new(stream::iter(pieces)) }
+        Archive { index, contact, warnings: Vec::new(), pieces: ByteStream::new(stream::iter(pieces)) }
     }
 
-    async fn restore_archive(&self, mut pieces: ByteStream) -> Result<Index, BackendError> {
+    async fn restore_archive(&self, mut pieces: ByteStream) -> Result<Restored, BackendError> {
         let mut whole = Vec::new();
         while let Some(piece) = pieces.next().await {
             whole.extend_from_slice(&piece?);
         }
         *self.restored.lock().unwrap() = whole.into();
-        Ok(self.reader.load().index())
+        Ok(Restored { index: self.reader.load().index(), ..Restored::default() })
     }
 
     fn renew(&self, session: Uuid, by: &Credential) -> Result<bool, BackendError> {

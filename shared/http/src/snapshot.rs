@@ -7,7 +7,7 @@
 use std::{io, sync::PoisonError};
 
 use futures_util::StreamExt;
-use http::HeaderValue;
+use http::{HeaderName, HeaderValue};
 use lictor_backend::SaveOptions;
 
 use super::{
@@ -20,6 +20,12 @@ use super::{
 };
 
 const GZIP: HeaderValue = HeaderValue::from_static("application/x-gzip");
+/// A sentence for the operator. There may be several.
+const WARNING: HeaderName = HeaderName::from_static("x-lictor-warning");
+/// The server that has an archive of the state before a restore.
+const PREVIOUS_SERVER: HeaderName = HeaderName::from_static("x-lictor-previous-server");
+/// The path of that archive.
+const PREVIOUS_PATH: HeaderName = HeaderName::from_static("x-lictor-previous-path");
 
 /// Saves the registry from the leader or, with `?stale`, from any server, even without a leader. `?format=consul`
 /// writes Consul's format.
@@ -36,13 +42,15 @@ pub(super) async fn save(context: &Context, request: &Request) -> Result<Answer,
     let archive = context.backend.save_archive(SaveOptions { any_server, for_consul }, &request.token).await?;
     let pieces = archive.pieces.map(|piece| piece.map_err(io::Error::other));
     let answer = Answer::file(pieces, GZIP).with_header(INDEX, archive.index.0.max(1));
-    Ok(with_contact(answer, archive.contact))
+    Ok(with_contact(answer.with_texts(&WARNING, archive.warnings), archive.contact))
 }
 
 pub(super) async fn restore(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.refuse_other_datacenter(datacenter_asked(&request.query))?;
     let pieces = request.pieces.lock().unwrap_or_else(PoisonError::into_inner).take();
     let pieces = pieces.ok_or_else(|| Failure::BadRequest("the body is empty".into()))?;
-    let index = context.backend.restore_archive(pieces, &request.token).await?;
-    Ok(Answer::empty().with_header(INDEX, index.0))
+    let restored = context.backend.restore_archive(pieces, &request.token).await?;
+    let answer = Answer::empty().with_header(INDEX, restored.index.0).with_texts(&WARNING, restored.warnings);
+    let (server, path) = restored.previous.map(|file| (file.server, file.path)).unzip();
+    Ok(answer.with_texts(&PREVIOUS_SERVER, server).with_texts(&PREVIOUS_PATH, path))
 }

@@ -7,7 +7,8 @@
 //! **Nothing is dropped.** A record without a meaning here, such as a config entry, a row of another namespace or an
 //! unknown type, becomes a [`ConsulRecord`](lictor_catalog::model::ConsulRecord): the registry stores it unchanged, and
 //! the next archive contains it again. Only records without a meaning in another cluster are omitted: indexes of tables
-//! and deleted keys (all indexes are higher after a restore), and parts of log entries.
+//! and deleted keys (all indexes are higher after a restore), and parts of log entries. In the other direction, [`omissions`]
+//! lists what an archive for Consul lacks.
 
 mod fields;
 pub mod kinds;
@@ -21,7 +22,11 @@ mod write;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::{match_nodes::fit, read::read, write::write};
+pub use self::{
+    match_nodes::fit,
+    read::read,
+    write::{Omission, omissions, write},
+};
 
 /// The header of a state.
 #[derive(Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use lictor_catalog::{
 use tokio::time::Instant;
 
 use super::*;
-use crate::{ByteStream, Fetch, Fetched, ServersChange};
+use crate::{ByteStream, Fetch, Fetched, Restored, ServersChange};
 
 const SHORT: Limits = Limits {
     write_hold: Duration::from_millis(700),
@@ -67,7 +67,7 @@ impl Servers for Scripted {
             Request::Fetch(_) => {
                 Ok(Response::Fetched(Fetched { body: server.to_owned().into(), ..Fetched::default() }))
             }
-            Request::RestoreArchive(_) => Ok(Response::Restored(index)),
+            Request::RestoreArchive(_) => Ok(Response::Restored(Restored { index, ..Restored::default() })),
             Request::ChangeServers(_) => Ok(Response::Changed(())),
             _ => Err(AskError::Rejected("not scripted".into())),
         }
@@ -234,6 +234,6 @@ async fn change_of_servers_and_restore_are_sent_once_to_the_confirmed_leader() {
     assert_eq!(asked(&forward), ["a", "b", "b"]);
     let unknown = BackendError::Refused("the restore may or may not happen: reset".into());
     assert_eq!(forward.restore_archive(ByteStream::default(), &by).await, Err(unknown));
-    assert_eq!(forward.restore_archive(ByteStream::default(), &by).await, Ok(Index(7)));
+    assert_eq!(forward.restore_archive(ByteStream::default(), &by).await.map(|restored| restored.index), Ok(Index(7)));
     assert_eq!(asked(&forward), ["b"; 4]);
 }

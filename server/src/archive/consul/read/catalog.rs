@@ -27,6 +27,8 @@ pub struct Catalog {
     node: SmolStr,
     /// Whether it was a Consul server.
     is_server: bool,
+    /// The first datacenter that a record has named.
+    pub datacenter: SmolStr,
 }
 
 impl Catalog {
@@ -37,6 +39,9 @@ impl Catalog {
         let namespace = service_namespace.or(row.check.as_ref().map(|check| &check.namespace));
         if !is_local(namespace.unwrap_or(&Text::default()), &row.partition, &row.peer_name) || row.node.0.is_empty() {
             return Ok(None);
+        }
+        if self.datacenter.is_empty() {
+            self.datacenter = row.datacenter.0;
         }
         let name = row.node.0.clone();
         let mut records = Vec::with_capacity(2);

@@ -28,10 +28,14 @@ use crate::archive::{ArchiveError, Entry, STATE};
 /// The rows of a record, or `None` if Lictor has no equivalent.
 type ConvertedRecords = Result<Option<Vec<Record>>, Error>;
 
-/// Reads a complete state and passes each record to `take`.
+/// Reads a complete state and passes each record to `take`. Returns the datacenter of its nodes, which is empty if no
+/// record names one.
 ///
 /// # Errors [`ArchiveError`], also those of `take`.
-pub fn read(input: impl BufRead, mut take: impl FnMut(Entry) -> Result<(), ArchiveError>) -> Result<(), ArchiveError> {
+pub fn read(
+    input: impl BufRead,
+    mut take: impl FnMut(Entry) -> Result<(), ArchiveError>,
+) -> Result<String, ArchiveError> {
     let mut values = Values::new(input);
     let header = values.next_value().map_err(|error| unreadable(error, "its header"))?;
     // Archives of Nomad servers contain the same three files.
@@ -53,7 +57,7 @@ pub fn read(input: impl BufRead, mut take: impl FnMut(Entry) -> Result<(), Archi
         let bytes = 1 + value.len() + std::mem::take(&mut header_bytes);
         take(Entry { kind: name, bytes, records })?;
     }
-    Ok(())
+    Ok(catalog.datacenter.into())
 }
 
 fn convert(catalog: &mut Catalog, kind: u8, value: &[u8], archive: Index) -> ConvertedRecords {

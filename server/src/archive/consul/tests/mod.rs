@@ -11,7 +11,7 @@ use lictor_catalog::{
 };
 use uuid::Uuid;
 
-use super::fit;
+use super::{fit, omissions};
 use crate::archive::{
     ArchiveError, META, Manifest, SUMS, UnusedRecords, read,
     tests::{of, packed, unpacked},
@@ -82,10 +82,24 @@ fn consul_archive_round_trip() {
         write(&mut written, Manifest { datacenter: "dc1".into(), ..Manifest::default() }, &state, true).unwrap();
         let (again, unused_again) = load(&written).unwrap();
         for (one, other) in state.records().zip(again.records()) {
-            assert_eq!(one, other);
+            let expected = match one {
+                Record::Node(node, index) if state.node_check(&node.name, SERF_HEALTH).is_some() => {
+                    Record::Node(Node { id: None, ..Node::clone(&node) }.into(), index)
+                }
+                record => record,
+            };
+            assert_eq!(expected, other);
         }
         assert_eq!(state.records().count(), again.records().count());
         assert_eq!(unused_again, unused);
+        assert_eq!(omissions(&state), []);
+    }
+}
+
+#[test]
+fn the_records_of_consul_name_its_datacenter() {
+    for archive in [CONSUL_1_8, CONSUL_1_10] {
+        assert_eq!(read(archive, |_| Ok(())).unwrap().origin(), Some("dc1"));
     }
 }
 

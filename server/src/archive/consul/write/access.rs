@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use lictor_catalog::{
-    model::{AccessToken, AuthMethod, BindingRule, Grants, Policy, Role},
+    model::{ANONYMOUS, ANONYMOUS_SECRET, AccessToken, AuthMethod, BindingRule, Grants, Policy, Role},
     state::State,
 };
 use uuid::Uuid;
@@ -21,7 +21,7 @@ use super::{
 
 pub fn write(output: &mut Output<impl Write>, state: &State) -> io::Result<()> {
     for token in state.access_tokens() {
-        if let Some(secret) = token.secret.text() {
+        if let Some(secret) = secret(token) {
             output.record(kinds::TOKEN, &token_row(token, secret, state))?;
         }
     }
@@ -38,6 +38,11 @@ pub fn write(output: &mut Output<impl Write>, state: &State) -> io::Result<()> {
         output.record(kinds::AUTH_METHOD, &method_row(method))?;
     }
     Ok(())
+}
+
+/// The secret of a token, if known. That of the anonymous token is a constant, so a restore cannot lose it.
+pub fn secret(token: &AccessToken) -> Option<&str> {
+    token.secret.text().or((token.accessor == ANONYMOUS).then_some(ANONYMOUS_SECRET))
 }
 
 fn token_row(token: &AccessToken, secret: &str, state: &State) -> TokenRow {

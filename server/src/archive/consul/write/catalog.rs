@@ -1,9 +1,13 @@
 //! Nodes, services and checks. Each has a record, and every record repeats the node.
+//!
+//! Nodes with an agent are written without their IDs. A host's Consul agent has another ID than its sidecar, and Consul
+//! reserves the name of a node with a passing `serfHealth` for that node's ID. It gives a node without an ID to the first
+//! agent with its name, and the node stays healthy in the meantime.
 
 use std::io::{self, Write};
 
 use lictor_catalog::{
-    model::{Check, CheckDefinition, Node, SentEmpty, Service},
+    model::{Check, CheckDefinition, Node, SERF_HEALTH, SentEmpty, Service},
     state::State,
 };
 
@@ -24,6 +28,9 @@ pub fn write(
 ) -> io::Result<()> {
     for node in state.nodes() {
         let mut row = RegisterRow { datacenter: datacenter.into(), ..node_row(node) };
+        if state.node_check(&node.name, SERF_HEALTH).is_some() {
+            row.id = Text::default();
+        }
         output.record(kinds::REGISTER, &row)?;
         for service in state.node_services(&node.name) {
             if let Some(whole) = kept.service(&node.name.key(), &service.id.key(), service.modify_index) {

@@ -3,6 +3,7 @@
 mod access;
 mod catalog;
 mod coordination;
+mod omissions;
 mod operator;
 mod queries;
 
@@ -19,6 +20,7 @@ use lictor_catalog::{
 use rmp_serde::Serializer;
 use serde::Serialize;
 
+pub use self::omissions::{Omission, omissions};
 use super::{
     Header,
     fields::{decode, is_local},
@@ -26,8 +28,7 @@ use super::{
     rows::catalog::RegisterRow,
 };
 
-/// Writes the state of `datacenter` in Consul's format. Omits tokens whose secrets are unknown, because no client could
-/// use them.
+/// Writes the state of `datacenter` in Consul's format. [`omissions`] lists what it leaves out.
 ///
 /// # Errors
 /// Those of `output`.

@@ -1,0 +1,22 @@
+//! Prints what the servers tell the operator in the headers of a saved or restored snapshot.
+
+use std::io::{self, Write};
+
+use hyper::{HeaderMap, header::HeaderValue};
+
+const WARNING: &str = "x-lictor-warning";
+const PREVIOUS_SERVER: &str = "x-lictor-previous-server";
+const PREVIOUS_PATH: &str = "x-lictor-previous-path";
+
+/// Prints on standard error, because scripts read the standard output. The command has succeeded, so a failure to print
+/// must not change its exit code.
+pub fn print(headers: &HeaderMap) {
+    let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
+    let warnings = headers.get_all(WARNING).iter().map(|warning| format!("Warning: {}", text(warning)));
+    let previous = headers.get(PREVIOUS_PATH).zip(headers.get(PREVIOUS_SERVER));
+    let previous = previous
+        .map(|(path, server)| format!("The previous state is saved in {} on the server {}", text(path), text(server)));
+    for line in warnings.chain(previous) {
+        let _ = writeln!(io::stderr(), "{line}");
+    }
+}

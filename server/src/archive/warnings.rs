@@ -1,0 +1,129 @@
+//! Finds signs that an archive is the wrong one for this registry.
+//!
+//! They do not prevent the restore: an operator may rename a datacenter, or fill a new cluster, on purpose.
+
+use lictor_backend::PreviousArchive;
+use lictor_catalog::{
+    model::{ANONYMOUS, SecretDigest},
+    state::{AccessRow, Record, State},
+};
+
+use super::{Entry, Manifest};
+
+/// The most characters of a name from the archive that a warning repeats. It has to fit into an HTTP header.
+const MAX_NAME_CHARACTERS: usize = 128;
+
+/// The tokens of an archive, except the anonymous one.
+#[derive(Default)]
+pub struct ArchivedTokens {
+    digests: Vec<SecretDigest>,
+    is_bootstrapped: bool,
+}
+
+impl ArchivedTokens {
+    /// Takes note of a record.
+    pub fn add(&mut self, entry: &Entry) {
+        for record in &entry.records {
+            match record {
+                Record::Access(AccessRow::Token(token)) if token.accessor != ANONYMOUS => {
+                    self.digests.push(token.secret.digest());
+                }
+                Record::Access(AccessRow::Bootstrapped(_)) => self.is_bootstrapped = true,
+                _ => {}
+            }
+        }
+    }
+}
+
+/// A warning if the archive was saved in another datacenter than `ours`.
+pub fn other_datacenter(manifest: &Manifest, ours: &str) -> Option<String> {
+    let origin = manifest.origin().filter(|origin| !origin.eq_ignore_ascii_case(ours))?;
+    let origin: String = origin.chars().take(MAX_NAME_CHARACTERS).collect();
+    Some(format!(
+        "the snapshot is of the datacenter {origin:?}, but this is {ours:?}: its services and keys replace those of {ours:?}"
+    ))
+}
+
+/// A warning if no secret that works in `present` works after the restore.
+pub fn all_tokens_removed(archived: &ArchivedTokens, present: &State) -> Option<String> {
+    let count = present.access_tokens().filter(|token| token.accessor != ANONYMOUS).count();
+    if count == 0 || archived.digests.iter().any(|digest| present.access_token_by_secret(*digest).is_some()) {
+        return None;
+    }
+    let advice = if archived.is_bootstrapped {
+        "Use a token of the snapshot, or that of acl.tokens.initial_management"
+    } else {
+        "In the primary datacenter, anybody can now run `lictor acl bootstrap`, unless acl.tokens.initial_management is \
+         set: run it at once"
+    };
+    let others = archived.digests.len();
+    Some(format!(
+        "the restore removes all tokens: the snapshot has {others}, and none of the present {count}. {advice}"
+    ))
+}
+
+/// Adds the way back to a warning.
+pub fn with_remedy(warning: &str, previous: Option<&PreviousArchive>) -> String {
+    match previous {
+        Some(previous) => format!("{warning}. To undo the restore, restore {previous}"),
+        None => format!("{warning}. To undo the restore, restore a backup of this datacenter"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use lictor_catalog::{
+        model::{AccessToken, Index, Secret},
+        state::Loader,
+    };
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// The anonymous token, and tokens with these secrets and new accessor IDs.
+    fn records(secrets: &[&str]) -> Vec<Record> {
+        let tokens = secrets.iter().map(|secret| (Uuid::new_v4(), *secret)).chain([(ANONYMOUS, "anonymous")]);
+        let tokens = tokens.map(|(accessor, secret)| AccessToken::new(accessor, Secret::new(secret)));
+        tokens.map(|token| Record::Access(AccessRow::Token(Arc::new(token)))).collect()
+    }
+
+    #[test]
+    fn tokens_cause_a_warning_only_if_no_secret_remains_valid() {
+        let cases: [(&[&str], &[&str], Option<&str>); 5] = [
+            (&[], &[], None),
+            (&[], &["a"], None),
+            (&["a", "b"], &["b", "c"], None),
+            (&["a", "b"], &[], Some("has 0, and none of the present 2")),
+            (&["a", "b"], &["c"], Some("has 1, and none of the present 2")),
+        ];
+        for (present, in_archive, expected) in cases {
+            let (mut loader, mut archived) = (Loader::default(), ArchivedTokens::default());
+            records(present).into_iter().for_each(|record| loader.push(record));
+            archived.add(&Entry { kind: "ACLToken".into(), bytes: 0, records: records(in_archive) });
+            let warning = all_tokens_removed(&archived, &loader.finish(Index(9)));
+            assert_eq!(warning.is_some(), expected.is_some(), "{present:?} {in_archive:?}");
+            assert!(warning.zip(expected).is_none_or(|(warning, expected)| warning.contains(expected)));
+        }
+    }
+
+    #[test]
+    fn a_datacenter_causes_a_warning_only_if_it_is_known_to_differ() {
+        let long = "x".repeat(100_000);
+        for (datacenter, of_nodes, warns) in [
+            ("dc1", "", false),
+            ("DC1", "", false),
+            ("", "", false),
+            ("dc2", "", true),
+            ("", "dc2", true),
+            (&long, "", true),
+        ] {
+            let manifest =
+                Manifest { datacenter: datacenter.into(), nodes_datacenter: of_nodes.into(), ..Manifest::default() };
+            let warning = other_datacenter(&manifest, "dc1");
+            assert_eq!(warning.is_some(), warns, "{warning:?}");
+            assert!(warning.unwrap_or_default().len() < 1024);
+        }
+    }
+}
