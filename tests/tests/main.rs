@@ -9,6 +9,7 @@ mod abuse;
 mod acl;
 mod acl_cli;
 mod acl_datacenters;
+mod acl_replication;
 mod agent;
 mod bad_input;
 mod bodies;

@@ -105,19 +105,19 @@ impl AccessTables {
 
     fn remove_token(&mut self, accessor: Uuid) {
         if let Some(old) = self.tokens.remove(&accessor) {
-            self.by_secret.remove(&old.secret.digest());
+            release(&mut self.by_secret, &old.secret.digest(), accessor);
         }
     }
 
     fn remove_policy(&mut self, id: Uuid) {
         if let Some(old) = self.policies.remove(&id) {
-            self.policy_names.remove(&old.name);
+            release(&mut self.policy_names, &old.name, id);
         }
     }
 
     fn remove_role(&mut self, id: Uuid) {
         if let Some(old) = self.roles.remove(&id) {
-            self.role_names.remove(&old.name);
+            release(&mut self.role_names, &old.name, id);
         }
     }
 
@@ -156,6 +156,14 @@ impl AccessTables {
         let bootstrapped = (self.bootstrapped > Index(0)).then_some(AccessRow::Bootstrapped(self.bootstrapped));
         let servers = self.servers.clone().map(AccessRow::Servers);
         policies.chain(roles).chain(tokens).chain(methods).chain(rules).chain(bootstrapped).chain(servers)
+    }
+}
+
+/// Removes the entry of a row from a lookup table, unless another row has taken the key. Replicated rows arrive in any
+/// order, so the new owner of a name or secret may come before the change of the former one.
+fn release<K: Ord + Clone>(lookup: &mut OrdMap<K, Uuid>, key: &K, owner: Uuid) {
+    if lookup.get(key) == Some(&owner) {
+        lookup.remove(key);
     }
 }
 

@@ -45,7 +45,7 @@ pub(crate) async fn tokens(context: &Context, request: &Request) -> Result<Answe
     ask(context, request, |state, rows| {
         let tokens = state.access_tokens().filter(|token| has(token) && token.is_valid_at(Time::now()));
         let shows_secrets = sees_secrets(rows);
-        rows.value(&tokens.map(|token| TokenRow::new(token, state, shows_secrets)).collect::<Vec<_>>()).into()
+        rows.value(&tokens.map(|token| TokenRow::listed(token, state, shows_secrets)).collect::<Vec<_>>()).into()
     })
     .await
 }

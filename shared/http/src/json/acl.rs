@@ -8,11 +8,14 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use lictor_acl::{Replication, Rights, Settings};
 use lictor_base::time::{Time, precise_moment};
 use lictor_catalog::{
-    model::{AccessToken, Grants, NodeIdentity, Policy, Role, ServiceIdentity, TemplatedPolicy, Token},
+    model::{
+        AccessToken, Grants, NodeIdentity, Policy, Role, Secret, SecretDigest, ServiceIdentity, TemplatedPolicy, Token,
+    },
     state::State,
 };
 use ring::digest::{SHA256, digest};
 use serde::Serialize;
+use serde_json::Value;
 use smol_str::SmolStr;
 use uuid::Uuid;
 
@@ -118,6 +121,8 @@ pub struct TokenRow<'a> {
     accessor: Uuid,
     #[serde(rename = "SecretID")]
     secret: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    secret_digest: Option<String>,
     description: &'a str,
     #[serde(flatten)]
     grants: GrantRows<'a>,
@@ -139,6 +144,7 @@ impl<'a> TokenRow<'a> {
         Self {
             accessor: token.accessor,
             secret: token.secret.text().filter(|_| shows_secret).unwrap_or(Token::HIDDEN),
+            secret_digest: None,
             description: &token.description,
             grants: GrantRows::new(&token.grants, state),
             local: token.is_local,
@@ -150,6 +156,25 @@ impl<'a> TokenRow<'a> {
             modify_index: token.modify_index.0,
         }
     }
+
+    /// As [`Self::new`], for the list from which other datacenters replicate. If the secret may be shown but is unknown,
+    /// as after a restore, the row has its digest.
+    #[must_use]
+    pub fn listed(token: &'a AccessToken, state: &'a State, shows_secret: bool) -> Self {
+        let needs_digest = shows_secret && token.secret.text().is_none();
+        let secret_digest = needs_digest.then(|| STANDARD.encode(token.secret.digest().0));
+        Self { secret_digest, ..Self::new(token, state, shows_secret) }
+    }
+}
+
+/// Decodes the secret in a row of [`TokenRow::listed`]; `None` if the row has neither the secret nor its digest.
+#[must_use]
+pub fn listed_secret(row: &Value) -> Option<Secret> {
+    if let Some(text) = row["SecretID"].as_str().filter(|text| !["", Token::HIDDEN].contains(text)) {
+        return Some(Secret::new(text));
+    }
+    let digest = STANDARD.decode(row["SecretDigest"].as_str()?).ok()?;
+    Some(Secret::digested(SecretDigest(digest.try_into().ok()?)))
 }
 
 /// The bootstrap token. The secret is also in `ID`, its name before Consul 1.4.

@@ -214,7 +214,7 @@ pub(super) const ANSWERS: &str = lines![
     ("SessionServiceCheck", "A service check that ends the session when it becomes critical.", "ID, Namespace?"),
     (
         "Query",
-        "A prepared query.",
+        "A prepared query. Its token is `<hidden>` for callers without `acl:write`.",
         "ID: Uuid, Name, Session, Token, Template: QueryTemplate, Service: QueriedService, DNS: QueryDNS, ..Indexes",
     ),
     ("QueryTemplate", "The names that a query template matches.", "Type, Regexp, RemoveEmptyTags: bool"),
@@ -316,8 +316,9 @@ pub(super) const ANSWERS: &str = lines![
     ),
     (
         "Token",
-        "A token. Its secret is `<hidden>` for callers that may only read tokens.",
-        "AccessorID: Uuid, SecretID, Description, ..Grants, Local: bool, AuthMethod?, ExpirationTime?: Moment, \
+        "A token. Its secret is `<hidden>` for callers that may only read tokens, and if the servers know only its SHA-256. \
+         In that case, lists have `SecretDigest` for callers that may write tokens.",
+        "AccessorID: Uuid, SecretID, SecretDigest?, Description, ..Grants, Local: bool, AuthMethod?, ExpirationTime?: Moment, \
          CreateTime: Moment, Hash, ..Indexes",
     ),
     ("FirstToken", "The first token. `ID` contains the secret, too, under its former name.", "ID, ..Token"),

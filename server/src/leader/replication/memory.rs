@@ -1,0 +1,106 @@
+//! Which version of each row has been copied. A `ModifyIndex` identifies a version only within one history.
+
+use std::collections::BTreeMap;
+
+use lictor_catalog::{
+    history::{Continuity, History, Position},
+    model::Index,
+};
+
+use super::rows::RowId;
+
+/// The `ModifyIndex` in the primary datacenter of each copied row.
+#[derive(Default)]
+pub struct Memory {
+    /// A state of the primary that contains all remembered versions. `None` if its version does not tell its history.
+    position: Option<Position>,
+    /// The index of the last restore in this datacenter.
+    restored_here: Index,
+    copied: BTreeMap<RowId, Index>,
+}
+
+impl Memory {
+    /// Moves to the primary's current state. Forgets everything unless that continues the former one, and the local rows
+    /// are still those that were copied.
+    pub fn advance(&mut self, primary: Option<&History>, restored_here: Index) {
+        let continuity = primary.zip(self.position).map(|(history, position)| history.continuity(position));
+        if let Some(cause @ (Continuity::Restored | Continuity::Diverged | Continuity::Ahead)) = continuity {
+            tracing::info!(?cause, "the primary datacenter has another state; comparing all ACL rows");
+        }
+        if continuity != Some(Continuity::Continues) || restored_here != self.restored_here {
+            self.copied.clear();
+        }
+        (self.position, self.restored_here) = (primary.map(History::position), restored_here);
+    }
+
+    /// Whether this version of a row has been copied.
+    pub fn has(&self, id: &RowId, version: Index) -> bool {
+        self.copied.get(id) == Some(&version)
+    }
+
+    /// Remembers a copied version. One that is newer than the position is not remembered: the primary could lose it and
+    /// still continue the position.
+    pub fn remember(&mut self, id: RowId, version: Index) {
+        if self.position.is_some_and(|position| version <= position.index) {
+            self.copied.insert(id, version);
+        } else {
+            self.forget(&id);
+        }
+    }
+
+    /// Forgets a row.
+    pub fn forget(&mut self, id: &RowId) {
+        self.copied.remove(id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lictor_catalog::history::{Epoch, EpochCause, EpochId};
+    use uuid::Uuid;
+
+    use super::*;
+
+    const ROW: RowId = RowId::Policy(Uuid::nil());
+
+    /// Epochs by their seeds and starts.
+    fn history(epochs: &[(u64, u64)], index: u64, restored: u64) -> History {
+        let epoch = |(seed, start): &(u64, u64)| Epoch {
+            id: EpochId::derive(&[*seed]),
+            start: Index(*start),
+            cause: EpochCause::Command,
+        };
+        let epochs = epochs.iter().map(epoch).collect();
+        History { cluster: None, index: Index(index), restored: Index(restored), epochs }
+    }
+
+    #[test]
+    fn versions_count_only_while_both_histories_continue() {
+        for (what, later, restored_here, expected) in [
+            ("more writes", Some(history(&[(1, 1)], 30, 0)), 0, true),
+            ("another leader", Some(history(&[(1, 1), (2, 25)], 30, 0)), 0, true),
+            ("a restore there", Some(history(&[(1, 1)], 30, 25)), 0, false),
+            ("a restore here", Some(history(&[(1, 1)], 30, 0)), 7, false),
+            ("lost entries", Some(history(&[(1, 1), (2, 15)], 30, 0)), 0, false),
+            ("a younger cluster", Some(history(&[(3, 1)], 12, 0)), 0, false),
+            ("no epochs", Some(history(&[], 30, 0)), 0, false),
+            ("an earlier version", None, 0, false),
+        ] {
+            let mut memory = Memory::default();
+            memory.advance(Some(&history(&[(1, 1)], 20, 0)), Index(0));
+            memory.remember(ROW, Index(10));
+            memory.advance(later.as_ref(), Index(restored_here));
+            assert_eq!(memory.has(&ROW, Index(10)), expected, "{what}");
+            assert!(!memory.has(&ROW, Index(11)), "{what}");
+        }
+    }
+
+    #[test]
+    fn a_version_after_the_position_is_not_remembered() {
+        let mut memory = Memory::default();
+        memory.advance(Some(&history(&[(1, 1)], 20, 0)), Index(0));
+        memory.remember(ROW, Index(10));
+        memory.remember(ROW, Index(21));
+        assert!(!memory.has(&ROW, Index(10)) && !memory.has(&ROW, Index(21)));
+    }
+}

@@ -1,0 +1,138 @@
+//! ACL replication outside the primary datacenter: the leader copies the primary's policies, roles,
+//! auth methods, binding rules and, if configured (`acl.enable_token_replication`), global tokens.
+//!
+//! A blocking query waits for any ACL change in the primary datacenter (`primary`); a restore in this one also ends the
+//! wait. Then a round (`round`) compares the primary's lists with the local rows (`rows`), and skips the rows that are
+//! known to be unchanged (`memory`). The replication token needs `acl:read`, and `acl:write` to copy tokens, because
+//! their secrets are read.
+//!
+//! The leader reports the progress at `GET /v1/acl/replication`.
+
+mod memory;
+mod primary;
+mod round;
+mod rows;
+
+use std::{sync::Arc, time::Duration};
+
+use lictor_acl::{Authority, Replication};
+use lictor_backend::Backend;
+use lictor_base::{tasks::Tasks, time::Time};
+use lictor_catalog::{model::Index, state::Topic, view::Reader};
+
+use self::{memory::Memory, primary::Primary, round::Round};
+use crate::raft::RaftNode;
+
+/// How long a blocking query waits for a change.
+const WAIT: Duration = Duration::from_secs(60);
+/// The longest delay before something that has failed is tried again.
+const PAUSE: Duration = Duration::from_secs(5);
+
+/// Copies ACL rows from the primary datacenter.
+pub struct Replicator {
+    /// Forwards requests to the primary datacenter.
+    pub backend: Arc<dyn Backend>,
+    /// The Raft node.
+    pub raft: RaftNode,
+    /// The view.
+    pub reader: Reader,
+    /// The settings of access control and the replication token.
+    pub authority: Arc<Authority>,
+    /// Whether global tokens are copied, too.
+    pub tokens: bool,
+}
+
+impl Replicator {
+    /// Starts replication if another datacenter is the primary.
+    pub fn start(self, tasks: &Tasks) {
+        let settings = self.authority.settings();
+        if !settings.enabled || !settings.has_other_primary() {
+            return;
+        }
+        let stopping = tasks.stopping();
+        tasks.spawn("ACL replication", async move {
+            stopping.run_until_cancelled(self.run()).await;
+            Ok::<(), String>(())
+        });
+    }
+
+    async fn run(self) {
+        let mut report =
+            Replication { kind: if self.tokens { "tokens" } else { "policies" }, ..Replication::default() };
+        let mut leadership = self.raft.leadership();
+        let leads = |leader: &Option<u64>| *leader == Some(self.raft.id());
+        loop {
+            report.running = false;
+            self.authority.set_replication(report.clone());
+            if leadership.wait_for(leads).await.is_err() {
+                // Raft has stopped, and this task ends with the node.
+                return std::future::pending().await;
+            }
+            report.running = true;
+            self.authority.set_replication(report.clone());
+            tokio::select! {
+                () = self.replicate(&mut report) => {}
+                () = async { drop(leadership.wait_for(|leader| !leads(leader)).await) } => {}
+            }
+        }
+    }
+
+    /// Runs rounds until it is cancelled.
+    async fn replicate(&self, report: &mut Replication) {
+        let mut memory = Memory::default();
+        loop {
+            let restored = self.reader.base().restored();
+            let outcome = Round::run(self, &mut memory, report).await;
+            let limit = if outcome.problem.is_some() { PAUSE } else { WAIT };
+            self.publish(report, outcome.problem);
+            tokio::select! {
+                () = self.wait_for_primary(outcome.index, limit) => {}
+                () = self.wait_for_restore(restored) => {}
+            }
+        }
+    }
+
+    /// Returns after a change above `index`, or after `limit`. A row that cannot be copied thus delays no later change.
+    async fn wait_for_primary(&self, index: Option<Index>, limit: Duration) {
+        let pause = tokio::time::sleep(PAUSE);
+        // The next round reports the failure, if it lasts.
+        let has_waited = match index {
+            Some(index) => self.primary().wait(index, limit).await.is_ok(),
+            None => false,
+        };
+        if !has_waited {
+            pause.await;
+        }
+    }
+
+    /// Returns after a later restore than this one. It may have brought back rows that the primary has deleted.
+    async fn wait_for_restore(&self, restored: Index) {
+        let waiting = self.reader.wait_for(&Topic::Access);
+        loop {
+            let next = waiting.next();
+            if self.reader.base().restored() != restored {
+                return;
+            }
+            next.await;
+        }
+    }
+
+    fn publish(&self, report: &mut Replication, problem: Option<String>) {
+        if let Some(reason) = problem {
+            if report.error != reason {
+                tracing::warn!(reason, "ACL replication from the primary datacenter failed; retrying");
+            }
+            (report.last_error, report.error) = (Time::now(), reason);
+        } else {
+            if !report.error.is_empty() {
+                tracing::info!("ACL replication works again");
+            }
+            (report.last_success, report.error) = (Time::now(), String::new());
+        }
+        self.authority.set_replication(report.clone());
+    }
+
+    fn primary(&self) -> Primary<'_> {
+        Primary { backend: &self.backend, authority: &self.authority }
+    }
+}

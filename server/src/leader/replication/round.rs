@@ -1,0 +1,211 @@
+//! One comparison of the primary's rows with the local ones.
+//!
+//! Removals are written first, because they revoke access and need nothing but the lists. A list or a row that cannot be
+//! read is reported and skipped; its local copy stays.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt, stream};
+use lictor_acl::Replication;
+use lictor_backend::Consistency;
+use lictor_catalog::{
+    command::{AccessCommand, Command},
+    model::Index,
+    state::AccessRow,
+};
+use lictor_http::json::acl;
+use serde_json::Value;
+
+use super::{
+    Replicator,
+    memory::Memory,
+    primary::PrimaryError,
+    rows::{Kind, RowError, RowId, version},
+};
+use crate::raft::ProposeError;
+
+/// The most rows in one command.
+const ROWS: usize = 64;
+/// The most rows that are requested at the same time.
+const CONCURRENT_READS: usize = 16;
+
+/// The result of a round.
+pub struct Outcome {
+    /// The primary's index after which a change needs another round. `None` if the round did not get to its end.
+    pub index: Option<Index>,
+    /// What has failed, for the operator.
+    pub problem: Option<String>,
+}
+
+/// A round in progress.
+pub struct Round<'a> {
+    replicator: &'a Replicator,
+    memory: &'a mut Memory,
+    /// Whether the primary's version tells its history. Such a version also lists digests.
+    has_history: bool,
+    /// The reasons for skipped lists and rows.
+    skipped: Vec<String>,
+}
+
+/// The primary's rows of one kind.
+struct List {
+    kind: Kind,
+    index: Index,
+    rows: BTreeMap<RowId, Value>,
+}
+
+/// A row to write, with its version in the primary datacenter; `None` for a removal.
+struct Write {
+    id: RowId,
+    row: AccessRow,
+    version: Option<Index>,
+}
+
+impl<'a> Round<'a> {
+    /// Copies what has changed, and updates the indexes in `report`.
+    pub async fn run(replicator: &'a Replicator, memory: &'a mut Memory, report: &mut Replication) -> Outcome {
+        let mut round = Self { replicator, memory, has_history: false, skipped: Vec::new() };
+        match round.copy_all(report).await {
+            Ok(index) => {
+                let problem = round.skipped.first().map(|first| match round.skipped.len() - 1 {
+                    0 => first.clone(),
+                    more => format!("{first} (and {more} more)"),
+                });
+                Outcome { index, problem }
+            }
+            Err(reason) => Outcome { index: None, problem: Some(reason) },
+        }
+    }
+
+    async fn copy_all(&mut self, report: &mut Replication) -> Result<Option<Index>, String> {
+        let Replicator { raft, reader, tokens, .. } = self.replicator;
+        let history = self.replicator.primary().history().await.map_err(|error| error.to_string())?;
+        // A new leader may not have applied the rows that the former one has copied.
+        reader.reach(raft.read_index(Consistency::Leader).await.map_err(|error| error.to_string())?).await;
+        self.memory.advance(history.as_ref(), reader.base().restored());
+        self.has_history = history.is_some();
+        let mut lists = Vec::new();
+        for kind in Kind::ALL.into_iter().filter(|kind| *tokens || *kind != Kind::Token) {
+            lists.extend(self.list(kind).await);
+        }
+        self.remove_deleted(&lists).await?;
+        for list in &lists {
+            let skipped = self.skipped.len();
+            self.copy_changed(list).await?;
+            match list.kind {
+                _ if self.skipped.len() > skipped => {}
+                Kind::Policy => report.policies = list.index,
+                Kind::Role => report.roles = list.index,
+                Kind::Token => report.tokens = list.index,
+                Kind::AuthMethod | Kind::BindingRule => {}
+            }
+        }
+        // A change or a restore since the history was read may have made the lists inconsistent with it or each other.
+        let index = lists.first().map(|list| list.index);
+        Ok(index.map(|index| history.map_or(index, |history| index.min(history.index.max(Index(1))))))
+    }
+
+    async fn list(&mut self, kind: Kind) -> Option<List> {
+        let listed = self.replicator.primary().list(kind).await;
+        let failed = |error| self.skipped.push(format!("cannot read {}: {error}", kind.list_path()));
+        let (listed, index) = listed.map_err(failed).ok()?;
+        let mut rows = BTreeMap::new();
+        for row in listed.into_iter().filter(|row| kind != Kind::Token || row["Local"] != true) {
+            match kind.id(&row) {
+                Ok(id) => _ = rows.insert(id, row),
+                Err(reason) => self.skipped.push(reason),
+            }
+        }
+        Some(List { kind, index, rows })
+    }
+
+    async fn remove_deleted(&mut self, lists: &[List]) -> Result<(), String> {
+        let state = self.replicator.reader.base();
+        let mut removals = Vec::new();
+        for list in lists.iter().rev() {
+            let is_deleted = |id: &RowId| list.rows.get(id).is_none_or(|row| id.is_replaced(row, &state));
+            let deleted = list.kind.copies(&state).into_iter().filter(is_deleted);
+            removals.extend(deleted.map(|id| Write { row: id.removal(), id, version: None }));
+        }
+        drop(state);
+        self.write(&removals).await
+    }
+
+    async fn copy_changed(&mut self, list: &List) -> Result<(), String> {
+        let rows = self.read_changed(list).await?;
+        let (state, mut writes) = (self.replicator.reader.base(), Vec::new());
+        let hidden = self.why_hidden(list);
+        for (id, row) in rows {
+            let version = version(&row);
+            match id.change(&row, &state) {
+                Ok(Some(row)) => writes.push(Write { id, row, version: Some(version) }),
+                Ok(None) => self.memory.remember(id, version),
+                Err(error @ RowError::HiddenSecret) => self.skip(&id, &format!("{error}: {hidden}")),
+                Err(error) => self.skip(&id, &error.to_string()),
+            }
+        }
+        drop(state);
+        self.write(&writes).await
+    }
+
+    /// The complete rows that may differ from their copies.
+    async fn read_changed(&mut self, list: &List) -> Result<Vec<(RowId, Value)>, String> {
+        let state = self.replicator.reader.base();
+        let changed = list.rows.iter().filter(|(id, row)| !self.memory.has(id, version(row)) || !id.is_in(&state));
+        let changed: Vec<_> = changed.map(|(id, row)| (id.clone(), row.clone())).collect();
+        drop(state);
+        if list.kind.is_listed_in_full() {
+            return Ok(changed);
+        }
+        let primary = &self.replicator.primary();
+        let reads = stream::iter(changed).map(|(id, _)| async move { (primary.row(&id).await, id) });
+        let (mut reads, mut rows) = (reads.buffered(CONCURRENT_READS), Vec::new());
+        while let Some((row, id)) = reads.next().await {
+            match row {
+                Ok(row) => rows.extend(row.map(|row| (id, row))),
+                // Each further row would wait for its time limit, too.
+                Err(error @ PrimaryError::Unreachable(_)) => return Err(format!("cannot read {id}: {error}")),
+                Err(error) => self.skip(&id, &error.to_string()),
+            }
+        }
+        Ok(rows)
+    }
+
+    /// The cause of hidden secrets, as far as the list shows it. A token with `acl:write` sees some secrets, unless all
+    /// come from a restore and the primary does not list digests.
+    fn why_hidden(&self, list: &List) -> &'static str {
+        if list.rows.values().any(|row| acl::listed_secret(row).is_some()) {
+            "the primary datacenter has restored it from a snapshot, and its version sends no digests; upgrade it"
+        } else if self.has_history {
+            "the replication token requires acl:write"
+        } else {
+            "the replication token requires acl:write; if it has that, the primary datacenter has restored a snapshot and \
+             must be upgraded"
+        }
+    }
+
+    async fn write(&mut self, writes: &[Write]) -> Result<(), String> {
+        let mut parts: Vec<_> = writes.chunks(ROWS).rev().collect();
+        while let Some(part) = parts.pop() {
+            let rows = part.iter().map(|write| write.row.clone()).collect();
+            match (self.replicator.raft.propose(Command::Access(AccessCommand::Replicate(rows))).await, part) {
+                (Ok(_), _) => part.iter().for_each(|Write { id, version, .. }| match version {
+                    Some(version) => self.memory.remember(id.clone(), *version),
+                    None => self.memory.forget(id),
+                }),
+                (Err(error @ ProposeError::TooLarge(_)), [only]) => self.skip(&only.id, &error.to_string()),
+                (Err(ProposeError::TooLarge(_)), _) => parts.extend(part.chunks(1).rev()),
+                (Err(error), _) => {
+                    // The rows may have been written, and then the remembered versions are no longer the local ones.
+                    part.iter().for_each(|write| self.memory.forget(&write.id));
+                    return Err(format!("cannot write the copied rows: {error}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn skip(&mut self, id: &RowId, reason: &str) {
+        self.skipped.push(format!("cannot copy {id}: {reason}"));
+    }
+}
