@@ -113,13 +113,8 @@ impl Role for ServerRole {
 
         let consensus: Arc<dyn Consensus> = Arc::new(raft.clone());
         let timers = SessionTimers::new(reader.clone());
-        let archives = ArchiveService::new(
-            consensus.clone(),
-            reader.clone(),
-            config.node_name.as_str(),
-            &config.datacenter,
-            config.data_dir.clone(),
-        );
+        let (name, dir) = (config.node_name.as_str(), config.data_dir.clone());
+        let archives = ArchiveService::new(consensus.clone(), reader.clone(), name, &config.datacenter, dir);
         let executor = Executor::new(consensus, timers.clone(), archives, authority.clone());
         let enrollment = EnrollmentService::new(&config, &pool, &reader, &tls, &authority, &executor.consensus);
         enrollment.iter().for_each(|enrollment| enrollment.start(&tasks));
