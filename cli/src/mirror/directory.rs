@@ -24,8 +24,19 @@ pub struct Directory {
     path: PathBuf,
     /// The ID of this mirror.
     pub id: String,
-    /// The kernel releases the lock when the process ends.
-    _lock: File,
+    #[cfg_attr(not(test), expect(dead_code, reason = "held until it is dropped"))]
+    lock: Lock,
+}
+
+/// A locked file. The kernel also releases the lock when the process ends.
+#[derive(Debug)]
+struct Lock(File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process that is being started has a copy of the descriptor.
+        let _ = self.0.unlock();
+    }
 }
 
 impl Directory {
@@ -43,6 +54,7 @@ impl Directory {
             Err(TryLockError::WouldBlock) => bail!("another mirror uses the directory {path:?}"),
             Err(TryLockError::Error(error)) => return Err(error).with_context(failed),
         }
+        let lock = Lock(lock);
         let file = path.join(ID);
         let id = match fs::read_to_string(&file) {
             Ok(id) if !id.is_empty() => id,
@@ -52,7 +64,7 @@ impl Directory {
                 id
             }
         };
-        Ok(Self { path, id, _lock: lock })
+        Ok(Self { path, id, lock })
     }
 
     /// Opens the journal of a kind of object.
@@ -115,6 +127,8 @@ mod tests {
         let first = Directory::open(Some(path)).unwrap();
         assert!(Directory::open(Some(path)).unwrap_err().to_string().contains("another mirror"));
         let id = first.id.clone();
+        // A child process has such a copy until it executes its program.
+        let _inherited = first.lock.0.try_clone().unwrap();
         drop(first);
         assert_eq!(Directory::open(Some(path)).unwrap().id, id);
     }
