@@ -8,7 +8,11 @@ use std::{
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::{Map, Value};
 
-use super::{objects::REQUESTS_AT_ONCE, registry::Registry, side::Pair};
+use super::{
+    objects::REQUESTS_AT_ONCE,
+    registry::Registry,
+    side::{Pair, Side},
+};
 use crate::query::Query;
 
 type Row = Map<String, Value>;
@@ -20,6 +24,13 @@ pub struct Details {
 }
 
 impl Details {
+    /// Forgets all objects. In another history, the same index can stand for other content.
+    pub fn clear(&self) {
+        for side in Side::BOTH {
+            self.known[side].lock().unwrap_or_else(PoisonError::into_inner).clear();
+        }
+    }
+
     /// Returns the complete rows of a list. Objects deleted since are omitted.
     ///
     /// # Errors

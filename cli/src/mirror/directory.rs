@@ -75,14 +75,16 @@ impl Directory {
         Journal::open(&self.path.join(name).with_extension(JOURNAL))
     }
 
-    /// Removes all journals.
+    /// Forgets the common content in all journals ([`Journal::forget`]), and removes the damaged ones.
     ///
     /// # Errors
     /// A file cannot be removed.
     pub fn forget(&self) -> anyhow::Result<()> {
         for entry in fs::read_dir(&self.path)? {
             let path = entry?.path();
-            if path.extension().is_some_and(|extension| extension == JOURNAL) {
+            if path.extension().is_some_and(|extension| extension == JOURNAL)
+                && Journal::open(&path).and_then(|mut journal| journal.forget()).is_err()
+            {
                 durable_files::remove(&path).with_context(|| format!("cannot remove {path:?}"))?;
             }
         }

@@ -3,9 +3,11 @@
 //! To mirror another kind of object, implement [`Domain`] in a new file and add it in [`super::domains`].
 
 use super::{
+    history::Histories,
     item::{Both, Item, Items},
     journal::Journal,
     merge::Rule,
+    node::Remaining,
     registry::Registry,
     side::{Pair, Side},
 };
@@ -45,6 +47,25 @@ pub trait Domain: Send + Sync + 'static {
         Box::new(|_| false)
     }
 
+    /// What an item is to a side that has gone back to an earlier state.
+    fn standing(&self, _seen: &Pair<Items>, _side: Side, _name: &str) -> Standing {
+        Standing::Own
+    }
+
+    /// What depends on Consul although Lictor's registry does not show that.
+    fn remaining(&self, _seen: &Pair<Items>) -> Vec<Remaining> {
+        Vec::new()
+    }
+
+    /// Prepares for the first pass, and for the first after each election or restore: discards what is cached.
+    fn restart(
+        &self,
+        _registries: &Pair<Registry>,
+        _histories: &Histories,
+    ) -> impl Future<Output = anyhow::Result<()>> + Send {
+        async { Ok(()) }
+    }
+
     /// Prepares for a pass, before anything is read.
     fn prepare(
         &self,
@@ -53,6 +74,10 @@ pub trait Domain: Send + Sync + 'static {
     ) -> impl Future<Output = anyhow::Result<()>> + Send {
         async { Ok(()) }
     }
+
+    /// Notes the results of interrupted writes that [`Domain::prepare`] has found. It is known by now that the registries
+    /// have not lost them since.
+    fn settle(&self, _journal: &mut Journal) {}
 
     /// Prepares for writing, with the items of both sides.
     fn arrange(
@@ -73,6 +98,17 @@ pub trait Domain: Send + Sync + 'static {
     /// # Errors
     /// The registry is unavailable. The result of the writes is then unknown.
     fn write(&self, batch: &Batch<'_>) -> impl Future<Output = anyhow::Result<Outcome>> + Send;
+}
+
+/// What an item is to a side that has gone back to an earlier state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// Clients of this side may have written it.
+    Own,
+    /// It is only a copy, which has no use without its original.
+    Copy,
+    /// The registry itself corrects it.
+    Maintained,
 }
 
 /// Returns the rule for an item with this name.

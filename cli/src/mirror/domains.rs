@@ -34,7 +34,7 @@ pub async fn each(
     visitor: &mut impl Visitor,
 ) -> anyhow::Result<()> {
     visitor.visit(Keys::new(fence, targets))?;
-    visitor.visit(Catalog { targets })?;
+    visitor.visit(Catalog::new(targets))?;
     visitor.visit(Queries)?;
     let (consul, lictor) = tokio::try_join!(access::is_on(&registries.consul), access::is_on(&registries.lictor))?;
     match (consul, lictor) {

@@ -100,6 +100,18 @@ impl Fence {
         Ok(previous)
     }
 
+    /// Forgets the state of the key, which an election or a restore may have changed. The next pass claims it again.
+    ///
+    /// # Errors
+    /// As [`Fence::check_owner`].
+    pub async fn release(&self, registry: &Registry) -> anyhow::Result<()> {
+        if self.is_claimed(registry) {
+            self.check_owner(registry).await?;
+            self.set(registry, None);
+        }
+        Ok(())
+    }
+
     fn previous(&self, value: &str) -> Previous {
         let mut words = value.split(' ');
         match (words.next(), words.next().and_then(|number| number.parse().ok())) {
@@ -156,11 +168,14 @@ impl Fence {
     /// # Errors
     /// [`Replaced`], or a failed request.
     pub async fn check_owner(&self, registry: &Registry) -> anyhow::Result<()> {
-        let value = read(registry).await?.map(|row| row.value()).transpose()?.unwrap_or_default();
-        if !value.is_empty() && self.previous(&String::from_utf8_lossy(&value)) == Previous::Foreign {
-            return Err(Replaced(registry.url()).into());
+        let Some(row) = read(registry).await? else { return Ok(()) };
+        let value = row.value()?;
+        if value.is_empty() || self.previous(&String::from_utf8_lossy(&value)) != Previous::Foreign {
+            return Ok(());
         }
-        Ok(())
+        // A snapshot can have the key of an earlier mirror.
+        let is_restored = registry.history().await?.is_some_and(|history| row.modify_index < history.restored.0);
+        if is_restored { Ok(()) } else { Err(Replaced(registry.url()).into()) }
     }
 
     /// Whether no other mirror has written to the registry since this one.

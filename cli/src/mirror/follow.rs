@@ -5,23 +5,27 @@
 //! written side is read again, so a pass never sees a state from before its own writes. Between two passes,
 //! blocking queries wait for a change. Their indexes are from before the pass, so no change is missed.
 //!
-//! Before items are deleted, the servers of both registries are compared with those known from earlier. If a registry was
-//! replaced by a new one, its missing items are not deletions: the journal starts empty, and everything is copied as at
-//! the first start.
+//! The histories of the registries are read after the items and after each batch of writes ([`super::history`]). So the
+//! journal never describes a later state than its positions, and [`super::review`] can tell whether it still holds.
 
 use std::{collections::HashMap, convert::Infallible, mem, sync::Arc, time::Duration};
 
 use anyhow::bail;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, sleep_until},
+};
 
 use super::{
     domain::{BATCH_MAX_BYTES, Batch, Change, Domain, Outcome, Refusal},
     fence::Replaced,
+    history::{self, Histories, Interrupted, Positions},
     item::{Both, Items, join},
     journal::Journal,
     merge::{Content, Memory, Rule, Step, Write, decide},
-    progress::{Progress, say},
+    progress::{Copied, Progress},
     registry::Registry,
+    review::Review,
     side::{Pair, Side},
 };
 
@@ -45,8 +49,12 @@ pub struct Shared {
     pub targets: &'static [Side],
     /// Whether to delete items here, at the first copy, that Consul does not have.
     pub restored: bool,
+    /// Whether this cluster had no mark of this mirror at the start, so that the first copy is repeated.
+    pub has_foreign_fence: bool,
     /// The progress of all loops.
     pub progress: Arc<Progress>,
+    /// Changes after each election and restore.
+    pub interruptions: watch::Receiver<()>,
 }
 
 /// The loop of one kind of object.
@@ -58,6 +66,12 @@ pub struct Follower<D> {
     last: Pair<Reading>,
     /// Items that a registry refuses, and when to try them again.
     refused: HashMap<String, Refused>,
+    /// When to repeat writes that failed because of a concurrent change or a lock delay. The end of a delay changes no index.
+    repeat: Option<Instant>,
+    /// The positions since which there was no election and no restore; `None` if the loop must restart.
+    since: Option<Positions>,
+    /// Whether the journal was reviewed since the mirror was started.
+    is_reviewed: bool,
 }
 
 /// All items of one side.
@@ -88,7 +102,8 @@ type Plan<'a> = Pair<Vec<Change<'a>>>;
 impl<D: Domain> Follower<D> {
     /// Creates the loop with its journal.
     pub fn new(domain: D, shared: Shared, journal: Journal) -> Self {
-        Self { domain, shared, journal, last: Pair::default(), refused: HashMap::new() }
+        let (last, refused) = (Pair::default(), HashMap::new());
+        Self { domain, shared, journal, last, refused, repeat: None, since: None, is_reviewed: false }
     }
 
     /// Runs until another mirror replaces this one.
@@ -102,6 +117,9 @@ impl<D: Domain> Follower<D> {
             match self.follow(&mut indexes).await {
                 Ok(()) => retry = RETRY_MIN,
                 Err(error) if error.is::<Replaced>() => return Err(error),
+                Err(error) if error.is::<Interrupted>() => {
+                    (indexes, self.last, self.since) = (Pair::default(), Pair::default(), None);
+                }
                 Err(error) => {
                     (indexes, self.last) = (Pair::default(), Pair::default());
                     self.shared.progress.failed(D::NAME, format!("{error:#}"));
@@ -116,19 +134,25 @@ impl<D: Domain> Follower<D> {
 
     /// Waits for a change, unless the indexes are 0, and copies it.
     async fn follow(&mut self, indexes: &mut Pair<u64>) -> anyhow::Result<()> {
+        if self.since.is_none() {
+            let histories = history::read(&self.shared.registries).await?;
+            self.domain.restart(&self.shared.registries, &histories).await?;
+            self.since = Some(history::positions(&histories));
+        }
         self.wait(indexes).await?;
         let begun = Instant::now();
-        let items = self.pass(indexes).await?;
-        let lasting = self.refused.iter().filter(|(_, refused)| refused.since.elapsed() >= REFUSED_MIN);
-        let refused = lasting.map(|(name, refused)| format!("{} {name}: {}", D::NAME, refused.reason));
-        self.shared.progress.copied(D::NAME, begun.into(), items, refused.collect());
+        let copied = self.pass(indexes).await?;
+        // The first copy is not complete while items wait for others that they need.
+        if copied.refused.len() == self.refused.len() || self.shared.progress.has_copied(D::NAME) {
+            self.shared.progress.copied(D::NAME, begun.into(), copied);
+        }
         Ok(())
     }
 
-    /// Waits until a side has changed, or a refused item is due.
+    /// Waits until a side or its history has changed, or a refused item is due.
     async fn wait(&mut self, indexes: &mut Pair<u64>) -> anyhow::Result<()> {
         let registries = &self.shared.registries;
-        let due = self.refused.values().map(|refused| refused.until).min();
+        let due = self.refused.values().map(|refused| refused.until).chain(self.repeat.take()).min();
         let due = async {
             match due {
                 Some(due) => sleep_until(due).await,
@@ -160,6 +184,7 @@ impl<D: Domain> Follower<D> {
                 indexes.lictor = index?;
                 indexes.consul = registries.consul.changed(D::WATCHED, 0).await?;
             }
+            Ok(()) = self.shared.interruptions.changed() => {}
             () = due => {}
             () = idle => {}
         }
@@ -175,8 +200,8 @@ impl<D: Domain> Follower<D> {
         self.domain.read_again(&self.shared.registries[side], last.items).await
     }
 
-    /// Makes both sides equal. Returns the number of items.
-    async fn pass(&mut self, indexes: &Pair<u64>) -> anyhow::Result<usize> {
+    /// Makes both sides equal.
+    async fn pass(&mut self, indexes: &Pair<u64>) -> anyhow::Result<Copied> {
         let registries = self.shared.registries.clone();
         self.domain.prepare(&registries, &mut self.journal).await?;
         let last = mem::take(&mut self.last);
@@ -185,47 +210,56 @@ impl<D: Domain> Follower<D> {
             self.read(Side::Lictor, last.lictor, indexes.lictor)
         )?;
         let seen = Pair { consul, lictor };
+        let histories = history::read(&registries).await?;
+        self.check(&histories)?;
+        self.review(&seen, &histories, false).await?;
+        self.domain.settle(&mut self.journal);
         self.domain.arrange(&registries, &seen).await?;
-        if self.journal.servers().consul.is_empty() {
-            self.recognise(&seen).await?;
-        }
         let mut plan = self.plan(&seen);
         let deletes = |changes: &Vec<Change<'_>>| changes.iter().any(|change| change.wanted.is_none());
-        if (deletes(&plan.consul) || deletes(&plan.lictor)) && self.recognise(&seen).await? {
+        if (deletes(&plan.consul) || deletes(&plan.lictor)) && self.review(&seen, &histories, true).await? {
             plan = self.plan(&seen);
         }
         let is_written = Pair::each(|side| !plan[side].is_empty());
         self.write(&seen, &plan).await?;
-        let items = seen.consul.len().max(seen.lictor.len());
+        let lasting = self.refused.iter().filter(|(_, refused)| refused.since.elapsed() >= REFUSED_MIN);
+        let copied = Copied {
+            items: seen.consul.len().max(seen.lictor.len()),
+            refused: lasting.map(|(name, refused)| format!("{} {name}: {}", D::NAME, refused.reason)).collect(),
+            remaining: self.domain.remaining(&seen),
+            since: self.since.and_then(|since| since.lictor),
+        };
         let reading = |side, items| Reading { index: (!is_written[side]).then_some(indexes[side]), items };
         self.last = Pair { consul: reading(Side::Consul, seen.consul), lictor: reading(Side::Lictor, seen.lictor) };
-        Ok(items)
+        Ok(copied)
     }
 
-    /// Compares the registries' servers with the known ones. Returns true if a registry is another one than before. The
-    /// journal is then empty.
-    async fn recognise(&mut self, seen: &Pair<Items>) -> anyhow::Result<bool> {
-        let registries = &self.shared.registries;
-        let (consul, lictor) = tokio::try_join!(registries.consul.servers(), registries.lictor.servers())?;
-        let (servers, known) = (Pair { consul, lictor }, self.journal.servers());
-        if *known == servers {
-            return Ok(false);
+    /// Checks that all requests since the loop's last restart have reached these histories.
+    fn check(&self, histories: &Histories) -> Result<(), Interrupted> {
+        self.since.filter(|since| history::are_uninterrupted(since, histories)).map(drop).ok_or(Interrupted)
+    }
+
+    /// See [`Review::run`].
+    async fn review(&mut self, seen: &Pair<Items>, histories: &Histories, deletes: bool) -> anyhow::Result<bool> {
+        let (domain, shared, is_start) = (&self.domain, &self.shared, !self.is_reviewed);
+        let is_new = Review { domain, shared, seen, histories, is_start }.run(&mut self.journal, deletes).await?;
+        self.is_reviewed = true;
+        Ok(is_new)
+    }
+
+    /// Moves the journal's position past the writes to one side. Otherwise a write that the servers lose later would look
+    /// like a client's deletion.
+    async fn confirm(&mut self, side: Side) -> anyhow::Result<()> {
+        let mut origins = self.journal.origins().clone();
+        if origins.positions[side].is_none() {
+            return Ok(());
         }
-        let is_first = known.consul.is_empty();
-        let replaced = Side::BOTH.into_iter().find(|side| known[*side].is_disjoint(&servers[*side]));
-        let Some(replaced) = replaced else {
-            self.journal.set_servers(servers);
-            return Ok(false);
-        };
-        self.journal.begin(servers);
-        if !is_first {
-            say(&format!("{}: {replaced} is another registry than before: nothing is deleted", D::NAME));
-        } else if self.shared.restored && !D::HAS_OWN {
-            for (name, item) in &seen.lictor {
-                self.journal.set(name, Memory::Agreed(Some(item.digest)));
-            }
-        }
-        Ok(true)
+        let mut histories = Histories::default();
+        histories[side] = self.shared.registries[side].history().await?;
+        self.check(&histories)?;
+        origins.positions[side] = history::positions(&histories)[side].or(origins.positions[side]);
+        self.journal.set_origins(origins);
+        Ok(())
     }
 
     /// Decides what to write, and remembers equal items.
@@ -239,7 +273,10 @@ impl<D: Domain> Follower<D> {
             let contents = contents(&items);
             let memory = self.journal.memory(name);
             remembered += usize::from(memory != Memory::default());
-            let (to, locks) = match decide(&contents, &memory, rule_of(name, &items)) {
+            // Without `-both`, Consul is right even if its content is outdated.
+            let is_usable = memory.outdated().is_none_or(|outdated| self.shared.targets.contains(&outdated.side));
+            let usable = if is_usable { memory } else { Memory::default() };
+            let (to, locks) = match decide(&contents, &usable, rule_of(name, &items)) {
                 Step::Nothing => continue,
                 Step::Remember => {
                     remembered += usize::from(memory == Memory::default());
@@ -296,6 +333,9 @@ impl<D: Domain> Follower<D> {
                 self.send(seen, Side::Consul, consul.number, &batches.consul),
                 self.send(seen, Side::Lictor, lictor.number, &batches.lictor)
             )?;
+            for side in Side::BOTH.into_iter().filter(|side| !batches[*side].is_empty()) {
+                self.confirm(side).await?;
+            }
             self.settle(Side::Consul, &consul, &mut batches.consul, outcomes.0)?;
             self.settle(Side::Lictor, &lictor, &mut batches.lictor, outcomes.1)?;
         }
@@ -353,7 +393,10 @@ impl<D: Domain> Follower<D> {
 
     /// Postpones an item that a registry refuses. One that has just changed is read again with the next pass.
     fn refuse(&mut self, refusal: Refusal, by: Side) {
-        let Some(reason) = refusal.reason else { return };
+        let Some(reason) = refusal.reason else {
+            self.repeat = Some(Instant::now() + RETRY_MIN);
+            return;
+        };
         let (reason, now) = (format!("{by}: {reason}"), Instant::now());
         let refused = match self.refused.get(&refusal.name) {
             None => Refused { reason, since: now, pause: RETRY_MIN, until: now + RETRY_MIN },
@@ -386,9 +429,7 @@ fn batch_length<D: Domain>(changes: &[Change<'_>]) -> usize {
 /// What the journal remembers while a change is written.
 fn intended(change: &Change<'_>, to: Side, number: u64, memory: &Memory) -> Memory {
     let (before, after) = (change.present.map(|item| item.digest), change.wanted.map(|item| item.digest));
-    let agreed = match memory {
-        Memory::Agreed(agreed) => *agreed,
-        Memory::Writing(write) => write.agreed,
-    };
-    Memory::Writing(Write { to, before, after, agreed, number })
+    let outdated = memory.outdated().filter(|outdated| outdated.side == to && outdated.content == before);
+    let outdated = outdated.map(|outdated| outdated.leftover);
+    Memory::Writing(Write { to, before, after, agreed: memory.agreed(), number, outdated })
 }

@@ -15,6 +15,8 @@ pub struct Item {
     pub digest: Digest,
     /// Identifies the item in writes to its side: its ID, or its index for check-and-set.
     pub handle: String,
+    /// The index on its side at which a client has last written it; 0 if the registry does not return one.
+    pub index: u64,
     /// Fields that are written but not compared, such as a secret that one side does not return.
     pub uncompared: Option<Value>,
     /// The state of a key's lock.
@@ -66,13 +68,18 @@ impl Item {
     /// Creates an item with a content in its final form.
     pub fn of(content: String) -> Self {
         let digest = Digest::of(&content);
-        Self { content, digest, handle: String::new(), uncompared: None, lock: Lock::Unused }
+        Self { content, digest, handle: String::new(), index: 0, uncompared: None, lock: Lock::Unused }
     }
 
     /// The fields of the content.
     pub fn fields(&self) -> Map<String, Value> {
         serde_json::from_str(&self.content).unwrap_or_default()
     }
+}
+
+/// The index of a row's last change; 0 if it has none.
+pub fn index_of(row: &Map<String, Value>) -> u64 {
+    row.get("ModifyIndex").and_then(Value::as_u64).unwrap_or_default()
 }
 
 /// The value without nulls, zeros, and empty texts, lists and objects, at any depth. Versions of Consul differ in which

@@ -2,7 +2,8 @@
 //!
 //! The file has one JSON value per line, and later lines replace earlier ones. Intended writes are synced before they
 //! are sent. Results are not: if they are lost, the intent remains, and [`super::merge`] handles it. An incomplete last
-//! line is ignored.
+//! line is ignored. A position precedes the items that were observed up to it, so no part of the file describes a later state
+//! than its last position.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -15,7 +16,7 @@ use anyhow::{Context, bail};
 use lictor_base::durable_files;
 use serde::{Deserialize, Serialize};
 
-use super::{merge::Memory, side::Pair};
+use super::{history::Positions, merge::Memory, side::Pair};
 
 /// Superfluous lines after which the file is rewritten, unless there are more items.
 const SUPERFLUOUS_MAX: usize = 10_000;
@@ -23,12 +24,26 @@ const SUPERFLUOUS_MAX: usize = 10_000;
 /// The IDs of a registry's servers. They identify the registry: a recreated one has other servers.
 pub type Servers = BTreeSet<String>;
 
+/// What is known about each item, by its name.
+pub type Memories = HashMap<String, Memory>;
+
+/// Identifies the states of both registries that a journal describes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origins {
+    /// The servers when they were last seen; empty before the first copy.
+    #[serde(flatten)]
+    pub servers: Pair<Servers>,
+    /// Journals of earlier versions have none.
+    #[serde(default)]
+    pub positions: Positions,
+}
+
 #[derive(Serialize, Deserialize)]
 enum Line {
     /// The registries that the following lines are about. Everything before is forgotten.
-    Registries(Pair<Servers>),
-    /// The servers of the same registries have changed.
-    Servers(Pair<Servers>),
+    Registries(Origins),
+    /// The servers or positions of the same registries have changed.
+    Servers(Origins),
     Item(String, Memory),
 }
 
@@ -37,10 +52,12 @@ enum Line {
 pub struct Journal {
     path: PathBuf,
     file: File,
-    servers: Pair<Servers>,
-    items: HashMap<String, Memory>,
+    origins: Origins,
+    items: Memories,
     lines: usize,
     unwritten: Vec<u8>,
+    /// Whether the file is still that of a former journal.
+    is_replaced: bool,
 }
 
 impl Journal {
@@ -55,8 +72,9 @@ impl Journal {
         };
         let file = durable_files::options().append(true).create(true).open(path);
         let file = file.with_context(|| format!("cannot open {path:?}"))?;
-        let (servers, items) = (Pair::default(), HashMap::new());
-        let mut journal = Self { path: path.into(), file, servers, items, lines: 0, unwritten: Vec::new() };
+        let (origins, items) = (Origins::default(), Memories::new());
+        let mut journal =
+            Self { path: path.into(), file, origins, items, lines: 0, unwritten: Vec::new(), is_replaced: false };
         let whole = text.rfind('\n').map_or(0, |end| end + 1);
         for (number, line) in (1..).zip(text[..whole].lines()) {
             match serde_json::from_str(line) {
@@ -73,11 +91,11 @@ impl Journal {
     fn take(&mut self, line: Line) {
         self.lines += 1;
         match line {
-            Line::Registries(servers) => {
+            Line::Registries(origins) => {
                 self.items.clear();
-                self.servers = servers;
+                self.origins = origins;
             }
-            Line::Servers(servers) => self.servers = servers,
+            Line::Servers(origins) => self.origins = origins,
             Line::Item(name, Memory::Agreed(None)) => _ = self.items.remove(&name),
             Line::Item(name, memory) => _ = self.items.insert(name, memory),
         }
@@ -91,19 +109,39 @@ impl Journal {
         self.take(line);
     }
 
-    /// The servers of both registries when they were last seen; empty before the first copy.
-    pub fn servers(&self) -> &Pair<Servers> {
-        &self.servers
+    /// The states that the journal describes.
+    pub fn origins(&self) -> &Origins {
+        &self.origins
     }
 
-    /// Remembers the current servers of the same registries.
-    pub fn set_servers(&mut self, servers: Pair<Servers>) {
-        self.add(Line::Servers(servers));
+    /// Remembers later states of the same registries.
+    pub fn set_origins(&mut self, origins: Origins) {
+        if self.origins != origins {
+            self.add(Line::Servers(origins));
+        }
     }
 
-    /// Forgets all items, because a registry was replaced by another one.
-    pub fn begin(&mut self, servers: Pair<Servers>) {
-        self.add(Line::Registries(servers));
+    /// Replaces the whole journal, atomically and durably.
+    ///
+    /// # Errors
+    /// The file cannot be written. The next [`Journal::write`] tries again.
+    pub fn replace(&mut self, origins: Origins, items: Memories) -> anyhow::Result<()> {
+        (self.origins, self.items, self.is_replaced) = (origins, items, true);
+        self.write()
+    }
+
+    /// Forgets the common content, because another mirror may have changed it. Outdated items remain outdated.
+    ///
+    /// # Errors
+    /// As [`Journal::replace`].
+    pub fn forget(&mut self) -> anyhow::Result<()> {
+        self.replace(self.origins.clone(), self.outdated())
+    }
+
+    /// The outdated items.
+    pub fn outdated(&self) -> Memories {
+        let outdated = self.items.iter().filter_map(|(name, memory)| Some((name, memory.outdated()?)));
+        outdated.map(|(name, outdated)| (name.clone(), Memory::Outdated(outdated))).collect()
     }
 
     /// What is known about an item.
@@ -128,6 +166,10 @@ impl Journal {
     /// # Errors
     /// The file cannot be written.
     pub fn write(&mut self) -> anyhow::Result<()> {
+        if self.is_replaced {
+            self.unwritten.clear();
+            return self.rewrite();
+        }
         let written = self.file.write_all(&self.unwritten);
         self.unwritten.clear();
         written.with_context(|| format!("cannot write {:?}", self.path))?;
@@ -145,7 +187,7 @@ impl Journal {
 
     fn rewrite(&mut self) -> anyhow::Result<()> {
         let lines = self.items.iter().map(|(name, memory)| Line::Item(name.clone(), *memory));
-        let lines = std::iter::once(Line::Registries(self.servers.clone())).chain(lines);
+        let lines = std::iter::once(Line::Registries(self.origins.clone())).chain(lines);
         let write = |file: &mut File| {
             let mut file = io::BufWriter::new(file);
             for line in lines {
@@ -157,13 +199,18 @@ impl Journal {
         let failed = || format!("cannot rewrite {:?}", self.path);
         durable_files::replace_with(&self.path, write).with_context(failed)?;
         self.file = durable_files::options().append(true).open(&self.path).with_context(failed)?;
-        self.lines = self.items.len() + 1;
+        (self.lines, self.is_replaced) = (self.items.len() + 1, false);
         Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use lictor_catalog::{
+        history::{EpochId, Position},
+        model::Index,
+    };
+
     use super::{super::digest::Digest, *};
 
     fn agreed(text: &str) -> Memory {
@@ -175,9 +222,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("keys");
         let servers = Pair { consul: Servers::from(["a".into()]), lictor: Servers::new() };
+        let position = Position { epoch: Some(EpochId::derive(&[1])), index: Index(7) };
+        let origins = Origins { servers, positions: Pair { consul: None, lictor: Some(position) } };
         let mut journal = Journal::open(&path).unwrap();
         journal.set("old", agreed("1"));
-        journal.begin(servers.clone());
+        journal.replace(Origins::default(), Memories::new()).unwrap();
+        journal.set_origins(origins.clone());
         journal.set("a\n/é", agreed("1"));
         journal.set("b", agreed("1"));
         journal.set("b", Memory::default());
@@ -187,10 +237,26 @@ mod tests {
         for _ in 0..2 {
             let journal = Journal::open(&path).unwrap();
             assert_eq!(journal.items().collect::<Vec<_>>(), [("a\n/é", &agreed("1"))]);
-            assert_eq!(*journal.servers(), servers);
+            assert_eq!(*journal.origins(), origins);
         }
         fs::write(&path, "{}\n{}\n").unwrap();
         assert!(Journal::open(&path).unwrap_err().to_string().contains("line 1"));
+    }
+
+    #[test]
+    fn journal_without_positions_opens_whole() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("keys");
+        let lines = [
+            r#"{"Registries":{"consul":["a"],"lictor":["b"]}}"#,
+            r#"{"Item":["x",{"Writing":{"to":"Lictor","before":null,"after":null,"agreed":null,"number":3}}]}"#,
+            r#"{"Servers":{"consul":["a"],"lictor":["c"]}}"#,
+        ];
+        fs::write(&path, lines.join("\n") + "\n").unwrap();
+        let journal = Journal::open(&path).unwrap();
+        let servers = Pair { consul: Servers::from(["a".into()]), lictor: Servers::from(["c".into()]) };
+        assert_eq!(*journal.origins(), Origins { servers, positions: Pair::default() });
+        assert!(matches!(journal.memory("x"), Memory::Writing(write) if write.number == 3));
     }
 
     #[test]

@@ -17,11 +17,12 @@ use serde_json::{Value, json};
 use super::{
     domain::{BATCH_MAX_BYTES, Batch, Change, Domain, Equivalence, Outcome, Refusal, Rules},
     fence::{Fence, Previous},
+    history::Histories,
     item::{Item, Items, Lock},
     journal::Journal,
     locks,
-    merge::{Memory, Rule, Write},
-    node,
+    merge::{Memory, Rule},
+    node::{self, Remaining},
     registry::{Registry, refusal},
     side::{Pair, Side},
     subtrees::{self, Indexes},
@@ -40,6 +41,8 @@ pub struct Keys {
     sessions: Pair<Mutex<BTreeSet<String>>>,
     /// The indexes of the keys, as they were last read.
     indexes: Pair<Mutex<Indexes>>,
+    /// The number of the last executed batch according to the fence, until the journal has the results.
+    executed: Pair<Mutex<Option<u64>>>,
 }
 
 #[derive(Serialize)]
@@ -52,7 +55,7 @@ struct Content<'a> {
 impl Keys {
     /// Uses this fence for writes.
     pub fn new(fence: Arc<Fence>, targets: &'static [Side]) -> Self {
-        Self { fence, targets, sessions: Pair::default(), indexes: Pair::default() }
+        Self { fence, targets, sessions: Pair::default(), indexes: Pair::default(), executed: Pair::default() }
     }
 
     /// A session of the mirror on one side, created if none is known.
@@ -151,18 +154,45 @@ impl Domain for Keys {
         })
     }
 
+    /// The locks that the mirror is about to acquire here.
+    fn remaining(&self, seen: &Pair<Items>) -> Vec<Remaining> {
+        let both_ways = self.targets.contains(&Side::Consul);
+        let used = seen.consul.iter().filter(|(_, item)| item.lock != Lock::Unused);
+        let unguarded = used.filter(|(name, item)| {
+            let both = Pair { consul: Some(*item), lictor: seen.lictor.get(*name) };
+            locks::rule(name, &both, both_ways) == Some(Rule::Lock(Side::Lictor))
+        });
+        unguarded.map(|(name, _)| Remaining::Lock(name.clone())).collect()
+    }
+
+    async fn restart(&self, registries: &Pair<Registry>, _histories: &Histories) -> anyhow::Result<()> {
+        for side in self.targets {
+            self.fence.release(&registries[*side]).await?;
+        }
+        Ok(())
+    }
+
     async fn prepare(&self, registries: &Pair<Registry>, journal: &mut Journal) -> anyhow::Result<()> {
         for registry in self.targets.iter().map(|side| &registries[*side]) {
             if self.fence.is_claimed(registry) {
                 continue;
             }
-            match self.fence.claim(registry).await? {
-                Previous::Own(executed) => settle(journal, registry.side, executed),
-                Previous::Foreign => journal.begin(journal.servers().clone()),
+            let previous = self.fence.claim(registry).await?;
+            *guard(&self.executed[registry.side]) = match previous {
+                Previous::Own(executed) => Some(executed),
+                Previous::Foreign => journal.forget().map(|()| None)?,
+            };
+        }
+        Ok(())
+    }
+
+    /// The results are synced together with the next batch, whose number may repeat that of a failed write.
+    fn settle(&self, journal: &mut Journal) {
+        for side in Side::BOTH {
+            if let Some(executed) = guard(&self.executed[side]).take() {
+                settle(journal, side, executed);
             }
         }
-        // The numbers of new batches must not repeat those of failed writes.
-        journal.sync()
     }
 
     fn number(&self, to: &Registry, changes: &[Change<'_>]) -> u64 {
@@ -218,16 +248,18 @@ fn item(row: &Entry, own_sessions: &BTreeSet<String>) -> anyhow::Result<Item> {
         _ if row.lock_index > 0 => Lock::Free,
         _ => Lock::Unused,
     };
+    // The end of a restored session changes its locks, too.
+    let index = if lock == Lock::Free { row.create_index } else { row.modify_index };
     let content = serde_json::to_string(&Content { flags: row.flags, value: row.encoded() })?;
-    Ok(Item { handle: row.modify_index.to_string(), lock, ..Item::of(content) })
+    Ok(Item { handle: row.modify_index.to_string(), index, lock, ..Item::of(content) })
 }
 
 /// Replaces the intended writes to one side by their results: those up to the number `executed` were executed.
 fn settle(journal: &mut Journal, side: Side, executed: u64) {
-    let result = |write: &Write| if write.number <= executed { write.after } else { write.agreed };
     let written = journal.items().filter_map(|(name, memory)| match memory {
         Memory::Writing(write) if write.to == side && write.number > 0 => {
-            Some((name.to_owned(), Memory::Agreed(result(write))))
+            let before = memory.outdated().map_or(Memory::Agreed(write.agreed), Memory::Outdated);
+            Some((name.to_owned(), if write.number <= executed { Memory::Agreed(write.after) } else { before }))
         }
         _ => None,
     });

@@ -79,6 +79,8 @@ pub fn rule(name: &str, seen: &Both<'_>, both_ways: bool) -> Option<Rule> {
         (Lock::Mirror, _) => Some(follow_home(seen, Side::Consul)),
         (_, Lock::Mirror) => Some(follow_home(seen, Side::Lictor)),
         (Lock::Unused, Lock::Unused) => None,
+        // A restored copy of the session may have ended here, and deleted the key with it.
+        (Lock::Held, _) if is_of_session(name) && seen.lictor.is_none() => Some(Rule::From(Side::Consul)),
         _ if is_of_session(name) => None,
         (Lock::Free | Lock::Unused, Lock::Held) | (Lock::Unused, Lock::Free) if both_ways => {
             Some(Rule::Lock(Side::Consul))
@@ -162,8 +164,10 @@ mod tests {
     #[test]
     fn keys_of_sessions_are_no_locks() {
         let held = item(Lock::Held, "1");
+        let of_session = "job/5ec2e700-0000-4000-8000-00000000000a";
+        assert_eq!(rule(of_session, &Pair { consul: Some(&held), lictor: Some(&held) }, true), None);
         let seen = Pair { consul: Some(&held), lictor: None };
-        assert_eq!(rule("job/5ec2e700-0000-4000-8000-00000000000a", &seen, true), None);
+        assert_eq!(rule(of_session, &seen, true), Some(Rule::From(Side::Consul)));
         assert_eq!(rule("job/5ec2e700-0000-4000-8000-00000000000x", &seen, true), Some(Rule::Lock(Side::Lictor)));
     }
 }

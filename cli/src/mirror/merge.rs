@@ -6,6 +6,9 @@
 //! **Conflicts.** If an item changed on both sides since they were equal, a change wins over a deletion, and otherwise
 //! Consul wins.
 //!
+//! **Outdated items.** After a restore, a side has content that is older than the other side's ([`Outdated`]). Whatever
+//! the rule is, that content is never copied to the other side, but replaced.
+//!
 //! **Interrupted writes.** Before a write, the mirror remembers its intent ([`Write`]). If it is killed before the result
 //! is known, the written side has either the content from before or the new one. Both count as unchanged, so the mirror
 //! does not take its own copy for a new item. Keys have a number that tells which of them it is ([`super::fence`]). For
@@ -29,6 +32,28 @@ pub enum Memory {
     Agreed(Content),
     /// A write without a known result.
     Writing(Write),
+    /// One side has gone back to an earlier state.
+    Outdated(Outdated),
+}
+
+/// The content of an item on a side that has gone back to an earlier state. A client's change makes it current again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outdated {
+    /// The side.
+    pub side: Side,
+    /// The content there.
+    pub content: Content,
+    /// What to do if the other side does not have the item.
+    pub leftover: Leftover,
+}
+
+/// What to do with an outdated item that the other side does not have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Leftover {
+    /// Keep it: the other side may have deleted it, or may never have had it.
+    Keep,
+    /// Delete it.
+    Delete,
 }
 
 /// A write to one side.
@@ -44,6 +69,9 @@ pub struct Write {
     pub agreed: Content,
     /// The number of the write, if the side stores it with the items ([`super::fence`]); otherwise 0.
     pub number: u64,
+    /// Present if the content before the write is [`Outdated`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outdated: Option<Leftover>,
 }
 
 impl Default for Memory {
@@ -53,15 +81,32 @@ impl Default for Memory {
 }
 
 impl Memory {
+    /// The outdated content that a side has, or has unless a write was executed.
+    pub fn outdated(&self) -> Option<Outdated> {
+        match self {
+            Self::Agreed(_) => None,
+            Self::Writing(write) => Some(Outdated { side: write.to, content: write.before, leftover: write.outdated? }),
+            Self::Outdated(outdated) => Some(*outdated),
+        }
+    }
+
+    /// The content that both sides had last.
+    pub fn agreed(&self) -> Content {
+        match self {
+            Self::Agreed(agreed) | Self::Writing(Write { agreed, .. }) => *agreed,
+            Self::Outdated(_) => None,
+        }
+    }
+
     /// Whether both sides may have had the item.
     fn knows_item(&self) -> bool {
-        !matches!(self, Self::Agreed(None))
+        !matches!(self, Self::Agreed(None) | Self::Outdated(_))
     }
 
     /// Whether the item has not changed on this side since the sides were equal.
     fn is_unchanged(&self, side: Side, content: Content) -> bool {
         match self {
-            Self::Agreed(agreed) => content == *agreed,
+            Self::Agreed(_) | Self::Outdated(_) => content == self.agreed(),
             Self::Writing(write) => content == write.after || (side == write.to && content == write.before),
         }
     }
@@ -97,6 +142,9 @@ pub enum Step {
 
 /// Decides what to do with an item.
 pub fn decide(seen: &Pair<Content>, memory: &Memory, rule: Rule) -> Step {
+    if let Some(outdated) = memory.outdated().filter(|outdated| seen[outdated.side] == outdated.content) {
+        return replace(seen, outdated, rule);
+    }
     match rule {
         Rule::Leave => return Step::Nothing,
         Rule::To(side) => return Step::Copy(side),
@@ -119,8 +167,22 @@ pub fn decide(seen: &Pair<Content>, memory: &Memory, rule: Rule) -> Step {
         (true, true) => match memory {
             // The write was not executed.
             Memory::Writing(write) => Step::Copy(write.to),
-            Memory::Agreed(_) => Step::Nothing,
+            Memory::Agreed(_) | Memory::Outdated(_) => Step::Nothing,
         },
+    }
+}
+
+/// Decides what to do with an item whose content on one side is outdated. Only that side is written.
+fn replace(seen: &Pair<Content>, outdated: Outdated, rule: Rule) -> Step {
+    let Outdated { side, leftover, .. } = outdated;
+    match rule {
+        Rule::Leave => Step::Nothing,
+        Rule::Lock(_) => Step::Lock(side),
+        _ if seen.consul == seen.lictor => Step::Remember,
+        _ if seen[side.other()].is_some() || rule == Rule::To(side) => Step::Copy(side),
+        // The agent of a host knows whether it still has the item.
+        _ if leftover == Leftover::Keep || rule == Rule::From(side) => Step::Nothing,
+        _ => Step::Copy(side),
     }
 }
 
@@ -161,6 +223,36 @@ mod tests {
         }
     }
 
+    #[test]
+    fn outdated_content_is_replaced_and_never_copied() {
+        use Leftover::{Delete, Keep};
+        let (consul, lictor) = (Side::Consul, Side::Lictor);
+        for (content, in_consul, rule, leftover, expected) in [
+            (OLD, NEW, Rule::BothWays, Keep, Step::Copy(lictor)),
+            (None, NEW, Rule::BothWays, Keep, Step::Copy(lictor)),
+            (OLD, OLD, Rule::BothWays, Keep, Step::Remember),
+            (OLD, None, Rule::BothWays, Keep, Step::Nothing),
+            (OLD, None, Rule::BothWays, Delete, Step::Copy(lictor)),
+            (OLD, None, Rule::From(consul), Delete, Step::Copy(lictor)),
+            // A host or a lock whose home is Lictor.
+            (OLD, NEW, Rule::From(lictor), Keep, Step::Copy(lictor)),
+            (None, NEW, Rule::From(lictor), Keep, Step::Copy(lictor)),
+            (OLD, None, Rule::From(lictor), Delete, Step::Nothing),
+            (OLD, NEW, Rule::To(consul), Keep, Step::Copy(lictor)),
+            (OLD, OLD, Rule::Lock(consul), Keep, Step::Lock(lictor)),
+            (OLD, NEW, Rule::Leave, Keep, Step::Nothing),
+        ] {
+            let seen = Pair { consul: in_consul, lictor: content };
+            let write =
+                Write { to: lictor, before: content, after: NEW, agreed: None, number: 0, outdated: Some(leftover) };
+            for memory in [Memory::Outdated(Outdated { side: lictor, content, leftover }), Memory::Writing(write)] {
+                assert_eq!(decide(&seen, &memory, rule), expected, "{seen:?} {memory:?} {rule:?}");
+            }
+        }
+        let memory = Memory::Outdated(Outdated { side: lictor, content: OLD, leftover: Keep });
+        assert_eq!(decide(&Pair { consul: None, lictor: NEW }, &memory, Rule::BothWays), Step::Copy(consul));
+    }
+
     /// When a mirror is killed.
     #[derive(Clone, Copy, Debug, PartialEq)]
     enum Killed {
@@ -190,7 +282,7 @@ mod tests {
             };
             let (before, after) = (self.seen[to], self.seen[to.other()]);
             let Memory::Agreed(agreed) = self.memory else { panic!("the result of the last write is not settled") };
-            let write = Write { to, before, after, agreed, number: self.written + 1 };
+            let write = Write { to, before, after, agreed, number: self.written + 1, outdated: None };
             self.memory = Memory::Writing(write);
             if killed == Killed::BeforeTheWrite {
                 return true;
@@ -240,7 +332,7 @@ mod tests {
 
     #[test]
     fn an_unknown_result_is_no_change() {
-        let write = Write { to: Side::Lictor, before: None, after: NEW, agreed: None, number: 0 };
+        let write = Write { to: Side::Lictor, before: None, after: NEW, agreed: None, number: 0, outdated: None };
         for (consul, lictor, expected) in [
             (NEW, None, Step::Copy(Side::Lictor)),
             (NEW, NEW, Step::Remember),

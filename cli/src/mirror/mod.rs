@@ -3,7 +3,7 @@
 //! Both registries are used through Consul's HTTP API only. Every kind of object ([`domain`], listed in [`domains`]) has its
 //! own loop ([`follow`]), which reads both sides, decides for each item ([`merge`]) with the help of what both sides had
 //! last ([`journal`]), and writes the differences. [`locks`] explains why a lock never has two holders, and [`catalog`] how
-//! hosts change over.
+//! hosts change over. [`history`] and [`review`] keep a restore of one registry from reaching the other.
 
 mod access;
 mod arguments;
@@ -18,6 +18,7 @@ mod domains;
 mod fence;
 mod finish;
 mod follow;
+mod history;
 mod item;
 mod journal;
 mod keys;
@@ -30,6 +31,7 @@ mod permissions;
 mod progress;
 mod queries;
 mod registry;
+mod review;
 mod run;
 mod side;
 mod status;

@@ -1,16 +1,23 @@
-//! Prepared queries, by name. Queries of a session end with it and are not mirrored.
+//! Prepared queries, by name. Queries of a session end with it and are not mirrored, but `diff` and `status` list them.
 
 use hyper::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    domain::{Batch, Domain, Outcome},
+    domain::{Batch, Domain, Outcome, Rules},
+    history::Histories,
     item::{Item, Items},
+    merge::Rule,
+    node::{self, Remaining},
     objects::{Endpoint, HIDDEN},
     registry::Registry,
+    side::Pair,
 };
 use crate::query::Query;
+
+/// The ending of the name of a query that is bound to a session.
+const OF_SESSION: &str = " (of a session)";
 
 /// The prepared queries.
 pub struct Queries;
@@ -28,6 +35,7 @@ struct Row {
     service: Value,
     #[serde(rename = "DNS")]
     dns: Value,
+    modify_index: u64,
 }
 
 const ENDPOINT: Endpoint = Endpoint { path: "/v1/query", create: Method::POST, body };
@@ -38,7 +46,20 @@ impl Domain for Queries {
 
     async fn read(&self, registry: &Registry) -> anyhow::Result<Items> {
         let rows: Vec<Row> = registry.rows(Query::new(Self::WATCHED)).await?;
-        Ok(rows.into_iter().filter(|row| row.session.is_empty()).map(|row| (row.name.clone(), item(row))).collect())
+        Ok(rows.into_iter().map(|row| (name(&row), item(row))).collect())
+    }
+
+    fn rules<'a>(&'a self, _seen: &'a Pair<Items>, usual: Rule) -> Rules<'a> {
+        Box::new(move |name, _| if name.ends_with(OF_SESSION) { Rule::Leave } else { usual })
+    }
+
+    fn remaining(&self, seen: &Pair<Items>) -> Vec<Remaining> {
+        let names = seen.consul.keys().filter_map(|name| name.strip_suffix(OF_SESSION));
+        names.map(|name| Remaining::Query(name.into())).collect()
+    }
+
+    async fn restart(&self, registries: &Pair<Registry>, _histories: &Histories) -> anyhow::Result<()> {
+        node::check_view(&registries.lictor, Self::NAME).await
     }
 
     async fn write(&self, batch: &Batch<'_>) -> anyhow::Result<Outcome> {
@@ -46,11 +67,19 @@ impl Domain for Queries {
     }
 }
 
+fn name(row: &Row) -> String {
+    match (row.session.is_empty(), row.name.is_empty()) {
+        (true, _) => row.name.clone(),
+        (false, false) => format!("{}{OF_SESSION}", row.name),
+        (false, true) => format!("{}{OF_SESSION}", row.id),
+    }
+}
+
 fn item(row: Row) -> Item {
     // A registry returns tokens only to callers that may manage access control, or never.
     let shown = if row.token.is_empty() { "" } else { HIDDEN };
     let content = json!({"Template": row.template, "Service": row.service, "DNS": row.dns, "Token": shown});
-    Item { handle: row.id, uncompared: Some(row.token.into()), ..Item::new(&content) }
+    Item { handle: row.id, index: row.modify_index, uncompared: Some(row.token.into()), ..Item::new(&content) }
 }
 
 fn body(name: &str, item: &Item, _exists: bool) -> Value {

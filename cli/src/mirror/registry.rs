@@ -3,6 +3,7 @@
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use hyper::StatusCode;
+use lictor_catalog::history::History;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -144,6 +145,14 @@ impl Registry {
         let body = serde_json::to_vec(operations)?;
         let answer = self.agent.put_or_conflict("/v1/txn", body).await.with_context(|| self.side.to_string())?;
         self.decode("/v1/txn", &answer)
+    }
+
+    /// Its current history; `None` for Consul and for earlier versions of Lictor.
+    ///
+    /// # Errors
+    /// The request fails.
+    pub async fn history(&self) -> anyhow::Result<Option<History>> {
+        self.read(Query::new("/v1/status/cluster")).await
     }
 
     /// The IDs of its servers according to Raft. The catalog is no source for this: it can come from a snapshot.

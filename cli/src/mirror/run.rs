@@ -6,6 +6,7 @@ use anyhow::Context;
 use lictor_base::time::Time;
 use tokio::{
     signal::unix::{SignalKind, signal},
+    sync::watch,
     task::JoinSet,
     time::{Instant, interval, timeout},
 };
@@ -18,6 +19,7 @@ use super::{
     domains::{self, Visitor},
     fence::{Fence, Replaced},
     follow::{Follower, Shared},
+    history,
     node::{self, State},
     progress::{Progress, say},
     registry::Registry,
@@ -25,7 +27,7 @@ use super::{
 };
 
 /// How often the state is compared with the reported one.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// How often the state is reported if it stays the same.
 pub const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// Time limit for the last report.
@@ -57,13 +59,21 @@ pub async fn run(flags: MirrorFlags) -> anyhow::Result<ExitCode> {
     let directory = Directory::open(flags.state_dir.as_deref())?;
     connect(&registries, targets).await?;
     let fence = Arc::new(Fence::new(directory.id.clone()));
-    if !fence.is_own(&registries.lictor).await? {
-        // Another mirror has written since, or this cluster is new. What is remembered is outdated.
+    let has_foreign_fence = !fence.is_own(&registries.lictor).await?;
+    if has_foreign_fence {
+        // Another mirror has written since, or this cluster is new or restored. What is remembered is outdated.
         directory.forget()?;
     }
     let progress = Arc::new(Progress::default());
-    let shared =
-        Shared { registries: registries.clone(), targets, restored: flags.restored, progress: progress.clone() };
+    let interruptions = watch::Sender::new(());
+    let shared = Shared {
+        registries: registries.clone(),
+        targets,
+        restored: flags.restored,
+        has_foreign_fence,
+        progress: progress.clone(),
+        interruptions: interruptions.subscribe(),
+    };
     let (mut ends, mut terminated) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let mut start = Start { directory: &directory, shared, tasks: JoinSet::new() };
     domains::each(&registries, fence.clone(), targets, &mut start).await?;
@@ -72,7 +82,10 @@ pub async fn run(flags: MirrorFlags) -> anyhow::Result<ExitCode> {
         both_ways: flags.both,
         lag: progress.lag(),
         reported_ms: Time::now().0,
+        // This comes first: what is read afterwards is at least as complete.
+        comparison: progress.comparison(),
         problems: progress.problems(),
+        remaining: progress.remaining(),
     };
     tokio::select! {
         Some(ended) = start.tasks.join_next() => match ended.context("a loop of the mirror has failed")? {
@@ -80,6 +93,7 @@ pub async fn run(flags: MirrorFlags) -> anyhow::Result<ExitCode> {
             Ok(never) => match never {},
         },
         replaced = report(&registries, &fence, &state) => return Err(replaced.into()),
+        never = history::watch(&registries, &interruptions) => match never {},
         _ = ends.recv() => {}
         _ = terminated.recv() => {}
     }
@@ -100,7 +114,7 @@ async fn report(registries: &Pair<Registry>, fence: &Fence, state: &impl Fn() ->
         let state = state();
         let is_due = reported
             .as_ref()
-            .is_none_or(|(at, reported)| at.elapsed() >= REPORT_EVERY || reported.problems != state.problems);
+            .is_none_or(|(at, reported)| at.elapsed() >= REPORT_EVERY || !reported.has_findings_of(&state));
         // The loops report the failures of the registry.
         if is_due
             && fence.is_claimed(&registries.lictor)

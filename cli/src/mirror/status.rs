@@ -6,16 +6,17 @@ use std::{io, process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::bail;
 use lictor_base::time::Time;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::{
     arguments::{self, StatusFlags},
     catalog,
     domain::Domain,
     fence::Fence,
+    history,
     item::Lock,
     keys::Keys,
-    node::{self, State},
+    node::{self, Comparison, Remaining, State},
     registry::Registry,
     run::REPORT_EVERY,
     side::Side,
@@ -39,8 +40,38 @@ struct Status {
     hosts_in_consul: Vec<String>,
     /// The locks that clients can acquire in Consul only.
     locks_in_consul: Vec<String>,
-    can_change_over: bool,
-    can_stop_consul: bool,
+    /// The prepared queries that are bound to sessions in Consul, and therefore not mirrored.
+    queries_in_consul: Vec<String>,
+    /// Whether the mirror has compared the current state of this cluster with Consul. The lists are complete only then.
+    compared: bool,
+    can_change_over: Verdict,
+    can_stop_consul: Verdict,
+}
+
+/// Whether a step of the move is safe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Yes,
+    No,
+    /// The mirror has not compared the registries. This is printed as no, and the problems give the reason.
+    Unknown,
+}
+
+impl Verdict {
+    /// The verdict with a further condition.
+    fn and(self, holds: bool) -> Self {
+        if holds { self } else { Self::No }
+    }
+
+    fn is_yes(self) -> bool {
+        self == Self::Yes
+    }
+}
+
+impl Serialize for Verdict {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bool(self.is_yes())
+    }
 }
 
 /// Prints the state.
@@ -49,32 +80,64 @@ struct Status {
 /// Invalid flags, or a failed request.
 pub async fn run(flags: StatusFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let registry = arguments::registry(Side::Lictor, &flags.http)?;
-    let state = node::state(&registry).await?;
-    let (hosts_in_consul, locks_in_consul) = (catalog::mirrored_members(&registry).await?, locks(&registry).await?);
-    let state = state.unwrap_or_default();
-    let mut problems = state.problems.clone();
-    if problems.is_empty()
-        && let Err(error) = check_report(&state)
-    {
-        problems = vec![error.to_string()];
-    } else if problems.is_empty() && state.lag > LAG_MAX {
-        problems = vec![format!("the mirror is {} s behind", state.lag.as_secs())];
+    let status = read(&registry).await?;
+    let text = if flags.format.is_json() { json(&status)? } else { table(&status) };
+    write!(out, "{text}")?;
+    let verdict = if flags.can_stop { status.can_stop_consul } else { status.can_change_over };
+    Ok(if verdict.is_yes() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+async fn read(registry: &Registry) -> anyhow::Result<Status> {
+    // The order matters. The mirror reports a host or a lock until the registry shows it, and the history reveals a restore
+    // between the reads.
+    let state = node::state(registry).await?.unwrap_or_default();
+    let (mut hosts, mut locks) = (catalog::mirrored_members(registry).await?, locks(registry).await?);
+    let history = registry.history().await?;
+    let compared = match &state.comparison {
+        Comparison::Unknown => false,
+        Comparison::Since(all) => all.iter().all(|since| history::is_uninterrupted(Some(*since), history.as_ref())),
+    };
+    let problems = problems(&state, compared);
+    let mut queries = Vec::new();
+    for remaining in state.remaining {
+        match remaining {
+            Remaining::Host(name) => hosts.push(name),
+            Remaining::Lock(name) => locks.push(name),
+            Remaining::Query(name) => queries.push(name),
+        }
     }
-    let can_change_over = problems.is_empty();
-    let status = Status {
-        can_stop_consul: can_change_over && hosts_in_consul.is_empty() && locks_in_consul.is_empty(),
+    for names in [&mut hosts, &mut locks] {
+        names.sort_unstable();
+        names.dedup();
+    }
+    let can_change_over = if compared { Verdict::Yes.and(problems.is_empty()) } else { Verdict::Unknown };
+    Ok(Status {
+        can_stop_consul: can_change_over.and(hosts.is_empty() && locks.is_empty() && queries.is_empty()),
         from: state.from,
         both_ways: state.both_ways,
         lag_seconds: state.lag.as_secs_f64(),
         problems,
-        hosts_in_consul,
-        locks_in_consul,
+        hosts_in_consul: hosts,
+        locks_in_consul: locks,
+        queries_in_consul: queries,
+        compared,
         can_change_over,
-    };
-    let text = if flags.format.is_json() { json(&status)? } else { table(&status) };
-    write!(out, "{text}")?;
-    let is_safe = if flags.can_stop { status.can_stop_consul } else { status.can_change_over };
-    Ok(if is_safe { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    })
+}
+
+/// The problems that the mirror has reported, or else those of its report.
+fn problems(state: &State, compared: bool) -> Vec<String> {
+    if !state.problems.is_empty() {
+        state.problems.clone()
+    } else if let Err(error) = check_report(state) {
+        vec![error.to_string()]
+    } else if !compared {
+        vec!["the mirror has not compared the registries since the last restore or election".into()]
+    } else if state.lag > LAG_MAX {
+        vec![format!("the mirror is {} s behind", state.lag.as_secs())]
+    } else {
+        Vec::new()
+    }
 }
 
 /// Checks whether the state is that of a running mirror.
@@ -108,17 +171,23 @@ pub async fn remaining(registry: &Registry) -> anyhow::Result<Vec<String>> {
 }
 
 fn table(status: &Status) -> String {
-    let yes = |is_yes| if is_yes { "yes" } else { "no" }.to_owned();
+    let yes = |verdict: Verdict| if verdict.is_yes() { "yes" } else { "no" }.to_owned();
     let list = |list: &[String]| if list.is_empty() { "none".to_owned() } else { list.join(", ") };
+    let remaining =
+        |names: &[String]| if names.is_empty() && !status.compared { "unknown".into() } else { list(names) };
     let direction = if status.both_ways { " and back" } else { "" };
-    let rows = [
+    let mut rows = vec![
         ("Mirrors", format!("{}{direction}", status.from)),
         ("Lag", format!("{:.1} s", status.lag_seconds)),
         ("Problems", list(&status.problems)),
-        ("Hosts still in Consul", list(&status.hosts_in_consul)),
-        ("Locks still in Consul", list(&status.locks_in_consul)),
-        ("Hosts can change over", yes(status.can_change_over)),
-        ("Consul can be stopped", yes(status.can_stop_consul)),
+        ("Hosts still in Consul", remaining(&status.hosts_in_consul)),
+        ("Locks still in Consul", remaining(&status.locks_in_consul)),
     ];
-    lines(&rows.map(|(name, value)| vec![name.to_owned(), value]), "  ")
+    if !status.queries_in_consul.is_empty() {
+        rows.push(("Queries still in Consul", list(&status.queries_in_consul)));
+    }
+    rows.push(("Hosts can change over", yes(status.can_change_over)));
+    rows.push(("Consul can be stopped", yes(status.can_stop_consul)));
+    let rows: Vec<_> = rows.into_iter().map(|(name, value)| vec![name.to_owned(), value]).collect();
+    lines(&rows, "  ")
 }

@@ -8,9 +8,11 @@ use crate::{
     mirror::{
         details::Details,
         domain::{Batch, Domain, Outcome},
-        item::{Item, Items},
+        history::Histories,
+        item::{Item, Items, index_of},
         objects::Endpoint,
         registry::Registry,
+        side::Pair,
     },
     query::Query,
 };
@@ -41,9 +43,14 @@ impl Domain for Policies {
             let content = json!({
                 "Description": row.get("Description"), "Rules": row.get("Rules"), "Datacenters": row.get("Datacenters"),
             });
-            Item { handle: text(row, "ID").into(), ..Item::new(&content) }
+            Item { handle: text(row, "ID").into(), index: index_of(row), ..Item::new(&content) }
         };
         Ok(rows.iter().map(|row| (text(row, "Name").to_owned(), item(row))).collect())
+    }
+
+    async fn restart(&self, _registries: &Pair<Registry>, _histories: &Histories) -> anyhow::Result<()> {
+        self.details.clear();
+        Ok(())
     }
 
     async fn write(&self, batch: &Batch<'_>) -> anyhow::Result<Outcome> {

@@ -7,7 +7,7 @@ use super::{grants, text, with_links};
 use crate::{
     mirror::{
         domain::{Batch, Domain, Outcome},
-        item::{Item, Items},
+        item::{Item, Items, index_of},
         objects::Endpoint,
         registry::Registry,
     },
@@ -28,7 +28,7 @@ impl Domain for Roles {
         let item = |row: &Map<String, Value>| {
             let mut content = grants(row);
             content.insert("Description".into(), text(row, "Description").into());
-            Item { handle: text(row, "ID").into(), ..Item::new(&Value::Object(content)) }
+            Item { handle: text(row, "ID").into(), index: index_of(row), ..Item::new(&Value::Object(content)) }
         };
         Ok(rows.iter().map(|row| (text(row, "Name").to_owned(), item(row))).collect())
     }

@@ -2,9 +2,13 @@
 //!
 //! Not mirrored: tokens of logins, which only the registry of the login can create, and tokens of the ACL system from before
 //! Consul 1.4. If both registries have a token with the same secret but another accessor ID, such as the one that their
-//! configuration files name, each keeps its own.
+//! configuration files name, each keeps its own. A token from a backup of Lictor may have no readable secret; the mirror then
+//! learns of the other token when the registry refuses to create it.
 
-use std::collections::HashMap;
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{Mutex, MutexGuard, PoisonError},
+};
 
 use hyper::Method;
 use serde_json::{Map, Value, json};
@@ -14,11 +18,12 @@ use crate::{
     mirror::{
         details::Details,
         domain::{Batch, Domain, Equivalence, Outcome, Rules},
-        item::{Item, Items},
+        history::Histories,
+        item::{Item, Items, index_of},
         merge::Rule,
         objects::{Endpoint, HIDDEN},
         registry::Registry,
-        side::Pair,
+        side::{Pair, Side},
     },
     query::Query,
 };
@@ -28,7 +33,18 @@ use crate::{
 pub struct Tokens {
     /// The list of older versions has no secrets.
     details: Details,
+    /// The accessor IDs of Consul's tokens whose secrets Lictor has refused as being in use.
+    duplicates: Mutex<HashSet<String>>,
 }
+
+impl Tokens {
+    fn duplicates(&self) -> MutexGuard<'_, HashSet<String>> {
+        self.duplicates.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Part of the reason why Lictor refuses a second token with the same secret.
+const SECRET_IN_USE: &str = "SecretID is already in use";
 
 const ENDPOINT: Endpoint = Endpoint { path: "/v1/acl/token", create: Method::PUT, body };
 
@@ -46,7 +62,11 @@ impl Domain for Tokens {
 
     fn rules<'a>(&'a self, seen: &'a Pair<Items>, usual: Rule) -> Rules<'a> {
         let accessors = Pair::each(|side| accessors(&seen[side]));
-        Box::new(move |name, _| if has_other_accessor(&accessors, seen, name) { Rule::Leave } else { usual })
+        let duplicates = if has_unreadable_secret(seen) { self.duplicates().clone() } else { HashSet::new() };
+        Box::new(move |name, _| {
+            let is_duplicate = duplicates.contains(name) || has_other_accessor(&accessors, seen, name);
+            if is_duplicate { Rule::Leave } else { usual }
+        })
     }
 
     fn equivalence<'a>(&'a self, seen: &'a Pair<Items>) -> Equivalence<'a> {
@@ -54,8 +74,20 @@ impl Domain for Tokens {
         Box::new(move |name| has_other_accessor(&accessors, seen, name))
     }
 
+    async fn restart(&self, _registries: &Pair<Registry>, _histories: &Histories) -> anyhow::Result<()> {
+        self.details.clear();
+        self.duplicates().clear();
+        Ok(())
+    }
+
     async fn write(&self, batch: &Batch<'_>) -> anyhow::Result<Outcome> {
-        ENDPOINT.write(batch).await
+        let outcome = ENDPOINT.write(batch).await?;
+        if let (Side::Lictor, Outcome::Written(refusals)) = (batch.to, &outcome) {
+            let in_use =
+                refusals.iter().filter(|it| it.reason.as_ref().is_some_and(|text| text.contains(SECRET_IN_USE)));
+            self.duplicates().extend(in_use.map(|refusal| refusal.name.clone()));
+        }
+        Ok(outcome)
     }
 }
 
@@ -65,7 +97,8 @@ fn item(row: &Map<String, Value>) -> Item {
     content.insert("Local".into(), row.get("Local").cloned().unwrap_or_default());
     // Neither of them can change.
     let fixed = json!({"SecretID": text(row, "SecretID"), "ExpirationTime": row.get("ExpirationTime")});
-    Item { handle: text(row, "AccessorID").into(), uncompared: Some(fixed), ..Item::new(&Value::Object(content)) }
+    let handle = text(row, "AccessorID").into();
+    Item { handle, index: index_of(row), uncompared: Some(fixed), ..Item::new(&Value::Object(content)) }
 }
 
 /// The accessor IDs by secret, as far as the registry returns secrets.
@@ -79,6 +112,11 @@ fn has_other_accessor(accessors: &Pair<HashMap<&str, &str>>, seen: &Pair<Items>,
     let Some(item) = seen.consul.get(name).or_else(|| seen.lictor.get(name)) else { return false };
     let owners = Pair::each(|side| accessors[side].get(secret(item)));
     owners.consul.zip(owners.lictor).is_some_and(|(consul, lictor)| consul != lictor)
+}
+
+/// Whether Lictor has a token of its own whose secret it does not return.
+fn has_unreadable_secret(seen: &Pair<Items>) -> bool {
+    seen.lictor.iter().any(|(name, item)| matches!(secret(item), "" | HIDDEN) && !seen.consul.contains_key(name))
 }
 
 fn secret(item: &Item) -> &str {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Context;
 use serde_json::{Value, json};
 
-use super::{MEMBER_CHECK, node_of};
+use super::{MEMBER_CHECK, member_check, node_of};
 use crate::{
     members::Member,
     mirror::{
@@ -38,7 +38,7 @@ pub(super) enum Membership {
 
 /// The membership of a node in both registries.
 pub(super) fn members(seen: &Pair<Items>, node: &str) -> Pair<Membership> {
-    let check = format!("{node}/check/{MEMBER_CHECK}");
+    let check = member_check(node);
     Pair::each(|side| match seen[side].get(&check).filter(|item| !item.handle.is_empty()) {
         None => Membership::Absent,
         Some(item) if item.content.contains(CRITICAL) => Membership::Failed,

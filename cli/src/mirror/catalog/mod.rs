@@ -1,22 +1,27 @@
 //! The catalog: nodes, services and checks with their status.
 //!
 //! One request reads all of it. Items are named `NODE`, `NODE/service/ID` and `NODE/check/ID`. [`homes`] decides in which
-//! direction they are copied, and [`register`] writes them.
+//! direction they are copied, [`restored`] handles the members that a snapshot brings, and [`register`] writes them.
 //!
 //! Not mirrored: the service `consul`, by which a registry lists its servers; nodes that run nothing but a server; the
 //! IDs of nodes, since every agent chooses its own; coordinates.
 
 mod homes;
 mod register;
+mod restored;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use self::{homes::Membership, restored::Unconfirmed};
 use super::{
-    domain::{Batch, Domain, Outcome, Rules},
-    item::{Item, Items},
+    domain::{Batch, Domain, Outcome, Rules, Standing},
+    history::{self, Histories},
+    item::{Item, Items, index_of},
     merge::Rule,
-    node::NODE,
+    node::{self, NODE, Remaining},
     registry::Registry,
     side::{Pair, Side},
 };
@@ -51,7 +56,19 @@ const DEFINITION_FIELDS: [&str; 8] =
 /// The catalog.
 pub struct Catalog {
     /// The sides that the mirror writes to.
-    pub targets: &'static [Side],
+    targets: &'static [Side],
+    unconfirmed: Mutex<Unconfirmed>,
+}
+
+impl Catalog {
+    /// Writes to these sides.
+    pub fn new(targets: &'static [Side]) -> Self {
+        Self { targets, unconfirmed: Mutex::default() }
+    }
+
+    fn unconfirmed(&self) -> MutexGuard<'_, Unconfirmed> {
+        self.unconfirmed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// A row of `/v1/internal/ui/nodes`.
@@ -77,10 +94,39 @@ impl Domain for Catalog {
     }
 
     fn rules<'a>(&'a self, seen: &'a Pair<Items>, usual: Rule) -> Rules<'a> {
-        Box::new(move |name, _| homes::rule(homes::members(seen, node_of(name)), usual, self.targets))
+        let unconfirmed = self.unconfirmed().nodes.clone();
+        Box::new(move |name, _| match node_of(name) {
+            node if unconfirmed.contains(node) => Rule::Leave,
+            node => homes::rule(homes::members(seen, node), usual, self.targets),
+        })
+    }
+
+    fn standing(&self, seen: &Pair<Items>, side: Side, name: &str) -> Standing {
+        let (members, check) = (homes::members(seen, node_of(name)), member_check(node_of(name)));
+        match (members[side], members[side.other()]) {
+            (Membership::Alive | Membership::Failed, _) if name == check => Standing::Maintained,
+            (Membership::Absent, _) if seen[side].contains_key(&check) => Standing::Copy,
+            (_, Membership::Alive) | (Membership::Absent, Membership::Failed) => Standing::Copy,
+            _ => Standing::Own,
+        }
+    }
+
+    /// The members of Consul that have no copy here yet, or have an agent here, too.
+    fn remaining(&self, seen: &Pair<Items>) -> Vec<Remaining> {
+        let is_copied = |node| seen.lictor.get(&member_check(node)).is_some_and(|check| check.handle.is_empty());
+        let alive = nodes(&seen.consul).filter(|node| homes::members(seen, node).consul == Membership::Alive);
+        alive.filter(|node| !is_copied(node)).map(|node| Remaining::Host(register::unescaped(node))).collect()
+    }
+
+    async fn restart(&self, registries: &Pair<Registry>, histories: &Histories) -> anyhow::Result<()> {
+        self.unconfirmed().below = histories.lictor.as_ref().map_or(0, history::last_interruption);
+        node::check_view(&registries.lictor, Self::NAME).await
     }
 
     async fn arrange(&self, registries: &Pair<Registry>, seen: &Pair<Items>) -> anyhow::Result<()> {
+        let below = self.unconfirmed().below;
+        let nodes = restored::take_over(&registries.lictor, seen, below, self.targets).await?;
+        self.unconfirmed().nodes = nodes;
         homes::make_way(registries, seen, self.targets).await
     }
 
@@ -109,9 +155,13 @@ fn items(row: Row) -> Vec<(String, Item)> {
     }
     let name = escaped(&row.node);
     let has_member_check = checks.iter().any(|check| text(check, "CheckID") == MEMBER_CHECK);
+    // The row has no index of the node itself.
+    let index = services.iter().chain(&checks).map(index_of).max().unwrap_or_default();
     let services = services.iter().filter(|service| text(service, "ID") != SERVER_SERVICE);
-    let services = services
-        .map(|service| (format!("{name}/service/{}", text(service, "ID")), Item::new(&only(service, &SERVICE_FIELDS))));
+    let services = services.map(|service| {
+        let item = Item { index: index_of(service), ..Item::new(&only(service, &SERVICE_FIELDS)) };
+        (format!("{name}/service/{}", text(service, "ID")), item)
+    });
     let checks = checks.iter().filter(|check| text(check, "ServiceID") != SERVER_SERVICE);
     let checks = checks.filter_map(|check| {
         let (id, handle) = match text(check, "CheckID") {
@@ -121,10 +171,13 @@ fn items(row: Row) -> Vec<(String, Item)> {
             MEMBER_CHECK => (MEMBER_CHECK, MEMBER_CHECK),
             id => (id, ""),
         };
-        Some((format!("{name}/check/{id}"), Item { handle: handle.into(), ..check_item(check) }))
+        Some((
+            format!("{name}/check/{id}"),
+            Item { handle: handle.into(), index: index_of(check), ..check_item(check) },
+        ))
     });
     let node = json!({"Address": row.address, "TaggedAddresses": row.tagged_addresses, "Meta": row.meta});
-    std::iter::once((name.clone(), Item::new(&node))).chain(services).chain(checks).collect()
+    std::iter::once((name.clone(), Item { index, ..Item::new(&node) })).chain(services).chain(checks).collect()
 }
 
 fn check_item(check: &Map<String, Value>) -> Item {
@@ -150,6 +203,16 @@ fn text<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a str {
 /// A node's name as the first part of an item's name.
 fn escaped(node: &str) -> String {
     node.replace('%', "%25").replace('/', "%2F")
+}
+
+/// The names of the nodes, as the first parts of items' names.
+fn nodes(items: &Items) -> impl Iterator<Item = &str> {
+    items.keys().map(String::as_str).filter(|name| !name.contains('/'))
+}
+
+/// The name of the item that shows whether a node's agent is alive.
+fn member_check(node: &str) -> String {
+    format!("{node}/check/{MEMBER_CHECK}")
 }
 
 /// The first part of an item's name.
