@@ -34,10 +34,19 @@ impl Mirrored {
     /// A server does not start.
     #[must_use]
     pub fn start() -> Self {
+        Self::start_with(|server| server)
+    }
+
+    /// The same, with further settings for both servers.
+    ///
+    /// # Panics
+    /// A server does not start.
+    #[must_use]
+    pub fn start_with(configure: impl Fn(Agent) -> Agent) -> Self {
         let directory = tempfile::Builder::new().prefix("lictor-test-").tempdir();
         Self {
-            consul: Agent::server("consul-1", 1).started(),
-            lictor: Agent::server("lictor-1", 1).started(),
+            consul: configure(Agent::server("consul-1", 1)).started(),
+            lictor: configure(Agent::server("lictor-1", 1)).started(),
             mirror: None,
             directory: directory.unwrap_or_else(|error| panic!("a temporary directory: {error}")),
         }
@@ -68,11 +77,13 @@ impl Mirrored {
         self.wait_until_in_step();
     }
 
-    /// Starts the mirror.
+    /// Starts the mirror. It uses this cluster's server, unless the flags have `-http-addr`.
     pub fn start_mirror(&mut self, flags: &[&str]) {
         let mut command = Command::new(binary::path("lictor"));
         command.arg("mirror").arg(self.from()).arg(format!("-state-dir={}", self.state().display())).args(flags);
-        command.arg(format!("-http-addr={}", self.lictor.address(self.lictor.ports.http)));
+        if !flags.iter().any(|flag| flag.starts_with("-http-addr")) {
+            command.arg(format!("-http-addr={}", self.lictor.address(self.lictor.ports.http)));
+        }
         let log = self.directory.path().join("mirror.log");
         // Each mirror has its own log.
         fs::remove_file(log).unwrap_or_default();

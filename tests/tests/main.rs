@@ -41,6 +41,7 @@ mod login;
 mod membership;
 mod metrics_page;
 mod mirror;
+mod mirror_restore;
 mod monitoring;
 mod openapi;
 mod operator;

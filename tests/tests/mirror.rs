@@ -14,7 +14,7 @@ use lictor_tests::{agent::Agent, http::Client, installed, lock::Lock, mirror::Mi
 use serde_json::{Value, json};
 
 /// Longest time until a change is copied, on a busy machine.
-const LIMIT: Duration = Duration::from_secs(20);
+pub(crate) const LIMIT: Duration = Duration::from_secs(20);
 /// The clients that change each side.
 const WRITERS: [&str; 5] = ["a", "b", "c", "d", "e"];
 /// Time between two changes of a client: 100 changes per second on each side.
@@ -22,33 +22,33 @@ const CHANGE_EVERY: Duration = Duration::from_millis(50);
 /// How long a client holds a lock.
 const HOLD: Duration = Duration::from_millis(10);
 
-fn put(client: &Client, path: &str, body: &Value) {
+pub(crate) fn put(client: &Client, path: &str, body: &Value) {
     client.put(path, body).unwrap();
 }
 
-fn write_key(client: &Client, key: &str, value: &str) {
+pub(crate) fn write_key(client: &Client, key: &str, value: &str) {
     let answer = client.send("PUT", &format!("/v1/kv/{key}"), &[], value.as_bytes()).unwrap();
     assert_eq!(answer.text().trim(), "true", "{key}");
 }
 
-fn delete_key(client: &Client, key: &str) {
+pub(crate) fn delete_key(client: &Client, key: &str) {
     assert_eq!(client.send("DELETE", &format!("/v1/kv/{key}"), &[], b"").unwrap().status, 200, "{key}");
 }
 
-fn key(client: &Client, key: &str) -> Option<String> {
+pub(crate) fn key(client: &Client, key: &str) -> Option<String> {
     let answer = client.get(&format!("/v1/kv/{key}?raw&consistent")).unwrap();
     (answer.status == 200).then(|| answer.text())
 }
 
 /// Waits until a key has this value in both registries.
-fn wait_for_key(mirrored: &Mirrored, name: &str, expected: Option<&str>) {
+pub(crate) fn wait_for_key(mirrored: &Mirrored, name: &str, expected: Option<&str>) {
     wait::until(&format!("{name} is {expected:?}"), LIMIT, || {
         let found = mirrored.clients().map(|client| key(&client, name));
         wait::ensure(found.iter().all(|value| value.as_deref() == expected), || format!("{found:?}"))
     });
 }
 
-fn register(client: &Client, node: &str, port: u64) {
+pub(crate) fn register(client: &Client, node: &str, port: u64) {
     let check = json!({"Name": "alive", "ServiceID": "app", "Status": "passing"});
     let service = json!({"Service": "app", "Port": port, "Tags": ["a", "b"]});
     let body = json!({"Node": node, "Address": "192.0.2.1", "Service": service, "Check": check});
@@ -218,7 +218,7 @@ fn compete(
 }
 
 /// Waits until a session holds the key.
-fn wait_until_held(client: &Client, key: &str) {
+pub(crate) fn wait_until_held(client: &Client, key: &str) {
     wait::until(&format!("{key} is held"), LIMIT, || {
         let row = client.json(&format!("/v1/kv/{key}"))?;
         wait::ensure(row[0]["Session"].is_string(), || row.to_string())
