@@ -189,16 +189,8 @@ fn save_disk(server: &mut Agent) {
     server.wait_for_http();
 }
 
-/// Starts the server with the disk of [`save_disk`], and writes until its index is higher than before.
+/// Starts the server with the disk of [`save_disk`].
 fn return_to_disk(server: &mut Agent, is_recovery: bool) {
-    let client = server.http();
-    let mut value = 0;
-    let mut index = || {
-        value += 1;
-        wait::until("a write", LIMIT, || client.put("/v1/kv/filler", &json!(value)));
-        client.json("/v1/kv/filler").unwrap()[0]["ModifyIndex"].as_u64().unwrap()
-    };
-    let before = index();
     server.kill();
     let data = server.data_directory();
     fs::remove_dir_all(&data).unwrap();
@@ -210,13 +202,26 @@ fn return_to_disk(server: &mut Agent, is_recovery: bool) {
     }
     server.start();
     server.wait_for_http();
-    while index() <= before {}
+}
+
+/// Writes until the registry's index is higher than `limit`, and returns the index.
+fn raise_index(server: &Agent, limit: u64) -> u64 {
+    let (client, mut index) = (server.http(), 0);
+    while index <= limit {
+        wait::until("a write", LIMIT, || client.put("/v1/kv/filler", &json!([limit, index])));
+        index = client.json("/v1/kv/filler").unwrap()[0]["ModifyIndex"].as_u64().unwrap();
+    }
+    index
 }
 
 #[test]
 fn an_older_disk_changes_nothing_in_consul() {
     for (stops_mirror, is_recovery) in [(false, false), (true, false), (true, true)] {
-        let go_back = |it: &mut Mirrored, ()| return_to_disk(&mut it.lictor, is_recovery);
+        let go_back = |it: &mut Mirrored, ()| {
+            let before = raise_index(&it.lictor, 0);
+            return_to_disk(&mut it.lictor, is_recovery);
+            raise_index(&it.lictor, before);
+        };
         consul_keeps_everything(stops_mirror, |it| save_disk(&mut it.lictor), go_back);
     }
 }
@@ -246,7 +251,7 @@ fn a_restart_of_the_servers_keeps_the_journal() {
     assert!(!mirrored.messages().contains(ANNOUNCEMENT));
 }
 
-/// The sidecar's view still has the lost rows for a while.
+/// The sidecar's view has the lost rows and a higher index than the server, until it is loaded again.
 #[test]
 fn an_older_disk_behind_a_sidecar_changes_nothing_in_consul() {
     let mut mirrored = Mirrored::start();
@@ -254,6 +259,7 @@ fn an_older_disk_behind_a_sidecar_changes_nothing_in_consul() {
     let mut sidecar = Agent::sidecar("host-m").joining([&mirrored.lictor.ports]).started();
     mirrored.mirror(&["-both", &format!("-http-addr={}", sidecar.address(sidecar.ports.http))]);
     save_disk(&mut mirrored.lictor);
+    raise_index(&mirrored.lictor, 300);
     for node in ["created", "last"] {
         register(&consul, node, 1);
         write_key(&consul, node, "1");
@@ -261,7 +267,11 @@ fn an_older_disk_behind_a_sidecar_changes_nothing_in_consul() {
     }
     return_to_disk(&mut mirrored.lictor, false);
     wait_for_key(&mirrored, "created", Some("1"));
-    // Whatever the sidecar has done so far, it has the servers' state after this.
+    wait::until("the mirror rejects the view, or has a new one", LIMIT, || {
+        let messages = mirrored.messages();
+        let is_rejected = messages.contains("catalog: Lictor: the agent at");
+        wait::ensure(is_rejected || rows(&lictor, "/v1/catalog/service/app")?.len() == 2, || messages)
+    });
     sidecar.kill();
     fs::remove_dir_all(sidecar.data_directory()).unwrap();
     sidecar.start();

@@ -66,7 +66,7 @@ pub struct Follower<D> {
     last: Pair<Reading>,
     /// Items that a registry refuses, and when to try them again.
     refused: HashMap<String, Refused>,
-    /// When to repeat writes that failed because of a concurrent change or a lock delay. The end of a delay changes no index.
+    /// When to repeat writes that failed because of a concurrent change or a lock delay, whose end changes no index.
     repeat: Option<Instant>,
     /// The positions since which there was no election and no restore; `None` if the loop must restart.
     since: Option<Positions>,

@@ -2,8 +2,8 @@
 //!
 //! The file has one JSON value per line, and later lines replace earlier ones. Intended writes are synced before they
 //! are sent. Results are not: if they are lost, the intent remains, and [`super::merge`] handles it. An incomplete last
-//! line is ignored. A position precedes the items that were observed up to it, so no part of the file describes a later state
-//! than its last position.
+//! line is ignored. A position precedes the items that were observed up to it, so no part of the file describes a
+//! later state than its last position.
 
 use std::{
     collections::{BTreeSet, HashMap},

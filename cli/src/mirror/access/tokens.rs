@@ -2,8 +2,8 @@
 //!
 //! Not mirrored: tokens of logins, which only the registry of the login can create, and tokens of the ACL system from before
 //! Consul 1.4. If both registries have a token with the same secret but another accessor ID, such as the one that their
-//! configuration files name, each keeps its own. A token from a backup of Lictor may have no readable secret; the mirror then
-//! learns of the other token when the registry refuses to create it.
+//! configuration files name, each keeps its own. A token from a backup of Lictor may have no readable secret. The
+//! mirror then learns of the other token when the registry refuses to create it.
 
 use std::{
     collections::{HashMap, HashSet},
