@@ -330,6 +330,17 @@ groups:
             again. no_room: too many members. Other reasons: another program sends to port 8301.
           runbook: docs/src/monitoring.md#lictorgossipdropped
 
+      - alert: LictorOtherCluster
+        expr: sum by (datacenter, instance, protocol) (rate(lictor_cluster_refusals_total[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps meeting a node of another cluster: {{ $labels.protocol }}."
+          description: >-
+            A join address leads to the wrong cluster, or a server has the data of another cluster or history. The log
+            names the node and the remedy.
+          runbook: docs/src/monitoring.md#lictorothercluster
+
       - alert: LictorTlsRefused
         expr: sum by (datacenter, instance, reason) (rate(lictor_tls_refused_total[5m])) > 0.05
         for: 5m

@@ -552,6 +552,23 @@ tests:
       - expr: *firing
         eval_time: 70m
 
+  - name: 'LictorOtherCluster'
+    interval: 1m
+    input_series:
+      - series: 'up{datacenter="dc1",instance="server-1",role="server",job="lictor"}'
+        values: '1x200'
+      - series: 'lictor_cluster_refusals_total{datacenter="dc1",instance="host-1",role="sidecar",protocol="gossip"}'
+        values: '0 1x8 1+2x30 61x40'
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+      - expr: *firing
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="LictorOtherCluster"}', value: 1}
+      - expr: *firing
+        eval_time: 70m
+
   - name: 'LictorTlsRefused'
     interval: 1m
     input_series:

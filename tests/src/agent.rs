@@ -469,6 +469,15 @@ impl Agent {
         Ok(texts(&entries, "/Service/ID"))
     }
 
+    /// The ID of the cluster that the agent's view is from.
+    ///
+    /// # Errors
+    /// The request fails, or the cluster has no ID yet.
+    pub fn cluster_id(&self) -> Result<String, String> {
+        let cluster = self.http().json("/v1/status/cluster")?;
+        cluster["ClusterID"].as_str().map(str::to_owned).ok_or_else(|| cluster.to_string())
+    }
+
     /// Checks the number of instances in the agent's view. Unlike a lookup, this makes no copy.
     ///
     /// # Errors

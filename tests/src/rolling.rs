@@ -68,30 +68,44 @@ impl fmt::Display for Report {
 #[must_use]
 pub fn run(rounds: usize, stall: Duration, told: &dyn Fn(&str)) -> Report {
     let mut cluster = Cluster::start(3, 2);
-    let service = json!({"ID": "web-1", "Name": "web", "Port": 80});
-    let registered = cluster.sidecars[0].http().put("/v1/agent/service/register", &service);
-    registered.unwrap_or_else(|error| panic!("web was not registered: {error}"));
-    wait::until("web is known elsewhere", LIMIT, || lookup(&cluster.sidecars[1]));
-
-    let (servers, sidecars) = (&mut cluster.servers, &cluster.sidecars);
-    let (done, lookups) = (AtomicBool::new(false), AtomicUsize::new(0));
-    let mut report = thread::scope(|scope| {
-        let asker = scope.spawn(|| ask(&sidecars[1], &done, &lookups));
-        let writer = scope.spawn(|| write(&sidecars[1].http(), &done));
-        let restarted = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| restart(servers, rounds, told)));
-        done.store(true, Relaxed);
-        let failed = asker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        let mut report = writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        let restarted = restarted.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        (report.restarts, report.of_leaders, report.handed_over) = restarted;
-        report.wrong.extend(failed);
-        report
-    });
-    report.lookups = lookups.load(Relaxed);
+    register(&cluster.sidecars[0]);
+    let (servers, sidecar) = (&mut cluster.servers, &cluster.sidecars[1]);
+    let (restarted, mut report) = under_load(sidecar, || restart(servers, rounds, told));
+    (report.restarts, report.of_leaders, report.handed_over) = restarted;
     if report.stall >= stall {
         report.wrong.push(format!("writes stood still for {:.2?}", report.stall));
     }
     report
+}
+
+/// Registers the instance that [`under_load`] looks up.
+///
+/// # Panics
+/// The agent refuses it.
+pub fn register(agent: &Agent) {
+    let service = json!({"ID": "web-1", "Name": "web", "Port": 80});
+    let registered = agent.http().put("/v1/agent/service/register", &service);
+    registered.unwrap_or_else(|error| panic!("web was not registered: {error}"));
+}
+
+/// Runs `action` while `agent` answers lookups and writes keys without a pause. The report has no restarts.
+///
+/// # Panics
+/// The agent does not get the instance of [`register`], or `action` panics.
+pub fn under_load<T>(agent: &Agent, action: impl FnOnce() -> T) -> (T, Report) {
+    wait::until("web is known", LIMIT, || lookup(agent));
+    let (done, lookups) = (AtomicBool::new(false), AtomicUsize::new(0));
+    thread::scope(|scope| {
+        let asker = scope.spawn(|| ask(agent, &done, &lookups));
+        let writer = scope.spawn(|| write(&agent.http(), &done));
+        let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(action));
+        done.store(true, Relaxed);
+        let failed = asker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        let mut report = writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        report.wrong.extend(failed);
+        report.lookups = lookups.load(Relaxed);
+        (result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)), report)
+    })
 }
 
 fn restart(servers: &mut [Agent], rounds: usize, told: &dyn Fn(&str)) -> (usize, usize, usize) {

@@ -3,6 +3,7 @@
 use std::{fs, path::Path, process::Command, time::Duration};
 
 use lictor_tests::{agent::Agent, http::Client, lock::Lock, mirror::Mirrored, wait};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::mirror::{LIMIT, delete_key, key, put, register, wait_for_key, wait_until_held, write_key};
@@ -251,7 +252,7 @@ fn a_restart_of_the_servers_keeps_the_journal() {
     assert!(!mirrored.messages().contains(ANNOUNCEMENT));
 }
 
-/// The sidecar's view has the lost rows and a higher index than the server, until it is loaded again.
+/// The sidecar's view has the lost rows until it is loaded again. Its index does not show that.
 #[test]
 fn an_older_disk_behind_a_sidecar_changes_nothing_in_consul() {
     let mut mirrored = Mirrored::start();
@@ -265,16 +266,14 @@ fn an_older_disk_behind_a_sidecar_changes_nothing_in_consul() {
         write_key(&consul, node, "1");
         wait::until("equal registries", LIMIT, || mirrored.are_equal());
     }
+    sidecar.freeze();
     return_to_disk(&mut mirrored.lictor, false);
+    raise_index(&mirrored.lictor, 400);
+    sidecar.signal(Signal::CONT);
     wait_for_key(&mirrored, "created", Some("1"));
-    wait::until("the mirror rejects the view, or has a new one", LIMIT, || {
-        let messages = mirrored.messages();
-        let is_rejected = messages.contains("catalog: Lictor: the agent at");
-        wait::ensure(is_rejected || rows(&lictor, "/v1/catalog/service/app")?.len() == 2, || messages)
+    wait::until("the sidecar has a new view", LIMIT, || {
+        wait::ensure(sidecar.log().contains("switched to"), || sidecar.log())
     });
-    sidecar.kill();
-    fs::remove_dir_all(sidecar.data_directory()).unwrap();
-    sidecar.start();
     wait::until("the instances are copied back", LIMIT, || {
         let found = [&consul, &lictor].map(|client| rows(client, "/v1/catalog/service/app").unwrap().len());
         wait::ensure(found == [2, 2], || format!("{found:?}"))

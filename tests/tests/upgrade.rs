@@ -6,7 +6,7 @@
 use std::{env, path::PathBuf, process::Command, thread, time::Duration};
 
 use hickory_proto::rr::RecordType;
-use lictor_tests::{agent::Agent, binary, cluster::Cluster, dns::Transport, wait};
+use lictor_tests::{agent::Agent, binary, cluster::Cluster, dns::Transport, rolling, wait};
 use serde_json::json;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -14,9 +14,51 @@ const LIMIT: Duration = Duration::from_secs(30);
 const EARLY_SIDECAR: &str = "sidecar-2";
 const USED_MODE: &str = r#"catalog_copy { mode = "used" }"#;
 
+fn former_program() -> PathBuf {
+    env::var_os("LICTOR_FORMER").map_or_else(|| binary::path("lictor"), PathBuf::from)
+}
+
+fn upgrade(agent: &mut Agent) {
+    assert!(agent.terminate().success(), "{}", agent.name);
+    agent.upgrade();
+    agent.start();
+}
+
+#[test]
+fn an_upgrade_under_load_fails_no_lookup_loses_no_write_and_gives_the_cluster_an_id() {
+    let former = former_program();
+    let configure = |agent: Agent| agent.argument("-hcl=leave_on_terminate = false").of_program(&former);
+    let mut cluster = Cluster::start_with(3, 2, configure);
+    let ([first, second], servers) = (&mut cluster.sidecars[..], &mut cluster.servers) else { unreachable!() };
+    rolling::register(first);
+    let ((), before) = rolling::under_load(second, || {
+        for server in servers {
+            upgrade(server);
+            wait::until("all servers are healthy", LIMIT, || {
+                let health = server.http().json("/v1/operator/autopilot/health")?;
+                wait::ensure(health["Healthy"] == true && health["FailureTolerance"] == 1, || health.to_string())
+            });
+        }
+        upgrade(first);
+        wait::until("it has a cluster", LIMIT, || first.cluster_id());
+    });
+    let ((), after) = rolling::under_load(first, || {
+        upgrade(second);
+        wait::until("it has a cluster", LIMIT, || second.cluster_id());
+    });
+    for report in [before, after] {
+        assert!(report.wrong.is_empty() && report.lookups > 0 && report.writes > 0, "{report}");
+    }
+    let id = cluster.sidecars[0].cluster_id();
+    for agent in cluster.agents() {
+        assert_eq!(agent.cluster_id(), id, "{}", agent.name);
+        assert!(!agent.log().contains("another cluster") && !agent.log().contains("switched to"), "{}", agent.log());
+    }
+}
+
 #[test]
 fn former_and_current_nodes_work_together() {
-    let former = env::var_os("LICTOR_FORMER").map_or_else(|| binary::path("lictor"), PathBuf::from);
+    let former = former_program();
     let mut cluster = Cluster::start_with(3, 3, |agent| {
         let agent = agent.with_config_directory();
         let is_current = agent.name == EARLY_SIDECAR;
@@ -36,10 +78,7 @@ fn former_and_current_nodes_work_together() {
     change_and_ask(&cluster, 1);
     let waiting = cluster.agents().map(|agent| agent.name.clone()).filter(|name| name != EARLY_SIDECAR);
     for (step, name) in (2..).zip(waiting.collect::<Vec<_>>()) {
-        let agent = cluster.agents_mut().find(|agent| agent.name == name).unwrap();
-        assert!(agent.terminate().success(), "{name}");
-        agent.upgrade();
-        agent.start();
+        upgrade(cluster.agents_mut().find(|agent| agent.name == name).unwrap());
         cluster.wait_until_complete();
         change_and_ask(&cluster, step);
     }

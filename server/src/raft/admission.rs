@@ -193,3 +193,29 @@ fn contradicts(entry: LogId, committed: LogId) -> bool {
     (entry.index <= committed.index && entry.leader_id > committed.leader_id)
         || (entry.index >= committed.index && entry.leader_id < committed.leader_id)
 }
+
+#[cfg(test)]
+mod tests {
+    use openraft::{type_config::alias::LeaderIdOf, vote::RaftLeaderIdExt};
+
+    use super::{super::TypeConfig, *};
+
+    #[test]
+    fn entries_contradict_if_their_leaders_are_not_in_the_order_of_their_indexes() {
+        let entry = |term, index| LogId::new(LeaderIdOf::<TypeConfig>::new_committed(term, 1), index);
+        let table = [
+            ((5, 10), false),
+            ((4, 9), false),
+            ((5, 9), false),
+            ((5, 11), false),
+            ((6, 11), false),
+            ((6, 10), true),
+            ((4, 10), true),
+            ((6, 9), true),
+            ((4, 11), true),
+        ];
+        for ((term, index), expected) in table {
+            assert_eq!(contradicts(entry(term, index), entry(5, 10)), expected, "index {index} of term {term}");
+        }
+    }
+}

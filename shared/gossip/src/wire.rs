@@ -154,12 +154,12 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_frame_is_refused_at_every_length() {
+    fn a_cut_frame_is_refused_unless_it_ends_where_those_of_earlier_versions_do() {
         let bytes = encode(&Request::PushPull(knowing(vec![record(8301)])));
-        for length in 0..bytes.len() {
-            assert!(decode::<Request>(&bytes[..length]).is_err(), "{length} bytes");
+        let without_addressee = bytes.len() - 1;
+        for length in 0..=bytes.len() {
+            assert_eq!(decode::<Request>(&bytes[..length]).is_ok(), length >= without_addressee, "{length} bytes");
         }
-        assert!(decode::<Request>(&bytes).is_ok());
     }
 
     #[test]

@@ -73,10 +73,7 @@ fn has_voters(agent: &Agent, expected: &[&str]) -> Result<(), String> {
 
 /// Waits until the agent's cluster has an ID, and returns it.
 fn cluster_id(agent: &Agent) -> String {
-    wait::until(&format!("the cluster of {} has an ID", agent.name), LIMIT, || {
-        let cluster = agent.http().json("/v1/status/cluster")?;
-        cluster["ClusterID"].as_str().map(str::to_owned).ok_or_else(|| cluster.to_string())
-    })
+    wait::until(&format!("the cluster of {} has an ID", agent.name), LIMIT, || agent.cluster_id())
 }
 
 /// Waits until the agent has logged and counted a refusal in this protocol.

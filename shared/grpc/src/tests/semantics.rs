@@ -150,6 +150,21 @@ async fn a_watcher_resumes_where_nothing_has_changed_and_nowhere_else() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_open_stream_follows_a_history_with_lower_indexes() {
+    let mut world = World::new();
+    world.apply(&register("n1", "web-1", "web", &[], 80, Status::Passing));
+    let mut watcher = Watcher::all_of("web");
+    watcher.connect(&world).await;
+    watcher.catch_up().await;
+    world.begin_anew(&register("n1", "web-2", "web", &[], 80, Status::Passing));
+    watcher.catch_up().await;
+    assert_eq!(watcher.ids(), ["web-2"]);
+    world.apply(&register("n1", "web-3", "web", &[], 80, Status::Passing));
+    watcher.catch_up().await;
+    assert_eq!(watcher.ids(), ["web-2", "web-3"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn large_sets_and_deltas_come_in_parts() {
     let mut world = World::new();
     let tag = "t".repeat(100_000);

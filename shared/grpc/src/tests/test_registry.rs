@@ -88,6 +88,14 @@ impl World {
         state.apply(Index(self.next), Time(self.next), &register_node("other", Status::Passing));
         self.writer.replace(state);
     }
+
+    /// Replaces the view with a new cluster's, which has applied one command.
+    pub fn begin_anew(&mut self, command: &Command) {
+        let mut state = State::default();
+        self.next = 1;
+        state.apply(Index(self.next), Time(self.next), command);
+        self.writer.begin_anew(state);
+    }
 }
 
 pub fn register(node: &str, id: &str, name: &str, tags: &[&str], port: u16, status: Status) -> Command {
