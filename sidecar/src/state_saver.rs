@@ -39,18 +39,36 @@ const FIRST_LOOK: Duration = Duration::from_secs(2);
 /// The Raft IDs of the cluster that the view came from, as reported by the stream. They stand for its
 /// history if the view or the server has no epochs.
 #[derive(Debug, Default)]
-pub struct ServerIds(Mutex<Vec<u64>>);
+pub struct ServerIds(Mutex<KnownIds>);
+
+#[derive(Debug, Default)]
+struct KnownIds {
+    present: Vec<u64>,
+    /// The latest ones that were among `present`, newest first. They are not stored.
+    former: Vec<u64>,
+}
 
 impl ServerIds {
+    /// The most former servers that are remembered.
+    const MAX_FORMER: usize = 64;
+
     /// The Raft IDs.
     #[must_use]
     pub fn ids(&self) -> Vec<u64> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).present.clone()
     }
 
     /// Replaces the Raft IDs.
     pub fn set(&self, ids: Vec<u64>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = ids;
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let former = known.present.iter().chain(&known.former).filter(|id| !ids.contains(id));
+        *known = KnownIds { former: former.take(Self::MAX_FORMER).copied().collect(), present: ids };
+    }
+
+    /// Whether one of these servers has left the cluster, or was excluded from it, since this process has started.
+    #[must_use]
+    pub fn has_former(&self, ids: &[u64]) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).former.iter().any(|id| ids.contains(id))
     }
 }
 

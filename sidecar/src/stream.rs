@@ -5,7 +5,7 @@
 //! grow, with jitter; a change to the list of servers ends a delay early. A stream resumes from the view's
 //! position. The whole state is requested only after a gap or for an empty view. The sidecar leaves a server that stays
 //! behind its view, or that knows no leader while another one does. A server with another history is followed only after
-//! all others have been tried.
+//! all others have been tried again. If a recovery has excluded it, they must also have been away for five minutes.
 //!
 //! `copy_policy` decides whether the sidecar follows everything, as here, or only some services and nodes
 //! (`subscriptions`). Each heartbeat contains the size of the registry, on which that may depend.
@@ -46,6 +46,9 @@ use crate::{
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 /// A stream that lasted this long has worked: when it ends, the next server is tried without delay.
 const LIVED: Duration = Duration::from_secs(1);
+/// How long recovered servers may be away before the sidecar returns to those that the recovery has excluded. It covers a
+/// reboot, and lets an operator choose the excluded servers after all.
+const EXCLUSION: Duration = Duration::from_secs(300);
 /// Log an error after this many consecutive streams whose servers were behind the view, and again after as many more.
 const BEHIND_STREAMS: u32 = 8;
 
@@ -113,8 +116,10 @@ pub struct Follow {
     anew: bool,
     /// The servers that are still to be tried in this round.
     round: Vec<SocketAddr>,
-    /// Whether a server with another history waits at the end of this round.
+    /// Whether this round has begun because of a server with another history, which waits at its end.
     has_deferred: bool,
+    /// When a server with the view's history was last heard, or else when this task has started.
+    own_history_heard: Instant,
     /// The Raft IDs of the cluster that the view came from.
     server_ids: Arc<ServerIds>,
     /// The number of consecutive streams whose servers were behind the view.
@@ -146,6 +151,7 @@ impl Follow {
             anew: false,
             round: Vec::new(),
             has_deferred: false,
+            own_history_heard: Instant::now(),
             server_ids,
             streams_behind: 0,
         }
@@ -177,8 +183,12 @@ impl Follow {
             }
             self.contact.lose();
             if matches!(ended, Ended::OtherHistory) {
-                if !std::mem::replace(&mut self.has_deferred, true) {
-                    self.round.insert(0, server);
+                if !self.has_deferred {
+                    self.begin_round(Some(server));
+                    self.has_deferred = true;
+                } else if self.round.is_empty() {
+                    self.stand_alone();
+                    self.pause(self.settings.max_backoff).await;
                 }
                 continue;
             }
@@ -311,7 +321,9 @@ impl Follow {
         if own.is_some() && own != cluster && !may_be_ours {
             return Err(Ended::OtherCluster);
         }
-        if has_diverged && !self.round.is_empty() {
+        if !has_diverged {
+            (self.has_deferred, self.own_history_heard) = (false, Instant::now());
+        } else if !self.may_change_history(&heartbeat) {
             return Err(Ended::OtherHistory);
         }
         self.remember_servers(server);
@@ -333,6 +345,12 @@ impl Follow {
         }
         let since = *server.behind_since.get_or_insert_with(Instant::now);
         if since.elapsed() >= self.settings.behind_limit { Err(Ended::Behind(theirs)) } else { Ok(()) }
+    }
+
+    /// Whether to follow the sender of this heartbeat, which has another history.
+    fn may_change_history(&self, heartbeat: &Heartbeat) -> bool {
+        let is_excluded = self.server_ids.has_former(&heartbeat.server_ids);
+        self.has_deferred && self.round.is_empty() && !(is_excluded && self.own_history_heard.elapsed() < EXCLUSION)
     }
 
     /// How the state that follows the first heartbeat of a stream relates to the view.

@@ -98,8 +98,8 @@ fn tokens_are_replicated_after_a_restore_in_the_primary() {
     delete(&one, &token_path(&one, LEAKED));
     create(&one, LATER);
     expect(&two, &[(LEAKED, 403), (LATER, 200)]);
+    wait_for_changed_token(&two);
     let copy = own(&two, APP).unwrap();
-    assert_eq!((&copy["Description"], &copy["SecretID"]), (&json!("changed"), &json!(APP)));
 
     // A new leader compares all rows.
     two.kill();
@@ -122,6 +122,14 @@ fn tokens_are_replicated_after_a_restore_in_the_primary() {
     }
 }
 
+/// A round writes its rows one after the other.
+fn wait_for_changed_token(agent: &Agent) {
+    wait::until("the changed token is copied", LIMIT, || {
+        let copy = own(agent, APP)?;
+        wait::ensure(copy["Description"] == "changed" && copy["SecretID"] == APP, || copy.to_string())
+    });
+}
+
 #[test]
 fn a_restore_in_the_secondary_does_not_bring_deleted_tokens_back() {
     let one = primary();
@@ -134,8 +142,7 @@ fn a_restore_in_the_secondary_does_not_bring_deleted_tokens_back() {
     expect(&two, &[(LEAKED, 403), (LATER, 200)]);
     restore(&two, &archive);
     expect(&two, &[(LEAKED, 403), (LATER, 200)]);
-    let copy = own(&two, APP).unwrap();
-    assert_eq!((&copy["Description"], &copy["SecretID"]), (&json!("changed"), &json!(APP)));
+    wait_for_changed_token(&two);
 }
 
 /// The management token of the other cluster has the same secret, and its policy the same name, under other IDs.

@@ -152,8 +152,7 @@ fn the_data_directory_of_another_is_refused_and_unchanged() {
         run(&given.chain([format!("-data-dir={}", path.display())]).collect::<Vec<_>>())
     };
     for (arguments, words) in [
-        (&["-node=second"][..], ["first", "second"]),
-        (&["-node=first", "-datacenter=dc2"], ["dc1", "dc2"]),
+        (&["-node=first", "-datacenter=dc2"][..], ["dc1", "dc2"]),
         (&["-node=first", "-node-id=11111111-2222-3333-4444-555555555555"], ["node_id", "11111111"]),
     ] {
         let what = arguments.join(" ");

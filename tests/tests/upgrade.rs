@@ -28,7 +28,9 @@ fn upgrade(agent: &mut Agent) {
 fn an_upgrade_under_load_fails_no_lookup_loses_no_write_and_gives_the_cluster_an_id() {
     let former = former_program();
     let configure = |agent: Agent| agent.argument("-hcl=leave_on_terminate = false").of_program(&former);
-    let mut cluster = Cluster::start_with(3, 2, configure);
+    let mut cluster = Cluster::start_with(3, 1, configure);
+    let ports = cluster.servers.iter().map(|server| &server.ports);
+    cluster.sidecars.push(configure(Agent::sidecar("sidecar-2").joining(ports)).started());
     let ([first, second], servers) = (&mut cluster.sidecars[..], &mut cluster.servers) else { unreachable!() };
     rolling::register(first);
     let ((), before) = rolling::under_load(second, || {

@@ -12,7 +12,6 @@ use lictor_config::Join;
 use lictor_discovery::Client;
 use lictor_gossip::Pool;
 use lictor_net::resolve;
-use tokio_util::sync::CancellationToken;
 
 use super::discovery::Discovery;
 
@@ -67,33 +66,28 @@ impl Joining {
         Ok(())
     }
 
-    /// Starts to retry the other targets until one could be joined. If the limit of
-    /// attempts is reached, the process ends.
-    pub fn retry(self, tasks: &Tasks) {
-        if self.join.retry.is_empty() && self.join.providers.is_empty() {
-            return;
-        }
-        let stopping = tasks.stopping();
-        let group = tasks.clone();
-        tasks.spawn_short(async move {
-            if let Err(reason) = self.try_on(stopping).await {
-                group.fail(reason);
+    /// Starts to retry the other targets until one could be joined, and then runs `afterwards`. If the limit of attempts is
+    /// reached, the process ends.
+    pub fn retry(self, afterwards: impl Future<Output = ()> + Send + 'static, tasks: &Tasks) {
+        let (stopping, group) = (tasks.stopping(), tasks.clone());
+        let retry = async move {
+            match self.try_on().await {
+                Ok(()) => afterwards.await,
+                Err(reason) => group.fail(reason),
             }
-        });
+        };
+        tasks.spawn_short(async move { stopping.run_until_cancelled(retry).await.unwrap_or_default() });
     }
 
     /// Retries the hosts and each cloud provider side by side, so that a provider that does not answer delays nothing.
-    async fn try_on(self, stopping: CancellationToken) -> Result<(), String> {
+    async fn try_on(self) -> Result<(), String> {
         let Join { retry, providers, max, .. } = &self.join;
         let (has_joined, client) = (AtomicBool::new(false), Client::default());
         let hosts = (!retry.is_empty()).then_some(Targets::Hosts(retry));
         let discoveries = providers.iter().map(|source| Discovery::new(source, self.name, client.clone()));
         let targets = hosts.into_iter().chain(discoveries.map(Targets::Discovered));
-        let errors = tokio::select! {
-            () = stopping.cancelled() => return Ok(()),
-            errors = join_all(targets.map(|targets| self.repeat(targets, &has_joined))) => errors,
-        };
-        if has_joined.load(Relaxed) {
+        let errors = join_all(targets.map(|targets| self.repeat(targets, &has_joined))).await;
+        if errors.is_empty() || has_joined.load(Relaxed) {
             return Ok(());
         }
         let errors = errors.into_iter().flatten().collect::<Vec<_>>().join("; ");

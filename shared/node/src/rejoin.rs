@@ -1,11 +1,10 @@
 //! Uses the join targets again when a node has lost all servers: they may be back at other addresses, or a new cluster may
 //! have replaced them.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{join, join_all};
 use lictor_backend::Backend;
-use lictor_base::tasks::Tasks;
 use lictor_config::Config;
 use lictor_discovery::Client;
 use lictor_gossip::Pool;
@@ -17,13 +16,9 @@ use super::{discovery::Discovery, join::resolve_all};
 /// requests, and are asked once per `retry_interval`.
 const HOSTS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Starts the task for the LAN pool.
-pub(super) fn start(config: Arc<Config>, pool: Pool, backend: Arc<dyn Backend>, tasks: &Tasks) {
-    let stopping = tasks.stopping();
-    tasks.spawn("rejoin", async move {
-        stopping.run_until_cancelled(Rejoin { config, pool, backend }.run()).await;
-        Ok::<(), Infallible>(())
-    });
+/// Keeps a node that has joined the LAN pool in contact with servers. Never returns.
+pub(super) async fn run(config: Arc<Config>, pool: Pool, backend: Arc<dyn Backend>) {
+    Rejoin { config, pool, backend }.run().await;
 }
 
 struct Rejoin {

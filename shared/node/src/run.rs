@@ -149,7 +149,7 @@ async fn start<R: Role>(
     let tags = own_tags(&config, id);
     let (pool, wan) = start_pools(&config, &tags, &cluster, &tasks).await?;
     announce(&config, id);
-    let joining = join_all(&config, &pool, wan.as_ref(), &tasks).await?;
+    let (lan_joining, wan_joining) = join_all(&config, &pool, wan.as_ref(), &tasks).await?;
     let (writer, reader) = view::new();
     let interface = lictor_http::Interface::default();
     let authority = Arc::new(Authority::new(config.acl.settings.clone(), own_tokens(&config)?, reader.clone()));
@@ -202,9 +202,10 @@ async fn start<R: Role>(
     interface.open(context.clone(), tasks.stopping());
     metric_sinks::start(&config.telemetry, &context, &tasks);
     let watches = start_watches(&config, &context, &tasks);
-    rejoin::start(config.clone(), pool.clone(), context.backend.clone(), &tasks);
+    let rejoin = rejoin::run(config.clone(), pool.clone(), context.backend.clone());
     sockets.serve(&config, context, &reader, &tasks);
-    joining.into_iter().for_each(|pool| pool.retry(&tasks));
+    lan_joining.retry(rejoin, &tasks);
+    wan_joining.into_iter().for_each(|pool| pool.retry(async {}, &tasks));
     let started = config.clone();
     Ok(Running { flags, started, config, level, role, tls, authority, pool, wan, agent, watches, tasks, agent_tasks })
 }
@@ -261,15 +262,26 @@ fn start_agent(agent: &Agent, config: &Config, tasks: &Tasks) -> Result<(), Role
 }
 
 /// Joins the configured targets. Returns the pools, whose other targets are still to be retried.
-async fn join_all(config: &Config, lan: &Pool, wan: Option<&Pool>, tasks: &Tasks) -> Result<Vec<Joining>, RoleError> {
-    let joining = joining(config, lan, wan);
-    for pool in &joining {
-        pool.start().await?;
+async fn join_all(
+    config: &Config,
+    lan: &Pool,
+    wan: Option<&Pool>,
+    tasks: &Tasks,
+) -> Result<(Joining, Option<Joining>), RoleError> {
+    let of = |pool: &Pool, name, default_port, join: &Join| Joining {
+        pool: pool.clone(),
+        name,
+        default_port,
+        join: join.clone(),
+    };
+    let lan = of(lan, "LAN", config.listen.serf_lan, &config.join);
+    lan.start().await?;
+    let wan = wan.map(|pool| of(pool, "WAN", config.listen.serf_wan, &config.join_wan));
+    if let Some(wan) = &wan {
+        wan.start().await?;
+        wan_flood_join::start(config.datacenter.clone(), lan.pool.clone(), wan.pool.clone(), tasks);
     }
-    if let Some(wan) = wan {
-        wan_flood_join::start(config.datacenter.clone(), lan.clone(), wan.clone(), tasks);
-    }
-    Ok(joining)
+    Ok((lan, wan))
 }
 
 fn audit(config: &Config) -> Result<Option<Arc<Audit>>, RoleError> {
@@ -318,19 +330,6 @@ fn measured(backend: Arc<dyn Backend>, config: &Config) -> Arc<dyn Backend> {
         Some(rate) => Arc::new(RateLimitedBackend::new(measured, rate)),
         None => measured,
     }
-}
-
-/// The join settings for each pool that this node is in.
-fn joining(config: &Config, lan: &Pool, wan: Option<&Pool>) -> Vec<Joining> {
-    let of = |pool: &Pool, name, default_port, join: &Join| Joining {
-        pool: pool.clone(),
-        name,
-        default_port,
-        join: join.clone(),
-    };
-    let lan = of(lan, "LAN", config.listen.serf_lan, &config.join);
-    let wan = wan.map(|pool| of(pool, "WAN", config.listen.serf_wan, &config.join_wan));
-    std::iter::once(lan).chain(wan).collect()
 }
 
 /// The sockets for clients, which are bound before anything else happens.

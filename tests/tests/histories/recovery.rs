@@ -111,6 +111,11 @@ fn sidecars_follow_a_survivor_that_lagged_and_excluded_servers_change_nothing() 
     // Against the manual, the others return with their data. Together they are a majority of the former servers.
     cluster.servers[1..].iter_mut().for_each(Agent::start);
     cluster.servers.iter().for_each(|server| wait_for_refusal(server, "raft"));
+    cluster.servers[0].kill();
+    wait::hold("the sidecars wait for the recovered server", WATCH, || {
+        cluster.sidecars.iter().try_for_each(|sidecar| has_web(sidecar, &recovered))
+    });
+    cluster.servers[0].start();
     for round in 0..3 {
         for sidecar in &mut cluster.sidecars {
             // Its stream ends, and it may try any server first.

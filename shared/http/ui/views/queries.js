@@ -5,7 +5,7 @@ import { agent, ask, datacenter, part } from "../lib/api.js";
 import { watch } from "../lib/live.js";
 import { go, look, place, to } from "../lib/route.js";
 import { badge, confirm, duration, empty, field, head, line, matches, pairs, panel, search, table, tags, tell, trouble, waiting } from "../lib/parts.js";
-import { edit, hasHiddenToken } from "./queries/edit.js";
+import { edit, withoutSecret } from "./queries/edit.js";
 
 const ORDER = { critical: 0, warning: 1, passing: 2 };
 const state = (checks) => (checks ?? []).reduce((all, check) => (ORDER[check.Status] < ORDER[all] ? check.Status : all), "passing");
@@ -34,7 +34,7 @@ function definition(query) {
     ["Nearest to", service.Near && (NEAR[service.Near] ?? h("code", null, service.Near))], ["Failover", failover(service.Failover)], ["DNS TTL", query.DNS?.TTL],
     ["Template", isTemplate(query) && (query.Name ? `for names that start with ${query.Name}` : "for all names")], ["Regular expression", template.Regexp && h("code", null, template.Regexp)],
     ["Empty tags", isTemplate(query) && (template.RemoveEmptyTags ? "removed" : "kept")],
-    ["Permissions", query.Token ? hasHiddenToken(query) ? "those of its own token (hidden)" : "those of its own token" : "those of the client"],
+    ["Permissions", query.Token ? "those of its own token (hidden)" : "those of the client"],
     ["Bound to", query.Session && h("a", { href: to("sessions", query.Session) }, `session ${query.Session}`)],
     ["ID", h("code", null, query.ID)], ["Last changed", `at index ${query.ModifyIndex}`],
   ].filter(([, value]) => value));
@@ -118,7 +118,7 @@ class QueryPage extends Part {
       head(title(row), { back, sub: isTemplate(row) ? "Template" : row.Name ? "" : "Unnamed query", actions: [
         h("button", { type: "button", onClick: () => open(row) }, "Edit …"), h("button", { type: "button", class: "danger", onClick: () => this.#delete(row) }, "Delete …")] }),
       trouble(this.#error),
-      panel("Definition", definition(row), h("details", { key: "json" }, h("summary", null, "JSON"), h("pre", { tabindex: "0", "aria-label": "JSON" }, JSON.stringify(row, null, 2)))),
+      panel("Definition", definition(row), h("details", { key: "json" }, h("summary", null, "JSON"), h("pre", { tabindex: "0", "aria-label": "JSON" }, JSON.stringify(withoutSecret(row), null, 2)))),
       this.#ask(row),
     ];
   }

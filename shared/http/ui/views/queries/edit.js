@@ -8,7 +8,10 @@ import { choice, field, form, tell } from "../../lib/parts.js";
 /// The placeholder that servers return instead of a token.
 const HIDDEN = "<hidden>";
 
-export const hasHiddenToken = (query) => query?.Token === HIDDEN;
+const hasHiddenToken = (query) => query?.Token === HIDDEN;
+
+/// The query as the page shows it. Servers send its token to callers with `acl:write`.
+export const withoutSecret = (query) => (query.Token ? { ...query, Token: HIDDEN } : query);
 
 /// A nested object, created if missing.
 const within = (object, name) => (object[name] ??= {});
@@ -17,7 +20,7 @@ const list = (text) => text.split("\n").map((each) => each.trim()).filter(Boolea
 
 /// Edits a query, or creates one. Returns its ID, or null if the dialog is dismissed.
 export async function edit(query) {
-  const { CreateIndex, ModifyIndex, ...given } = structuredClone(query ?? { Name: "", Service: { Service: "", OnlyPassing: true } });
+  const { CreateIndex, ModifyIndex, ...given } = structuredClone(withoutSecret(query ?? { Name: "", Service: { Service: "", OnlyPassing: true } }));
   let draft = given, seen = ModifyIndex, face = "form", text = "", problem = null, token = "", isWithout = false;
   const wasHidden = hasHiddenToken(query);
 
@@ -36,6 +39,7 @@ export async function edit(query) {
     const wanted = face === "json" ? parse(text) : structuredClone(draft);
     if (token) wanted.Token = token.trim();
     else if (isWithout) wanted.Token = "";
+    else if (query && hasHiddenToken(wanted)) wanted.Token = query.Token;
     if (hasHiddenToken(wanted)) throw new Error("The token of this query is hidden and cannot be saved again: enter it, or remove it.");
     return wanted;
   }
@@ -65,8 +69,9 @@ export async function edit(query) {
       : h("div", { key: "json" }, field("Definition", h("textarea", { value: text, spellcheck: "false", onInput: (event) => { text = event.target.value; } }))),
     h("div", { class: "grid", key: "token" },
       field("Token", h("input", { type: "password", autocomplete: "off", onInput: (event) => { token = event.target.value; } }),
-        wasHidden ? "The current token is hidden. To keep it, enter its secret ID again." : "Secret ID of the token whose permissions the query uses. Empty: those of the client."),
-      wasHidden && check("Remove the token", isWithout, (value) => { isWithout = value; })),
+        wasHidden ? "The current token is hidden. To keep it, enter its secret ID again."
+          : query?.Token ? "Empty: the query keeps its current token." : "Secret ID of the token whose permissions the query uses. Empty: those of the client."),
+      Boolean(query?.Token) && check("Remove the token", isWithout, (value) => { isWithout = value; })),
   ], save, { action: query ? "Save" : "Create", isWide: true });
 }
 
