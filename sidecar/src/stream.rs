@@ -46,6 +46,8 @@ use crate::{
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 /// A stream that lasted this long has worked: when it ends, the next server is tried without delay.
 const LIVED: Duration = Duration::from_secs(1);
+/// A server without a leader for this long is not in an election. Its sidecars may follow another history's leader.
+const LOST_QUORUM: Duration = Duration::from_secs(10);
 /// How long recovered servers may be away before the sidecar returns to those that the recovery has excluded. It covers a
 /// reboot, and lets an operator choose the excluded servers after all.
 const EXCLUSION: Duration = Duration::from_secs(300);
@@ -201,6 +203,8 @@ impl Follow {
                 self.begin_round(Some(server));
                 if let Ended::Leaderless(with_leader) = ended {
                     self.round.retain(|server| with_leader.contains(server));
+                    // They may have been recovered without this server, which would continue the view forever.
+                    self.has_deferred = self.contact.contact().last >= LOST_QUORUM;
                 }
             } else if self.round.is_empty() {
                 if backoff == MIN_BACKOFF {

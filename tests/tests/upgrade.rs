@@ -59,6 +59,31 @@ fn an_upgrade_under_load_fails_no_lookup_loses_no_write_and_gives_the_cluster_an
 }
 
 #[test]
+fn a_single_server_of_the_former_program_does_not_take_over() {
+    let cluster = Cluster::start(3, 1);
+    let (sidecar, mut stranger) = (&cluster.sidecars[0], Agent::server("stranger", 1).of_program(&former_program()));
+    // Each start is an election, and the higher term would win.
+    for _ in 0..4 {
+        stranger.kill();
+        stranger.start();
+        wait::until("it writes", LIMIT, || stranger.http().put("/v1/kv/a", &json!("stranger")));
+    }
+    wait::until("the cluster has an ID", LIMIT, || cluster.servers[0].cluster_id());
+    let target = cluster.servers[0].address(cluster.servers[0].ports.serf_lan).to_string();
+    assert!(!stranger.command(&["join", &target]).status.success());
+    // An earlier version cannot refuse this direction.
+    drop(cluster.servers[0].command(&["join", &stranger.address(stranger.ports.serf_lan).to_string()]));
+    wait::hold("each side keeps its servers and writes", Duration::from_secs(5), || {
+        sidecar.http().put("/v1/kv/a", &json!("cluster"))?;
+        let servers = cluster.servers[0].http().json("/v1/operator/raft/configuration")?;
+        let value = stranger.http().json("/v1/kv/a?raw")?;
+        wait::ensure(servers["Servers"].as_array().unwrap().len() == 3 && value == "stranger", || {
+            format!("{servers} {value}")
+        })
+    });
+}
+
+#[test]
 fn former_and_current_nodes_work_together() {
     let former = former_program();
     let mut cluster = Cluster::start_with(3, 3, |agent| {

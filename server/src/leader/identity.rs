@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use lictor_acl::Credential;
+use lictor_backend::forward::AskError;
 use lictor_base::cluster::{ClusterId, OtherCluster};
 use lictor_catalog::{command::Command, state::State};
 use lictor_gossip::{Member, tags};
@@ -24,8 +25,9 @@ pub fn command(state: &State, own: Option<ClusterId>, servers: &[ServerInfo], me
     is_ready.then(|| Command::Identify(own.unwrap_or_else(ClusterId::random)))
 }
 
-/// Whether a server at `rpc` may be added to these `servers`: it is in no cluster yet, or in this one. Without cluster IDs
-/// on both sides, it must remember one of the servers. Reports a refusal.
+/// Whether a server at `rpc` may be added to these `servers`: it is in no cluster yet, or in this one. Then one of them
+/// must be among its voters: the IDs do not tell an earlier version apart, or a copy recovered by `peers.json`. Reports a
+/// refusal.
 pub async fn may_add(
     (member, rpc): (&Member, &str),
     (own, servers): (Option<ClusterId>, &[ServerInfo]),
@@ -40,18 +42,20 @@ pub async fn may_add(
     if let Err(other) = OtherCluster::check(own, theirs) {
         return refuse(&other);
     }
-    if own.zip(theirs).is_some() || !member.tags.contains_key(tags::FORMED) {
+    if !member.tags.contains_key(tags::FORMED) {
         return true;
     }
     let remedy = "check the join addresses, or empty its data directory";
     let report = match client.servers(rpc, true, by).await {
         Ok(report) => report,
+        // It may have missed a change of the servers' secret.
+        Err(AskError::Denied(_)) if own.zip(theirs).is_some() => return true,
         Err(error) => {
             return refuse(&format_args!("server {} does not say its cluster ({error}); {remedy}", member.name));
         }
     };
     let is_ours = |id| servers.iter().any(|server| server.address.node_id == id);
     report.servers.is_empty()
-        || report.servers.iter().any(|server| is_ours(server.node_id))
+        || report.servers.iter().any(|server| server.voter && is_ours(server.node_id))
         || refuse(&format_args!("server {} belongs to a cluster of other servers; {remedy}", member.name))
 }

@@ -6,7 +6,7 @@
 //! | evidence | cause |
 //! |---|---|
 //! | another cluster ID | a foreign data directory, a reused address, a join of two clusters |
-//! | one side has no cluster ID, and the sender is no known member | the same, with an earlier version |
+//! | one side has no cluster ID, and the sender is no known voter | the same, with an earlier version |
 //! | the epochs have diverged | the others were recovered without this server, or returned from older disks |
 //! | the leader's entries contradict a committed one | the same, before the leader has applied anything |
 //!
@@ -133,7 +133,8 @@ impl Admission {
         let is_member = members.get_node(&id).is_some();
         // A new server receives the log from its beginning, where the leader may not be a member yet.
         let is_joining = self.began_empty && members.get_node(&self.id).is_none();
-        let is_known = is_member || is_joining || own_vote.is_some_and(|own| own.leader_id.node_id == id);
+        let is_voter = members.voter_ids().any(|voter| voter == id);
+        let is_known = is_voter || is_joining || own_vote.is_some_and(|own| own.leader_id.node_id == id);
         if !is_known && self.cluster.get().zip(theirs).is_none() {
             return Err(Refusal::Stranger(self.address.clone()));
         }

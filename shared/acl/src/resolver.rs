@@ -286,17 +286,17 @@ impl Authority {
     /// # Errors
     /// The missing permission.
     pub fn authorize_node(&self, credential: &Credential, node: &str) -> Result<(), Denial> {
-        if !self.settings.enabled || self.is_server(credential) {
-            return Ok(());
-        }
         self.require(credential, Resource::Node, Level::Write, node)
     }
 
-    /// Checks whether a credential has a permission.
+    /// Checks whether a credential belongs to a server of this datacenter or has a permission.
     ///
     /// # Errors
     /// The missing permission.
     pub fn require(&self, credential: &Credential, resource: Resource, level: Level, name: &str) -> Result<(), Denial> {
+        if self.is_server(credential) {
+            return Ok(());
+        }
         self.identify(credential)?.rights.require(resource, level, name)
     }
 

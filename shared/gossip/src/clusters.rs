@@ -130,6 +130,11 @@ impl Protocol {
         });
         let reason = match self.check_cluster(sender) {
             Err(other) => format!("{REFUSAL}{other}"),
+            Ok(()) if self.has_other_servers(theirs) => format!(
+                "{REFUSAL}{:?} and {:?} have no server in common, and only one of them has a cluster ID; check the join \
+                 addresses",
+                own.name, sender.name
+            ),
             Ok(()) if is_expected => return None,
             Ok(()) => format!(
                 "{REFUSAL}{:?} has the address of a former member of the pool of {:?}; if they belong together, join them",
@@ -138,6 +143,20 @@ impl Protocol {
         };
         refusals::report(refusals::Protocol::Gossip, sender.identity.address, &reason);
         Some(reason)
+    }
+
+    /// Whether a peer's table has the running servers of another cluster, where only one of both clusters has an ID. The other
+    /// still has servers of an earlier version.
+    fn has_other_servers(&self, theirs: &Knowledge) -> bool {
+        let own = self.own();
+        let is_local_server = |record: &&Record| record.is_serving() && record.datacenter() == own.datacenter();
+        let servers: Vec<&Record> = theirs.records.iter().filter(is_local_server).collect();
+        let has_id =
+            theirs.records.iter().any(|record| record.datacenter() == own.datacenter() && record.cluster().is_some());
+        !servers.is_empty()
+            && has_id != own.cluster().is_some()
+            && self.table.all().any(|record| is_local_server(&record))
+            && servers.iter().all(|server| self.table.record(&server.name).is_none())
     }
 
     /// Whether to take a member's description of itself, which this node has requested from an address in its pool.

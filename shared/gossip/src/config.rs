@@ -35,6 +35,8 @@ pub struct PoolConfig {
     /// Addresses of members from the previous run. While no other member is alive, they are tried in turn, about one
     /// per [`Timing::probe_period`]. Empty: wait until another node joins.
     pub rejoin: Vec<SocketAddr>,
+    /// Addresses of members from before this node has left. They are only asked whether its cluster still exists.
+    pub former_members: Vec<SocketAddr>,
     /// The encryption keys; empty: no encryption.
     pub keyring: Keyring,
     /// The node's cluster, which the pool publishes and keeps apart from others. `None`: any member is accepted.
@@ -54,6 +56,7 @@ impl PoolConfig {
             tags: BTreeMap::new(),
             timing: Timing::lan(),
             rejoin: Vec::new(),
+            former_members: Vec::new(),
             keyring: Keyring::default(),
             cluster: None,
         }

@@ -91,7 +91,7 @@ impl Pool {
             let protocol = self.shared.lock();
             let failed = protocol.table.members().filter(|member| member.status == MemberStatus::Failed);
             let servers = failed.filter(tags::is_server).map(|member| member.address);
-            servers.chain(protocol.rejoin.iter().copied()).collect()
+            servers.chain(protocol.rejoin.iter().chain(&protocol.former_members).copied()).collect()
         };
         let has_own = self.servers_known_at(&acquaintances).await.iter().any(|(_, cluster)| *cluster == former);
         if has_own || self.knows_server() {

@@ -2,7 +2,8 @@
 //! the configured join addresses are gone.
 //!
 //! The file is a JSON list that is always replaced as a whole. It is optional: a damaged file is treated like a missing
-//! one. A node that leaves deliberately removes its file, so that it does not rejoin automatically.
+//! one. A node that leaves deliberately renames its file, so that it does not rejoin automatically, but can still tell whether
+//! its cluster exists.
 
 use std::{
     collections::BTreeSet,
@@ -21,8 +22,10 @@ use super::keyring;
 
 /// Limit on the stored addresses, which is enough to reach a member of any pool.
 const MAX_ADDRESSES: usize = 64;
-/// Minimum interval between two writes.
-const PAUSE: Duration = Duration::from_secs(10);
+/// The pause after a write, for each stored address. A node that has just joined gets its first members at once.
+const PAUSE_PER_ADDRESS: Duration = Duration::from_millis(150);
+/// The extension of the file after the node has left.
+const FORMER: &str = "former-members";
 
 /// The file for the pool `lan` or `wan`; `None` without a data directory.
 pub(super) fn file(config: &Config, pool: &str) -> Option<PathBuf> {
@@ -44,14 +47,17 @@ fn save(file: &Path, addresses: &BTreeSet<SocketAddr>) -> io::Result<()> {
     durable_files::replace(file, serde_json::to_vec(addresses)?)
 }
 
-/// Removes the files when the node leaves. Blocks.
-pub(super) fn remove_files(config: &Config) {
-    ["lan", "wan"].iter().for_each(|pool| forget(file(config, pool).as_deref()));
+/// The addresses of the LAN pool's members when this node last left it. Blocks.
+pub(super) fn load_former(config: &Config) -> Vec<SocketAddr> {
+    load(file(config, "lan").map(|file| file.with_extension(FORMER)).as_deref())
 }
 
-fn forget(file: Option<&Path>) {
-    if let Some(Err(error)) = file.map(durable_files::remove) {
-        tracing::warn!(%error, "cannot remove stored member addresses: this node may rejoin the pool");
+/// Renames the files when the node leaves. Blocks.
+pub(super) fn set_aside(config: &Config) {
+    for file in ["lan", "wan"].iter().filter_map(|pool| file(config, pool)).filter(|file| file.exists()) {
+        if let Err(error) = durable_files::rename(&file, &file.with_extension(FORMER)) {
+            tracing::warn!(%error, "cannot remove stored member addresses: this node may rejoin the pool");
+        }
     }
 }
 
@@ -82,7 +88,7 @@ fn keep(file: PathBuf, pool: Pool, tasks: &Tasks) {
             }
             tokio::select! {
                 () = stopping.cancelled() => return Ok::<(), Infallible>(()),
-                () = tokio::time::sleep(PAUSE) => {}
+                () = tokio::time::sleep(PAUSE_PER_ADDRESS * u32::try_from(kept.len()).unwrap_or(u32::MAX)) => {}
             }
             tokio::select! {
                 () = stopping.cancelled() => return Ok(()),

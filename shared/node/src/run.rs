@@ -394,6 +394,7 @@ fn pool_config(
         cluster: Some(cluster.clone()),
         keyring: keyring::open(config, "lan")?,
         rejoin: rejoin_addresses::load(rejoin_addresses::file(config, "lan").as_deref()),
+        former_members: rejoin_addresses::load_former(config),
         timing: Timing {
             reap: config.gossip.reconnect_timeout,
             reap_left: config.gossip.left_timeout,
@@ -545,7 +546,7 @@ impl<R: Role> Running<R> {
             tracing::warn!(limit = ?DRAIN, "some tasks did not stop in time");
         }
         if left {
-            rejoin_addresses::remove_files(&self.started);
+            rejoin_addresses::set_aside(&self.started);
         }
         self.role.stop().await;
         tracing::info!("stopped");

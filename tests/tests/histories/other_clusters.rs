@@ -103,11 +103,15 @@ fn a_sidecar_changes_its_cluster_only_when_its_own_is_gone() {
     register_own(&sidecar);
     wait_for_web([&own, &sidecar], &["own", "sidecar"]);
 
-    // First it remembers its members, and then it has left and forgotten them.
-    for (targets, leaves) in [(vec![&other], false), (vec![&other, &own], true)] {
-        wait::until("the members are stored", LIMIT, || {
-            fs::metadata(sidecar.data_directory().join("gossip/lan.members"))
-        });
+    // A sidecar that has left does not return to its members, but it asks them.
+    wait::until("the members are stored", LIMIT, || fs::metadata(sidecar.data_directory().join("gossip/lan.members")));
+    set_targets(&sidecar, &[&other]);
+    assert!(sidecar.terminate().success());
+    sidecar.start();
+    wait::until("it is refused", LIMIT, || wait::ensure(sidecar.log().contains(REFUSAL), || sidecar.log()));
+    wait::hold("it does not change sides", WATCH, || has_members(&other, "", &["test"]));
+
+    for (targets, leaves) in [(vec![&other, &own], true), (vec![&other], false)] {
         set_targets(&sidecar, &targets);
         assert!(!leaves || sidecar.terminate().success());
         sidecar.kill();

@@ -134,6 +134,20 @@ fn sidecars_follow_a_survivor_that_lagged_and_excluded_servers_change_nothing() 
 }
 
 #[test]
+fn a_sidecar_leaves_an_excluded_server_that_still_runs() {
+    let mut cluster = Cluster::start(3, 1);
+    cluster.servers[0].kill();
+    register(&cluster.servers[1], "lost");
+    wait_for_web(cluster.servers[1..].iter().chain(&cluster.sidecars), &["lost"]);
+    cluster.servers[2].kill();
+    write_peers(&cluster.servers[..1]);
+    cluster.servers[0].start();
+    register(&cluster.servers[0], "new");
+    wait_for_web(&cluster.sidecars, &["new"]);
+    fill(&cluster.sidecars[0], "new", 1);
+}
+
+#[test]
 fn the_longest_log_of_several_survivors_wins() {
     let mut cluster = Cluster::start(3, 0);
     // The server with the shorter log gets the higher Raft ID, which must not decide.

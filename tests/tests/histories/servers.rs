@@ -10,12 +10,18 @@ use super::*;
 
 #[test]
 fn leave_succeeds_after_the_removal_is_committed() {
-    let mut cluster = Cluster::start(3, 0);
+    const TOKEN: &str = "8e1d1e4f-0000-4000-8000-000000000001";
+    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": TOKEN}});
+    let mut cluster = Cluster::start_with(3, 0, |agent| {
+        let agent = agent.with_config_directory().shown(TOKEN);
+        agent.write_file("acl.json", &json!({"acl": acl}).to_string());
+        agent
+    });
     while cluster.servers.len() > 1 {
         let leader = cluster.leader();
         // First the leader, then the follower of the remaining two.
         let mut leaving = cluster.servers.remove(if cluster.servers.len() == 3 { leader } else { 1 - leader });
-        assert!(leaving.command(&["leave"]).status.success());
+        assert!(leaving.command(&["leave", "-token", TOKEN]).status.success());
         // Nothing of it may be needed any more.
         leaving.kill();
         let names: Vec<&str> = cluster.servers.iter().map(|server| server.name.as_str()).collect();
