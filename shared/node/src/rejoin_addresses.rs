@@ -54,10 +54,14 @@ pub(super) fn load_former(config: &Config) -> Vec<SocketAddr> {
 
 /// Renames the files when the node leaves. Blocks.
 pub(super) fn set_aside(config: &Config) {
-    for file in ["lan", "wan"].iter().filter_map(|pool| file(config, pool)).filter(|file| file.exists()) {
-        if let Err(error) = durable_files::rename(&file, &file.with_extension(FORMER)) {
-            tracing::warn!(%error, "cannot remove stored member addresses: this node may rejoin the pool");
-        }
+    ["lan", "wan"].iter().filter_map(|pool| file(config, pool)).for_each(|file| rename(&file));
+}
+
+fn rename(file: &Path) {
+    if file.exists()
+        && let Err(error) = durable_files::rename(file, &file.with_extension(FORMER))
+    {
+        tracing::warn!(%error, "cannot remove stored member addresses: this node may rejoin the pool");
     }
 }
 
@@ -120,8 +124,8 @@ mod tests {
         assert_eq!(load(Some(&file)), addresses);
         fs::write(&file, "[\"10.0.0.1\"").unwrap();
         assert_eq!(load(Some(&file)), [], "a damaged one is as good as none");
-        assert!(recorder::is_durable(|| forget(Some(&file))));
-        forget(Some(&file));
-        assert!(!file.exists() && load(None).is_empty());
+        assert!(recorder::is_durable(|| rename(&file)));
+        rename(&file);
+        assert!(!file.exists() && file.with_extension(FORMER).exists() && load(None).is_empty());
     }
 }
