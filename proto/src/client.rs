@@ -34,8 +34,8 @@ use self::{
 };
 use crate::{
     internal::{
-        EnrollRequest, SubscribeEvent, SubscribeRequest, WatchEvent, WatchRequest, WatchingRequest, enroll_reply,
-        registry_client::RegistryClient,
+        DescribeRequest, EnrollRequest, Heartbeat, SubscribeEvent, SubscribeRequest, WatchEvent, WatchRequest,
+        WatchingRequest, enroll_reply, registry_client::RegistryClient,
     },
     origin::{Origin, OriginChannel},
     trace_spans::TracedChannel,
@@ -135,6 +135,14 @@ impl Client {
     pub async fn watching(&self, server: &str, nodes: Vec<String>) -> Result<Vec<String>, AskError> {
         let reply = self.registry(server)?.watching(self.own(WatchingRequest { nodes })).await.map_err(refused)?;
         Ok(reply.into_inner().nodes)
+    }
+
+    /// Requests a heartbeat of `server`, which needs no permission.
+    ///
+    /// # Errors
+    /// [`AskError`]. `Unsent` if the server's version has no such request.
+    pub async fn describe(&self, server: &str) -> Result<Heartbeat, AskError> {
+        Ok(self.registry(server)?.describe(DescribeRequest {}).await.map_err(refused)?.into_inner())
     }
 
     /// Requests a certificate from `server`.

@@ -83,7 +83,7 @@ impl Executor {
     /// # Errors
     /// [`AskError`]: `NotLeader` if only the leader can execute the request.
     pub async fn execute(&self, request: &mut Request, by: &Credential) -> Result<Response, AskError> {
-        self.authorize(request, by).map_err(|denial| AskError::Denied(denial.to_string()))?;
+        self.authorize(request, by).await?;
         match request {
             Request::Write(command) => self.writes.write(command.clone()).await.map(Response::Written),
             Request::Barrier(consistency) => self.consensus.read_index(*consistency).await.map(Response::Index),
@@ -101,12 +101,12 @@ impl Executor {
     }
 
     /// Checks that the caller has the permission for a request.
-    fn authorize(&self, request: &Request, by: &Credential) -> Result<(), Denial> {
+    async fn authorize(&self, request: &mut Request, by: &Credential) -> Result<(), Denial> {
         let (resource, level) = match request {
-            Request::Write(command) => return self.authority.authorize(by, command),
+            Request::Write(command) => return self.authority.authorize(by, command).await,
             // Permission to destroy a session includes permission to renew it.
             Request::Renew(session) => {
-                return self.authority.authorize(by, &Command::Session(SessionCommand::Destroy(*session)));
+                return self.authority.authorize(by, &Command::Session(SessionCommand::Destroy(*session))).await;
             }
             // Nodes send barriers on their own behalf, which the Registry service checks. The HTTP interface
             // authorizes the requests that it answers.
@@ -115,7 +115,7 @@ impl Executor {
             Request::SaveArchive(_) | Request::RestoreArchive(_) => (Resource::Acl, Level::Write),
             Request::ChangeServers(_) => (Resource::Operator, Level::Write),
         };
-        self.authority.require(by, resource, level, "")
+        self.authority.require(by, resource, level, "").await
     }
 }
 

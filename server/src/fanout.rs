@@ -5,15 +5,21 @@
 //! its cursor have been evicted, or a snapshot replaced the state, the watcher starts again with the whole state. Log
 //! indexes are consecutive, and so are those in the ring: an entry that changed no row is a change without rows.
 //!
+//! A change with the definition of a check is encoded a second time, for that check's host.
+//!
 //! This module does not interpret changes. `raft::machine` appends them, `grpc::watch` sends them.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
 use bytes::Bytes;
-use lictor_catalog::{model::Index, state::Change};
+use lictor_catalog::{
+    model::{Index, Key},
+    state::Change,
+};
+use lictor_proto::encode_change;
 use tokio::sync::watch;
 
 use crate::raft::ChangeSink;
@@ -49,6 +55,26 @@ struct Ring {
 struct EncodedChange {
     index: Index,
     encoded: Bytes,
+    /// The nodes that get other bytes.
+    private: Box<[(Key, Bytes)]>,
+}
+
+impl EncodedChange {
+    fn new(change: &Change) -> Self {
+        let encode = |node: &Key| encode_change(&change.for_host(node));
+        let nodes: BTreeSet<Key> = change.private_nodes().collect();
+        let encoded = if nodes.is_empty() { encode_change(change) } else { encode(&Key::default()) };
+        let private = nodes.iter().map(|node| (node.clone(), encode(node))).collect();
+        Self { index: change.position.index, encoded, private }
+    }
+
+    fn for_host(&self, node: &Key) -> &Bytes {
+        self.private.iter().find(|(own, _)| own == node).map_or(&self.encoded, |(_, encoded)| encoded)
+    }
+
+    fn bytes(&self) -> usize {
+        self.encoded.len() + self.private.iter().map(|(_, encoded)| encoded.len()).sum::<usize>()
+    }
 }
 
 /// The result of reading the changes after a cursor.
@@ -91,10 +117,7 @@ impl Fanout {
 
     /// Encodes and appends a batch of changes in log order. Does not wait for watchers.
     pub fn push(&self, changes: &[Change]) {
-        let encoded = changes
-            .iter()
-            .map(|change| EncodedChange { index: change.position.index, encoded: lictor_proto::encode_change(change) });
-        let encoded: Vec<_> = encoded.collect();
+        let encoded: Vec<_> = changes.iter().map(EncodedChange::new).collect();
         let newest = {
             let mut ring = self.ring();
             for kept in encoded {
@@ -112,10 +135,10 @@ impl Fanout {
         self.newest.send_replace(index);
     }
 
-    /// The next batch of changes after `cursor`.
+    /// The next batch of changes after `cursor`, for the host of `node`.
     #[must_use]
-    pub fn after(&self, cursor: Index) -> ChangesAfter {
-        self.ring().after(cursor)
+    pub fn after(&self, cursor: Index, node: &Key) -> ChangesAfter {
+        self.ring().after(cursor, node)
     }
 
     /// The lowest cursor from which a watcher can continue.
@@ -153,14 +176,14 @@ impl Ring {
             self.restart(Index(kept.index.0.saturating_sub(1)));
         }
         self.newest = kept.index;
-        self.bytes += kept.encoded.len();
+        self.bytes += kept.bytes();
         self.changes.push_back(kept);
     }
 
     fn trim(&mut self, max_changes: usize, max_bytes: usize) {
         while self.changes.len() > 1 && (self.changes.len() > max_changes || self.bytes > max_bytes) {
             if let Some(oldest) = self.changes.pop_front() {
-                self.bytes -= oldest.encoded.len();
+                self.bytes -= oldest.bytes();
                 self.floor = oldest.index;
             }
         }
@@ -173,18 +196,19 @@ impl Ring {
         self.newest = index;
     }
 
-    fn after(&self, cursor: Index) -> ChangesAfter {
+    fn after(&self, cursor: Index, node: &Key) -> ChangesAfter {
         if cursor < self.floor {
             return ChangesAfter::TooOld { floor: self.floor };
         }
         let from = self.changes.partition_point(|kept| kept.index <= cursor);
         let (mut encoded, mut bytes, mut last) = (Vec::new(), 0, cursor);
         for kept in self.changes.range(from..).take(MAX_BATCH_CHANGES) {
-            bytes += kept.encoded.len();
+            let change = kept.for_host(node);
+            bytes += change.len();
             if bytes > MAX_BATCH_BYTES && !encoded.is_empty() {
                 break;
             }
-            encoded.push(kept.encoded.clone());
+            encoded.push(change.clone());
             last = kept.index;
         }
         if encoded.is_empty() { ChangesAfter::Nothing } else { ChangesAfter::Changes { encoded, last } }
@@ -217,12 +241,16 @@ mod tests {
     fn a_cursor_is_given_what_comes_after_it() {
         let fanout = Fanout::new();
         push(&fanout, 1..=5);
-        assert_eq!(indexes(fanout.after(Index(2))), [3, 4, 5]);
-        assert_eq!(indexes(fanout.after(Index(0))), [1, 2, 3, 4, 5]);
-        assert_eq!(fanout.after(Index(5)), ChangesAfter::Nothing);
-        assert_eq!(fanout.after(Index(50)), ChangesAfter::Nothing, "a watcher may be ahead of a server that lags");
+        assert_eq!(indexes(fanout.after(Index(2), &Key::default())), [3, 4, 5]);
+        assert_eq!(indexes(fanout.after(Index(0), &Key::default())), [1, 2, 3, 4, 5]);
+        assert_eq!(fanout.after(Index(5), &Key::default()), ChangesAfter::Nothing);
+        assert_eq!(
+            fanout.after(Index(50), &Key::default()),
+            ChangesAfter::Nothing,
+            "a watcher may be ahead of a server that lags"
+        );
         push(&fanout, 6..=51);
-        assert_eq!(indexes(fanout.after(Index(50))), [51]);
+        assert_eq!(indexes(fanout.after(Index(50), &Key::default())), [51]);
     }
 
     #[test]
@@ -231,9 +259,9 @@ mod tests {
         push(&fanout, 1..=3);
         let (slow, fast) = (Index(0), Index(3));
         push(&fanout, 4..=6);
-        assert_eq!(fanout.after(slow), ChangesAfter::TooOld { floor: Index(2) });
-        assert_eq!(indexes(fanout.after(fast)), [4, 5, 6]);
-        assert_eq!(indexes(fanout.after(Index(2))), [3, 4, 5, 6]);
+        assert_eq!(fanout.after(slow, &Key::default()), ChangesAfter::TooOld { floor: Index(2) });
+        assert_eq!(indexes(fanout.after(fast, &Key::default())), [4, 5, 6]);
+        assert_eq!(indexes(fanout.after(Index(2), &Key::default())), [3, 4, 5, 6]);
     }
 
     #[test]
@@ -246,17 +274,17 @@ mod tests {
             assert_eq!(ring.bytes, ring.changes.iter().map(|kept| kept.encoded.len()).sum::<usize>());
         }
         fanout.push(&[change(101, 5000)]);
-        assert_eq!(indexes(fanout.after(Index(100))), [101]);
-        assert_eq!(fanout.after(Index(99)), ChangesAfter::TooOld { floor: Index(100) });
+        assert_eq!(indexes(fanout.after(Index(100), &Key::default())), [101]);
+        assert_eq!(fanout.after(Index(99), &Key::default()), ChangesAfter::TooOld { floor: Index(100) });
     }
 
     #[test]
     fn a_batch_is_bounded() {
         let fanout = Fanout::new();
         push(&fanout, 1..=3000);
-        assert_eq!(indexes(fanout.after(Index(0))).len(), MAX_BATCH_CHANGES);
+        assert_eq!(indexes(fanout.after(Index(0), &Key::default())).len(), MAX_BATCH_CHANGES);
         fanout.push(&[change(3001, MAX_BATCH_BYTES), change(3002, MAX_BATCH_BYTES), change(3003, 1)]);
-        assert_eq!(indexes(fanout.after(Index(3000))), [3001]);
+        assert_eq!(indexes(fanout.after(Index(3000), &Key::default())), [3001]);
     }
 
     #[test]
@@ -264,11 +292,11 @@ mod tests {
         let fanout = Fanout::new();
         push(&fanout, 1..=5);
         fanout.restart(Index(40));
-        assert_eq!(fanout.after(Index(5)), ChangesAfter::TooOld { floor: Index(40) });
-        assert_eq!(fanout.after(Index(40)), ChangesAfter::Nothing);
+        assert_eq!(fanout.after(Index(5), &Key::default()), ChangesAfter::TooOld { floor: Index(40) });
+        assert_eq!(fanout.after(Index(40), &Key::default()), ChangesAfter::Nothing);
         push(&fanout, 50..=51);
-        assert_eq!(fanout.after(Index(40)), ChangesAfter::TooOld { floor: Index(49) });
-        assert_eq!(indexes(fanout.after(Index(49))), [50, 51]);
+        assert_eq!(fanout.after(Index(40), &Key::default()), ChangesAfter::TooOld { floor: Index(49) });
+        assert_eq!(indexes(fanout.after(Index(49), &Key::default())), [50, 51]);
     }
 
     #[tokio::test]

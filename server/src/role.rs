@@ -130,6 +130,7 @@ impl Role for ServerRole {
             interface,
             reader: reader.clone(),
             fanout,
+            pool: Some(pool.clone()),
         };
         let registry = RegistryService::new(parts, &config.datacenter, &tasks);
         let witness = WatchStreamMonitor::new(registry.watchers(), own_client());

@@ -123,6 +123,7 @@ mod tests {
         let servers = vec!["a".into(), "b".into()];
         let (leader, known_leader) = (leader.into(), !leader.is_empty());
         Heartbeat {
+            access: None,
             index: 1,
             leader,
             known_leader,

@@ -4,7 +4,8 @@
 //! new version. The format is that of `lictor_proto::frames` with the magic `LICTLAST` and the [`Header`] in JSON.
 //!
 //! A state with only some services and nodes has its own file, [`USED_FILE_NAME`], which earlier versions ignore. It contains
-//! parts instead of records. If both files exist, the later one counts.
+//! parts instead of records. Writing one file removes the other, which may have revoked tokens. If both exist, the later one
+//! counts.
 //!
 //! Nothing depends on the file: it is ignored if it is damaged, from a later version or from another datacenter. A file
 //! that this host wrote under a former name is used. The functions block; `state_saver` calls them off the async
@@ -16,10 +17,11 @@ use std::{
     path::Path,
 };
 
+use lictor_acl::ServerSettings;
 use lictor_base::{durable_files, time::Time};
 use lictor_catalog::{
     history::{EpochId, Position},
-    model::Index,
+    model::{Index, Key},
     state::{Indexes, Loader, Part, State},
 };
 use lictor_proto::{
@@ -59,6 +61,9 @@ pub struct Header {
     /// The registry's indexes, if the state is partial.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub indexes: Option<Indexes>,
+    /// The servers' settings of access control, if they have sent them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<ServerSettings>,
 }
 
 /// Why the file is not used.
@@ -96,29 +101,32 @@ impl From<FrameError> for LoadError {
     }
 }
 
-/// Writes the file. Durable on return.
+/// Writes the file, without what servers of an earlier version have sent about other hosts. Durable on return.
 ///
 /// # Errors
 /// If the file cannot be written. An earlier file is then unchanged.
 pub fn save(directory: &Path, header: &Header, state: &State) -> io::Result<()> {
     durable_files::create_directory(directory)?;
+    let node = Key::new(&header.node);
     if !state.is_partial() {
         let header = serde_json::to_vec(header)?;
-        return durable_files::replace_with(&directory.join(FILE_NAME), |file| {
+        durable_files::replace_with(&directory.join(FILE_NAME), |file| {
             let mut output = BufWriter::new(file);
-            frames::write(&mut output, FORMAT, &header, state.records())?;
+            frames::write(&mut output, FORMAT, &header, state.records_for(&node))?;
             output.flush()
-        });
+        })?;
+        return durable_files::remove(&directory.join(USED_FILE_NAME));
     }
     let header = serde_json::to_vec(&Header { indexes: Some(state.indexes()), ..header.clone() })?;
     durable_files::replace_with(&directory.join(USED_FILE_NAME), |file| {
         let mut frames = FrameWriter::begin(BufWriter::new(file), USED_FORMAT, &header)?;
         let common = state.common_part(None).map(Part::Common);
         for part in state.copied_topics().filter_map(|topic| state.part(topic, None)).chain(common) {
-            encode_part(&part).iter().try_for_each(|part| frames.push(part))?;
+            encode_part(&part.for_host(&node)).iter().try_for_each(|part| frames.push(part))?;
         }
         frames.finish()
-    })
+    })?;
+    durable_files::remove(&directory.join(FILE_NAME))
 }
 
 /// Reads the later file of a node in this datacenter.
@@ -235,9 +243,13 @@ mod tests {
         let at = |milliseconds| Header { led_at: Time(milliseconds), ..header() };
         let last_uses = vec![LastUse::Service(Key::new("web"), Time(5))];
         save(directory, &Header { last_uses: last_uses.clone(), ..at(2) }, &copy).unwrap();
+        let used = fs::read(directory.join(USED_FILE_NAME)).unwrap();
         for (whole_at, is_partial) in [(None, true), (Some(1), true), (Some(3), false)] {
             if let Some(time) = whole_at {
                 save(directory, &at(time), &state()).unwrap();
+                assert!(!directory.join(USED_FILE_NAME).exists());
+                // An earlier version keeps both files.
+                fs::write(directory.join(USED_FILE_NAME), &used).unwrap();
             }
             let (read, loaded) = load(directory, "dc1").unwrap();
             assert_eq!(loaded.is_partial(), is_partial);

@@ -7,6 +7,8 @@
 //! In a large registry, the view has only the services and nodes that this host uses: `copy_policy` selects them, and
 //! `subscriptions` follows their changes, with a `subscription_state` for each stream.
 //!
+//! `refusal` keeps a sidecar useful whose token the servers do not accept.
+//!
 //! `enrollment` requests the node's certificate and settings if the servers issue them.
 //!
 //! A sidecar takes no part in Raft and never clears its view: when all servers are gone, lookups
@@ -24,6 +26,7 @@ mod copy_policy;
 mod enrollment;
 mod identity;
 mod last_good;
+mod refusal;
 mod role;
 mod state_saver;
 mod stream;
@@ -35,12 +38,14 @@ mod subscriptions;
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
+use lictor_acl::Authority;
 use lictor_backend::{Backend, forward::Forward};
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_catalog::{model::NodeName, view::Writer};
 use lictor_config::CatalogCopy;
 use lictor_proto::client::Client;
 use tokio::sync::watch;
+use uuid::Uuid;
 
 use self::{
     backend::KnownServers,
@@ -56,6 +61,8 @@ pub use self::{copy_policy::CopyLimits, role::SidecarRole, state_saver::LastKnow
 pub struct SidecarSettings {
     /// The node's name.
     pub node: NodeName,
+    /// The node's ID.
+    pub node_id: Option<Uuid>,
     /// The node's datacenter. Servers of another one reject the stream.
     pub datacenter: String,
     /// The node's cluster. If it has none, it takes that of the server that it follows.
@@ -85,6 +92,7 @@ impl SidecarSettings {
     pub fn new(node: &str, datacenter: &str) -> Self {
         Self {
             node: node.into(),
+            node_id: None,
             datacenter: datacenter.to_owned(),
             cluster: OwnCluster::default(),
             open_limit: Duration::from_secs(3),
@@ -114,6 +122,7 @@ impl Sidecar {
         servers: watch::Receiver<Vec<SocketAddr>>,
         mut writer: Writer,
         connect: &Connect,
+        authority: Arc<Authority>,
         tasks: &Tasks,
     ) -> Arc<dyn Backend> {
         let mut contact = ServerContact::new(settings.silence_limit);
@@ -126,6 +135,7 @@ impl Sidecar {
             contact = contact.of_earlier_life(last_known.age);
             server_ids.set(last_known.server_ids);
             last_uses.load(last_known.last_uses);
+            last_known.access.into_iter().for_each(|access| refusal::follow_settings(&authority, access));
             writer.replace(last_known.state);
         }
         let contact = Arc::new(contact);
@@ -133,10 +143,17 @@ impl Sidecar {
         let reader = writer.reader();
         if let Some(directory) = settings.data_dir.clone() {
             let sources = (contact.clone(), server_ids.clone(), last_uses);
-            let keeper = StateSaver::new(directory, &settings, reader.clone(), sources);
+            let keeper = StateSaver::new(directory, &settings, reader.clone(), authority.clone(), sources);
             tasks.spawn("last good state", keeper.run(tasks.stopping()));
         }
-        let follow = Follow::new(settings, servers, writer, contact, server_ids, connect().without_position(), policy);
+        let follow = Follow::new(
+            settings,
+            servers,
+            writer,
+            (contact, server_ids, authority),
+            connect().without_position(),
+            policy,
+        );
         tasks.spawn("watch stream", follow.run(tasks.stopping()));
         Arc::new(Forward::new(known, reader, tasks))
     }

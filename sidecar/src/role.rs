@@ -44,6 +44,7 @@ impl Role for SidecarRole {
     }
 
     async fn start(&mut self, ground: NodeContext) -> Result<Arc<dyn Backend>, RoleError> {
+        let node_id = tags::id(&ground.pool.own());
         let servers = follow_servers(ground.pool, ground.config.datacenter.clone(), &ground.tasks);
         let config = &ground.config;
         if let Some(directory) = config.data_dir.clone() {
@@ -55,16 +56,18 @@ impl Role for SidecarRole {
         let usual = SidecarSettings::new(&config.node_name, &config.datacenter);
         let mut settings =
             SidecarSettings { data_dir, copy: config.catalog_copy.clone(), cluster: ground.cluster.clone(), ..usual };
+        settings.node_id = node_id;
         settings.last_known = state_saver::last_known(&settings, max_age).await;
         let (node, datacenter) = (settings.node.clone(), settings.datacenter.clone());
-        let (tls, authority) = (ground.tls.clone(), ground.authority);
+        let (tls, authority) = (ground.tls.clone(), ground.authority.clone());
         let origin = Origin { cluster: ground.cluster, view: Some(ground.reader) };
         let connect = move || {
             let authority = authority.clone();
             let client = Client::secured(tls.clone(), &datacenter).with_origin(origin.clone());
             client.of_node(node.clone(), move || authority.own_credential())
         };
-        let backend = Sidecar::start(settings, servers.clone(), ground.writer, &connect, &ground.tasks);
+        let backend =
+            Sidecar::start(settings, servers.clone(), ground.writer, &connect, ground.authority, &ground.tasks);
         if let Some(enrollment) = self.enrollment.take() {
             self.renew = Some(enrollment.renew.clone());
             enrollment.start(ground.tls, servers, backend.clone(), &ground.tasks);

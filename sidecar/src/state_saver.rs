@@ -1,7 +1,7 @@
 //! Writes the last good state to disk, infrequently and off the async threads, so that it never delays the stream.
 //!
-//! The file is written when nodes, services, checks or prepared queries have changed (coordinates alone
-//! are not worth a write), but at most every [`SPACING`]. Without changes it is written every
+//! The file is written when something other than coordinates has changed, but at most every [`SPACING`]. A revoked
+//! permission is written at once, unless the file was just written. Without changes the file is written every
 //! [`REFRESH`], because it contains the time of the last contact with a leader. It is also written at a
 //! clean shutdown. Nothing depends on the file: a write error is logged once and the write is retried.
 
@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use lictor_acl::{Authority, ServerSettings};
 use lictor_base::time::Time;
 use lictor_catalog::{
     history::Position,
@@ -18,7 +19,7 @@ use lictor_catalog::{
     state::{State, Topic},
     view::Reader,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -33,6 +34,8 @@ use crate::{
 const SPACING: Duration = Duration::from_secs(30);
 /// The longest time without a write while a leader is known.
 const REFRESH: Duration = Duration::from_secs(300);
+/// After a write, the next one for a revocation waits this many times as long as that write took.
+const REVOCATION_SHARE: u32 = 20;
 /// The delay before the first check, and after a check that wrote nothing.
 const FIRST_LOOK: Duration = Duration::from_secs(2);
 
@@ -83,6 +86,8 @@ pub struct LastKnown {
     pub age: Duration,
     /// When the copied services and nodes were last used, if the state is partial.
     pub last_uses: Vec<LastUse>,
+    /// The settings of the servers that it came from.
+    pub access: Option<ServerSettings>,
 }
 
 /// Loads the stored state, unless it is older than `max_age`. A file that cannot be used is logged and ignored.
@@ -96,7 +101,8 @@ pub async fn last_known(settings: &SidecarSettings, max_age: Duration) -> Option
             let age = Duration::from_millis(Time::now().0.saturating_sub(header.led_at.0));
             let usable = age < max_age;
             info!(path = %path.display(), index = header.index.0, ?age, usable, "loaded the stored state");
-            usable.then_some(LastKnown { state, server_ids: header.server_ids, age, last_uses: header.last_uses })
+            let Header { server_ids, last_uses, access, .. } = header;
+            usable.then_some(LastKnown { state, server_ids, age, last_uses, access })
         }
         Ok(Err(LoadError::Absent)) => None,
         Ok(Err(error)) => {
@@ -118,9 +124,29 @@ pub struct StateSaver {
     contact: Arc<ServerContact>,
     server_ids: Arc<ServerIds>,
     last_uses: LastUses,
-    /// The stored state, and when it was written.
-    written: Option<(Vec<Index>, Instant)>,
+    authority: Arc<Authority>,
+    written: Option<Written>,
     failing: bool,
+}
+
+/// What the file has.
+struct Written {
+    marks: Vec<Index>,
+    /// Its tokens, policies and roles.
+    access: State,
+    settings: Option<Arc<ServerSettings>>,
+    at: Instant,
+}
+
+impl Written {
+    fn new(state: &State, authority: &Authority) -> Self {
+        Self {
+            marks: marks(state),
+            access: state.only_access(),
+            settings: authority.server_settings(),
+            at: Instant::now(),
+        }
+    }
 }
 
 impl StateSaver {
@@ -130,14 +156,15 @@ impl StateSaver {
         directory: PathBuf,
         settings: &SidecarSettings,
         reader: Reader,
+        authority: Arc<Authority>,
         (contact, server_ids, last_uses): (Arc<ServerContact>, Arc<ServerIds>, LastUses),
     ) -> Self {
         let (node, datacenter) = (settings.node.to_string(), settings.datacenter.clone());
         let header = Header { node, datacenter, ..Header::default() };
         // A state loaded at startup is already on disk.
         let state = reader.base();
-        let written = (state.index() > Index(0)).then(|| (marks(&state), Instant::now()));
-        Self { directory, header, reader, contact, server_ids, last_uses, written, failing: false }
+        let written = (state.index() > Index(0)).then(|| Written::new(&state, &authority));
+        Self { directory, header, reader, contact, server_ids, last_uses, authority, written, failing: false }
     }
 
     /// Runs until `stopping`, then writes a last time.
@@ -145,31 +172,66 @@ impl StateSaver {
     /// # Errors
     /// None: errors are logged and the write is retried.
     pub async fn run(mut self, stopping: CancellationToken) -> Result<(), std::convert::Infallible> {
-        let mut pause = FIRST_LOOK;
-        while stopping.run_until_cancelled(tokio::time::sleep(pause)).await.is_some() {
-            pause = if self.keep(REFRESH).await { SPACING } else { FIRST_LOOK };
+        let (mut look_at, mut rest_until) = (Instant::now() + FIRST_LOOK, Instant::now());
+        loop {
+            let revoked = async {
+                sleep_until(rest_until).await;
+                self.revocation().await;
+            };
+            tokio::select! {
+                () = stopping.cancelled() => break,
+                () = sleep_until(look_at) => {}
+                () = revoked => {}
+            }
+            let began = Instant::now();
+            let pause = if self.keep(REFRESH).await { SPACING } else { FIRST_LOOK };
+            (look_at, rest_until) = (Instant::now() + pause, Instant::now() + began.elapsed() * REVOCATION_SHARE);
         }
         self.keep(SPACING).await;
         Ok(())
     }
 
+    /// Returns when the file may allow something that the servers do not.
+    async fn revocation(&self) {
+        let changes = self.authority.changes();
+        loop {
+            let next = changes.next();
+            let is_revoked = |written: &Written| {
+                written.settings != self.authority.server_settings()
+                    || self.reader.base().revokes_access_since(&written.access)
+            };
+            if !self.reader.is_withheld() && self.written.as_ref().is_some_and(is_revoked) {
+                return;
+            }
+            next.await;
+        }
+    }
+
     /// Writes the state if it has changed or was last written `refresh` ago. Returns whether it was due.
     async fn keep(&mut self, refresh: Duration) -> bool {
-        let state = self.reader.base();
-        let marks = marks(&state);
-        let contact = self.contact.contact();
-        let due = self
-            .written
-            .as_ref()
-            .is_none_or(|(written, at)| *written != marks || (contact.known_leader && at.elapsed() >= refresh));
-        if !due || state.index() == Index(0) {
+        let (state, contact) = (self.reader.base(), self.contact.contact());
+        let now = Written::new(&state, &self.authority);
+        let due = self.written.as_ref().is_none_or(|written| {
+            (&written.marks, &written.settings) != (&now.marks, &now.settings)
+                || state.revokes_access_since(&written.access)
+                || (contact.known_leader && written.at.elapsed() >= refresh)
+        });
+        if !due || state.index() == Index(0) || self.reader.is_withheld() {
             return false;
         }
         let led_at = Time(Time::now().0.saturating_sub(u64::try_from(contact.last.as_millis()).unwrap_or(u64::MAX)));
         let server_ids = self.server_ids.ids();
         let last_uses = self.last_uses.to_stored();
         let Position { epoch, index } = state.position();
-        let header = Header { server_ids, index, epoch, led_at, last_uses, ..self.header.clone() };
+        let header = Header {
+            server_ids,
+            index,
+            epoch,
+            led_at,
+            last_uses,
+            access: now.settings.as_deref().cloned(),
+            ..self.header.clone()
+        };
         let directory = self.directory.clone();
         let saved = tokio::task::spawn_blocking(move || last_good::save(&directory, &header, &state)).await;
         match saved.map_err(std::io::Error::other).flatten() {
@@ -182,7 +244,7 @@ impl StateSaver {
                 self.failing = true;
             }
         }
-        self.written = Some((marks, Instant::now()));
+        self.written = Some(now);
         true
     }
 }
@@ -196,6 +258,6 @@ fn marks(state: &State) -> Vec<Index> {
         return copies.chain([state.common_index(), replacements]).collect();
     }
     let [passing, warning, critical] = Status::ALL.map(Topic::Status);
-    let topics = [Topic::Nodes, Topic::Services, Topic::Checks, Topic::Queries, passing, warning, critical];
-    topics.iter().map(|topic| state.index_of(topic)).chain([replacements]).collect()
+    let topics = [Topic::Nodes, Topic::Services, Topic::Checks, passing, warning, critical];
+    topics.iter().map(|topic| state.index_of(topic)).chain([state.common_index(), replacements]).collect()
 }

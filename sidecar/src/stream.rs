@@ -13,6 +13,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
+use lictor_acl::Authority;
 use lictor_backend::{Consistency, forward::AskError};
 use lictor_catalog::{
     model::Index,
@@ -37,6 +38,7 @@ use crate::{
     SidecarSettings,
     contact::ServerContact,
     copy_policy::CopyPolicy,
+    refusal::follow_settings,
     state_saver::ServerIds,
     stream_decoder::{AbsorbError, AppliedMessage, Replacement, StreamDecoder},
     subscriptions::SWEEP_INTERVAL,
@@ -111,7 +113,10 @@ pub struct Follow {
     pub(super) settings: SidecarSettings,
     servers: watch::Receiver<Vec<SocketAddr>>,
     pub(super) decoder: StreamDecoder,
-    contact: Arc<ServerContact>,
+    pub(super) contact: Arc<ServerContact>,
+    pub(super) authority: Arc<Authority>,
+    /// Why the servers have refused the stream, if they have since the last one.
+    pub(super) last_refusal: Option<String>,
     pub(super) client: Arc<Client>,
     pub(super) policy: CopyPolicy,
     /// Whether to request the whole state instead of resuming.
@@ -135,8 +140,7 @@ impl Follow {
         settings: SidecarSettings,
         servers: watch::Receiver<Vec<SocketAddr>>,
         writer: Writer,
-        contact: Arc<ServerContact>,
-        server_ids: Arc<ServerIds>,
+        (contact, server_ids, authority): (Arc<ServerContact>, Arc<ServerIds>, Arc<Authority>),
         client: Client,
         mut policy: CopyPolicy,
     ) -> Self {
@@ -148,6 +152,8 @@ impl Follow {
             servers,
             decoder: StreamDecoder::new(writer),
             contact,
+            authority,
+            last_refusal: None,
             client: Arc::new(client),
             policy,
             anew: false,
@@ -232,8 +238,17 @@ impl Follow {
         let (client, contact, servers) = (self.client.clone(), self.contact.clone(), self.servers.clone());
         let interval = self.settings.behind_limit / 2;
         tokio::select! {
-            ended = self.follow_stream(server) => ended,
+            ended = self.follow_when_admitted(server) => ended,
             others = servers_with_leader(server, interval, &client, &contact, &servers) => Ended::Leaderless(others),
+        }
+    }
+
+    async fn follow_when_admitted(&mut self, server: SocketAddr) -> Ended {
+        loop {
+            match self.follow_stream(server).await {
+                Ended::Refused(AskError::Denied(reason)) if self.wait_after_refusal(server, &reason).await => {}
+                ended => return ended,
+            }
         }
     }
 
@@ -288,6 +303,7 @@ impl Follow {
             resume_index: resume.0,
             protocol_version: PROTOCOL_VERSION,
             server_ids: self.server_ids.ids(),
+            node_id: self.settings.node_id.map(|id| id.as_bytes().to_vec().into()).unwrap_or_default(),
             position: Some(self.decoder.writer.state().position().into()),
         }
     }
@@ -313,7 +329,11 @@ impl Follow {
     }
 
     /// Handles a heartbeat.
-    pub(super) fn take_heartbeat(&mut self, heartbeat: Heartbeat, server: &mut FollowedServer) -> Result<(), Ended> {
+    pub(super) fn take_heartbeat(
+        &mut self,
+        mut heartbeat: Heartbeat,
+        server: &mut FollowedServer,
+    ) -> Result<(), Ended> {
         if !heartbeat.server_ids.is_empty() && server.server_ids.replace(heartbeat.server_ids.clone()).is_none() {
             self.decoder.replacement = self.replacement(&heartbeat);
         }
@@ -330,6 +350,9 @@ impl Follow {
         } else if !self.may_change_history(&heartbeat) {
             return Err(Ended::OtherHistory);
         }
+        heartbeat.access.take().into_iter().for_each(|access| follow_settings(&self.authority, access.into()));
+        self.decoder.writer.set_withheld(false);
+        self.last_refusal = None;
         self.remember_servers(server);
         cluster.into_iter().filter(|_| own.is_none()).for_each(|cluster| self.settings.cluster.set(cluster));
         let (theirs, ours) = (Index(heartbeat.index), self.decoder.index());
@@ -401,7 +424,7 @@ impl Follow {
 
     fn log_end(&mut self, server: SocketAddr, ended: &Ended, worked: bool) {
         match ended {
-            Ended::Refused(AskError::Rejected(reason) | AskError::Denied(reason)) => {
+            Ended::Refused(AskError::Rejected(reason)) => {
                 error!(%server, reason, "server rejects this node")
             }
             Ended::Absorb(AbsorbError::Decode(_) | AbsorbError::OutOfPlace(_) | AbsorbError::TooLarge) => {

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests, also where they are not in test functions")]
 
 mod abuse;
+mod access_rules;
 mod acl;
 mod acl_cli;
 mod acl_datacenters;

@@ -44,6 +44,7 @@ impl Watcher {
     async fn open(&mut self, service: &RegistryService) {
         self.loading = None;
         let request = WatchRequest {
+            node_id: Default::default(),
             node: "n".into(),
             datacenter: "dc1".into(),
             resume_index: self.state.index().0,

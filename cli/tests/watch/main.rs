@@ -64,7 +64,8 @@ impl Host {
         let (writer, reader) = view::new();
         let tasks = Tasks::new();
         let (sender, receiver) = watch::channel(servers.iter().map(|server| server.address).collect());
-        let backend = Sidecar::start(settings, receiver, writer, &lictor_proto::client::Client::new, &tasks);
+        let authority = Arc::new(lictor_acl::Authority::open(writer.reader()));
+        let backend = Sidecar::start(settings, receiver, writer, &lictor_proto::client::Client::new, authority, &tasks);
         Self { backend, reader, servers: sender, tasks, mode }
     }
 

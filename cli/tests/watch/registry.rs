@@ -119,7 +119,7 @@ impl Store {
         let own = LocalServer { executor: executor.clone(), address: self.port.address.to_string(), datacenters };
         let backend = Arc::new(server_backend(own, Client::new(), reader.clone(), tasks));
         let (cluster, interface) = (OwnCluster::default(), Interface::default());
-        let parts = ServerParts { executor, backend, cluster, enrollment: None, interface, reader, fanout };
+        let parts = ServerParts { executor, backend, cluster, enrollment: None, interface, reader, fanout, pool: None };
         RegistryService::new(parts, "dc1", tasks)
     }
 

@@ -8,6 +8,7 @@
 //! for applications.
 
 mod access;
+mod access_settings;
 mod change;
 mod command;
 mod coordination;

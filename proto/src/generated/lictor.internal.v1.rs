@@ -2110,7 +2110,13 @@ pub struct WatchRequest {
     /// The position of the watcher's state, even if it requests the whole state. Absent from earlier versions.
     #[prost(message, optional, tag = "6")]
     pub position: ::core::option::Option<Position>,
+    /// The node's ID, 16 bytes. If the catalog has it under another name, the server renames that node first.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub node_id: ::prost::bytes::Bytes,
 }
+/// Asks a server about itself.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeRequest {}
 /// A message of a watch stream. A stream starts with the whole state (InitBegin, Records..., InitDone), unless
 /// the watcher can resume, and continues with Changes. Heartbeats can appear anywhere. The whole state may be
 /// sent again later if the watcher was too slow and the server no longer has the changes that it needs.
@@ -2188,6 +2194,72 @@ pub struct Heartbeat {
     /// How the stream has begun.
     #[prost(enumeration = "Resumption", tag = "9")]
     pub resumption: i32,
+    /// The server's settings, in the first heartbeat of a stream. Absent from earlier versions.
+    #[prost(message, optional, tag = "10")]
+    pub access: ::core::option::Option<AccessSettings>,
+}
+/// The settings of access control that also hold at sidecars.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AccessSettings {
+    #[prost(bool, tag = "1")]
+    pub enabled: bool,
+    #[prost(bool, tag = "2")]
+    pub allows_by_default: bool,
+    #[prost(enumeration = "access_settings::DownPolicy", tag = "3")]
+    pub down_policy: i32,
+    #[prost(uint64, tag = "4")]
+    pub policy_ttl_ms: u64,
+    #[prost(bool, tag = "5")]
+    pub key_list_policy: bool,
+    /// Empty if it is not set.
+    #[prost(string, tag = "6")]
+    pub primary_datacenter: ::prost::alloc::string::String,
+    /// False in a secondary datacenter that does not replicate tokens.
+    #[prost(bool, tag = "7")]
+    pub has_global_tokens: bool,
+}
+/// Nested message and enum types in `AccessSettings`.
+pub mod access_settings {
+    /// What applies without contact to a leader.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum DownPolicy {
+        ExtendCache = 0,
+        Allow = 1,
+        Deny = 2,
+    }
+    impl DownPolicy {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::ExtendCache => "DOWN_POLICY_EXTEND_CACHE",
+                Self::Allow => "DOWN_POLICY_ALLOW",
+                Self::Deny => "DOWN_POLICY_DENY",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "DOWN_POLICY_EXTEND_CACHE" => Some(Self::ExtendCache),
+                "DOWN_POLICY_ALLOW" => Some(Self::Allow),
+                "DOWN_POLICY_DENY" => Some(Self::Deny),
+                _ => None,
+            }
+        }
+    }
 }
 /// A message of a subscriber.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2682,6 +2754,28 @@ pub mod registry_client {
                 .insert(GrpcMethod::new("lictor.internal.v1.Registry", "Subscribe"));
             self.inner.streaming(req, path, codec).await
         }
+        /// A heartbeat without anything about the catalog, for a node whose stream is refused. Needs no permission.
+        pub async fn describe(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeRequest>,
+        ) -> std::result::Result<tonic::Response<super::Heartbeat>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lictor.internal.v1.Registry/Describe",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lictor.internal.v1.Registry", "Describe"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Issues a certificate to a sidecar, and the settings that it needs to join if it has an introduction.
         pub async fn enroll(
             &mut self,
@@ -2808,6 +2902,11 @@ pub mod registry_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::SubscribeRequest>>,
         ) -> std::result::Result<tonic::Response<Self::SubscribeStream>, tonic::Status>;
+        /// A heartbeat without anything about the catalog, for a node whose stream is refused. Needs no permission.
+        async fn describe(
+            &self,
+            request: tonic::Request<super::DescribeRequest>,
+        ) -> std::result::Result<tonic::Response<super::Heartbeat>, tonic::Status>;
         /// Issues a certificate to a sidecar, and the settings that it needs to join if it has an introduction.
         async fn enroll(
             &self,
@@ -3380,6 +3479,49 @@ pub mod registry_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lictor.internal.v1.Registry/Describe" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeSvc<T: Registry>(pub Arc<T>);
+                    impl<T: Registry> tonic::server::UnaryService<super::DescribeRequest>
+                    for DescribeSvc<T> {
+                        type Response = super::Heartbeat;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Registry>::describe(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -171,7 +171,7 @@ impl EnrollmentService {
             return Ok(());
         }
         if self.authority.is_enabled() {
-            let allowed = self.authority.authorize_node(&caller.credential, node);
+            let allowed = self.authority.authorize_node(&caller.credential, node).await;
             return allowed.map_err(|denial| {
                 AskError::Denied(format!("{denial}: give the agent a token with write permission for its node"))
             });

@@ -3,7 +3,7 @@
 //! A node with a certificate of this datacenter needs no token for its own requests. A request
 //! on behalf of a caller is authorized by the caller's token, whichever node forwards it.
 
-use lictor_acl::Credential;
+use lictor_acl::{Credential, Denial};
 use lictor_net::tls::Peer;
 use lictor_proto::client::{NODE, TOKEN};
 use tonic::{Request, Status};
@@ -12,20 +12,23 @@ use super::Inner;
 
 impl Inner {
     /// Checks that the request comes from a node of this datacenter, with the node's name from the metadata.
-    pub(super) fn authorize_node<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        self.authorize_named_node(request, text(request, NODE))
+    pub(super) async fn authorize_node<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        self.authorize_named_node(request, text(request, NODE)).await
     }
 
     /// Checks that the request comes from this node of the datacenter.
-    pub(super) fn authorize_named_node<T>(&self, request: &Request<T>, node: &str) -> Result<(), Status> {
-        let denied = |denial: lictor_acl::Denial| {
+    pub(super) async fn authorize_named_node<T>(&self, request: &Request<T>, node: &str) -> Result<(), Status> {
+        let denied = |denial: Denial| {
+            if matches!(denial, Denial::Unknown(_)) {
+                return Status::resource_exhausted(denial.to_string());
+            }
             let remedy = "give its agent a token with write permission for its node (acl.tokens.agent)";
             Status::permission_denied(format!("{denial}: {remedy}"))
         };
         if self.is_certified(request) {
             return Ok(());
         }
-        self.executor.authority.authorize_node(&shown(request), node).map_err(denied)
+        self.executor.authority.authorize_node(&shown(request), node).await.map_err(denied)
     }
 
     /// Whether the connection has a certificate of this datacenter.

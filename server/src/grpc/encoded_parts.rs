@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use lictor_base::tasks::background_threads;
 use lictor_catalog::{
-    model::Index,
+    model::{Index, Key},
     state::{State, Topic},
 };
 use lictor_proto::encode_part;
@@ -30,6 +30,8 @@ pub(super) type EncodedPart = Arc<[Bytes]>;
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct PartKey {
     topic: Topic,
+    /// Whether the topic is the subscriber's own node, whose checks have their definitions.
+    is_own: bool,
     /// The index of the subscriber's copy; `None` for the whole content.
     from: Option<Index>,
     to: Index,
@@ -60,31 +62,34 @@ struct RecentParts {
 }
 
 impl EncodedPartCache {
-    /// [`State::part`] in encoded form. A whole part waits for those of other streams.
-    pub async fn get(&self, state: &State, topic: Topic, since: Option<&State>) -> EncodedPart {
+    /// [`State::part`] in encoded form, for the host of `node`. A whole part waits for those of other streams.
+    pub async fn get(&self, state: &State, topic: Topic, node: &Key, since: Option<&State>) -> EncodedPart {
         // After a restore, every part is whole.
         if since.is_some_and(|since| state.continues(since)) {
-            return self.get_or_encode(state, topic, since);
+            return self.get_or_encode(state, topic, node, since);
         }
         let _permit = self.whole_parts.acquire().await;
         // Other tasks get this thread between two parts.
         yield_now().await;
-        self.get_or_encode(state, topic, None)
+        self.get_or_encode(state, topic, node, None)
     }
 
     /// The whole content of a topic for a stream that has just started.
-    pub async fn get_first(&self, state: &State, topic: Topic) -> EncodedPart {
+    pub async fn get_first(&self, state: &State, topic: Topic, node: &Key) -> EncodedPart {
         let _permit = self.first_parts.acquire().await;
-        self.get(state, topic, None).await
+        self.get(state, topic, node, None).await
     }
 
-    fn get_or_encode(&self, state: &State, topic: Topic, since: Option<&State>) -> EncodedPart {
-        let key = PartKey { from: since.map(|since| since.index_of(&topic)), to: state.index_of(&topic), topic };
+    fn get_or_encode(&self, state: &State, topic: Topic, node: &Key, since: Option<&State>) -> EncodedPart {
+        let is_own = matches!(&topic, Topic::Node(key) if key == node);
+        let key =
+            PartKey { from: since.map(|since| since.index_of(&topic)), to: state.index_of(&topic), topic, is_own };
         if let Some(part) = self.recent().parts.get(&key) {
             return part.clone();
         }
         // Not under the lock, because a large service would delay all streams.
-        let part: EncodedPart = state.part(&key.topic, since).map(|part| encode_part(&part)).unwrap_or_default().into();
+        let part: EncodedPart =
+            state.part(&key.topic, since).map(|part| encode_part(&part.for_host(node))).unwrap_or_default().into();
         self.recent().insert(key, &part);
         part
     }
@@ -130,6 +135,8 @@ mod tests {
 
     use super::*;
 
+    static NOBODY: std::sync::LazyLock<Key> = std::sync::LazyLock::new(Key::default);
+
     fn web() -> Topic {
         Topic::Service(Key::new("web"))
     }
@@ -151,13 +158,16 @@ mod tests {
         let unrelated = with_instance(&first, "db");
         let second = with_instance(&unrelated, "web");
         let third = with_instance(&second, "web");
-        let shared = cache.get_or_encode(&second, web(), Some(&first));
-        assert!(Arc::ptr_eq(&shared, &cache.get_or_encode(&second, web(), Some(&unrelated))));
+        let shared = cache.get_or_encode(&second, web(), &NOBODY, Some(&first));
+        assert!(Arc::ptr_eq(&shared, &cache.get_or_encode(&second, web(), &NOBODY, Some(&unrelated))));
         for (state, since) in [(&second, Some(&first)), (&third, Some(&first)), (&third, Some(&second)), (&third, None)]
         {
-            assert_eq!(*cache.get_or_encode(state, web(), since), *encode_part(&state.part(&web(), since).unwrap()));
+            assert_eq!(
+                *cache.get_or_encode(state, web(), &NOBODY, since),
+                *encode_part(&state.part(&web(), since).unwrap())
+            );
         }
-        assert!(cache.get_or_encode(&unrelated, web(), Some(&first)).is_empty());
+        assert!(cache.get_or_encode(&unrelated, web(), &NOBODY, Some(&first)).is_empty());
     }
 
     #[tokio::test(start_paused = true)]
@@ -165,7 +175,7 @@ mod tests {
         let cache = EncodedPartCache { whole_parts: Semaphore::new(0), ..EncodedPartCache::default() };
         let first = with_instance(&State::default(), "web");
         let second = with_instance(&first, "web");
-        let get = |since| timeout(Duration::from_secs(1), cache.get(&second, web(), since));
+        let get = |since| timeout(Duration::from_secs(1), cache.get(&second, web(), &NOBODY, since));
         assert!(get(Some(&first)).await.is_ok() && get(None).await.is_err());
         cache.whole_parts.add_permits(1);
         assert!(get(None).await.is_ok() && get(None).await.is_ok());
@@ -174,18 +184,19 @@ mod tests {
     #[tokio::test]
     async fn running_stream_overtakes_new_streams() {
         let (cache, state) = (EncodedPartCache::default(), with_instance(&State::default(), "web"));
-        let new_streams = (0..100 * cache.first_parts.available_permits()).map(|_| cache.get_first(&state, web()));
+        let new_streams =
+            (0..100 * cache.first_parts.available_permits()).map(|_| cache.get_first(&state, web(), &NOBODY));
         let mut new_streams: Vec<_> = new_streams.map(Box::pin).collect();
         // All enter the queue, and only the first few go on.
         new_streams.iter_mut().for_each(|part| assert!(tokio::task::unconstrained(part).now_or_never().is_none()));
         let first = new_streams.len() / 100;
-        let both = async { tokio::join!(cache.get(&state, web(), None), join_all(&mut new_streams[..first])) };
+        let both = async { tokio::join!(cache.get(&state, web(), &NOBODY, None), join_all(&mut new_streams[..first])) };
         assert!(timeout(Duration::from_secs(20), both).await.is_ok());
     }
 
     #[test]
     fn oldest_parts_are_evicted_at_the_limits() {
-        let key = |index: usize| PartKey { topic: web(), from: None, to: Index(index as u64) };
+        let key = |index: usize| PartKey { topic: web(), is_own: false, from: None, to: Index(index as u64) };
         for (bytes, kept) in [(1, MAX_PARTS), (MAX_BYTES / 4, 4), (MAX_BYTES + 1, 1)] {
             let (mut recent, part) = (RecentParts::default(), EncodedPart::from([Bytes::from(vec![0; bytes])]));
             (0..=2 * MAX_PARTS).for_each(|index| recent.insert(key(index), &part));

@@ -4,10 +4,17 @@
 //! they receive the same encoded records and then the newer changes from the ring. The encoded
 //! state is kept only while a stream is sending it.
 
-use std::sync::{Arc, Weak};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Weak},
+};
 
 use bytes::Bytes;
-use lictor_catalog::{model::Index, state::State, view::Reader};
+use lictor_catalog::{
+    model::{Check, Index, Key},
+    state::{Record, State},
+    view::Reader,
+};
 use lictor_proto::encode_record;
 use tokio::sync::Mutex;
 
@@ -21,23 +28,41 @@ pub(super) struct EncodedState {
     pub index: Index,
     /// The encoded records, grouped into messages.
     pub pieces: Vec<Vec<Bytes>>,
+    /// The checks with definitions, which `pieces` has without them.
+    private_checks: HashMap<Key, Vec<Arc<Check>>>,
 }
 
 impl EncodedState {
     fn new(state: &State) -> Self {
-        let (mut pieces, mut piece, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for record in state.catalog_records() {
-            let record = encode_record(&record);
-            bytes += record.len();
-            piece.push(record);
-            if bytes >= PIECE_BYTES {
-                pieces.push(std::mem::take(&mut piece));
-                bytes = 0;
-            }
-        }
-        pieces.push(piece);
-        Self { index: state.index(), pieces }
+        let mut private_checks: HashMap<Key, Vec<_>> = HashMap::new();
+        state
+            .private_checks()
+            .for_each(|check| private_checks.entry(check.node.key()).or_default().push(check.clone()));
+        Self { index: state.index(), pieces: encode(state.records_for(&Key::default())), private_checks }
     }
+
+    /// The records that only the host of `node` gets, after the others.
+    pub fn private_pieces(&self, node: &Key) -> Vec<Vec<Bytes>> {
+        self.private_checks
+            .get(node)
+            .map(|checks| encode(checks.iter().cloned().map(Record::Check)))
+            .unwrap_or_default()
+    }
+}
+
+fn encode(records: impl Iterator<Item = Record>) -> Vec<Vec<Bytes>> {
+    let (mut pieces, mut piece, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for record in records {
+        let record = encode_record(&record);
+        bytes += record.len();
+        piece.push(record);
+        if bytes >= PIECE_BYTES {
+            pieces.push(std::mem::take(&mut piece));
+            bytes = 0;
+        }
+    }
+    pieces.push(piece);
+    pieces
 }
 
 /// The encoded state, while any stream is sending it.

@@ -10,7 +10,7 @@
 //!   and nodes, made of `encoded_parts`. `resumption` decides where they begin. `watchers` tracks which nodes hold one.
 //! - [`listen`] opens the port for this service and Raft's, and [`serve`] serves it; `direct` separates Raft's
 //!   connections. With TLS, `peer_authorization` restricts which methods a connection may call. `access` checks
-//!   permissions, and `same_history` the caller's cluster.
+//!   permissions, and `same_history` the caller's cluster. `renaming` moves the rows of a renamed host before its stream begins.
 
 mod access;
 mod direct;
@@ -20,6 +20,7 @@ mod enroll;
 mod fetch;
 mod operator;
 mod peer_authorization;
+mod renaming;
 mod resumption;
 mod same_history;
 mod subscribe;
@@ -37,6 +38,7 @@ use lictor_catalog::{
     model::NodeName,
     view::Reader,
 };
+use lictor_gossip::Pool;
 use lictor_http::Interface;
 use lictor_net::{
     limits::{Acceptor, Connections, Port},
@@ -46,10 +48,11 @@ use lictor_proto::{
     client::{MAX_MESSAGE_BYTES, PROTOCOL_VERSION},
     connection, encode_cluster,
     internal::{
-        self, BarrierReply, BarrierRequest, ChangeServersReply, ChangeServersRequest, Denied, EnrollReply,
-        EnrollRequest, FetchRequest, NotLeader, Rejected, RenewReply, RenewRequest, RestoreArchivePiece,
-        RestoreArchiveReply, SaveArchiveRequest, ServersReply, ServersRequest, SubscribeRequest, Unknown, Unsent,
-        WatchRequest, WatchingReply, WatchingRequest, WriteOutcome, WriteReply, WriteRequest, barrier_reply,
+        self, BarrierReply, BarrierRequest, ChangeServersReply, ChangeServersRequest, Denied, DescribeRequest,
+        EnrollReply, EnrollRequest, FetchRequest, Heartbeat, NotLeader, Rejected, RenewReply, RenewRequest,
+        RestoreArchivePiece, RestoreArchiveReply, SaveArchiveRequest, ServersReply, ServersRequest, SubscribeRequest,
+        Unknown, Unsent, WatchRequest, WatchingReply, WatchingRequest, WriteOutcome, WriteReply, WriteRequest,
+        barrier_reply,
         registry_server::{Registry, RegistryServer},
         renew_reply, servers_reply,
         write_outcome::Outcome,
@@ -117,6 +120,8 @@ pub struct ServerParts {
     pub reader: Reader,
     /// The changes of the view.
     pub fanout: Arc<Fanout>,
+    /// The LAN pool. Without it, no node is renamed.
+    pub pool: Option<Pool>,
 }
 
 struct Inner {
@@ -127,6 +132,7 @@ struct Inner {
     interface: Interface,
     reader: Reader,
     fanout: Arc<Fanout>,
+    pool: Option<Pool>,
     watchers: Arc<Watchers>,
     datacenter: String,
     requests: Semaphore,
@@ -141,7 +147,7 @@ impl RegistryService {
     /// Creates the service for a server of `datacenter`.
     #[must_use]
     pub fn new(parts: ServerParts, datacenter: &str, tasks: &Tasks) -> Self {
-        let ServerParts { executor, backend, cluster, enrollment, interface, reader, fanout } = parts;
+        let ServerParts { executor, backend, cluster, enrollment, interface, reader, fanout, pool } = parts;
         let inner = Inner {
             executor,
             backend,
@@ -150,6 +156,7 @@ impl RegistryService {
             interface,
             reader,
             fanout,
+            pool,
             watchers: Arc::new(Watchers::new(MAX_STREAMS)),
             datacenter: datacenter.to_owned(),
             requests: Semaphore::new(MAX_REQUESTS),
@@ -244,7 +251,7 @@ impl Registry for RegistryService {
     }
 
     async fn barrier(&self, request: Request<BarrierRequest>) -> Result<Response<BarrierReply>, Status> {
-        self.inner.authorize_node(&request)?;
+        self.inner.authorize_node(&request).await?;
         let consistency = Consistency::try_from(request.into_inner());
         let consistency = consistency.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let _place = self.inner.requests.try_acquire().map_err(|_| Status::resource_exhausted("too many requests"))?;
@@ -289,11 +296,16 @@ impl Registry for RegistryService {
     }
 
     async fn watching(&self, request: Request<WatchingRequest>) -> Result<Response<WatchingReply>, Status> {
-        self.inner.authorize_node(&request)?;
+        self.inner.authorize_node(&request).await?;
         let _place = self.inner.requests.try_acquire().map_err(|_| Status::resource_exhausted("too many requests"))?;
         let mut nodes = request.into_inner().nodes;
         nodes.retain(|node| self.inner.watchers.watching(&NodeName::from(node.as_str())));
         Ok(Response::new(WatchingReply { nodes }))
+    }
+
+    async fn describe(&self, _: Request<DescribeRequest>) -> Result<Response<Heartbeat>, Status> {
+        let heartbeat = self.inner.heartbeat(internal::Resumption::Unspecified, true);
+        Ok(Response::new(Heartbeat { index: 0, instances: None, ..heartbeat }))
     }
 
     async fn save_archive(&self, request: Request<SaveArchiveRequest>) -> Result<Response<ArchiveStream>, Status> {
@@ -322,7 +334,7 @@ impl Registry for RegistryService {
     }
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<WatchStream>, Status> {
-        let (shown, held) = self.inner.admit(&request, request.get_ref())?;
+        let (shown, held) = self.inner.admit(&request, request.get_ref()).await?;
         let beginning = self.inner.begin(request.get_ref()).await?;
         Ok(Response::new(watch::start(self.inner.clone(), request.into_inner(), beginning, shown, held)))
     }
@@ -336,7 +348,7 @@ impl Registry for RegistryService {
         let first = first.map_err(|_| Status::deadline_exceeded("no first message in time"))??.unwrap_or_default();
         let begin = first.begin.clone().unwrap_or_default();
         let request = Request::from_parts(metadata, extensions, ());
-        let (shown, held) = self.inner.admit(&request, &begin)?;
+        let (shown, held) = self.inner.admit(&request, &begin).await?;
         let beginning = self.inner.begin(&begin).await?;
         Ok(Response::new(subscribe::start(self.inner.clone(), first, beginning, requests, shown, held)?))
     }
@@ -356,12 +368,12 @@ impl Inner {
                 Ok(Command::Identify(_)) => {
                     Some(Outcome::Rejected(rejected("only a leader creates the cluster's ID".into())))
                 }
-                Ok(command) => match self.executor.authority.authorize(&by, &command) {
+                Ok(command) => match self.executor.authority.authorize(&by, &command).await {
                     Ok(()) => {
                         readable.push(command);
                         None
                     }
-                    Err(denial) => Some(Outcome::Denied(Denied { reason: denial.to_string() })),
+                    Err(denial) => Some(outcome(Err(denial.into()))),
                 },
                 Err(error) => Some(Outcome::Rejected(rejected(format!("WriteRequest.commands: {error}")))),
             });
@@ -372,15 +384,16 @@ impl Inner {
     }
 
     /// Admits the stream of a node that follows this server. Returns its place, and the token that must be checked again.
-    fn admit<T>(
+    async fn admit<T>(
         &self,
         caller: &Request<T>,
         begin: &WatchRequest,
     ) -> Result<(Option<Credential>, WatcherEntry), Status> {
-        self.authorize_named_node(caller, &begin.node)?;
+        self.authorize_named_node(caller, &begin.node).await?;
         // A certificate is valid for the whole connection.
         let shown = (!self.is_certified(caller)).then(|| access::shown(caller));
         self.refuse(begin)?;
+        self.complete_rename(begin, &access::shown(caller)).await?;
         let held = self.watchers.enter(&begin.node);
         Ok((shown, held.ok_or_else(|| Status::resource_exhausted("too many watch streams at this server"))?))
     }
@@ -402,10 +415,11 @@ impl Inner {
         Ok(())
     }
 
-    fn heartbeat(&self, resumption: internal::Resumption) -> internal::Heartbeat {
+    fn heartbeat(&self, resumption: internal::Resumption, is_first: bool) -> Heartbeat {
         let leader = self.executor.consensus.leader();
         let contact = self.executor.consensus.last_contact().unwrap_or_default();
-        internal::Heartbeat {
+        Heartbeat {
+            access: is_first.then(|| self.executor.authority.settings().for_sidecars().into()),
             index: self.fanout.newest().borrow().0,
             known_leader: leader.is_some(),
             leader: leader.unwrap_or_default(),

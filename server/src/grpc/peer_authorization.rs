@@ -40,9 +40,10 @@ enum Callers {
 }
 
 /// The methods that are not restricted to servers of this datacenter.
-const OPEN: [(&str, Callers); 11] = [
+const OPEN: [(&str, Callers); 12] = [
     ("/lictor.internal.v1.Registry/Write", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Barrier", Callers::Nodes),
+    ("/lictor.internal.v1.Registry/Describe", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Servers", Callers::NodesAndFarServers),
     ("/lictor.internal.v1.Registry/Fetch", Callers::NodesAndFarServers),
     ("/lictor.internal.v1.Registry/Renew", Callers::Nodes),

@@ -18,7 +18,7 @@ use std::{
 use bytes::Bytes;
 use lictor_acl::Credential;
 use lictor_catalog::{
-    model::Index,
+    model::{Index, Key},
     state::{Part, State, Topic},
     view::ChangeTracker,
 };
@@ -214,7 +214,7 @@ impl Subscriber {
         let mut event = SubscribeEvent::default();
         let advance = if has_changes { HEARTBEAT_ADVANCE } else { Duration::ZERO };
         if now + advance >= self.heartbeat_at || (has_caught_up && self.sent.is_none()) {
-            event.heartbeat = Some(self.heartbeat()?);
+            event.heartbeat = Some(self.heartbeat().await?);
             self.subscribe_by_prefix(&state)?;
         }
         if has_caught_up {
@@ -233,11 +233,11 @@ impl Subscriber {
     }
 
     /// The heartbeat that is due. Fails if the subscriber's token is no longer valid.
-    fn heartbeat(&mut self) -> Result<Heartbeat, Ended> {
+    async fn heartbeat(&mut self) -> Result<Heartbeat, Ended> {
         if let Some(token) = &self.token {
-            self.inner.executor.authority.authorize_node(token, &self.node)?;
+            self.inner.executor.authority.authorize_node(token, &self.node).await?;
         }
-        let heartbeat = self.inner.heartbeat(self.beginning.resumption);
+        let heartbeat = self.inner.heartbeat(self.beginning.resumption, self.sent.is_none());
         self.heartbeat_at = next_heartbeat(if heartbeat.known_leader { QUIET_HEARTBEAT } else { HEARTBEAT });
         Ok(heartbeat)
     }
@@ -253,6 +253,7 @@ impl Subscriber {
         let mut has_parts = !common.is_empty();
         self.add_part(event, &common).await?;
         let (inner, sent, mut added) = (self.inner.clone(), self.sent.clone(), mem::take(&mut self.added));
+        let node = Key::new(&self.node);
         changed.retain(|topic| topic.can_be_copied() && !added.contains_key(topic));
         added.retain(|topic, index| *index != state.index_of(topic));
         let changed = changed.into_iter().map(|topic| (topic, sent.as_deref()));
@@ -260,8 +261,8 @@ impl Subscriber {
             let needs_one_message = !self.incremental_nodes && matches!(topic, Topic::Node(_));
             let since = since.filter(|_| !needs_one_message);
             let part = match sent {
-                None => self.with_heartbeats(event, inner.parts.get_first(state, topic)).await?,
-                Some(_) => self.with_heartbeats(event, inner.parts.get(state, topic, since)).await?,
+                None => self.with_heartbeats(event, inner.parts.get_first(state, topic, &node)).await?,
+                Some(_) => self.with_heartbeats(event, inner.parts.get(state, topic, &node, since)).await?,
             };
             if needs_one_message && part.len() > 1 {
                 return Err(Status::out_of_range("a node is too large for one message: upgrade this sidecar").into());
@@ -294,7 +295,7 @@ impl Subscriber {
             if let Ok(result) = timeout_at(self.heartbeat_at, &mut work).await {
                 return Ok(result);
             }
-            event.heartbeat = Some(self.heartbeat()?);
+            event.heartbeat = Some(self.heartbeat().await?);
             // Never wait for the subscriber here: `work` may hold a permit that other streams need.
             if let Ok(place) = self.sender.try_reserve() {
                 place.send(Ok(self.with_request_count(mem::take(event))));

@@ -20,7 +20,7 @@ use std::{
 
 use futures_util::{Stream, StreamExt};
 use lictor_acl::{Credential, Denial};
-use lictor_catalog::model::Index;
+use lictor_catalog::model::{Index, Key};
 use lictor_proto::internal::{
     Changes, InitBegin, InitDone, Records, Resumption, WatchEvent, WatchRequest, watch_event::Event,
 };
@@ -59,6 +59,7 @@ pub(super) fn next_heartbeat(interval: Duration) -> Instant {
 /// The stream that the connection reads.
 pub struct WatchStream {
     inner: Arc<Inner>,
+    node: Key,
     /// Messages from the second task. The stream ends when that task ends.
     messages: mpsc::Receiver<Event>,
     /// Requests a whole state with at least this index from the second task.
@@ -99,7 +100,7 @@ impl WatchStream {
             let Some(cursor) = self.cursor else { return Poll::Pending };
             // Read the notifications before the ring, so that a later change wakes this task again.
             while let Poll::Ready(Some(_)) = self.news.poll_next_unpin(context) {}
-            match self.inner.fanout.after(cursor) {
+            match self.inner.fanout.after(cursor, &self.node) {
                 ChangesAfter::Changes { encoded, last } => {
                     self.cursor = Some(last);
                     return Poll::Ready(Event::Changes(Changes { changes: encoded }));
@@ -133,8 +134,9 @@ pub(super) fn start(
         // The empty channel has room for one request.
         let _ = wants.try_send(beginning.floor);
     }
+    let key = Key::new(&request.node);
     let (node, resumption, beat) = (request.node, beginning.resumption, Instant::now());
-    let beside = HeartbeatTask { inner: inner.clone(), node, shown, resumption, sender, wanted, beat };
+    let beside = HeartbeatTask { inner: inner.clone(), node, shown, resumption, sender, wanted, beat, is_first: true };
     let life = async move {
         let _counted = WATCH_STREAMS.hold();
         if let Some(Err(ended)) = stopping.run_until_cancelled(beside.run()).await {
@@ -144,7 +146,7 @@ pub(super) fn start(
     };
     tasks.spawn_short(life.instrument(span));
     let news = News::new(inner.fanout.newest());
-    WatchStream { inner, messages, wants, news, cursor, has_begun: false }
+    WatchStream { inner, node: key, messages, wants, news, cursor, has_begun: false }
 }
 
 /// Why a watch stream ended.
@@ -180,6 +182,8 @@ struct HeartbeatTask {
     wanted: mpsc::Receiver<Index>,
     /// The time of the next heartbeat.
     beat: Instant,
+    /// Whether that is the first one.
+    is_first: bool,
 }
 
 impl HeartbeatTask {
@@ -218,7 +222,7 @@ impl HeartbeatTask {
         let whole = self.inner.whole.get(&self.inner.reader, least).await.ok_or(Ended::NoRecords)?;
         debug!(index = whole.index.0, messages = whole.pieces.len(), "sending the whole state");
         self.send(Event::InitBegin(InitBegin {})).await?;
-        for piece in &whole.pieces {
+        for piece in whole.pieces.iter().chain(&whole.private_pieces(&Key::new(&self.node))) {
             self.send(Event::Records(Records { records: piece.clone() })).await?;
             self.beat_if_due().await?;
         }
@@ -231,9 +235,10 @@ impl HeartbeatTask {
             return Ok(());
         }
         if let Some(shown) = &self.shown {
-            self.inner.executor.authority.authorize_node(shown, &self.node)?;
+            self.inner.executor.authority.authorize_node(shown, &self.node).await?;
         }
-        self.send(Event::Heartbeat(self.inner.heartbeat(self.resumption))).await?;
+        let heartbeat = self.inner.heartbeat(self.resumption, std::mem::take(&mut self.is_first));
+        self.send(Event::Heartbeat(heartbeat)).await?;
         self.beat = next_heartbeat(HEARTBEAT);
         Ok(())
     }

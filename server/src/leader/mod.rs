@@ -26,7 +26,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use lictor_acl::Authority;
+use lictor_acl::{Authority, Credential, Level, Resource};
 use lictor_backend::Consistency;
 use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
 use lictor_catalog::{
@@ -177,6 +177,15 @@ impl Run {
         }
     }
 
+    /// Gossip may change the nodes of voters, and those that anybody may write.
+    fn trust(&self) -> impl Fn(&Member, &str) -> bool + use<> {
+        let (anybody, servers) = (self.duties.authority.recall(&Credential::none()), self.duties.raft.servers());
+        move |member, node| {
+            anybody.as_ref().is_some_and(|anybody| anybody.rights.allow(Resource::Node, Level::Write, node))
+                || servers.iter().any(|server| server.voter && Some(server.address.node_id) == tags::id(member))
+        }
+    }
+
     /// Updates Raft with the servers' current addresses from the pool, which may differ from those in the log.
     fn find_servers(&self) {
         let members = self.duties.pool.members();
@@ -279,7 +288,7 @@ impl Run {
             let state = duties.reader.base();
             let mut commands =
                 Vec::from_iter(identity::command(&state, duties.cluster.get(), &duties.raft.servers(), &members));
-            commands.extend(reconcile::commands(&members, &state, &duties.datacenter, &lost, &may_fail));
+            commands.extend(reconcile::commands(&members, &state, &duties.datacenter, &lost, &may_fail, &self.trust()));
             commands.extend(reconcile::forget(&lost, &state, Time::now(), duties.forget_after));
             commands.extend(reaper::commands(&state, Time::now()));
             commands.extend(access::commands(&state, &duties.acl, duties.issues_certificates, Time::now()));
@@ -301,7 +310,7 @@ impl Run {
     /// stream from them, and the limit for mass failures allows it.
     async fn may_fail(&mut self, members: &[Member], lost: &[NodeName]) -> HashSet<Key> {
         let duties = &self.duties;
-        let failing = reconcile::failing(members, &duties.reader.base(), &duties.datacenter, lost);
+        let failing = reconcile::failing(members, &duties.reader.base(), &duties.datacenter, lost, &self.trust());
         let own = &duties.address.rpc;
         let alive = members.iter().filter(|member| member.status == MemberStatus::Alive);
         let servers = alive.filter_map(|member| tags::server_address(member, &duties.datacenter));

@@ -9,6 +9,9 @@
 //!
 //! A host that returns under another name is recognised by its node ID. Its entry is renamed together with
 //! everything registered on it, because services registered through the agent's HTTP API are stored nowhere else.
+//!
+//! Gossip proves nothing but the gossip key. So with access control, a member that is not trusted changes neither the address,
+//! the ID nor the name of an existing node. Its agent does that with its token (for a name: `grpc::renaming`).
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -25,6 +28,7 @@ use lictor_catalog::{
 };
 use lictor_gossip::{Member, MemberStatus, tags};
 use smol_str::SmolStr;
+use uuid::Uuid;
 
 /// How long a new leader waits for a node that is in the catalog but not in the pool.
 const MEETING_TIME: Duration = Duration::from_secs(15);
@@ -33,11 +37,20 @@ const MEETING_TIME: Duration = Duration::from_secs(15);
 /// MiB, and few nodes have this many rows.
 const ROWS_AT_ONCE: usize = 1024;
 
+/// Whether a member's word is enough to change the node with this name.
+pub type Trust<'a> = &'a dyn Fn(&Member, &str) -> bool;
+
 /// The nodes that would turn critical according to the pool: failed members, and `lost` nodes
 /// from [`MissingMembers`]. `watch_streams` may still confirm that they are alive.
 #[must_use]
-pub fn failing(members: &[Member], state: &State, datacenter: &str, lost: &[NodeName]) -> Vec<NodeName> {
-    let seen = DatacenterMembers::new(members, state, datacenter);
+pub fn failing(
+    members: &[Member],
+    state: &State,
+    datacenter: &str,
+    lost: &[NodeName],
+    trust: Trust<'_>,
+) -> Vec<NodeName> {
+    let seen = DatacenterMembers::new(members, state, datacenter, trust);
     let failed = seen.gone.iter().filter(|member| member.status == MemberStatus::Failed);
     let names = failed.map(|member| member.name.as_str()).chain(lost.iter().map(NodeName::as_str));
     names.filter_map(|name| not_yet_critical(name, state)).map(|check| check.node.clone()).collect()
@@ -52,9 +65,13 @@ pub fn commands(
     datacenter: &str,
     lost: &[NodeName],
     may_fail: &dyn Fn(&str) -> bool,
+    trust: Trust<'_>,
 ) -> Vec<Command> {
-    let DatacenterMembers { there, gone, former } = DatacenterMembers::new(members, state, datacenter);
+    let DatacenterMembers { there, gone, former } = DatacenterMembers::new(members, state, datacenter, trust);
     let there = there.into_iter().filter_map(|member| {
+        if contradicted(member, state).any(|node| !trust(member, &node.name)) {
+            return failed(&member.name, state);
+        }
         let former = former.get(&Key::new(&member.name)).copied();
         alive(member, former, state, datacenter)
     });
@@ -85,7 +102,7 @@ struct DatacenterMembers<'a> {
 }
 
 impl<'a> DatacenterMembers<'a> {
-    fn new(members: &'a [Member], state: &'a State, datacenter: &str) -> Self {
+    fn new(members: &'a [Member], state: &'a State, datacenter: &str, trust: Trust<'_>) -> Self {
         let ours = members.iter().filter(|member| tags::is_of(member, datacenter));
         let present = |member: &&Member| matches!(member.status, MemberStatus::Alive | MemberStatus::Leaving);
         let (mut there, mut gone): (Vec<&Member>, Vec<&Member>) = ours.partition(present);
@@ -95,13 +112,35 @@ impl<'a> DatacenterMembers<'a> {
         there.retain(|member| names.insert(Key::new(&member.name)));
         let former = there.iter().filter_map(|member| {
             let entry = state.node_by_id(tags::id(member)?)?;
-            (!names.contains(&entry.name.key())).then(|| (Key::new(&member.name), entry))
+            (!names.contains(&entry.name.key()) && trust(member, &entry.name)).then(|| (Key::new(&member.name), entry))
         });
         let former: HashMap<Key, &Arc<Node>> = former.collect();
         names.extend(former.values().map(|entry| entry.name.key()));
         gone.retain(|member| names.insert(Key::new(&member.name)));
         Self { there, gone, former }
     }
+}
+
+/// The nodes of the catalog that have the member's name or ID, but another name, address or ID than the member.
+fn contradicted<'a>(member: &'a Member, state: &'a State) -> impl Iterator<Item = &'a Arc<Node>> {
+    let id = tags::id(member);
+    let by_name = state.node(&member.name).filter(|node| {
+        node.address.parse() != Ok(member.address.ip()) || node.id.zip(id).is_some_and(|(held, id)| held != id)
+    });
+    let by_id = id.and_then(|id| state.node_by_id(id)).filter(|node| node.name.key() != Key::new(&member.name));
+    by_name.into_iter().chain(by_id)
+}
+
+/// The next command that gives the node with this ID a new name. `None` if it has that name.
+#[must_use]
+pub fn rename_step(name: &str, id: Uuid, state: &State) -> Option<Command> {
+    let former = state.node_by_id(id).filter(|former| former.name.key() != Key::new(name))?;
+    if let Some(gone) = state.node(name).filter(|node| node.id.is_some()) {
+        return Some(Command::Deregister(Deregistration::Node(gone.name.clone())));
+    }
+    // The leader makes it passing when the node has the member's address.
+    let check = serf_health(Status::Critical, "Agent not live or unreachable");
+    Some(renamed(Node { name: name.into(), ..Node::clone(former) }, former, None, check, state))
 }
 
 fn alive(member: &Member, former: Option<&Arc<Node>>, state: &State, datacenter: &str) -> Option<Command> {
@@ -255,7 +294,7 @@ mod tests {
     const DC: &str = "dc1";
 
     fn settle(state: &mut State, members: &[Member]) -> usize {
-        let commands = commands(members, state, DC, &[], &|_| true);
+        let commands = commands(members, state, DC, &[], &|_| true, &|_, _| true);
         for command in &commands {
             state.apply(Index(state.index().0 + 1), Time(0), command);
         }
@@ -291,12 +330,12 @@ mod tests {
         let mut state = State::default();
         settle(&mut state, &[member("n1", MemberStatus::Alive), member("n2", MemberStatus::Alive)]);
         let members = [member("n1", MemberStatus::Failed), member("n2", MemberStatus::Failed)];
-        assert_eq!(failing(&members, &state, DC, &[]), [NodeName::from("n1"), "n2".into()]);
-        for command in commands(&members, &state, DC, &[], &|name| name == "n2") {
+        assert_eq!(failing(&members, &state, DC, &[], &|_, _| true), [NodeName::from("n1"), "n2".into()]);
+        for command in commands(&members, &state, DC, &[], &|name| name == "n2", &|_, _| true) {
             state.apply(Index(9), Time(0), &command);
         }
         assert_eq!((health(&state, "n1"), health(&state, "n2")), (Some(Status::Passing), Some(Status::Critical)));
-        assert_eq!(failing(&members, &state, DC, &[]), [NodeName::from("n1")], "it stays in doubt");
+        assert_eq!(failing(&members, &state, DC, &[], &|_, _| true), [NodeName::from("n1")], "it stays in doubt");
     }
 
     #[test]
@@ -312,7 +351,7 @@ mod tests {
     fn early_agent_registration_is_preserved() {
         let mut state = State::default();
         let members = [member("n1", MemberStatus::Alive)];
-        let leaders_word = commands(&members, &state, DC, &[], &|_| true);
+        let leaders_word = commands(&members, &state, DC, &[], &|_| true, &|_, _| true);
         let node = Node { name: "n1".into(), meta: [("rack".into(), "r1".into())].into(), ..Node::default() };
         let own = Registration { node, ..Registration::default() };
         for command in [Command::Register(Box::new(own))].iter().chain(&leaders_word) {
@@ -411,7 +450,7 @@ mod tests {
                 settled_with_services(&mut state, &old, services);
                 let new = Member { name: "new".into(), address: "127.0.0.2:8301".parse().unwrap(), ..old.clone() };
                 let members = [new, Member { status: former, ..old }];
-                assert_eq!(failing(&members, &state, DC, &[]), [], "the host is there");
+                assert_eq!(failing(&members, &state, DC, &[], &|_, _| true), [], "the host is there");
                 for _ in 0..passes {
                     assert_eq!(settle(&mut state, &members), 1);
                 }
@@ -443,7 +482,7 @@ mod tests {
     fn removed_node_is_not_recreated_as_critical() {
         let mut state = State::default();
         settle(&mut state, &[member("n1", MemberStatus::Alive)]);
-        let late = commands(&[member("n1", MemberStatus::Failed)], &state, DC, &[], &|_| true);
+        let late = commands(&[member("n1", MemberStatus::Failed)], &state, DC, &[], &|_| true, &|_, _| true);
         assert_eq!(late.len(), 1);
         state.apply(Index(8), Time(0), &Command::Deregister(Deregistration::Node("n1".into())));
         state.apply(Index(9), Time(0), &late[0]);
@@ -470,7 +509,7 @@ mod tests {
         assert_eq!(unmet.look(&met, &state, start), []);
         let lost = unmet.look(&met, &state, start + MEETING_TIME);
         assert_eq!(lost, [NodeName::from("n2")]);
-        let commands = commands(&met, &state, DC, &lost, &|_| true);
+        let commands = commands(&met, &state, DC, &lost, &|_| true, &|_, _| true);
         assert_eq!(commands.len(), 1);
         state.apply(Index(9), Time(0), &commands[0]);
         assert_eq!(health(&state, "n2"), Some(Status::Critical));

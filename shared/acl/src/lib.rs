@@ -4,6 +4,7 @@
 //! and compiles its policies, roles and identities into [`Rights`], which are cached and shared between equal ones.
 //!
 //! - `rules` parses policies, `permissions` evaluates them.
+//! - `settings` has the settings, of which a sidecar applies the stricter of its own and its servers'.
 //! - `identity` has the rules of service and node identities, `template` those of templated policies.
 //! - `command` defines the permissions that each write requires.
 //! - `login` issues tokens to clients that an external issuer has authenticated.
@@ -12,7 +13,7 @@
 //! secrets, never secrets). The server that proposes a write authorizes it, whichever node forwarded it. The table of
 //! endpoints (`http::route`) has the permissions that each endpoint requires.
 //!
-//! This module does no I/O.
+//! This module does no I/O itself: a [`TokenSource`] asks other nodes.
 
 mod command;
 mod identity;
@@ -23,6 +24,7 @@ pub mod own_tokens;
 mod permissions;
 mod resolver;
 mod rules;
+mod settings;
 mod template;
 
 use std::fmt;
@@ -33,8 +35,9 @@ pub use self::{
     command::{authorize, authorize_operation},
     identity::{is_node_identity_name, is_policy_name, is_service_identity_name},
     permissions::Rights,
-    resolver::{AuthenticatedCaller, Authority, DownPolicy, OwnTokens, Replication, Settings},
+    resolver::{AuthenticatedCaller, Authority, OwnTokens, Replication, TOKENS_AT_ONCE, TokenRows, TokenSource},
     rules::{Level, Resource, Rules, RulesError},
+    settings::{DownPolicy, ServerSettings, Settings},
     template::{TemplateError, check_template},
 };
 
@@ -86,6 +89,9 @@ pub enum Denial {
     /// No token has this secret, or the token has expired: 403.
     #[error("ACL not found")]
     NotFound,
+    /// This node does not have the token, and cannot ask whether it exists: 500. Has the reason.
+    #[error("{0} (the token cannot be checked)")]
+    Unknown(String),
     /// The token lacks a permission: 403.
     #[error("Permission denied: {}", missing(*resource, *level, name))]
     Missing {

@@ -1,89 +1,40 @@
 //! Resolves a credential to its permissions, on this node.
 //!
-//! Tokens and policies are in the node's own view, so no network request is needed, and a revoked token becomes invalid
-//! as soon as the view shows that. The result is cached for each credential until any access control data changes, and
-//! equal permissions are shared. The cache is limited and does not store unknown secrets.
+//! Most tokens and policies are in the node's own view, so no network request is needed, and a revoked token becomes
+//! invalid as soon as the view shows that. The result is cached for each credential until any access control data changes,
+//! and equal permissions are shared. The cache is limited and does not store unknown secrets.
 //!
-//! A sidecar that has had no contact with a leader for longer than [`Settings::staleness`] applies the `down_policy`.
+//! A token that the view lacks may exist nevertheless: the view may lag, be empty or withheld, or belong to a secondary
+//! datacenter. [`Authority::recall`] only looks. [`Authority::identify`] also asks (`remote_tokens`), and tells "no such token"
+//! from "nobody can say".
+//!
+//! A sidecar that has had no contact with a leader for longer than [`Settings::policy_ttl`] applies the `down_policy`.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, OnceLock, PoisonError, RwLock},
-    time::Duration,
-};
+mod caller_cache;
+mod remote_tokens;
 
-use arc_swap::ArcSwap;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use lictor_base::time::Time;
 use lictor_catalog::{
     command::Command,
     model::{ANONYMOUS, AccessToken, Grants, Index, MANAGEMENT_POLICY, SecretDigest},
     state::{State, Topic},
-    view::{Contact, Reader},
+    view::{Reader, Waiting},
 };
 use smol_str::SmolStr;
 use subtle::ConstantTimeEq;
 use uuid::Uuid;
 
-use super::{Credential, Denial, Level, Resource, Rights, Rules, identity, template};
+pub use self::remote_tokens::{TOKENS_AT_ONCE, TokenRows, TokenSource};
+use self::{caller_cache::CallerCache, remote_tokens::RemoteTokens};
+use super::{
+    Credential, Denial, DownPolicy, Level, Resource, Rights, Rules, ServerSettings, Settings, identity, template,
+};
 
 /// The length of the secret that servers share, in bytes: two UUIDs.
 const SERVERS_SECRET_BYTES: usize = 72;
-/// Limit on the number of cached credentials.
-const MAX_KEPT: usize = 8 * 1024;
-
-/// The policy for a sidecar that has had no contact with a leader for too long.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum DownPolicy {
-    /// Allow everything except access control operations.
-    Allow,
-    /// Deny everything.
-    Deny,
-    /// Use the last known tokens and policies (Consul's `extend-cache` and `async-cache`).
-    #[default]
-    ExtendCache,
-}
-
-/// The access control settings.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Settings {
-    /// Whether access control is enabled. If not, everything is allowed.
-    pub enabled: bool,
-    /// Whether requests that no rule covers are allowed (`default_policy`).
-    pub allowed_otherwise: bool,
-    /// The policy while there is no contact with a leader.
-    pub down_policy: DownPolicy,
-    /// Time since the last contact with a leader after which `down_policy` applies. `None`: never, as on
-    /// servers, which hold the tokens themselves.
-    pub staleness: Option<Duration>,
-    /// Whether listing keys requires the level `list` (`enable_key_list_policy`).
-    pub key_list_policy: bool,
-    /// This node's datacenter.
-    pub datacenter: SmolStr,
-    /// The datacenter that manages policies, roles and global tokens; empty: this one.
-    pub primary_datacenter: SmolStr,
-    /// This node's name.
-    pub node_name: SmolStr,
-}
-
-impl DownPolicy {
-    /// The name in the configuration.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Allow => "allow",
-            Self::Deny => "deny",
-            Self::ExtendCache => "extend-cache",
-        }
-    }
-}
-
-impl Settings {
-    /// Whether another datacenter manages policies, roles and global tokens.
-    #[must_use]
-    pub fn has_other_primary(&self) -> bool {
-        !self.primary_datacenter.is_empty() && !self.primary_datacenter.eq_ignore_ascii_case(&self.datacenter)
-    }
-}
 
 /// The tokens that the node itself uses, and the recovery token, which it accepts whatever the
 /// servers say. They can change at runtime.
@@ -139,23 +90,30 @@ impl AuthenticatedCaller {
     pub fn is_anonymous(&self) -> bool {
         self.accessor == Some(ANONYMOUS)
     }
-}
 
-struct CachedCaller {
-    index: Index,
-    expires: Option<Time>,
-    known: Arc<AuthenticatedCaller>,
+    /// Everything about the caller that influences a response. Callers with equal keys may share responses.
+    #[must_use]
+    pub fn sharing_key(&self) -> [u8; 17] {
+        let mut key = [u8::from(self.is_anonymous()); 17];
+        key[1..].copy_from_slice(self.rights.fingerprint());
+        key
+    }
 }
-
-type ContactOf = Arc<dyn Fn() -> Contact + Send + Sync>;
 
 /// Authorizes requests on this node.
 pub struct Authority {
-    settings: Settings,
+    configured: Settings,
+    of_servers: ArcSwapOption<ServerSettings>,
+    /// The settings in effect.
+    settings: ArcSwap<Settings>,
     own: ArcSwap<OwnTokens>,
     reader: Reader,
-    contact: OnceLock<ContactOf>,
-    kept: RwLock<HashMap<SmolStr, CachedCaller>>,
+    source: OnceLock<Arc<dyn TokenSource>>,
+    /// By secret.
+    kept: CallerCache,
+    /// By datacenter and secret.
+    kept_elsewhere: CallerCache,
+    remote: RemoteTokens,
     replication: Mutex<Replication>,
     /// The caller if access control is disabled. The next ones apply the `down_policy`.
     all: Arc<AuthenticatedCaller>,
@@ -177,11 +135,15 @@ impl Authority {
             none: nobody(Rights::none()),
             open: nobody(Rights::new([], true)),
             recovery: nobody(Rights::new([&recovery], false)),
-            settings,
+            configured: settings.clone(),
+            of_servers: ArcSwapOption::empty(),
+            settings: ArcSwap::from_pointee(settings),
             own: ArcSwap::from_pointee(own),
             reader,
-            contact: OnceLock::new(),
-            kept: RwLock::default(),
+            source: OnceLock::new(),
+            remote: RemoteTokens::default(),
+            kept: CallerCache::default(),
+            kept_elsewhere: CallerCache::default(),
             replication: Mutex::default(),
         }
     }
@@ -192,16 +154,40 @@ impl Authority {
         Self::new(Settings::default(), OwnTokens::default(), reader)
     }
 
-    /// Sets the function that reports the last contact with a leader. Until this is
-    /// called, the contact counts as recent.
-    pub fn hear(&self, contact: impl Fn() -> Contact + Send + Sync + 'static) {
-        self.contact.get_or_init(|| Arc::new(contact));
+    /// Connects this node to the servers. Until this is called, its view counts as complete and recent.
+    pub fn connect(&self, source: Arc<dyn TokenSource>) {
+        self.source.get_or_init(|| source);
     }
 
-    /// The access control settings.
+    /// The access control settings in effect. At a sidecar, they can change.
     #[must_use]
-    pub fn settings(&self) -> &Settings {
-        &self.settings
+    pub fn settings(&self) -> Guard<Arc<Settings>> {
+        self.settings.load()
+    }
+
+    /// The settings of the servers, if this sidecar knows them.
+    #[must_use]
+    pub fn server_settings(&self) -> Option<Arc<ServerSettings>> {
+        self.of_servers.load_full()
+    }
+
+    /// Applies the settings of this sidecar's servers where they are stricter. If they are new, returns the names of those
+    /// that differ from its own.
+    pub fn follow(&self, servers: ServerSettings) -> Vec<&'static str> {
+        if self.of_servers.load().as_deref() == Some(&servers) {
+            return Vec::new();
+        }
+        let differences = self.configured.differences(&servers);
+        self.settings.store(Arc::new(self.configured.restricted_by(&servers)));
+        self.of_servers.store(Some(Arc::new(servers)));
+        self.reader.wake(Topic::Access);
+        differences
+    }
+
+    /// Subscribes to everything that can change a caller's permissions, also the enabling of access control.
+    #[must_use]
+    pub fn changes(&self) -> Waiting {
+        self.reader.wait_for(&Topic::Access)
     }
 
     /// The node's own tokens.
@@ -229,7 +215,7 @@ impl Authority {
     /// Whether access control is enabled.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
-        self.settings.enabled
+        self.settings().enabled
     }
 
     /// A caller without any permissions.
@@ -238,34 +224,80 @@ impl Authority {
         self.none.clone()
     }
 
-    /// Resolves a credential to its permissions.
+    /// Resolves a credential to its permissions. Asks the servers or the primary datacenter if necessary.
     ///
     /// # Errors
-    /// [`Denial::NotFound`]: no token has this secret, or the token has expired.
-    pub fn identify(&self, credential: &Credential) -> Result<Arc<AuthenticatedCaller>, Denial> {
-        if !self.settings.enabled {
-            return Ok(self.all.clone());
+    /// [`Denial::NotFound`]: no token has this secret, or the token has expired. [`Denial::Unknown`]: nobody can say.
+    pub async fn identify(&self, credential: &Credential) -> Result<Arc<AuthenticatedCaller>, Denial> {
+        match self.recall(credential) {
+            Some(caller) => Ok(caller),
+            // Boxed, because this is rare and many futures contain this one.
+            None => Box::pin(self.inquire(credential)).await,
+        }
+    }
+
+    /// The permissions of a credential, if this node knows them. `None` does not mean that the token does not exist.
+    #[must_use]
+    pub fn recall(&self, credential: &Credential) -> Option<Arc<AuthenticatedCaller>> {
+        let settings = self.settings();
+        if !settings.enabled {
+            return Some(self.all.clone());
         }
         if self.is_recovery(credential) {
-            return Ok(self.recovery.clone());
+            return Some(self.recovery.clone());
         }
-        if self.is_down() {
-            match self.settings.down_policy {
-                DownPolicy::Allow => return Ok(self.open.clone()),
-                DownPolicy::Deny => return Ok(self.none.clone()),
-                DownPolicy::ExtendCache => {}
-            }
+        match settings.down_policy {
+            DownPolicy::Allow if self.is_down(&settings) => return Some(self.open.clone()),
+            DownPolicy::Deny if self.is_down(&settings) => return Some(self.none.clone()),
+            _ => {}
+        }
+        if self.reader.is_withheld() {
+            return self.remote.recall(credential, &settings);
         }
         let state = self.reader.load();
-        let index = state.index_of(&Topic::Access);
-        let is_current = |kept: &&CachedCaller| kept.index == index && kept.expires.is_none_or(|at| Time::now() < at);
-        {
-            let kept = self.kept.read().unwrap_or_else(PoisonError::into_inner);
-            if let Some(kept) = kept.get(credential.expose()).filter(is_current) {
-                return Ok(kept.known.clone());
-            }
+        let basis = (state.index_of(&Topic::Access), settings.allowed_otherwise);
+        if let Some(caller) = self.kept.get(credential.expose(), basis) {
+            return Some(caller);
         }
-        self.find(&state, index, credential)
+        match own_token(&state, credential, &settings) {
+            Some(token) => {
+                self.remote.forget(credential);
+                self.kept.put(credential.expose(), basis, token, &state, &settings.datacenter)
+            }
+            None => self.remote.recall(credential, &settings).or_else(|| {
+                // The anonymous token has not been created yet. An empty view does not say what it may do beyond the default.
+                let is_known = state.index() > Index(0) || settings.allowed_otherwise || self.source.get().is_none();
+                (credential.is_none() && is_known && !settings.lacks_global_tokens).then(|| anonymous(&settings))
+            }),
+        }
+    }
+
+    /// The permissions of a credential in another datacenter, whose default policy may deny more than this one's. `None` if
+    /// this node does not know them, or the token is local.
+    #[must_use]
+    pub fn recall_in(
+        &self,
+        datacenter: &str,
+        allows: bool,
+        credential: &Credential,
+    ) -> Option<Arc<AuthenticatedCaller>> {
+        let caller = self.recall(credential)?;
+        let Some(accessor) = caller.accessor else { return Some(caller) };
+        let (state, allows) = (self.reader.load(), allows && self.settings().allowed_otherwise);
+        if let Some(rows) = self.remote.rows(credential) {
+            return rows.caller(datacenter, allows).filter(|_| !rows.is_local()).map(Arc::new);
+        }
+        let (key, basis) = (format!("{datacenter} {}", credential.expose()), (state.index_of(&Topic::Access), allows));
+        let token = state.access_token(accessor).filter(|token| !token.is_local)?;
+        self.kept_elsewhere.get(&key, basis).or_else(|| self.kept_elsewhere.put(&key, basis, token, &state, datacenter))
+    }
+
+    /// The permissions of the token with this accessor ID, if the view has it.
+    #[must_use]
+    pub fn rights_of(&self, accessor: Uuid) -> Option<Rights> {
+        let (state, settings) = (self.reader.load(), self.settings());
+        let token = state.access_token(accessor).filter(|token| token.is_valid_at(Time::now()))?;
+        Some(Rights::new(&rules_of(&state, &token.grants, &settings.datacenter), settings.allowed_otherwise))
     }
 
     /// Checks whether a credential allows a command. A server uses its own credential for commands that it issues
@@ -273,11 +305,11 @@ impl Authority {
     ///
     /// # Errors
     /// The missing permission.
-    pub fn authorize(&self, credential: &Credential, command: &Command) -> Result<(), Denial> {
-        if !self.settings.enabled || self.is_server(credential) {
+    pub async fn authorize(&self, credential: &Credential, command: &Command) -> Result<(), Denial> {
+        if !self.is_enabled() || self.is_server(credential) {
             return Ok(());
         }
-        let known = self.identify(credential)?;
+        let known = self.identify(credential).await?;
         super::authorize(&known.rights, &self.reader.load(), command)
     }
 
@@ -285,25 +317,31 @@ impl Authority {
     ///
     /// # Errors
     /// The missing permission.
-    pub fn authorize_node(&self, credential: &Credential, node: &str) -> Result<(), Denial> {
-        self.require(credential, Resource::Node, Level::Write, node)
+    pub async fn authorize_node(&self, credential: &Credential, node: &str) -> Result<(), Denial> {
+        self.require(credential, Resource::Node, Level::Write, node).await
     }
 
     /// Checks whether a credential belongs to a server of this datacenter or has a permission.
     ///
     /// # Errors
     /// The missing permission.
-    pub fn require(&self, credential: &Credential, resource: Resource, level: Level, name: &str) -> Result<(), Denial> {
+    pub async fn require(
+        &self,
+        credential: &Credential,
+        resource: Resource,
+        level: Level,
+        name: &str,
+    ) -> Result<(), Denial> {
         if self.is_server(credential) {
             return Ok(());
         }
-        self.identify(credential)?.rights.require(resource, level, name)
+        self.identify(credential).await?.rights.require(resource, level, name)
     }
 
     /// Whether the credential still has exactly these permissions.
     #[must_use]
     pub fn still_has(&self, credential: &Credential, rights: &Rights) -> bool {
-        self.identify(credential).is_ok_and(|known| known.rights.fingerprint() == rights.fingerprint())
+        self.recall(credential).is_some_and(|known| known.rights.fingerprint() == rights.fingerprint())
     }
 
     fn is_server(&self, credential: &Credential) -> bool {
@@ -329,45 +367,27 @@ impl Authority {
         !own.recovery.is_none() && bool::from(own.recovery.expose().as_bytes().ct_eq(credential.expose().as_bytes()))
     }
 
-    fn is_down(&self) -> bool {
-        self.settings
-            .staleness
-            .is_some_and(|staleness| self.contact.get().is_some_and(|contact| contact().last > staleness))
+    fn is_down(&self, settings: &Settings) -> bool {
+        settings.is_sidecar && self.source.get().is_some_and(|source| source.contact().last > settings.policy_ttl)
     }
+}
 
-    fn find(&self, state: &State, index: Index, credential: &Credential) -> Result<Arc<AuthenticatedCaller>, Denial> {
-        let token = match credential.is_none() {
-            true => state.access_token(ANONYMOUS),
-            false => state.access_token_by_secret(SecretDigest::of(credential.expose())),
-        };
-        let token = token.filter(|token| token.is_valid_at(Time::now()));
-        let known = match token {
-            Some(token) => AuthenticatedCaller { accessor: Some(token.accessor), rights: self.rights(state, token) },
-            // The anonymous token has not been created yet.
-            None if credential.is_none() => {
-                let rights = Rights::new([], self.settings.allowed_otherwise);
-                return Ok(Arc::new(AuthenticatedCaller { accessor: Some(ANONYMOUS), rights: Arc::new(rights) }));
-            }
-            None => return Err(Denial::NotFound),
-        };
-        let known = Arc::new(known);
-        let mut kept = self.kept.write().unwrap_or_else(PoisonError::into_inner);
-        if kept.len() >= MAX_KEPT {
-            kept.clear();
-        }
-        let expires = token.and_then(|token| token.expires);
-        kept.insert(credential.expose().into(), CachedCaller { index, expires, known: known.clone() });
-        Ok(known)
-    }
+/// The token of a credential, if this datacenter's copy of it counts.
+fn own_token<'a>(state: &'a State, credential: &Credential, settings: &Settings) -> Option<&'a Arc<AccessToken>> {
+    token_of(state, credential).filter(|token| token.is_local || !settings.lacks_global_tokens)
+}
 
-    /// The permissions of a token. If another token has equal ones, the same object is returned.
-    fn rights(&self, state: &State, token: &AccessToken) -> Arc<Rights> {
-        let rules = rules_of(state, &token.grants, &self.settings.datacenter);
-        let rights = Rights::new(&rules, self.settings.allowed_otherwise);
-        let kept = self.kept.read().unwrap_or_else(PoisonError::into_inner);
-        let same = kept.values().map(|kept| &kept.known.rights).find(|kept| kept.fingerprint() == rights.fingerprint());
-        same.cloned().unwrap_or_else(|| Arc::new(rights))
+fn token_of<'a>(state: &'a State, credential: &Credential) -> Option<&'a Arc<AccessToken>> {
+    match credential.is_none() {
+        true => state.access_token(ANONYMOUS),
+        false => state.access_token_by_secret(SecretDigest::of(credential.expose())),
     }
+}
+
+/// A caller without a token, to whom only the default policy applies.
+fn anonymous(settings: &Settings) -> Arc<AuthenticatedCaller> {
+    let rights = Arc::new(Rights::new([], settings.allowed_otherwise));
+    Arc::new(AuthenticatedCaller { accessor: Some(ANONYMOUS), rights })
 }
 
 /// The rules of all grants that apply in this datacenter.

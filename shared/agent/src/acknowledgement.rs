@@ -25,6 +25,7 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     Agent, AgentError, Inner,
+    host_file::{self, HostFile},
     journal::{Entry, Journal, JournaledGroup},
     local_table::CommitOutcome,
 };
@@ -101,11 +102,19 @@ impl Question for Sync {
 
 impl Agent {
     /// Opens the journal in `data_dir` and restores the changes that an earlier process
-    /// acknowledged. Call it before [`Agent::start`]; without it there is no journal.
+    /// acknowledged. Call it before [`Agent::start`]; without it there is no journal. `was_used` is the result of
+    /// [`was_used`](crate::was_used).
     ///
     /// # Errors
     /// The file exists and cannot be read.
-    pub fn open_journal(&self, data_dir: PathBuf, tasks: &Tasks) -> std::io::Result<()> {
+    pub fn open_journal(&self, data_dir: PathBuf, was_used: bool, tasks: &Tasks) -> std::io::Result<()> {
+        match HostFile::open(&data_dir, was_used) {
+            Ok((file, content)) => {
+                self.inner.local().prover.set_key(&content.key, content.leniency);
+                self.inner.host_file.get_or_init(|| (file, content.registered));
+            }
+            Err(error) => host_file::report(&data_dir, &error),
+        }
         let (journal, wanted) = Journal::open(data_dir)?;
         let groups = Mutex::new(journal.groups());
         let shared = Arc::new(Shared { journal: Mutex::new(journal), groups });

@@ -9,8 +9,8 @@
 //! After a restart, the agent reads the configuration files again and restores HTTP registrations
 //! from the registry (or, until the servers respond, from the last state that this node received).
 //! Only changes that the servers may not have are stored on disk (`acknowledgement`, `journal`). While the
-//! registry cannot be written, this node's view includes the pending changes. Commands from the
-//! registry are run only if commands from HTTP requests are allowed (`enable_script_checks`).
+//! registry cannot be written, this node's view includes the pending changes. A check from the
+//! registry runs only with a `proof` that it was registered here.
 
 mod acknowledgement;
 pub mod check;
@@ -18,10 +18,12 @@ mod clock;
 pub mod definition;
 mod difference;
 pub mod events;
+mod host_file;
 mod journal;
 mod local_table;
 mod maintenance;
 pub mod mesh;
+mod proof;
 pub mod sidecar;
 mod sync;
 #[cfg(test)]
@@ -47,16 +49,19 @@ use lictor_net::outbound::Outbound;
 use smol_str::SmolStr;
 use tokio::{
     sync::{Notify, Semaphore, oneshot, watch},
-    time::Instant,
+    time::{Instant, timeout_at},
 };
 
 pub use self::check::ScriptChecks;
+pub use self::host_file::was_used;
 pub use self::local_table::{LOCAL_ROWS_MAX, OUTPUT_MAX};
 pub use self::maintenance::is_maintenance;
 use self::{
     acknowledgement::Durable,
     definition::{CheckRegistration, ServiceDefinition},
+    host_file::{HostFile, Registered},
     local_table::{CommitOutcome, Local},
+    proof::Prover,
 };
 
 /// Maximum number of services with changes that could not yet be sent to the servers. More are rejected.
@@ -65,6 +70,9 @@ pub const UNSENT_GROUPS_MAX: usize = 1024;
 const RUNS_AT_ONCE: usize = 1024;
 /// Maximum number of concurrent checks that start a process.
 const PROCESSES_AT_ONCE: usize = 64;
+
+/// How long after its start the agent lets callers wait for the registrations of an earlier process.
+const LOAD_LIMIT: Duration = Duration::from_secs(3);
 
 /// What to do with a registration while the servers cannot be reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -143,6 +151,9 @@ pub enum AgentError {
     /// The servers did not commit the change in time, and there is no data directory.
     #[error("The servers have not confirmed this change within {0:?}: it is lost if this agent stops before they do")]
     NotCommitted(Duration),
+    /// The agent has restarted, and does not know all of its registrations.
+    #[error("This agent has not loaded its registrations from the servers yet: try again when there is a leader")]
+    NotLoaded,
 }
 
 impl AgentError {
@@ -177,6 +188,9 @@ struct Inner {
     adopted: watch::Sender<bool>,
     /// `None`: there is no data directory.
     durable: OnceLock<Durable>,
+    /// With what it said at the start.
+    host_file: OnceLock<(HostFile, Registered)>,
+    started: Instant,
     tasks: OnceLock<Tasks>,
     script_checks: ScriptChecks,
     turns: Semaphore,
@@ -207,8 +221,13 @@ impl Agent {
         outbound: Outbound,
     ) -> Self {
         let node = completed(settings.node);
-        let mut local =
-            Local::new(node.clone(), settings.is_server, settings.check_update_interval, settings.script_checks);
+        let mut local = Local::new(
+            node.clone(),
+            settings.is_server,
+            settings.check_update_interval,
+            settings.script_checks,
+            Prover::new(authority.clone()),
+        );
         local.sidecar_ports = settings.sidecar_ports;
         Self {
             inner: Arc::new(Inner {
@@ -225,6 +244,8 @@ impl Agent {
                 deadlines: Notify::new(),
                 adopted: watch::Sender::new(false),
                 durable: OnceLock::new(),
+                host_file: OnceLock::new(),
+                started: Instant::now(),
                 tasks: OnceLock::new(),
                 script_checks: settings.script_checks,
                 turns: Semaphore::new(RUNS_AT_ONCE),
@@ -248,6 +269,21 @@ impl Agent {
     pub async fn adopted(&self) {
         // Cannot fail: the sender lives as long as the agent.
         let _ = self.inner.adopted.subscribe().wait_for(|adopted| *adopted).await;
+    }
+
+    /// Returns when the agent knows all of its services and checks. Only then does a missing one not exist.
+    ///
+    /// # Errors
+    /// [`AgentError::NotLoaded`].
+    pub async fn loaded(&self) -> Result<(), AgentError> {
+        let inner = &self.inner;
+        if inner.tasks.get().is_none() || timeout_at(inner.started + LOAD_LIMIT, self.adopted()).await.is_ok() {
+            return Ok(());
+        }
+        match inner.host_file.get() {
+            Some((_, Registered::Until(index))) if inner.reader.base().index() >= *index => Ok(()),
+            _ => Err(AgentError::NotLoaded),
+        }
     }
 
     /// This node's row, with the default tagged addresses and meta.
@@ -310,7 +346,7 @@ impl Agent {
         self.refuse_unsent()?;
         let now = Instant::now();
         let fates = self.change(|local| {
-            local.put_service(&definition, Origin::Agent, replace_existing_checks, now)?;
+            local.put_service(&definition, Origin::Agent, replace_existing_checks, by, now)?;
             let groups = definition.with_sidecar().map(|service| (service.service.id.key(), service.token.or(by)));
             let fates = groups.map(|(group, by)| {
                 local.set_token(&group, by);
@@ -344,7 +380,7 @@ impl Agent {
         let now = Instant::now();
         let (group, by) = (registration.service_id.key(), registration.token.or(by));
         let fate = self.change(|local| {
-            local.put_check(&registration, Origin::Agent, now)?;
+            local.put_check(&registration, &by, now)?;
             local.offer_token(&group, by);
             Ok(local.fate_of(&group))
         })?;

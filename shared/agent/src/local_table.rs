@@ -31,6 +31,7 @@ use super::{
     AgentError,
     check::{self, CheckKind, ScriptChecks},
     definition::{CheckRegistration, ServiceDefinition},
+    proof::{self, Prover},
     sidecar::SIDECAR_PORTS,
 };
 
@@ -81,6 +82,7 @@ pub(super) struct Local {
     last_run: u64,
     output_delay: Duration,
     script_checks: ScriptChecks,
+    pub(super) prover: Prover,
     pub(super) sidecar_ports: RangeInclusive<u16>,
 }
 
@@ -92,6 +94,8 @@ pub(super) struct LocalCheck {
     /// The number of the current run. Results of earlier runs are dropped.
     pub(super) run: u64,
     pub(super) runner: Option<DropGuard>,
+    /// The credential that has registered it. `None` if that was with an earlier process.
+    pub(super) registrant: Option<Credential>,
     /// Whether the status was given at registration or found by a run, rather than assumed.
     pub(super) known: bool,
     /// When to write a change of the output alone.
@@ -131,7 +135,13 @@ pub(super) fn group_of(check: &Check) -> Key {
 }
 
 impl Local {
-    pub(super) fn new(node: Node, is_server: bool, output_delay: Duration, script_checks: ScriptChecks) -> Self {
+    pub(super) fn new(
+        node: Node,
+        is_server: bool,
+        output_delay: Duration,
+        script_checks: ScriptChecks,
+        prover: Prover,
+    ) -> Self {
         Self {
             node,
             is_server,
@@ -153,6 +163,7 @@ impl Local {
             last_run: 0,
             output_delay,
             script_checks,
+            prover,
             sidecar_ports: SIDECAR_PORTS,
         }
     }
@@ -216,6 +227,7 @@ impl Local {
         definition: &ServiceDefinition,
         origin: Origin,
         replace_checks: bool,
+        by: &Credential,
         now: Instant,
     ) -> Result<(), AgentError> {
         let services = self.with_sidecars(std::slice::from_ref(definition))?;
@@ -223,11 +235,18 @@ impl Local {
         let checks = services.iter().flat_map(|service| &service.checks);
         let new_checks = checks.filter(|check| !self.checks.contains_key(&check.id.key())).count();
         self.refuse_too_many(new, new_checks)?;
-        services.iter().for_each(|service| self.insert_service(service, origin, replace_checks, now));
+        services.iter().for_each(|service| self.insert_service(service, origin, replace_checks, by, now));
         Ok(())
     }
 
-    fn insert_service(&mut self, definition: &ServiceDefinition, origin: Origin, replace_checks: bool, now: Instant) {
+    fn insert_service(
+        &mut self,
+        definition: &ServiceDefinition,
+        origin: Origin,
+        replace_checks: bool,
+        by: &Credential,
+        now: Instant,
+    ) {
         let key = definition.service.id.key();
         let service = Service { node: self.node.name.clone(), origin, ..definition.service.clone() };
         if origin == Origin::File {
@@ -246,16 +265,16 @@ impl Local {
             self.remove_checks_of(&key, |id| !kept.contains(id));
         }
         for check in &definition.checks {
-            self.insert_check(check, origin, true, now);
+            self.insert_check(check, origin, &definition.token.or(by), true, now);
         }
         self.rename_checks_of(&key);
     }
 
-    /// Adds or replaces a check.
+    /// Adds or replaces a check that a client registers.
     pub(super) fn put_check(
         &mut self,
         registration: &CheckRegistration,
-        origin: Origin,
+        by: &Credential,
         now: Instant,
     ) -> Result<(), AgentError> {
         let about = &registration.service_id;
@@ -263,7 +282,7 @@ impl Local {
             return Err(AgentError::UnknownService(about.clone()));
         }
         self.refuse_too_many(0, usize::from(!self.checks.contains_key(&registration.id.key())))?;
-        self.insert_check(registration, origin, registration.status.is_none(), now);
+        self.insert_check(registration, Origin::Agent, by, registration.status.is_none(), now);
         Ok(())
     }
 
@@ -272,8 +291,19 @@ impl Local {
         if fits { Ok(()) } else { Err(AgentError::TooMany(LOCAL_ROWS_MAX)) }
     }
 
-    fn insert_check(&mut self, registration: &CheckRegistration, origin: Origin, keep_state: bool, now: Instant) {
-        let mut row = self.row(registration, origin);
+    fn insert_check(
+        &mut self,
+        registration: &CheckRegistration,
+        origin: Origin,
+        by: &Credential,
+        keep_state: bool,
+        now: Instant,
+    ) {
+        let (mut row, by) = (self.row(registration, origin), registration.token.or(by));
+        if let Some(definition) = row.runs.as_mut().filter(|_| origin == Origin::Agent) {
+            self.prover.attribute(definition, &by);
+            self.prover.sign(&mut row);
+        }
         let key = row.id.key();
         self.provisional.remove(&(Key::default(), key.clone()));
         self.mark(group_of(&row));
@@ -289,8 +319,8 @@ impl Local {
                 row.output = old.row.output.clone();
                 known = old.known;
             }
-            if old.row.runs == row.runs && old.kind.is_some() {
-                old.row = Arc::new(row);
+            if proof::runs_the_same(&old.row, &row) && old.kind.is_some() {
+                (old.row, old.registrant) = (Arc::new(row), Some(by));
                 old.known = known;
                 // A new registration gives the service time to recover.
                 old.critical_since = None;
@@ -298,7 +328,7 @@ impl Local {
             }
         }
         let kind = check::runnable_kind(&registration.definition, origin, self.script_checks).ok();
-        self.start(row, kind, known, now);
+        self.start(row, kind, known, now).registrant = Some(by);
     }
 
     fn row(&self, registration: &CheckRegistration, origin: Origin) -> Check {
@@ -325,7 +355,13 @@ impl Local {
         }
     }
 
-    fn start(&mut self, row: Check, kind: Option<&'static dyn CheckKind>, known: bool, now: Instant) {
+    fn start(
+        &mut self,
+        row: Check,
+        kind: Option<&'static dyn CheckKind>,
+        known: bool,
+        now: Instant,
+    ) -> &mut LocalCheck {
         self.last_run += 1;
         let key = row.id.key();
         let is_reported = kind.is_some_and(CheckKind::is_reported);
@@ -335,6 +371,7 @@ impl Local {
             kind,
             run: self.last_run,
             runner: None,
+            registrant: None,
             known,
             output_due: None,
             critical_since: None,
@@ -347,7 +384,15 @@ impl Local {
             self.to_start.insert(key.clone());
         }
         self.bound.insert((group_of(&check.row), key.clone()));
-        self.checks.insert(key, check);
+        self.checks.entry(key).insert_entry(check).into_mut()
+    }
+
+    /// Signs the checks again, after the agent's token has changed.
+    pub(super) fn renew_proofs(&mut self) {
+        let signed = self.checks.values_mut().filter(|check| check.kind.is_some() && check.row.origin == Origin::Agent);
+        let changed =
+            signed.filter_map(|check| self.prover.sign(Arc::make_mut(&mut check.row)).then(|| group_of(&check.row)));
+        self.dirty.extend(changed);
     }
 
     /// Adds a check that has its final status and is not run.
@@ -459,10 +504,10 @@ impl Local {
         let gone: Vec<Key> = gone.map(|(id, _)| id.clone()).collect();
         gone.iter().for_each(|check| _ = self.remove_check_entry(check));
         for definition in services {
-            self.insert_service(definition, Origin::File, false, now);
+            self.insert_service(definition, Origin::File, false, &Credential::none(), now);
         }
         for registration in checks {
-            self.insert_check(registration, Origin::File, true, now);
+            self.insert_check(registration, Origin::File, &Credential::none(), true, now);
         }
         Ok(())
     }

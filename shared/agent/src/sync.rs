@@ -39,7 +39,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Agent, local_table::Local};
+use super::{Agent, host_file::Registered, local_table::Local, proof::Leniency};
 
 /// Maximum number of concurrent writes.
 const WRITES_IN_FLIGHT: usize = 64;
@@ -61,6 +61,9 @@ const LATE_WRITE_LIMIT: Duration = Duration::from_secs(15);
 /// Maximum delay of a group that the registry rejects.
 const REFUSED_WAIT_MAX: Duration = Duration::from_secs(30);
 
+/// How long after the last new or removed registration the host's file records them as complete.
+const SETTLE_DELAY: Duration = Duration::from_millis(500);
+
 /// Runs until the agent stops.
 pub(super) async fn run(agent: Agent, stopping: CancellationToken) -> Result<(), String> {
     let mut sync = Sync::new(agent);
@@ -68,6 +71,7 @@ pub(super) async fn run(agent: Agent, stopping: CancellationToken) -> Result<(),
         () = stopping.cancelled() => {}
         () = sync.keep() => {}
     }
+    sync.settle().await;
     Ok(())
 }
 
@@ -81,6 +85,8 @@ struct Sync {
     unanswered: BTreeMap<Key, Instant>,
     /// Groups that must not be written yet: they were rejected, or written a moment ago.
     held: BTreeMap<Key, RetryDelay>,
+    /// The groups whose last write was rejected.
+    rejected: BTreeSet<Key>,
     /// Set while the servers cannot be reached: nothing is written until then.
     outage: Option<RetryDelay>,
     /// The index of this agent's last write. An older view does not include it.
@@ -98,6 +104,10 @@ struct Sync {
     next_show: Instant,
     /// Whether the pending commands may have changed.
     show_due: bool,
+    /// When to record in the host's file that the registry has all registrations, if that is necessary.
+    settle_at: Option<Instant>,
+    /// The agent's token at the last pass.
+    token: Credential,
 }
 
 /// A delay and the number of consecutive failures; 0: nothing failed.
@@ -131,6 +141,7 @@ impl Sync {
             writes: JoinSet::new(),
             unanswered: BTreeMap::new(),
             held: BTreeMap::new(),
+            rejected: BTreeSet::new(),
             outage: None,
             floor: Index(0),
             seen: Index(0),
@@ -140,6 +151,8 @@ impl Sync {
             shown: BTreeMap::new(),
             next_show: Instant::now(),
             show_due: true,
+            settle_at: None,
+            token: Credential::none(),
         }
     }
 
@@ -152,12 +165,16 @@ impl Sync {
         loop {
             let view_changed = own_node.next();
             self.pass();
+            if self.settle_at.is_some_and(|at| at <= Instant::now()) {
+                self.settle().await;
+            }
             let behind = self.seen < self.floor;
+            let wake_at = self.settle_at.into_iter().fold(self.wake_at(behind), Instant::min);
             tokio::select! {
                 () = inner.changed.notified() => {}
                 () = view_changed => self.next_pass = self.next_pass.min(Instant::now() + PASS_DELAY),
                 () = inner.reader.reach(self.floor), if behind => {}
-                () = tokio::time::sleep_until(self.wake_at(behind)) => {}
+                () = tokio::time::sleep_until(wake_at) => {}
                 () = &mut registry, if !self.adopted => self.adopt(),
                 Some(done) = self.writes.join_next() => self.finish(done),
             }
@@ -178,7 +195,20 @@ impl Sync {
         self.agent.change(|local| local.adopt(&inner.reader.base(), Instant::now()));
         self.adopted = true;
         inner.adopted.send_replace(true);
-        self.next_pass = Instant::now();
+        (self.next_pass, self.settle_at) = (Instant::now(), Some(Instant::now() + SETTLE_DELAY));
+    }
+
+    /// Records that the registry has all registrations with their proofs, unless writes are under way.
+    async fn settle(&mut self) {
+        let (inner, was_due) = (&self.agent.inner, self.settle_at.take().is_some());
+        let Some((file, _)) = inner.host_file.get().filter(|_| was_due) else { return };
+        let base = inner.reader.base();
+        if !self.flying.is_empty() || self.outage.is_some() || base.index() < self.floor {
+            self.settle_at = Some(Instant::now() + SETTLE_DELAY);
+            return;
+        }
+        let registered = Registered::Until(base.index_of(&Topic::Node(inner.node.name.key())).min(base.index()));
+        file.update(|content| (content.leniency, content.registered) = (Leniency::Strict, registered)).await;
     }
 
     /// Starts writing the groups that differ and may be written now. Shows the others in this node's view.
@@ -194,6 +224,10 @@ impl Sync {
         self.seen = base.index();
         self.look_for_leader(now);
         let mut local = inner.local();
+        let token = local.prover.token();
+        if std::mem::replace(&mut self.token, token) != self.token {
+            local.renew_proofs();
+        }
         for group in local.take_dirty() {
             // A local change need not wait because its group was just written.
             if self.held.get(&group).is_some_and(|hold| hold.failures == 0) {
@@ -209,6 +243,7 @@ impl Sync {
             self.write_what_differs(&mut local, &base, now);
         }
         self.show_unsent(&local, &base, now);
+        UNSENT_GROUPS.set(self.count_unsent(&base));
     }
 
     /// Ends the delay when a leader is known again.
@@ -247,6 +282,9 @@ impl Sync {
                     self.flying.insert(group.clone(), false);
                     let by = self.credentials(&group, local, &commands);
                     let news = news(&commands, base);
+                    if !news.is_empty() {
+                        self.settle_at = Some(now + SETTLE_DELAY);
+                    }
                     self.writes.spawn(write(self.agent.clone(), group, commands, by, news));
                 } else if let Some(until) = self.unanswered.get(&group).copied().filter(|until| *until > now) {
                     self.held.insert(group.clone(), RetryDelay { failures: 0, until });
@@ -260,7 +298,8 @@ impl Sync {
         }
     }
 
-    fn committed(&self, local: &mut Local, group: &Key) {
+    fn committed(&mut self, local: &mut Local, group: &Key) {
+        self.rejected.remove(group);
         local.committed(group);
         self.agent.forget_journaled(group);
     }
@@ -287,9 +326,8 @@ impl Sync {
         };
         all.retain(|credential| !credential.is_none());
         all.dedup();
-        if all.is_empty() {
-            all.push(Credential::none());
-        }
+        // A client without a token has registered as the anonymous one.
+        all.push(Credential::none());
         all
     }
 
@@ -298,12 +336,20 @@ impl Sync {
         self.outage.is_some() || !self.led
     }
 
+    /// The number of groups that wait for the servers, or that they have rejected.
+    fn count_unsent(&self, base: &State) -> usize {
+        let inner = &self.agent.inner;
+        if base.index() == Index(0) || inner.reader.is_withheld() {
+            return self.pending.len();
+        }
+        inner.unsent.load(Ordering::Relaxed) + self.rejected.len()
+    }
+
     /// Updates the pending commands in this node's view: adds those that the servers do not have, removes the others.
     fn show_unsent(&mut self, local: &Local, base: &State, now: Instant) {
         let cut_off = self.is_cut_off();
         if !cut_off && self.shown.is_empty() {
             self.agent.inner.unsent.store(0, Ordering::Relaxed);
-            UNSENT_GROUPS.set(0);
             return;
         }
         // Without any state from the servers, the view stays empty.
@@ -319,7 +365,6 @@ impl Sync {
         let unsent: BTreeMap<Key, Vec<Command>> =
             unsent.filter(|(_, commands)| !commands.is_empty()).collect_by_insertion();
         self.agent.inner.unsent.store(unsent.len(), Ordering::Relaxed);
-        UNSENT_GROUPS.set(unsent.len());
         if unsent != self.shown {
             self.agent.inner.reader.show(unsent.values().flatten().cloned().collect(), Time::now());
             self.shown = unsent;
@@ -339,6 +384,7 @@ impl Sync {
             Ok(index) => {
                 self.floor = self.floor.max(index);
                 self.unanswered.remove(&group);
+                self.rejected.remove(&group);
                 if self.outage.take().is_some() {
                     tracing::info!("registry accepts writes again");
                 }
@@ -372,6 +418,7 @@ impl Sync {
         }
         self.agent.inner.local().refused(&group);
         self.held.insert(group.clone(), hold);
+        self.rejected.insert(group.clone());
         self.pending.insert(group);
     }
 
@@ -480,24 +527,42 @@ async fn write(
     by: Vec<Credential>,
     news: Vec<CommittedChange>,
 ) -> (Key, Result<Index, WriteError>) {
+    let announce = async {
+        if let Some((file, _)) = agent.inner.host_file.get().filter(|_| !news.is_empty()) {
+            file.update(|content| content.registered = Registered::Changing).await;
+        }
+    };
+    let ((), written) = tokio::join!(announce, write_all(&agent, commands, &by));
+    if written.is_ok() {
+        news.into_iter().for_each(CommittedChange::log);
+    }
+    (group, written)
+}
+
+/// Writes each command with the first credential that may. Returns the index of the last one.
+async fn write_all(agent: &Agent, commands: Vec<Command>, by: &[Credential]) -> Result<Index, WriteError> {
     let mut last = Index(0);
     for command in commands {
         let mut written = Err(BackendError::NoServers);
-        for credential in &by {
-            written = agent.inner.backend.write(command.clone(), credential).await;
-            if !matches!(written, Err(BackendError::Denied(_))) {
+        for credential in by {
+            let result = agent.inner.backend.write(command.clone(), credential).await;
+            let is_denied = matches!(result, Err(BackendError::Denied(_)));
+            // The first token's denial says most.
+            if !is_denied || !matches!(written, Err(BackendError::Denied(_))) {
+                written = result;
+            }
+            if !is_denied {
                 break;
             }
         }
         match written {
-            Err(BackendError::Denied(denial)) => return (group, Err(WriteError::Denied(denial))),
+            Err(BackendError::Denied(denial)) => return Err(WriteError::Denied(denial)),
             Ok(Written { outcome: Outcome::Refused(refusal), .. }) => {
-                return (group, Err(WriteError::Refused(refusal)));
+                return Err(WriteError::Refused(refusal));
             }
             Ok(Written { index, .. }) => last = last.max(index),
-            Err(error) => return (group, Err(WriteError::Unreachable(error))),
+            Err(error) => return Err(WriteError::Unreachable(error)),
         }
     }
-    news.into_iter().for_each(CommittedChange::log);
-    (group, Ok(last))
+    Ok(last)
 }

@@ -18,7 +18,7 @@ mod tests;
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use lictor_acl::Credential;
+use lictor_acl::{Credential, Denial};
 use lictor_base::tasks::Tasks;
 use lictor_catalog::{
     model::Index,
@@ -84,6 +84,15 @@ pub enum AskError {
     /// The request was rejected; another server would reject it too.
     #[error("{0}")]
     Rejected(String),
+}
+
+impl From<Denial> for AskError {
+    fn from(denial: Denial) -> Self {
+        match denial {
+            Denial::Unknown(_) => Self::Rejected(denial.to_string()),
+            Denial::NotFound | Denial::Missing { .. } => Self::Denied(denial.to_string()),
+        }
+    }
 }
 
 /// The servers, and how to send a request to each of them.
@@ -184,7 +193,7 @@ impl<S: Servers> Backend for Forward<S> {
             Response::Restored(restored) => (restored.index, RESTORE_REACH_LIMIT),
             _ => return Ok(response),
         };
-        if timeout(limit, self.reader.reach(index)).await.is_err() {
+        if !self.reader.is_withheld() && timeout(limit, self.reader.reach(index)).await.is_err() {
             debug!(index = index.0, "change committed, but not yet visible in this node's view");
         }
         Ok(response)

@@ -51,7 +51,10 @@ pub enum BackendError {
 
 impl From<Denial> for BackendError {
     fn from(denial: Denial) -> Self {
-        Self::Denied(denial.to_string())
+        match denial {
+            Denial::Unknown(_) => Self::Refused(denial.to_string()),
+            Denial::NotFound | Denial::Missing { .. } => Self::Denied(denial.to_string()),
+        }
     }
 }
 

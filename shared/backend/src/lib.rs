@@ -15,6 +15,7 @@ mod messages;
 pub mod prepared;
 mod rate_limited_backend;
 mod request;
+pub mod tokens;
 pub mod write_batches;
 
 pub use self::{

@@ -25,7 +25,7 @@ use std::{
     future::Future,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -80,6 +80,7 @@ struct Shared {
     demand: PendingDemand,
     /// The number of readers that need the whole registry.
     whole_readers: AtomicUsize,
+    is_withheld: AtomicBool,
 }
 
 /// The parts of the shown state.
@@ -146,6 +147,13 @@ impl Writer {
     #[must_use]
     pub fn is_whole_required(&self) -> bool {
         self.shared.whole_readers.load(Relaxed) > 0
+    }
+
+    /// Records whether the servers refuse to send their state to this node. A change wakes all waiting readers.
+    pub fn set_withheld(&mut self, is_withheld: bool) {
+        if self.shared.is_withheld.swap(is_withheld, Relaxed) != is_withheld {
+            self.shared.wake(&Step::Whole);
+        }
     }
 
     /// Publishes the next state and wakes the readers that wait for a topic in `touched`.
@@ -287,6 +295,18 @@ impl Reader {
     #[must_use]
     pub fn load(&self) -> arc_swap::Guard<Arc<State>> {
         self.shared.state.load()
+    }
+
+    /// Whether the servers answer, but refuse to send their state to this node. The view is then empty or outdated, and
+    /// questions go to them.
+    #[must_use]
+    pub fn is_withheld(&self) -> bool {
+        self.shared.is_withheld.load(Relaxed)
+    }
+
+    /// Wakes the subscribers of a topic, because something outside of the view has changed for them.
+    pub fn wake(&self, topic: Topic) {
+        self.shared.wake(&Step::ChangedTopics(&[topic].into_iter().collect()));
     }
 
     /// The current snapshot, for long-term use.

@@ -56,16 +56,21 @@ pub(super) fn acl(said: &Partial, datacenter: &str, node_name: &str, is_server: 
             return Err(ConfigError::setting("acl.down_policy", problem));
         }
     };
+    let primary = said.primary_datacenter.clone().unwrap_or_default().to_lowercase();
+    let is_secondary = !primary.is_empty() && !primary.eq_ignore_ascii_case(datacenter);
+    let replicates_tokens = said.acl_token_replication.unwrap_or(false);
     let secret = |said: &Option<SmolStr>| said.as_deref().map(Credential::new).unwrap_or_default();
     Ok(Acl {
         settings: Settings {
             enabled,
             allowed_otherwise,
             down_policy,
-            staleness: (!is_server).then_some(said.acl_policy_ttl.unwrap_or(STALENESS)),
+            policy_ttl: said.acl_policy_ttl.unwrap_or(STALENESS),
+            is_sidecar: !is_server,
+            lacks_global_tokens: is_server && is_secondary && !replicates_tokens,
             key_list_policy: said.acl_key_list_policy.unwrap_or(false),
             datacenter: datacenter.into(),
-            primary_datacenter: said.primary_datacenter.clone().unwrap_or_default().to_lowercase().into(),
+            primary_datacenter: primary.into(),
             node_name: node_name.into(),
         },
         tokens: OwnTokens {
@@ -78,6 +83,6 @@ pub(super) fn acl(said: &Partial, datacenter: &str, node_name: &str, is_server: 
         },
         initial_management: secret(&said.acl_initial_management),
         keeps_tokens: said.acl_token_persistence.unwrap_or(false),
-        replicates_tokens: said.acl_token_replication.unwrap_or(false),
+        replicates_tokens,
     })
 }

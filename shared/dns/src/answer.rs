@@ -91,11 +91,13 @@ pub(super) struct Order<R> {
     pub asker: Option<IpAddr>,
     /// The caller's permissions; `None`: no restriction.
     pub rights: Option<Arc<Rights>>,
+    /// Whether the servers have the data for this datacenter's names, because this node has no view.
+    pub asks_servers: bool,
 }
 
 impl<R: Rng> Order<R> {
     pub fn new(random: R, first: Option<usize>) -> Self {
-        Self { random, first, most: usize::MAX, asker: None, rights: None }
+        Self { random, first, most: usize::MAX, asker: None, rights: None, asks_servers: false }
     }
 
     pub fn sees(&self, instance: &Instance) -> bool {
@@ -197,6 +199,10 @@ fn find(
     if let Some(missing) = MissingData::of(state, &question.subject, settings) {
         return Answer::without(missing);
     }
+    let asks_servers = order.asks_servers;
+    if asks_servers && let Some(missing) = MissingData::without_view(&question.subject, settings) {
+        return Answer::without(missing);
+    }
     let mut search = Search::new(state, settings, (name, record_type), question.domain, aliases, order);
     match question.subject {
         Subject::Elsewhere => Answer { is_elsewhere: true, ..Answer::not_ours(ResponseCode::Refused) },
@@ -221,6 +227,7 @@ fn find(
         }
         Subject::Connect { datacenter: Some(other), .. } if is_other(&other, settings) => search.no_such_name(),
         // The view is still empty, so it is unknown whether the name exists.
+        Subject::Query { name, .. } if asks_servers => search.far(SmolStr::default(), RemoteSubject::Query(name, None)),
         _ if state.index() == Index(0) => Answer::with(ResponseCode::ServFail),
         Subject::Service { name, tag, is_short, .. } => {
             let found = search.service(&name, tag.as_deref());

@@ -222,7 +222,7 @@ impl Datagrams {
 
     fn answer(&mut self, now: Instant) {
         let Self { socket, responder, ready, verdict, batch, tally, is_limited, .. } = self;
-        let is_too_old = verdict.is_too_old(&responder.freshness, now);
+        let is_too_old = verdict.is_too_old(&responder.freshness, now) || !responder.can_use_view();
         let state = responder.reader.load();
         ready.see(&state, responder.rights());
         for exchange in batch.exchanges() {

@@ -65,6 +65,19 @@ impl MissingData {
         (!is_there).then_some(needed)
     }
 
+    /// The rows for a question about this subject, at a node that has no view.
+    pub(super) fn without_view(subject: &Subject, settings: &Settings) -> Option<Self> {
+        let (subject, datacenter) = match subject {
+            Subject::Service { name, datacenter, .. } => (RemoteSubject::Service(name.clone()), datacenter),
+            Subject::Node { name, datacenter } => (RemoteSubject::Node(name.clone()), datacenter),
+            Subject::Connect { name, datacenter } => (RemoteSubject::Connect(name.clone()), datacenter),
+            Subject::Reverse(Some(network)) => (RemoteSubject::Address(network.single()?), &None),
+            _ => return None,
+        };
+        let is_own = datacenter.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(&settings.datacenter));
+        is_own.then_some(Self::Rows(subject))
+    }
+
     /// Gets the data, and returns a state with it. `None` if no server answers.
     pub(super) async fn get(
         self,

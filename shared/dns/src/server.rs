@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use lictor_acl::{Authority, Credential, Rights};
+use lictor_acl::{Authority, Credential, Denial, Rights};
 use lictor_base::tasks::Tasks;
 use lictor_catalog::{state::State, view::Reader};
 use lictor_net::tls::Tls;
@@ -243,7 +243,7 @@ impl Responder {
     /// Answers a packet that came by a connection from `asker`.
     pub fn answer_packet(&self, packet: &[u8], transport: Transport, asker: IpAddr) -> Outcome {
         let began = Instant::now();
-        let step = if self.freshness.is_too_old() {
+        let step = if self.freshness.is_too_old() || !self.can_use_view() {
             self.without_view(packet, transport)
         } else {
             self.evaluate_query(packet, transport, &self.reader.load())
@@ -256,9 +256,15 @@ impl Responder {
         outcome
     }
 
-    /// Handles a packet when the view is too old: like an empty view.
+    /// Whether the view may answer: the servers send it, and the permissions of DNS clients are known.
+    pub fn can_use_view(&self) -> bool {
+        !self.reader.is_withheld() && (!self.authority.is_enabled() || self.authority.dns_caller().is_some())
+    }
+
+    /// Handles a packet when the view cannot be used: like an empty view. If it is withheld, the servers are asked.
     pub fn without_view(&self, packet: &[u8], transport: Transport) -> Option<Step> {
-        self.evaluate_query(packet, transport, &self.nothing)
+        let mut order = Order { asks_servers: self.reader.is_withheld(), ..Order::new(rand::rng(), None) };
+        evaluate_query(packet, transport, &self.nothing, &self.settings, &mut order)
     }
 
     fn evaluate_query(&self, packet: &[u8], transport: Transport, state: &State) -> Option<Step> {
@@ -273,15 +279,8 @@ impl Responder {
         if !self.authority.is_enabled() {
             return None;
         }
-        match self.authority.identify(&self.credential()) {
-            Ok(known) => (!known.rights.sees_all_instances()).then(|| known.rights.clone()),
-            Err(_) => Some(self.authority.nobody().rights.clone()),
-        }
-    }
-
-    fn credential(&self) -> Credential {
-        let own = self.authority.own();
-        own.dns.or(&own.default)
+        let caller = self.authority.dns_caller().unwrap_or_else(|| self.authority.nobody());
+        (!caller.rights.sees_all_instances()).then(|| caller.rights.clone())
     }
 
     /// Continues after the first step. A later response is counted when it is complete.
@@ -316,7 +315,8 @@ impl Responder {
     fn query_datacenter(&self, question: Box<PendingRemoteQuery>) -> Outcome {
         let Some(far) = &self.far else { return Outcome::Now(question.give_up()) };
         let Some(asking) = far.query_permit() else { return Outcome::Now(question.fail()) };
-        let whom = UpstreamServer::RemoteQuery(asking, question, self.settings.clone(), self.credential());
+        let whom =
+            UpstreamServer::RemoteQuery(asking, question, self.settings.clone(), self.authority.dns_credential());
         Outcome::PendingReply(PendingReply { whom, timer: DNS_SECONDS.time() })
     }
 
@@ -337,8 +337,14 @@ impl Responder {
     ) -> Option<Vec<u8>> {
         for _ in 0..MAX_MISSING {
             let missing = incomplete.missing.clone();
-            let (backend, by) = (self.freshness.backend(), self.credential());
+            let (backend, by) = (self.freshness.backend(), self.authority.dns_credential());
             let Some(state) = missing.get(&self.reader, backend, asking, &self.settings, &by).await else { break };
+            // Without the permissions, every name would seem not to exist.
+            if self.authority.dns_caller().is_none()
+                && matches!(self.authority.identify(&by).await, Err(Denial::Unknown(_)))
+            {
+                break;
+            }
             match self.evaluate_query(&incomplete.packet, transport, &state) {
                 Some(Step::Wait(Wait::MissingData(next))) => incomplete = *next,
                 step => {

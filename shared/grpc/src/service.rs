@@ -93,17 +93,17 @@ impl RegistryService {
     }
 
     /// Admits a caller to a stream.
-    pub(crate) fn admit<T>(&self, request: &Request<T>) -> Result<(Permit, StreamPermits), Status> {
-        let caller = self.inner.caller(request)?;
+    pub(crate) async fn admit(&self, request: &Request<()>) -> Result<(Permit, StreamPermits), Status> {
+        let caller = self.inner.caller(request).await?;
         let stream_permits = self.inner.stream_permits(caller.client)?;
         let permit = Permit { authority: self.inner.authority.clone(), shown: caller.shown, rights: caller.rights };
         Ok((permit, stream_permits))
     }
 
     /// The permissions of a token.
-    pub(crate) fn permit(&self, shown: Credential) -> Result<Permit, Status> {
+    pub(crate) async fn permit(&self, shown: Credential) -> Result<Permit, Status> {
         let authority = self.inner.authority.clone();
-        let rights = authority.identify(&shown).map_err(denied)?.rights.clone();
+        let rights = authority.identify(&shown).await.map_err(denied)?.rights.clone();
         Ok(Permit { authority, shown, rights })
     }
 
@@ -134,6 +134,10 @@ impl RegistryService {
     }
 }
 
+/// Why a node whose view is withheld has no watches.
+const WITHHELD: &str =
+    "this agent has no copy of the registry: give it a token that can write its node (acl.tokens.agent)";
+
 /// The caller's identity, from `x-consul-token` or a bearer token. Without either, the node's default token applies.
 struct Caller {
     /// The caller's IP address.
@@ -143,7 +147,10 @@ struct Caller {
 }
 
 impl Inner {
-    fn caller<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
+    async fn caller<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
+        if self.reader.is_withheld() {
+            return Err(Status::unavailable(WITHHELD));
+        }
         let text = |name| request.metadata().get(name).and_then(|value| value.to_str().ok());
         let bearer = || {
             let (scheme, token) = text(AUTHORIZATION)?.split_once(' ')?;
@@ -151,7 +158,7 @@ impl Inner {
         };
         let shown = Credential::new(text(TOKEN).or_else(bearer).unwrap_or_default());
         let shown = shown.or(&self.authority.own().default);
-        let known = self.authority.identify(&shown).map_err(denied)?;
+        let known = self.authority.identify(&shown).await.map_err(denied)?;
         let client = request.extensions().get::<ConnectInfo>().and_then(|info| info.remote).map(|address| address.ip());
         Ok(Caller { shown, rights: known.rights.clone(), client })
     }
@@ -225,6 +232,7 @@ impl Inner {
 fn denied(denial: Denial) -> Status {
     match denial {
         Denial::NotFound => Status::unauthenticated(denial.to_string()),
+        Denial::Unknown(_) => Status::unavailable(denial.to_string()),
         Denial::Missing { .. } => Status::permission_denied(denial.to_string()),
     }
 }
@@ -240,7 +248,7 @@ impl Registry for RegistryService {
         request: Request<WatchServiceRequest>,
     ) -> Result<Response<Self::WatchServiceStream>, Status> {
         let inner = &self.inner;
-        let caller = inner.caller(&request)?;
+        let caller = inner.caller(&request).await?;
         let asked = request.into_inner();
         inner.refuse_other_datacenter(&asked.datacenter)?;
         let key = name("service", &asked.service)?;
@@ -255,7 +263,7 @@ impl Registry for RegistryService {
         request: Request<WatchServicesRequest>,
     ) -> Result<Response<Self::WatchServicesStream>, Status> {
         let inner = &self.inner;
-        let caller = inner.caller(&request)?;
+        let caller = inner.caller(&request).await?;
         let asked = request.into_inner();
         inner.refuse_other_datacenter(&asked.datacenter)?;
         let question = NamesQuestion { rights: caller.rights.clone() };
@@ -264,7 +272,7 @@ impl Registry for RegistryService {
 
     async fn watch_node(&self, request: Request<WatchNodeRequest>) -> Result<Response<Self::WatchNodeStream>, Status> {
         let inner = &self.inner;
-        let caller = inner.caller(&request)?;
+        let caller = inner.caller(&request).await?;
         let asked = request.into_inner();
         inner.refuse_other_datacenter(&asked.datacenter)?;
         let key = name("node", &asked.node)?;
@@ -275,7 +283,7 @@ impl Registry for RegistryService {
 
     async fn resolve(&self, request: Request<ResolveRequest>) -> Result<Response<ResolveResponse>, Status> {
         let inner = &self.inner;
-        let caller = inner.caller(&request)?;
+        let caller = inner.caller(&request).await?;
         let asked = request.into_inner();
         inner.refuse_other_datacenter(&asked.datacenter)?;
         let key = name("service", &asked.service)?;

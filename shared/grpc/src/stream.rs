@@ -12,15 +12,11 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{Stream, future::OptionFuture};
+use futures_util::Stream;
 use lictor_acl::{Authority, Credential, Rights};
 use lictor_backend::Backend;
 use lictor_base::tasks::Tasks;
-use lictor_catalog::{
-    model::Index,
-    state::{State, Topic},
-    view::{Reader, Waiting},
-};
+use lictor_catalog::{model::Index, state::State, view::Reader};
 use lictor_proto::v1;
 use lictor_telemetry::metrics::APPLICATION_STREAMS;
 use tokio::{
@@ -207,12 +203,12 @@ impl<Q: Question> Watch<Q> {
         let waiting = self.reader.wait_for(&topic);
         // The list of all services needs the whole catalog, even if this node usually copies only a part.
         let _whole = (!topic.can_be_copied()).then(|| self.reader.require_whole());
-        let access = self.permit.authority.is_enabled().then(|| self.reader.wait_for(&Topic::Access));
+        let access = self.permit.authority.changes();
         loop {
             // Register before reading the state, so that no change is missed in between.
             let next = waiting.next();
-            let revoked = access.as_ref().map(Waiting::next);
-            if access.is_some() && !self.permit.still_holds() {
+            let revoked = access.next();
+            if !self.permit.still_holds() {
                 return Err(Ended::Revoked);
             }
             let looked = Instant::now();
@@ -231,7 +227,7 @@ impl<Q: Question> Watch<Q> {
             tokio::select! {
                 () = self.sender.closed() => return Err(Ended::Gone),
                 _ = timeout_at(self.beat, next) => {}
-                Some(()) = OptionFuture::from(revoked) => {}
+                () = revoked => {}
                 // The change that fills the view need not touch the watched topic.
                 () = self.reader.reach(Index(1)), if state.index() == Index(0) => {}
                 _ = self.reader.copy(&topic), if !is_covered && topic.can_be_copied() => {}

@@ -184,7 +184,7 @@ pub(super) async fn replication(context: &Context, request: &Request) -> Result<
     }
     let settings = context.authority.settings();
     let report = context.authority.replication();
-    let row = ReplicationRow::new(settings, &report);
+    let row = ReplicationRow::new(&settings, &report);
     Ok(Answer::json(Rows::wanted(request, None)?.value(&row)))
 }
 

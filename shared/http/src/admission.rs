@@ -50,21 +50,21 @@ pub(super) fn forwarding_datacenter<'a>(context: &Context, guard: Guard, request
 /// Identifies the caller and checks its permission.
 ///
 /// # Errors
-/// 403: the token is unknown or lacks the permission.
-pub(super) fn authorize_request(
+/// 403: the token does not exist or lacks the permission. 500: nobody can say whether it exists.
+pub(super) async fn authorize_request(
     context: &Context,
     guard: Guard,
     request: &Request,
 ) -> Result<Arc<AuthenticatedCaller>, Failure> {
     if guard == Guard::Open {
         // Open endpoints do not report an invalid token.
-        return Ok(context.authority.identify(&request.token).unwrap_or_else(|_| context.authority.nobody()));
+        return Ok(context.authority.recall(&request.token).unwrap_or_else(|| context.authority.nobody()));
     }
     if is_for_other_datacenter(context, request) {
         return Ok(context.authority.nobody());
     }
     let resolving = context.authority.is_enabled().then(|| RESOLVE_TOKEN.time());
-    let known = context.authority.identify(&request.token)?;
+    let known = context.authority.identify(&request.token).await?;
     drop(resolving);
     let rights = &known.rights;
     let own = context.settings.identity.node_name.as_str();

@@ -80,19 +80,21 @@ pub(super) async fn reload(context: &Context, _: &Request) -> Result<Answer, Fai
 
 pub(super) async fn services(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let rows = Rows::wanted(request, Some(&schema::AGENT_SERVICE))?;
+    context.agent.loaded().await?;
     let services = context.agent.services();
     let row = |service: &'_ Service| -> bool { rows.keeps(&AgentServiceRow::new(service, context.datacenter())) };
     let kept = services.iter().filter(|service| row(service));
     let by_id: BTreeMap<&str, _> = kept
         .map(|service| (service.id.as_str(), AgentServiceRow::new(service, context.datacenter())))
         .collect_by_insertion();
-    Ok(Answer::json(rows.value(&by_id)))
+    Ok(rows.mark_filtered(rows.value(&by_id)))
 }
 
 /// Returns a service. With `?hash=`, waits until the hash of its content differs.
 pub(super) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = named(&request.parameter, "Missing service ID")?;
     let (rows, options) = (Rows::wanted(request, None)?, Options::parse(&request.query)?);
+    know_service(context, id).await?;
     // Every change is written to the registry, so a change of the node there is the signal to check again.
     let changes = context.reader.wait_for(&Topic::Node(context.agent.node().name.key()));
     let time_out = tokio::time::sleep(with_jitter(options.wait));
@@ -102,7 +104,7 @@ pub(super) async fn service(context: &Context, request: &Request) -> Result<Answ
         let next = changes.next();
         let service = context.agent.service(id);
         let service = service.ok_or_else(|| Failure::NotFound(format!("unknown service ID: {id}")))?;
-        reauthorize(context, request)?.rights.require(Resource::Service, Level::Read, &service.name)?;
+        reauthorize(context, request).await?.rights.require(Resource::Service, Level::Read, &service.name)?;
         let (row, hash) = AgentServiceRow::new(&service, context.datacenter()).with_hash();
         if !waits || request.query.filled("hash") != Some(hash.as_str()) {
             let header = HeaderValue::from_str(&hash).expect("hexadecimal digits");
@@ -118,6 +120,7 @@ pub(super) async fn service(context: &Context, request: &Request) -> Result<Answ
 
 pub(super) async fn checks(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let rows = Rows::wanted(request, Some(&schema::AGENT_CHECK))?;
+    context.agent.loaded().await?;
     let (checks, services) = (context.agent.checks(), context.agent.services());
     let services: BTreeMap<_, _> = services.iter().map(|service| (service.id.key(), service)).collect_by_insertion();
     let row = |check| {
@@ -127,7 +130,17 @@ pub(super) async fn checks(context: &Context, request: &Request) -> Result<Answe
     };
     let by_id: BTreeMap<&str, _> =
         checks.iter().map(|check| row(check)).filter(|(_, row)| rows.keeps(row)).collect_by_insertion();
-    Ok(Answer::json(rows.value(&by_id)))
+    Ok(rows.mark_filtered(rows.value(&by_id)))
+}
+
+/// Fails if the agent cannot tell yet whether it has a service with this ID.
+pub(super) async fn know_service(context: &Context, id: &str) -> Result<(), Failure> {
+    if id.is_empty() || context.agent.service(id).is_some() { Ok(()) } else { Ok(context.agent.loaded().await?) }
+}
+
+/// The same for a check.
+async fn know_check(context: &Context, id: &str) -> Result<(), Failure> {
+    if context.agent.check(id).is_some() { Ok(()) } else { Ok(context.agent.loaded().await?) }
 }
 
 fn writes_service(request: &Request, name: &str) -> Result<(), Failure> {
@@ -186,6 +199,9 @@ pub(super) async fn register_service(context: &Context, request: &Request) -> Re
 
 pub(super) async fn deregister_service(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = named(&request.parameter, "Missing service ID")?;
+    if context.authority.is_enabled() {
+        know_service(context, id).await?;
+    }
     writes_known_service(context, request, id)?;
     context.agent.deregister_service(&ServiceId::from(id)).await?;
     Ok(Answer::empty())
@@ -193,6 +209,7 @@ pub(super) async fn deregister_service(context: &Context, request: &Request) -> 
 
 pub(super) async fn register_check(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let registration = CheckRegistration::from_json(&parse(&request.body)?)?;
+    know_service(context, &registration.service_id).await?;
     writes_check(context, request, &registration.id)?;
     writes_service_of(context, request, &registration.service_id)?;
     context.agent.register_check(registration, &request.token).await?;
@@ -201,6 +218,9 @@ pub(super) async fn register_check(context: &Context, request: &Request) -> Resu
 
 pub(super) async fn deregister_check(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = named(&request.parameter, "Missing check ID")?;
+    if context.authority.is_enabled() {
+        know_check(context, id).await?;
+    }
     writes_known_check(context, request, id)?;
     context.agent.deregister_check(&CheckId::from(id)).await?;
     Ok(Answer::empty())
@@ -220,6 +240,7 @@ pub(super) async fn fail(context: &Context, request: &Request) -> Result<Answer,
 
 async fn report(context: &Context, request: &Request, status: Status) -> Result<Answer, Failure> {
     let id = named(&request.parameter, "Missing check ID")?;
+    know_check(context, id).await?;
     writes_known_check(context, request, id)?;
     context.agent.report(&CheckId::from(id), status, request.query.get("note").unwrap_or_default()).await?;
     Ok(Answer::empty())
@@ -227,6 +248,7 @@ async fn report(context: &Context, request: &Request, status: Status) -> Result<
 
 pub(super) async fn update(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = named(&request.parameter, "Missing check ID")?;
+    know_check(context, id).await?;
     writes_known_check(context, request, id)?;
     let body = parse(&request.body)?;
     let mut fields = Fields::of(&body, Strictness::Body)?;

@@ -9,6 +9,7 @@ use lictor_catalog::model::{Check, Service, Status};
 
 use super::{
     Context, Failure,
+    agent::know_service,
     answer::Answer,
     catalog::named,
     json::agent::{AgentHealth, AgentHealthRow},
@@ -18,8 +19,12 @@ use super::{
 
 pub(super) async fn by_name(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let name = named(&request.parameter, "Missing service Name")?;
+    let is_named = |service: &Arc<Service>| service.name.key().as_str() == name.to_lowercase();
+    if !context.agent.services().iter().any(is_named) {
+        context.agent.loaded().await?;
+    }
     let mut services = context.agent.services();
-    services.retain(|service| service.name.key().as_str() == name.to_lowercase());
+    services.retain(is_named);
     let local = Local { checks: context.agent.checks(), datacenter: context.datacenter() };
     let worst = services.iter().map(|service| local.health(service)).max();
     answer(request, worst, |rows| rows.value(&services.iter().map(|service| local.row(service)).collect::<Vec<_>>()))
@@ -27,6 +32,7 @@ pub(super) async fn by_name(context: &Context, request: &Request) -> Result<Answ
 
 pub(super) async fn by_id(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = named(&request.parameter, "Missing serviceID")?;
+    know_service(context, id).await?;
     let service = context.agent.service(id);
     // Check the permission even if there is no such service, to avoid revealing that.
     let name = service.as_deref().map_or(id, |service| &service.name);

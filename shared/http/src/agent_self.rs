@@ -29,7 +29,7 @@ pub(super) async fn this(context: &Context, request: &Request) -> Result<Answer,
     let last_event = context.events.recent().last().map_or(0, |event| event.time);
     let answer = AgentSelf {
         settings: &context.settings,
-        access: context.authority.settings(),
+        access: &context.authority.settings(),
         node: context.agent.node(),
         own: &own,
         coordinate: context.members.coordinate(),

@@ -123,7 +123,7 @@ impl Failure {
             | Self::Size(_)
             | Self::Agent(AgentError::Unsupported(_) | AgentError::NoSidecarPort(_)) => StatusCode::BAD_REQUEST,
             Self::Forbidden(_)
-            | Self::Denied(_)
+            | Self::Denied(Denial::NotFound | Denial::Missing { .. })
             | Self::Backend(BackendError::Denied(_))
             | Self::Refused(Refusal::Bootstrapped(_)) => StatusCode::FORBIDDEN,
             Self::NoAccessControl => StatusCode::UNAUTHORIZED,
@@ -141,9 +141,10 @@ impl Failure {
             | Self::TooManyLargeResponses(_)
             | Self::ProfileUnderWay
             | Self::NoIssuer
-            | Self::Agent(AgentError::NoServers | AgentError::TooManyUnsent(_))
+            | Self::Agent(AgentError::NoServers | AgentError::TooManyUnsent(_) | AgentError::NotLoaded)
             | Self::Backend(BackendError::DatacenterUnavailable { .. }) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Rejected(_)
+            | Self::Denied(Denial::Unknown(_))
             | Self::OtherDatacenter(_)
             | Self::Agent(_)
             | Self::Backend(_)

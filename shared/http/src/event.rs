@@ -45,7 +45,7 @@ pub(super) async fn list(context: &Context, request: &Request) -> Result<Answer,
         events.retain(|event| name.is_none_or(|name| event.name == name));
         let index = index_of(&events);
         if !waits || index != options.index.0 {
-            rows.caller = reauthorize(context, request)?;
+            rows.caller = reauthorize(context, request).await?;
             let listed = rows.list(events.iter().map(|event| EventRow::new(event)));
             return Ok(Answer::json(listed).with_header(INDEX, index));
         }

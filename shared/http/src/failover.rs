@@ -136,7 +136,7 @@ async fn ask(context: &Context, request: &Request, datacenter: &str, body: Bytes
 
 /// Executes a query for a server of another datacenter.
 pub(super) async fn answer(context: &Context, body: &[u8], token: &Credential) -> Result<Answer, Failure> {
-    let caller = context.authority.identify(token)?;
+    let caller = context.authority.identify(token).await?;
     let question: Question =
         serde_json::from_slice(body).map_err(|error| Failure::BadRequest(format!("Request decode failed: {error}")))?;
     let mode = if question.stale { Mode::Stale(None) } else { Mode::Leader };

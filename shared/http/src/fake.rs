@@ -11,7 +11,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use lictor_acl::{Authority, Credential};
 use lictor_backend::{
     Archive, Backend, BackendError, ByteStream, Fetch, Fetched, Request, Response, Restored, ServerReport,
@@ -141,7 +141,7 @@ impl Fake {
         if !self.contact().known_leader {
             return Err(BackendError::NoLeader);
         }
-        self.authority().authorize(by, command)?;
+        self.authority().authorize(by, command).now_or_never().expect("it has no source of tokens")?;
         Ok(self.apply(command))
     }
 
@@ -206,7 +206,10 @@ impl Fake {
     }
 
     fn renew(&self, session: Uuid, by: &Credential) -> Result<bool, BackendError> {
-        self.authority().authorize(by, &Command::Session(SessionCommand::Destroy(session)))?;
+        self.authority()
+            .authorize(by, &Command::Session(SessionCommand::Destroy(session)))
+            .now_or_never()
+            .expect("it has no source of tokens")?;
         if !self.contact().known_leader {
             return Err(BackendError::NoLeader);
         }

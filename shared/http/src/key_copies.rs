@@ -7,7 +7,8 @@
 //! reached, it keeps answering, and the response states the time since the last contact. After a write through
 //! this node, the affected copies are read from the leader again, so that they never return an older value.
 //!
-//! Callers with different permissions have different copies. Unused copies are dropped.
+//! Callers with different permissions have different copies. A copy is updated with the token of one of its callers, and ends
+//! when that has other permissions (`copy_terms`). Unused copies are dropped.
 
 use std::{
     collections::HashMap,
@@ -19,6 +20,7 @@ use std::{
 };
 
 use http::Method;
+use lictor_acl::{AuthenticatedCaller, Authority};
 use lictor_backend::{Backend, BackendError, Fetch, Fetched};
 use lictor_base::{query::encode, tasks::Tasks};
 use lictor_catalog::{model::Index, view::Reader};
@@ -30,6 +32,7 @@ use tokio::{
 use super::{
     Context, Failure,
     answer::Answer,
+    copy_terms::{self, CopyTerms},
     params::{JITTER_PART, Mode, Options},
     read::{INDEX, again},
     remote,
@@ -99,12 +102,12 @@ impl KeyCopies {
         if !matches!(options.mode, Mode::Stale(_) | Mode::Cached) || options.index > Index(0) {
             return remote::fetch(context, request).await;
         }
-        let (copies, rights) = (&context.key_copies, &request.caller.rights);
-        let question = question_key(request, rights);
+        let (copies, caller) = (&context.key_copies, &request.caller);
+        let question = question_key(request, caller);
         let copy = copies.of(&question, request);
         if let Some(copy) = &copy {
             let slot: Weak<dyn CurrentAnswer> = Arc::<KeyCopy>::downgrade(copy);
-            let repeat = CacheRef { slot, mode: options.mode, rights: rights.clone() };
+            let repeat = CacheRef { slot, mode: options.mode, caller: caller.clone() };
             if let Some(answer) = again(context, &repeat) {
                 return Ok(answer.with_repeat(repeat));
             }
@@ -144,11 +147,12 @@ impl KeyCopies {
         let parameters = shaping_parameters(&request.query).map(|(name, value)| format!("&{name}={}", encode(value)));
         let fetch = Fetch {
             method: Method::GET.to_string(),
-            path_and_query: format!("{path}?{}", parameters.collect::<String>().trim_start_matches('&')),
+            path_and_query: format!("{path}?{}{}", copy_terms::PARAMETER, parameters.collect::<String>()),
             token: request.token.clone(),
             ..Fetch::default()
         };
-        let updater = Updater { copy, backend: context.backend.clone(), fetch };
+        let (authority, caller) = (context.authority.clone(), request.caller.clone());
+        let updater = Updater { copy, backend: context.backend.clone(), fetch, authority, caller };
         let (copies, stopping) = (self.copies.clone(), self.tasks.stopping());
         self.tasks.spawn_short(async move {
             stopping.run_until_cancelled(updater.follow()).await;
@@ -203,6 +207,9 @@ struct Updater {
     copy: Arc<KeyCopy>,
     backend: Arc<dyn Backend>,
     fetch: Fetch,
+    authority: Arc<Authority>,
+    /// Whom the copy is for.
+    caller: Arc<AuthenticatedCaller>,
 }
 
 impl Updater {
@@ -221,7 +228,7 @@ impl Updater {
                 index = 0;
             }
             let response = tokio::select! {
-                fetched = self.backend.fetch(self.query(index)) => response(fetched),
+                fetched = self.backend.fetch(self.query(index)) => self.response(fetched),
                 () = self.copy.restarted.notified() => continue,
             };
             pause = match response {
@@ -239,6 +246,7 @@ impl Updater {
                     index = 0;
                     (pause * 2).min(PAUSE_MAX)
                 }
+                Response::OtherCaller => break,
                 Response::Unsuitable => {
                     lock(&self.copy.kept).answer = None;
                     // Until then, reads do not start another attempt.
@@ -249,6 +257,24 @@ impl Updater {
             sleep(pause).await;
         }
         lock(&self.copy.kept).answer = None;
+    }
+
+    fn response(&self, fetched: Result<Fetched, BackendError>) -> Response {
+        let Ok(mut fetched) = fetched else { return Response::Failed };
+        let now = self.authority.recall(&self.fetch.token);
+        if now.is_none_or(|now| now.sharing_key() != self.caller.sharing_key()) {
+            return Response::OtherCaller;
+        }
+        let wanted = CopyTerms::new(&self.caller, "", &self.authority.settings()).caller;
+        let fits = CopyTerms::take(&mut fetched.headers).is_none_or(|terms| terms.caller == wanted)
+            && fetched.rest.is_none()
+            && fetched.body.len() <= COPY_BYTES;
+        let (status, answer) = (fetched.status, Answer::from(fetched));
+        match (status, answer.header(&INDEX).and_then(|index| index.parse().ok())) {
+            (500.., _) => Response::Failed,
+            (200 | 404, Some(index)) if fits => Response::Found(answer, index),
+            _ => Response::Unsuitable,
+        }
     }
 
     /// The next query: to the leader for the first response, and then to any server for the next change.
@@ -268,17 +294,8 @@ enum Response {
     Found(Answer, u64),
     /// No server could answer.
     Failed,
-    /// The caller may not read the data, or there is too much.
+    /// The caller may not read the data, the server gives it other permissions, or there is too much.
     Unsuitable,
-}
-
-fn response(fetched: Result<Fetched, BackendError>) -> Response {
-    let Ok(fetched) = fetched else { return Response::Failed };
-    let (status, is_short) = (fetched.status, fetched.rest.is_none() && fetched.body.len() <= COPY_BYTES);
-    let answer = Answer::from(fetched);
-    match (status, answer.header(&INDEX).and_then(|index| index.parse().ok())) {
-        (500.., _) => Response::Failed,
-        (200 | 404, Some(index)) if is_short => Response::Found(answer, index),
-        _ => Response::Unsuitable,
-    }
+    /// The token no longer stands for the copy's callers.
+    OtherCaller,
 }

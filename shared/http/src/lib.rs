@@ -33,6 +33,7 @@ mod consul_metrics;
 mod context;
 pub mod control;
 mod coordinate;
+mod copy_terms;
 mod diagnostics;
 mod endpoints;
 mod error;
@@ -40,6 +41,7 @@ mod event;
 mod failover;
 #[cfg(any(test, feature = "fake"))]
 pub mod fake;
+mod foreign_tokens;
 mod health;
 mod instance_filter;
 mod internal;

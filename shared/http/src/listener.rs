@@ -331,8 +331,8 @@ impl Server {
             if may_have_token_parameter(head) {
                 return None;
             }
-            let known = authority.identify(&self.token_in_headers(head)).ok()?;
-            self.context.answers.target(known.rights.fingerprint(), text)?
+            let known = authority.recall(&self.token_in_headers(head))?;
+            self.context.answers.target(&known.sharing_key(), text)?
         } else {
             self.context.answers.target(&[], text)?
         };
@@ -444,7 +444,8 @@ impl Server {
         let answer = route::handle(context, request).await;
         drop(received);
         if let Some(repeat) = answer.as_ref().ok().and_then(Answer::repeat) {
-            let rights = if context.authority.is_enabled() { repeat.rights.fingerprint() } else { &[] };
+            let key = repeat.caller.sharing_key();
+            let rights: &[u8] = if context.authority.is_enabled() { &key } else { &[] };
             context.answers.remember(rights, &target, endpoint, repeat);
         }
         answer
@@ -507,7 +508,7 @@ impl Audited {
     fn new(head: &Parts, peer: Option<IpAddr>, authority: &Authority) -> Self {
         let query = Query::parse(head.uri.query().unwrap_or_default());
         let Caller { client, token } = Caller::new(&head.headers, &query, peer, authority);
-        let accessor = authority.identify(&token).ok().and_then(|known| known.accessor);
+        let accessor = authority.recall(&token).and_then(|known| known.accessor);
         Self { accessor, address: client, method: head.method.clone(), path: head.uri.path().to_owned() }
     }
 

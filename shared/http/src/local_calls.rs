@@ -4,7 +4,10 @@
 //! It is used for watches in this agent's configuration, which only read, and for requests of other nodes (`remote`).
 //! The settings for client addresses and connections do not apply.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::stream;
@@ -15,6 +18,7 @@ use lictor_backend::ByteStream;
 use lictor_base::query::Query;
 use lictor_catalog::model::Index;
 use lictor_watch::{Seen, Source};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -92,10 +96,15 @@ impl HttpInterface {
     }
 }
 
+/// How often a watch that waits for the first state checks whether the servers withhold it.
+const FIRST_STATE_PAUSE: Duration = Duration::from_secs(1);
+
 impl Source for HttpInterface {
     async fn get(&self, path: &str) -> Result<Seen, String> {
         // Wait for the first state after startup, instead of reporting an error.
-        self.context.reader.reach(Index(1)).await;
+        while !self.context.reader.is_withheld()
+            && timeout(FIRST_STATE_PAUSE, self.context.reader.reach(Index(1))).await.is_err()
+        {}
         let token = match path.contains("token=") {
             true => Credential::none(),
             false => self.context.authority.own().default.clone(),

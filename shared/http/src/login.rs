@@ -297,12 +297,15 @@ pub(super) async fn logout(context: &Context, request: &Request) -> Result<Answe
         return Ok(answer);
     }
     ensure_consistency(context, Mode::Leader).await?;
+    let accessor = context.authority.identify(&request.token).await?.accessor.ok_or(DENIED)?;
     let state = context.reader.load_full();
-    let accessor = context.authority.identify(&request.token)?.accessor.ok_or(DENIED)?;
     if accessor == ANONYMOUS {
         return Err(Denial::NotFound.into());
     }
-    let token = state.access_token(accessor).ok_or(Denial::NotFound)?;
+    let Some(token) = state.access_token(accessor) else {
+        // This datacenter has no copy of it.
+        return in_primary(context).and(Err(Denial::NotFound.into()));
+    };
     if token.auth_method.is_empty() {
         return Err(DENIED);
     }

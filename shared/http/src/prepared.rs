@@ -110,6 +110,7 @@ async fn answer(context: &Context, request: &Request, name: &str) -> Result<Answ
     let limit = parameters.filled("limit").map(limit).transpose()?;
     let (passing, connect) = (switch(parameters, "passing")?, switch(parameters, "connect")?);
     let (mut unanswered, mut is_secret) = (None, false);
+    resolve_token(context, name).await?;
     let answer = find(context, request, name, |state, rows, query, freshness| {
         let caller = match by_own_token(context, request, query)? {
             Some(caller) => caller,
@@ -211,7 +212,19 @@ fn by_own_token(
     if !context.holds_keys() {
         return Ok(None);
     }
-    Ok(Some(context.authority.identify(&Credential::new(&query.token.0))?))
+    Ok(Some(context.authority.recall(&Credential::new(&query.token.0)).ok_or(Denial::NotFound)?))
+}
+
+/// Gets the token of a query from the primary datacenter, if this server has no copy of it.
+async fn resolve_token(context: &Context, name: &str) -> Result<(), Failure> {
+    if !context.holds_keys() || !context.authority.settings().has_other_primary() {
+        return Ok(());
+    }
+    let Ok(Some(query)) = context.reader.load().find_query(name) else { return Ok(()) };
+    match context.authority.identify(&Credential::new(&query.token.0)).await {
+        Err(unknown @ Denial::Unknown(_)) => Err(unknown.into()),
+        _ => Ok(()),
+    }
 }
 
 fn denied(query: &PreparedQuery) -> Failure {

@@ -79,7 +79,7 @@ pub(super) async fn profile(context: &Context, request: &Request) -> Result<Answ
         .unwrap_or_else(|error| Err(error.to_string()))
         .map_err(|reason| Failure::Rejected(format!("Cannot take a profile: {reason}")))?;
     // The caller's permission may have been revoked in the meantime.
-    reauthorize(context, request)?;
+    reauthorize(context, request).await?;
     // A streamed response is not compressed; the profile already is.
     Ok(Answer::file(stream::iter([Ok(Bytes::from(profile))]), BYTES))
 }

@@ -41,9 +41,10 @@ use super::{
     Context, Failure,
     answer::{Answer, encode, encode_list},
     context::datacenter_asked,
+    copy_terms::{self, CopyTerms},
     params::{JITTER_PART, Mode, Options},
     partial_view,
-    remote::pass_on,
+    remote::{pass_on, relay},
     response_cache::{CacheRef, question_key},
     route::{Request, reauthorize},
     scans,
@@ -57,7 +58,7 @@ pub(super) const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-kn
 pub(super) const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 /// How the response was determined. Consul also has `streaming`, which makes no difference to clients.
 const BACKEND: HeaderName = HeaderName::from_static("x-consul-query-backend");
-const FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered-by-acls");
+pub(super) const FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered-by-acls");
 const EFFECTIVE_CONSISTENCY: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
 const CACHE: HeaderName = HeaderName::from_static("x-cache");
 
@@ -249,15 +250,21 @@ async fn answer(
             return Err(BackendError::NoLeader.into());
         }
         if wait_for_change(context, request, question, options).await {
-            if context.authority.is_enabled() {
-                rows.caller = reauthorize(context, request)?;
+            if context.reader.is_withheld() {
+                return relay(context, request).await;
             }
+            rows.caller = reauthorize(context, request).await?;
             // The leader may have changed during the wait.
             freshness.contact = context.backend.contact();
         }
         // In the meantime, this node may have changed what it copies.
         if let Some(answer) = answer_from_view(context, request, question, options, &rows, encode).await {
-            return Ok(finish(answer, options.mode, freshness));
+            let answer = finish(answer, options.mode, freshness);
+            if !request.query.has(copy_terms::PARAMETER) {
+                return Ok(answer);
+            }
+            let terms = CopyTerms::new(&rows.caller, &request.parameter, &context.authority.settings());
+            return Ok(answer.with_header(copy_terms::HEADER, terms.header()));
         }
     }
 }
@@ -281,15 +288,15 @@ async fn answer_from_view(
         return if is_large_scan { scans::run(encode).await } else { encode() };
     };
     let made_of = question.topics.iter().chain(besides).cloned();
-    let key = question_key(request, rows.rights());
+    let key = question_key(request, &rows.caller);
     let (answer, slot) = match is_large_scan {
         true => Box::pin(request.answers.answer_scan(&key, reader, made_of.collect(), &encode)).await?,
         false => request.answers.answer(&key, reader, made_of, encode)?,
     };
     let asks_nobody = matches!(options.mode, Mode::Stale(_) | Mode::Cached);
     Some(match slot {
-        Some(slot) if asks_nobody && options.index == Index(0) => {
-            answer.with_repeat(CacheRef { slot, mode: options.mode, rights: rows.caller.rights.clone() })
+        Some(slot) if asks_nobody && options.index == Index(0) && !request.query.has(copy_terms::PARAMETER) => {
+            answer.with_repeat(CacheRef { slot, mode: options.mode, caller: rows.caller.clone() })
         }
         _ => answer,
     })
@@ -297,7 +304,7 @@ async fn answer_from_view(
 
 /// Repeats the response to an identical request without waiting. Returns `None` if the request must be executed again.
 pub(super) fn again(context: &Context, repeat: &CacheRef) -> Option<Answer> {
-    let freshness = without_asking(context, repeat.mode)?.ok()?;
+    let freshness = without_asking(context, repeat.mode).filter(|_| !context.reader.is_withheld())?.ok()?;
     let answer = repeat.slot.upgrade()?.current(&context.reader)?;
     Some(finish(answer, repeat.mode, freshness))
 }
@@ -397,7 +404,7 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Questi
         ahead || index > options.index || index == Index(0)
     };
     let waiting: Vec<_> = question.topics.iter().map(|topic| context.reader.wait_for(topic)).collect();
-    let access = context.authority.is_enabled().then(|| context.reader.wait_for(&Topic::Access));
+    let access = context.authority.is_enabled().then(|| context.authority.changes());
     let time_out = tokio::time::sleep(with_jitter(options.wait));
     tokio::pin!(time_out);
     let (mut has_waited, mut held) = (false, None);
@@ -405,7 +412,7 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Questi
         // Subscribe before reading the state, so that no change is missed.
         let next = next_of(&waiting);
         let revoked = access.as_ref().map(Waiting::next);
-        if access.is_some() && reauthorize(context, request).is_err() {
+        if access.is_some() && (context.reader.is_withheld() || reauthorize(context, request).await.is_err()) {
             return true;
         }
         let has_changed = seen(&context.reader.load());

@@ -6,6 +6,8 @@
 //! **Within a datacenter** ([`fetch`]), a request must be read-only or idempotent, so that
 //! it can be retried on another server.
 //!
+//! **Without a view** ([`relay`]), a sidecar whose stream the servers refuse lets them execute everything about the registry.
+//!
 //! **To another datacenter** ([`pass_on`]), all requests for that datacenter are forwarded, including writes, which are
 //! sent at most once. A sidecar sends the request to a local server, which sends it to a server of the other
 //! datacenter. That server executes or rejects it but never forwards it, so requests cannot circulate. On this path, a
@@ -19,7 +21,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Method, StatusCode};
-use lictor_backend::{Fetch, Fetched};
+use lictor_backend::{Fetch, Fetched, tokens};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;
 
@@ -27,8 +29,9 @@ use super::{
     Context, Failure, HttpInterface,
     answer::{Answer, WHOLE_BYTES},
     context::datacenter_asked,
-    failover,
+    failover, foreign_tokens,
     params::{Mode, Options},
+    partial_view,
     read::with_jitter,
     route::{Origin, Request},
     translate::{has_addresses, translate},
@@ -85,6 +88,9 @@ const CROSSING: [&str; 14] = [
     SNAPSHOT,
 ];
 
+/// The paths among those that need no view, and depend on the agent that receives them.
+const NOT_RELAYED: [&str; 3] = ["/v1/session/create", "/v1/event/fire/", SNAPSHOT];
+
 /// Lets a server of this datacenter execute the request. Fails if the request is for another datacenter.
 pub(super) async fn fetch(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.refuse_other_datacenter(datacenter_asked(&request.query))?;
@@ -105,6 +111,26 @@ pub(super) async fn fetch_once(context: &Context, request: &Request) -> Result<A
 /// Lets any server of this datacenter execute the request, whether there is a leader or not.
 pub(super) async fn fetch_from_any(context: &Context, request: &Request) -> Result<Answer, Failure> {
     ask(context, request, Fetch { any_server: true, ..Fetch::default() }).await
+}
+
+/// Whether a server must execute the request, because this node's view is withheld.
+pub(super) fn is_relayed(context: &Context, request: &Request) -> bool {
+    let datacenter = || datacenter_asked(&request.query);
+    context.reader.is_withheld()
+        && may_cross_datacenters(&request.target)
+        && !NOT_RELAYED.iter().any(|prefix| request.target.starts_with(prefix))
+        && (datacenter().is_empty() || context.is_own_datacenter(datacenter()))
+}
+
+/// Lets a server of this datacenter execute a request of any kind.
+pub(super) fn relay<'a>(context: &'a Context, request: &'a Request) -> BoxFuture<'a, Result<Answer, Failure>> {
+    Box::pin(async move {
+        if is_answered(&request.method, &request.target) && request.method == Method::GET {
+            return partial_view::ask_server(context, request, request.query.get("near").unwrap_or_default()).await;
+        }
+        let once = request.method != Method::GET;
+        ask(context, request, Fetch { datacenter: context.datacenter().to_owned(), once, ..Fetch::default() }).await
+    })
 }
 
 /// Lets a server of another datacenter execute the request.
@@ -227,6 +253,11 @@ impl Interface {
         }
         if is_ours && !fetch.datacenter.is_empty() && fetch.path_and_query == failover::PATH {
             return fetched(failover::answer(context, &fetch.body, &fetch.token).await.unwrap_or_else(Answer::from));
+        }
+        if is_ours && context.holds_keys() && fetch.path_and_query == tokens::PATH {
+            return fetched(
+                foreign_tokens::answer(context, &fetch.body, fetch.crossed).await.unwrap_or_else(Answer::from),
+            );
         }
         let is_allowed = |method: &Method| match fetch.datacenter.is_empty() {
             true => is_answered(method, &fetch.path_and_query),

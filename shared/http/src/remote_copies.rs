@@ -6,16 +6,19 @@
 //! `cached`, including blocking ones, are answered from the copy. Other queries are forwarded, and answered from the
 //! copy only if the datacenter does not respond. Queries with `consistent` are never answered from the copy.
 //!
+//! A copy is read with the first of this node's tokens that sees all instances. It then answers every caller with the
+//! permissions that the caller has in that datacenter. Otherwise it answers only requests with the same token.
+//!
 //! Responses state the age of the data: `X-Consul-Lastcontact` is the time since the datacenter last confirmed the
 //! copy, and `X-Consul-Knownleader` is false while the datacenter is unreachable. Data older than
 //! `discovery_max_stale` is not returned.
 //!
 //! The copies are kept in memory only. The number of services and the size of each copy are limited.
 
-use std::{sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use http::{HeaderMap, Method, StatusCode};
-use lictor_acl::{Authority, Rights};
+use lictor_acl::{Authority, Credential, Rights};
 use lictor_backend::{Backend, Fetch};
 use lictor_base::{query::encode, tasks::Tasks};
 use lictor_catalog::{model::Index, view::Contact};
@@ -31,8 +34,9 @@ use super::{
     Context, Failure,
     answer::Answer,
     catalog::InstanceSelector,
+    copy_terms::{self, CopyTerms},
     params::{JITTER_PART, Mode, Options, switch},
-    read::{Freshness, INDEX, KNOWN_LEADER, LAST_CONTACT, Rows, finish, with_jitter},
+    read::{FILTERED, Freshness, INDEX, KNOWN_LEADER, LAST_CONTACT, Rows, finish, with_jitter},
     route::Request,
     translate::translate,
 };
@@ -86,6 +90,12 @@ struct CopyContent {
     contact: Option<Contact>,
     /// Whether the last query succeeded.
     is_reachable: bool,
+    /// The token that has read the rows.
+    token: Credential,
+    /// Whether that token sees all instances.
+    is_complete: bool,
+    /// Whether the datacenter allows what no rule covers.
+    allows: bool,
 }
 
 /// An instance, as the original text and as parsed JSON.
@@ -172,6 +182,9 @@ impl Copy {
         if is_lost {
             self.doubt.notify_one();
         }
+        if self.rights(context, request).await.is_none() {
+            return Ok(None);
+        }
         let mut kept = self.kept.clone();
         if options.index > Index(0) {
             let changed = kept.wait_for(|kept| kept.rows.is_some() && kept.index != options.index.0);
@@ -185,11 +198,21 @@ impl Copy {
         let Some(rows) = kept.rows.filter(|_| !contact.is_lost_for(context.settings.discovery_max_stale)) else {
             return Ok(None);
         };
-        // The copy was read with this node's token. The caller sees only the instances that it could
-        // see in a local service with this name.
-        let caller = context.authority.identify(&request.token)?;
-        let body = shown(&rows, request, &caller.rights)?.with_header(INDEX, kept.index.max(1));
+        let Some(rights) = self.rights(context, request).await else { return Ok(None) };
+        let body = shown(&rows, request, &rights)?.with_header(INDEX, kept.index.max(1));
         Ok(Some(finish(body, options.mode, Freshness { contact, level: "stale" })))
+    }
+
+    /// The permissions with which the caller reads the copy. `None` if only the datacenter can answer it.
+    async fn rights(&self, context: &Context, request: &Request) -> Option<Arc<Rights>> {
+        let (authority, token) = (&context.authority, &request.token);
+        let CopyContent { token: own, is_complete, allows, .. } = self.kept.borrow().clone();
+        let local = authority.identify(token).await.ok()?;
+        if !authority.is_enabled() {
+            return (own == *token || (is_complete && allows)).then(|| local.rights.clone());
+        }
+        let remote = authority.recall_in(&self.what.datacenter, allows, token)?;
+        (is_complete || own == *token).then(|| remote.rights.clone())
     }
 }
 
@@ -232,13 +255,26 @@ struct CopyUpdater {
     translates: bool,
 }
 
+/// Why a query has failed.
+enum ReadError {
+    /// The datacenter does not accept the token.
+    Denied(String),
+    Failed(String),
+}
+
+impl From<String> for ReadError {
+    fn from(reason: String) -> Self {
+        Self::Failed(reason)
+    }
+}
+
 impl CopyUpdater {
     async fn keep(self) {
         let RemoteService { datacenter, service } = &self.what;
-        let (mut pause, mut lost, mut in_doubt) = (SHORTEST_PAUSE, None, false);
+        let (mut pause, mut lost, mut in_doubt, mut is_complete) = (SHORTEST_PAUSE, None, false, true);
         loop {
             let read = tokio::select! {
-                read = self.read(in_doubt) => read,
+                read = self.read_best(in_doubt) => read,
                 // The response that the query waits for may never arrive.
                 () = self.doubt.notified(), if !in_doubt => {
                     in_doubt = true;
@@ -250,6 +286,15 @@ impl CopyUpdater {
                 Ok(kept) => {
                     if lost.take().is_some() {
                         tracing::info!(datacenter, service, "copy of remote service up to date again");
+                    }
+                    let was_complete = mem::replace(&mut is_complete, kept.is_complete);
+                    if !kept.is_complete && was_complete {
+                        tracing::warn!(
+                            datacenter,
+                            service,
+                            "no token of this agent sees all instances of remote service; \
+                            its copy answers no other token"
+                        );
                     }
                     self.kept.send_replace(kept);
                     pause = SHORTEST_PAUSE;
@@ -267,15 +312,36 @@ impl CopyUpdater {
         }
     }
 
-    /// Reads the service: with a blocking query, or immediately if `in_doubt` is set
-    /// because the connection may be interrupted.
-    async fn read(&self, in_doubt: bool) -> Result<CopyContent, String> {
-        let before = self.kept.borrow().clone();
-        let index = if before.is_reachable && !in_doubt { before.index } else { 0 };
+    /// Reads the service: with a blocking query, or immediately if `in_doubt` is set because the connection may be
+    /// interrupted. If the token misses instances or is refused, tries this node's others.
+    async fn read_best(&self, in_doubt: bool) -> Result<CopyContent, String> {
+        let (own, before) = (self.authority.own(), self.kept.borrow().clone());
+        let mut tokens = vec![own.default.clone(), self.authority.dns_credential(), own.agent.or(&own.default)];
+        tokens.dedup();
+        let position = tokens.iter().position(|token| before.rows.is_some() && *token == before.token);
+        let first = tokens.remove(position.unwrap_or_default());
+        let index = if before.is_reachable && !in_doubt && position.is_some() { before.index } else { 0 };
+        let mut best = self.read(first, index).await;
+        for token in tokens {
+            if matches!(best, Ok(CopyContent { is_complete: true, .. }) | Err(ReadError::Failed(_))) {
+                break;
+            }
+            // Lookups by DNS are the most common use of an incomplete copy.
+            let is_preferred = best.is_err() || token == self.authority.dns_credential();
+            match self.read(token, 0).await {
+                Ok(other) if other.is_complete || is_preferred => best = Ok(other),
+                _ => {}
+            }
+        }
+        best.map_err(|(ReadError::Denied(reason) | ReadError::Failed(reason))| reason)
+    }
+
+    async fn read(&self, token: Credential, index: u64) -> Result<CopyContent, ReadError> {
         let (datacenter, service) = (&self.what.datacenter, &self.what.service);
         let target = format!(
-            "{ENDPOINT}{}?stale&dc={}&index={index}&wait={}s",
+            "{ENDPOINT}{}?stale&{}&dc={}&index={index}&wait={}s",
             encode(service),
+            copy_terms::PARAMETER,
             encode(datacenter),
             WAIT.as_secs()
         );
@@ -286,26 +352,36 @@ impl CopyUpdater {
             any_server: true,
             limit,
             datacenter: datacenter.clone(),
-            token: self.authority.own().default.clone(),
+            token: token.clone(),
             ..Fetch::default()
         };
         let answered = async {
             let fetched = self.backend.fetch(fetch).await.map_err(|error| error.to_string())?;
             let (status, headers) = (fetched.status, fetched.headers.clone());
             let body = fetched.whole(COPY_BYTES).await.map_err(|error| error.to_string())?;
-            if status != StatusCode::OK.as_u16() {
-                return Err(String::from_utf8_lossy(&body).into_owned());
+            let reason = || String::from_utf8_lossy(&body).into_owned();
+            match StatusCode::from_u16(status) {
+                Ok(StatusCode::OK) => Ok((headers, if self.translates { translate(body) } else { body })),
+                Ok(StatusCode::FORBIDDEN) => Err(ReadError::Denied(reason())),
+                _ => Err(reason().into()),
             }
-            Ok((headers, if self.translates { translate(body) } else { body }))
         };
-        let (headers, body) = timeout(limit, answered).await.map_err(|_| "no response in time".to_owned())??;
+        let (mut headers, body) = timeout(limit, answered).await.map_err(|_| "no response in time".to_owned())??;
         let index = headers
             .get(INDEX)
             .and_then(|index| index.to_str().ok()?.parse().ok())
-            .ok_or("the response has no index")?;
+            .ok_or_else(|| "the response has no index".to_owned())?;
         // Also for the same index: the datacenter may have another history now.
         let (rows, contact) = (Some(rows(&body)?), Some(contact(&headers)));
-        Ok(CopyContent { rows, index, confirmed: Some(Instant::now()), contact, is_reachable: true })
+        // An earlier version does not say. Its settings are probably like this node's.
+        let (sees_all, allows) = CopyTerms::take(&mut headers).map_or_else(
+            || (self.authority.recall(&token).is_some_and(|caller| caller.rights.sees_all_instances()), true),
+            |terms| (terms.sees_all, terms.allows),
+        );
+        // Anonymous callers are not told about omitted rows.
+        let is_complete = sees_all || !(token.is_none() || headers.contains_key(FILTERED));
+        let confirmed = Some(Instant::now());
+        Ok(CopyContent { rows, index, confirmed, contact, is_reachable: true, token, is_complete, allows })
     }
 }
 

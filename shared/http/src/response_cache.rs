@@ -1,6 +1,6 @@
 //! The response cache: a response is encoded once for each query and each version of its data.
 //!
-//! A *question* consists of an endpoint, its parameter, the caller's permissions, and the query parameters that affect
+//! A *question* consists of an endpoint, its parameter, the caller's sharing key, and the query parameters that affect
 //! the response (all except [`NOT_SHAPING`]). Its [`CacheSlot`] stores the last response with the index of every topic
 //! that it depends on. An index grows with every change of its topic, so the response is valid while all indexes are
 //! unchanged, and no invalidation is needed. A new response is encoded while the slot is locked, because concurrent
@@ -23,7 +23,7 @@ use std::{
     time::Duration,
 };
 
-use lictor_acl::Rights;
+use lictor_acl::AuthenticatedCaller;
 use lictor_base::query::Query;
 use lictor_catalog::{
     model::Index,
@@ -84,8 +84,8 @@ pub(super) struct CacheRef {
     pub slot: Weak<dyn CurrentAnswer>,
     /// `Stale` or `Cached`; other modes must ask the leader first.
     pub mode: Mode,
-    /// The permissions for which the response is valid.
-    pub rights: Arc<Rights>,
+    /// The response is valid for all callers with the same [`AuthenticatedCaller::sharing_key`].
+    pub caller: Arc<AuthenticatedCaller>,
 }
 
 /// Has a response that may become outdated.
@@ -204,9 +204,9 @@ impl ResponseCache {
 
 /// The cache key of a question. It includes the request's origin, because `near=_agent` has another
 /// meaning for callers in other datacenters.
-pub(super) fn question_key(request: &Request, rights: &Rights) -> Vec<u8> {
+pub(super) fn question_key(request: &Request, caller: &AuthenticatedCaller) -> Vec<u8> {
     let mut key = Vec::with_capacity(128);
-    key.extend(rights.fingerprint());
+    key.extend(caller.sharing_key());
     key.push(request.origin as u8);
     key.extend(request.endpoint.to_le_bytes());
     let mut push = |text: &str| {

@@ -169,7 +169,10 @@ pub(super) async fn handle(context: &Context, mut request: Request) -> Result<An
     if let Some(name) = forwarding_datacenter(context, *guard, &request) {
         return remote::pass_on(context, &request, name).await;
     }
-    request.caller = match authorize_request(context, *guard, &request) {
+    if remote::is_relayed(context, &request) {
+        return remote::relay(context, &request).await;
+    }
+    request.caller = match authorize_request(context, *guard, &request).await {
         Ok(caller) => caller,
         // As in Consul.
         Err(denied) if *guard == READS_ACL => return Ok(read::with_headers(context, denied.into())),
@@ -183,8 +186,8 @@ pub(super) async fn handle(context: &Context, mut request: Request) -> Result<An
 }
 
 /// Identifies and authorizes the caller again, since its permissions may have changed during a wait.
-pub(super) fn reauthorize(context: &Context, request: &Request) -> Result<Arc<AuthenticatedCaller>, Failure> {
-    authorize_request(context, ENDPOINTS[request.endpoint].2, request)
+pub(super) async fn reauthorize(context: &Context, request: &Request) -> Result<Arc<AuthenticatedCaller>, Failure> {
+    authorize_request(context, ENDPOINTS[request.endpoint].2, request).await
 }
 
 impl Router {

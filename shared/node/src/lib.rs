@@ -25,6 +25,7 @@ mod run;
 mod server_addresses;
 mod signals;
 mod syslog;
+mod tokens;
 mod wan;
 mod wan_flood_join;
 

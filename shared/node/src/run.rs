@@ -38,7 +38,7 @@ use super::{
     pid_file::PidFile,
     protection, rejoin, rejoin_addresses,
     signals::{ReceivedSignal, Signals},
-    wan, wan_flood_join,
+    tokens, wan, wan_flood_join,
 };
 
 /// Time limit for tasks to end.
@@ -141,6 +141,7 @@ async fn start<R: Role>(
     control: Control,
 ) -> Result<Running<R>, RoleError> {
     raise_descriptors();
+    let was_used = config.data_dir.as_deref().is_some_and(lictor_agent::was_used);
     let (flags, config, tls) = enroll(&mut role, flags, config).await?;
     let mut sockets = Sockets::bind(&config, &tls).await?;
     let (cluster, tasks, agent_tasks) = (OwnCluster::default(), Tasks::new(), Tasks::new());
@@ -167,10 +168,9 @@ async fn start<R: Role>(
         tasks: tasks.clone(),
     };
     let backend = measured(role.start(ground).await?, &config);
-    let heard = backend.clone();
-    authority.hear(move || heard.contact());
+    tokens::start(&authority, backend.clone(), reader.clone(), &tasks);
     let agent = Agent::new(agent_settings(&config, id), reader.clone(), backend.clone(), authority.clone());
-    start_agent(&agent, &config, &agent_tasks)?;
+    start_agent(&agent, &config, was_used, &agent_tasks)?;
     leaderless::start(backend.clone(), &tasks);
     if let Some(settings) = config.protection {
         protection::start(settings, reader.clone(), &tasks);
@@ -251,10 +251,10 @@ async fn enroll<R: Role>(
 }
 
 /// Starts the agent with the services and checks of the files and of the registration journal.
-fn start_agent(agent: &Agent, config: &Config, tasks: &Tasks) -> Result<(), RoleError> {
+fn start_agent(agent: &Agent, config: &Config, was_used: bool, tasks: &Tasks) -> Result<(), RoleError> {
     agent.load_files(&config.services, &config.checks)?;
     if let Some(directory) = config.data_dir.clone() {
-        let opened = agent.open_journal(directory, tasks);
+        let opened = agent.open_journal(directory, was_used, tasks);
         opened.map_err(|error| format!("cannot read the registration journal in data_dir: {error}"))?;
     }
     agent.start(tasks);

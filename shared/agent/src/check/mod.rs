@@ -87,6 +87,11 @@ pub fn kind_name(definition: &CheckDefinition) -> &'static str {
     kind(definition).name()
 }
 
+/// Whether the service reports the status of such a check, so that the agent runs nothing.
+pub(super) fn is_reported(definition: &CheckDefinition) -> bool {
+    kind(definition).is_reported()
+}
+
 /// The kind of check that the definition describes, if this agent can run it.
 ///
 /// # Errors

@@ -11,7 +11,7 @@ use tokio::{
     time::{Interval, MissedTickBehavior},
 };
 
-use crate::{Agent, local_table::Local};
+use crate::{Agent, local_table::Local, proof};
 
 /// Default timeout of a request, as in Consul.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -24,7 +24,7 @@ const INTERVAL_MIN: Duration = Duration::from_millis(10);
 pub(crate) fn start(agent: &Agent, tasks: &Tasks, local: &mut Local) {
     for key in local.take_to_start() {
         let Some(check) = local.checks.get_mut(&key) else { continue };
-        let (Some(kind), Some(definition)) = (check.kind, check.definition().cloned()) else { continue };
+        let (Some(kind), Some(definition)) = (check.kind, check.definition().map(proof::plain)) else { continue };
         let cancelled = tasks.stopping().child_token();
         check.runner = Some(cancelled.clone().drop_guard());
         let runner = Runner { agent: agent.clone(), key, run: check.run, definition };

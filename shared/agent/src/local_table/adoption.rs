@@ -12,7 +12,7 @@ use lictor_catalog::{
 use tokio::time::Instant;
 
 use super::{Local, group_of};
-use crate::{check, journal::JournaledGroup};
+use crate::{check, journal::JournaledGroup, proof};
 
 impl Local {
     /// Restores changes that an earlier process acknowledged and that the servers may not have. Files take precedence.
@@ -93,7 +93,7 @@ impl Local {
         for check in state.node_checks(node) {
             let key = check.id.key();
             if let Some(local) = self.checks.get_mut(&key) {
-                let same = local.row.runs == check.runs && group_of(&local.row) == group_of(check);
+                let same = proof::runs_the_same(&local.row, check) && group_of(&local.row) == group_of(check);
                 if same && !local.known {
                     local.set(check.status, check.output.clone());
                     local.has_result = had_result(check);
@@ -109,7 +109,15 @@ impl Local {
                 || self.forgotten.contains(&(about, Key::default()));
             if ours && bound && !forgotten {
                 // A status that may be outdated is replaced by the registry's at adoption.
-                self.adopt_check(check, self.adopted, now);
+                match self.prover.verifies(check) {
+                    true => self.adopt_check(check, self.adopted, now),
+                    // Without its definition, so that the journal cannot restore it either.
+                    false => self.refuse_check(
+                        Check { runs: None, ..Check::clone(check) },
+                        "it has no proof that it was registered here",
+                        now,
+                    ),
+                }
             }
         }
     }
@@ -133,12 +141,14 @@ impl Local {
             }
             let Some(local) = self.checks.get_mut(&check) else { continue };
             let found = state.node_check(&node, check.as_str()).filter(|found| {
-                found.origin == Origin::Agent && found.runs == local.row.runs && group_of(found) == group_of(&local.row)
+                found.origin == Origin::Agent
+                    && proof::runs_the_same(found, &local.row)
+                    && group_of(found) == group_of(&local.row)
             });
             match found {
                 Some(found) => {
-                    let (status, output) = (local.row.status, local.row.output.clone());
-                    local.row = Arc::new(Check { status, output, ..Check::clone(found) });
+                    let Check { status, output, runs, .. } = Check::clone(&local.row);
+                    local.row = Arc::new(Check { status, output, runs, ..Check::clone(found) });
                 }
                 None => _ = self.remove_check_entry(&check),
             }
@@ -152,20 +162,19 @@ impl Local {
         let kind = match runs {
             None => None,
             Some(Ok(kind)) => Some(kind),
-            Some(Err(_)) => {
-                tracing::warn!(check = %row.id, kind = %row.kind, "check not restored from the registry: this agent \
-                    may not run its kind");
-                row.status = Status::Critical;
-                row.output =
-                    format!("{} checks are not restored from the registry: register it again", row.kind).into();
-                return self.start(row, None, true, now);
-            }
+            Some(Err(_)) => return self.refuse_check(row, "this agent may not run its kind", now),
         };
-        let had_result = had_result(check);
-        self.start(row, kind, known, now);
-        if let Some(check) = self.checks.get_mut(&check.id.key()) {
-            check.has_result = had_result;
-        }
+        self.prover.sign(&mut row);
+        self.start(row, kind, known, now).has_result = had_result(check);
+    }
+
+    /// Keeps a check of an earlier process as a critical one that does not run.
+    fn refuse_check(&mut self, check: Check, reason: &str, now: Instant) {
+        tracing::warn!(check = %check.id, kind = %check.kind, reason, "check not restored from the registry");
+        let output =
+            format!("This {} check is not restored from the registry, because {reason}: register it again", check.kind)
+                .into();
+        self.start(Check { node: self.node.name.clone(), status: Status::Critical, output, ..check }, None, true, now);
     }
 }
 

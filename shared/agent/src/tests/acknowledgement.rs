@@ -7,7 +7,7 @@ use super::*;
 /// Starts an agent with that data directory, like a new process.
 fn process(registry: &Arc<Registry>, data_dir: &Path) -> (Agent, Tasks) {
     let (agent, tasks) = (idle(registry, false), Tasks::new());
-    agent.open_journal(data_dir.to_owned(), &tasks).unwrap();
+    agent.open_journal(data_dir.to_owned(), false, &tasks).unwrap();
     agent.start(&tasks);
     (agent, tasks)
 }
@@ -103,8 +103,9 @@ async fn change_that_is_not_durable_is_an_error() {
     // The journal cannot be written, because there is a file at the path of its directory.
     let file = data_dir.path().join("file");
     let (agent, tasks) = (idle(&registry, false), Tasks::new());
-    agent.open_journal(file.clone(), &tasks).unwrap();
+    agent.open_journal(file.clone(), false, &tasks).unwrap();
     agent.start(&tasks);
+    std::fs::remove_dir_all(&file).unwrap();
     std::fs::write(&file, "").unwrap();
     let refused = agent.register_service(service(&json!({"Name": "web"})), false, &by).await;
     assert!(matches!(refused, Err(AgentError::NotSaved(_))), "{refused:?}");

@@ -140,10 +140,13 @@ async fn commands_are_refused_unless_they_are_allowed() {
 }
 
 #[tokio::test]
-async fn commands_in_the_registry_are_not_run_unless_any_are() {
-    for (scripts, runs) in
-        [(ScriptChecks::Off, false), (ScriptChecks::FromFiles, false), (ScriptChecks::Everywhere, true)]
-    {
+async fn unsigned_commands_in_the_registry_run_only_after_an_upgrade_and_if_any_may() {
+    for (scripts, is_upgrade, runs) in [
+        (ScriptChecks::Off, true, false),
+        (ScriptChecks::FromFiles, true, false),
+        (ScriptChecks::Everywhere, true, true),
+        (ScriptChecks::Everywhere, false, false),
+    ] {
         let registry = Registry::new();
         let definition = CheckDefinition {
             script_args: vec!["true".into()],
@@ -160,7 +163,9 @@ async fn commands_in_the_registry_are_not_run_unless_any_are() {
         registry.apply(&foreign(None, vec![planted]));
         let settings = AgentSettings { script_checks: scripts, ..settings(false) };
         let agent = Agent::new(settings, registry.reader.clone(), registry.clone(), open_to_all(&registry));
-        agent.start(&Tasks::new());
+        let (directory, tasks) = (tempfile::tempdir().unwrap(), Tasks::new());
+        agent.open_journal(directory.path().to_owned(), is_upgrade, &tasks).unwrap();
+        agent.start(&tasks);
         agent.adopted().await;
         let has_runner = agent.inner.local().checks[&Key::new("c")].runner.is_some();
         assert_eq!(has_runner, runs, "{scripts:?}");

@@ -1,6 +1,6 @@
 //! The tables of tokens, policies, roles, auth methods and binding rules. `access_commands` changes them.
 //!
-//! Every node has these tables, so it can authorize requests without asking a server. Secrets stay on the servers:
+//! Every node has the first three, so it can authorize requests without asking a server. Secrets stay on the servers:
 //! sidecars and archives get only their digests ([`AccessToken::without_secret`]).
 //!
 //! Tokens and roles refer to policies and roles by ID. A deleted policy or role remains in the references but has no
@@ -46,7 +46,7 @@ pub enum AccessRow {
 }
 
 impl AccessRow {
-    /// The row as sidecars may see it; `None` if they must not see it at all.
+    /// The row as archives have it; `None` if they do not.
     #[must_use]
     pub fn without_secret(&self) -> Option<Self> {
         match self {
@@ -266,6 +266,23 @@ impl State {
     #[must_use]
     pub fn access_bootstrapped(&self) -> Index {
         self.access.bootstrapped
+    }
+
+    /// A state with only these tables, which shares their memory.
+    #[must_use]
+    pub fn only_access(&self) -> Self {
+        Self { access: self.access.clone(), ..Self::default() }
+    }
+
+    /// Whether a token, a policy or a role of an earlier state was changed or deleted. New ones take no permission away.
+    #[must_use]
+    pub fn revokes_access_since(&self, earlier: &Self) -> bool {
+        self.access.changes(&earlier.access).any(|row| match row {
+            AccessRow::Token(token) => earlier.access.tokens.contains_key(&token.accessor),
+            AccessRow::Policy(policy) => earlier.access.policies.contains_key(&policy.id),
+            AccessRow::Role(role) => earlier.access.roles.contains_key(&role.id),
+            gone => earlier.access.has_gone(&gone),
+        })
     }
 
     pub(super) fn access_rows(&self) -> impl Iterator<Item = AccessRow> {

@@ -26,7 +26,7 @@ impl State {
 
     fn change_access(&mut self, row: AccessRow, changes: &mut Changes) {
         self.put_access(&row, &mut changes.touched);
-        if let Some(row) = row.without_secret() {
+        if let Some(row) = row.for_sidecars() {
             changes.tell(Row::Access(row));
         }
     }

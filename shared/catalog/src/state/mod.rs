@@ -38,6 +38,7 @@ mod copies;
 #[cfg(test)]
 mod copy_tests;
 mod difference;
+mod disclosure;
 mod distance;
 mod expiring;
 mod history;

@@ -155,13 +155,13 @@ impl State {
             None => {
                 let queries = self.queries().map(|query| Row::Query(query.without_secret()));
                 queries
-                    .chain(self.access_rows().filter_map(|row| row.without_secret().map(Row::Access)))
+                    .chain(self.access_rows().filter_map(|row| row.for_sidecars().map(Row::Access)))
                     .chain(autopilot)
                     .collect()
             }
             Some(since) => {
                 let queries = self.changed_queries(since);
-                let access = self.access.changes(&since.access).filter_map(|row| row.without_secret().map(Row::Access));
+                let access = self.access.changes(&since.access).filter_map(|row| row.for_sidecars().map(Row::Access));
                 queries.chain(access).chain(autopilot).collect()
             }
         };

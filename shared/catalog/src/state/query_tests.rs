@@ -177,7 +177,7 @@ fn tokens_stay_on_the_servers() {
         loader.finish(log.state.index()).query(id(1)).unwrap().token.clone()
     };
     assert_eq!(reload(log.state.records().collect()), Token("s3cret".into()));
-    assert_eq!(reload(log.state.catalog_records().collect()), Token(Token::HIDDEN.into()));
+    assert_eq!(reload(log.state.records_for(&crate::model::Key::default()).collect()), Token(Token::HIDDEN.into()));
 }
 
 #[test]

@@ -125,13 +125,7 @@ impl State {
         self.catalog(Arc::clone).chain(access).chain(others)
     }
 
-    /// The state without keys, sessions and secrets, for sidecars.
-    pub fn catalog_records(&self) -> impl Iterator<Item = Record> {
-        let access = self.access_rows().filter_map(|row| row.without_secret().map(Record::Access));
-        self.catalog(PreparedQuery::without_secret).chain(access).chain(self.history_record())
-    }
-
-    fn catalog(&self, shown: fn(&Arc<PreparedQuery>) -> Arc<PreparedQuery>) -> impl Iterator<Item = Record> {
+    pub(super) fn catalog(&self, shown: fn(&Arc<PreparedQuery>) -> Arc<PreparedQuery>) -> impl Iterator<Item = Record> {
         let nodes = self.nodes.values().map(|entry| Record::Node(entry.node.clone(), entry.index));
         let services = self.services.iter().map(|service| Record::Service(service.clone()));
         let checks = self.checks.iter().map(|check| Record::Check(check.clone()));

@@ -367,7 +367,7 @@ settings! {
         /// The time without contact to a leader after which `down_policy` applies on a sidecar. The lowest value of the
         /// first three keys takes precedence over `acl_ttl`.
         acl_policy_ttl: Option<Duration>, "acl.policy_ttl acl.token_ttl acl.role_ttl acl_ttl", TIME, RESTART,
-            of(|config| config.acl.settings.staleness.map(time).unwrap_or_default());
+            of(|config| time(config.acl.settings.policy_ttl));
         /// Require the permission `list` to list keys, not only `read`.
         acl_key_list_policy: Option<bool>, "acl.enable_key_list_policy acl_enable_key_list_policy", SWITCH, RESTART,
             of(|config| code(config.acl.settings.key_list_policy));

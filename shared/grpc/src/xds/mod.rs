@@ -64,13 +64,13 @@ impl AggregatedDiscoveryService for DiscoveryService {
         &self,
         request: Request<Streaming<DiscoveryRequest>>,
     ) -> Result<Response<Self::StreamAggregatedResourcesStream>, Status> {
-        stream::start(self, request).map(Response::new)
+        stream::start(self, request).await.map(Response::new)
     }
 
     async fn delta_aggregated_resources(
         &self,
         request: Request<Streaming<DeltaDiscoveryRequest>>,
     ) -> Result<Response<Self::DeltaAggregatedResourcesStream>, Status> {
-        stream::start(self, request).map(Response::new)
+        stream::start(self, request).await.map(Response::new)
     }
 }

@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::{
     FutureExt,
-    future::{BoxFuture, OptionFuture, select_all},
+    future::{BoxFuture, select_all},
 };
 use lictor_acl::{Credential, Level, Resource};
 use lictor_base::insertion::CollectByInsertion;
@@ -55,17 +55,18 @@ const WHOLE_PAUSE: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// The caller is unknown, or has too many streams.
-pub(super) fn start<V: Variant>(
+pub(super) async fn start<V: Variant>(
     service: &DiscoveryService,
     request: Request<Streaming<V::Request>>,
 ) -> Result<Events<V>, Status> {
-    let (permit, stream_permits) = service.registry.admit(&request)?;
+    let (metadata, extensions, requests) = request.into_parts();
+    let (permit, stream_permits) = service.registry.admit(&Request::from_parts(metadata, extensions, ())).await?;
     let (sender, messages) = mpsc::channel(QUEUED_MESSAGES);
     let ended = Arc::new(OnceLock::new());
     let session = Session {
         service: service.clone(),
         permit,
-        requests: request.into_inner(),
+        requests: requests,
         sender,
         client: ClientSettings::default(),
         subscriptions: Default::default(),
@@ -124,14 +125,14 @@ fn change(remote: &mut watch::Receiver<RemoteInstances>) -> BoxFuture<'static, (
 impl<V: Variant> Session<V> {
     async fn run(mut self) -> Result<(), Ended> {
         let reader = self.service.registry.reader().clone();
-        let access = self.permit.authority.is_enabled().then(|| reader.wait_for(&Topic::Access));
+        let access = self.permit.authority.changes();
         let mut watched = self.watched();
         loop {
             // Register before reading the state, so that no change is missed in between.
             let local = watched.waiting.iter().map(|waiting| waiting.next().boxed());
             let changed = select_all(local.chain(self.remotes.values_mut().map(change)));
-            let revoked = access.as_ref().map(Waiting::next);
-            if access.is_some() && !self.permit.still_holds() {
+            let revoked = access.next();
+            if !self.permit.still_holds() {
                 return Err(Ended::Revoked);
             }
             let state = reader.load_full();
@@ -145,12 +146,12 @@ impl<V: Variant> Session<V> {
             tokio::select! {
                 request = self.requests.message() => {
                     let Ok(Some(request)) = request else { return Err(Ended::Gone) };
-                    self.take(request.into())?;
+                    self.take(request.into()).await?;
                     watched = self.watched();
                     continue;
                 }
                 _ = changed => {}
-                Some(()) = OptionFuture::from(revoked) => {}
+                () = revoked => {}
                 // The change that fills the view need not touch the watched topics.
                 () = reader.reach(Index(1)), if state.index() == Index(0) => {}
                 () = sleep(WHOLE_PAUSE), if awaits_whole => {}
@@ -159,12 +160,12 @@ impl<V: Variant> Session<V> {
         }
     }
 
-    fn take(&mut self, mut asked: Asked) -> Result<(), Ended> {
+    async fn take(&mut self, mut asked: Asked) -> Result<(), Ended> {
         if let Some(client) = asked.client.take() {
             self.client = client.into();
             if !self.client.token.is_empty() {
                 let token = Credential::new(&self.client.token);
-                self.permit = self.service.registry.permit(token).map_err(Ended::Refused)?;
+                self.permit = self.service.registry.permit(token).await.map_err(Ended::Refused)?;
             }
         }
         let Some(kind) = Kind::ALL.into_iter().find(|kind| kind.url() == asked.type_url) else {

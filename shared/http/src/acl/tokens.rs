@@ -69,9 +69,19 @@ pub(crate) async fn token(context: &Context, request: &Request) -> Result<Answer
 
 /// Returns the client's own token, with its secret: the client has sent it.
 pub(crate) async fn own_token(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let is_here = request.caller.accessor.is_none_or(|accessor| context.reader.load().access_token(accessor).is_some());
+    // A secondary datacenter may have no copy of it.
+    let remote =
+        if context.holds_keys() && !is_here { context.authority.rows_for(&request.token, false).await? } else { None };
+    let remote = remote.map(|rows| rows.state());
     ask(context, request, |state, rows| {
-        let accessor = context.authority.identify(&request.token).ok().and_then(|known| known.accessor);
-        match accessor.and_then(|accessor| state.access_token(accessor)) {
+        let state = remote.as_ref().unwrap_or(state);
+        match rows.caller.accessor.and_then(|accessor| state.access_token(accessor)) {
+            Some(token) if remote.is_some() && !request.token.is_none() => {
+                // The primary datacenter sends no secrets, but the caller has this one.
+                let token = AccessToken { secret: Secret::new(request.token.expose()), ..AccessToken::clone(token) };
+                show(context, request, &token, state, rows, true)
+            }
             Some(token) => show(context, request, token, state, rows, true),
             None => not_found(),
         }
@@ -89,7 +99,7 @@ fn show(
 ) -> Answer {
     let row = TokenRow::new(token, state, shows_secret);
     if request.query.has("expanded") {
-        return rows.value(&ExpandedTokenRow::new(row, token, state, context.authority.settings())).into();
+        return rows.value(&ExpandedTokenRow::new(row, token, state, &context.authority.settings())).into();
     }
     rows.value(&row).into()
 }

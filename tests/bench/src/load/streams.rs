@@ -150,6 +150,7 @@ fn runtime() -> Runtime {
 /// The request of the host with this number, which has nothing yet.
 fn request(number: usize) -> WatchRequest {
     WatchRequest {
+        node_id: Default::default(),
         node: format!("host-{number}"),
         datacenter: "dc1".into(),
         resume_index: 0,

@@ -1,0 +1,18 @@
+//! Lets the node ask the servers or the primary datacenter for tokens that it does not have.
+
+use std::{convert::Infallible, sync::Arc};
+
+use lictor_acl::Authority;
+use lictor_backend::{Backend, tokens::ServerTokens};
+use lictor_base::tasks::Tasks;
+use lictor_catalog::view::Reader;
+
+/// Connects `authority` to `backend`, and starts the task that keeps such tokens up to date.
+pub(super) fn start(authority: &Arc<Authority>, backend: Arc<dyn Backend>, reader: Reader, tasks: &Tasks) {
+    authority.connect(Arc::new(ServerTokens { backend, reader }));
+    let (authority, stopping) = (authority.clone(), tasks.stopping());
+    tasks.spawn("tokens of other nodes", async move {
+        stopping.run_until_cancelled(authority.refresh_tokens()).await;
+        Ok::<(), Infallible>(())
+    });
+}

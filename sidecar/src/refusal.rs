@@ -1,0 +1,47 @@
+//! Access control at the stream: the settings that come with it, and a sidecar to which the servers refuse it.
+//!
+//! Only a token that can write the node gets the stream. Without one, the view is *withheld*: the sidecar keeps nothing, and
+//! passes every question to the servers with the caller's token. A host whose token was deleted is excluded instead. It keeps
+//! answering from its last copy, which ages as if there were no servers.
+
+use std::{net::SocketAddr, time::Duration};
+
+use lictor_acl::{Authority, Denial, ServerSettings};
+use lictor_catalog::model::Index;
+use tokio::time::{sleep, timeout};
+use tracing::{error, warn};
+
+use crate::stream::Follow;
+
+/// The time between two requests for the stream. The servers' answers replace its heartbeats.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Applies the servers' settings, and warns if this node's own differ.
+pub(crate) fn follow_settings(authority: &Authority, servers: ServerSettings) {
+    let settings = authority.follow(servers).join(", ");
+    if !settings.is_empty() {
+        warn!(settings, "access control settings differ from the servers'; the stricter ones apply");
+    }
+}
+
+impl Follow {
+    /// Handles the refusal of the stream for lack of a permission. Returns whether to ask the same server again.
+    pub(super) async fn wait_after_refusal(&mut self, server: SocketAddr, reason: &str) -> bool {
+        if self.last_refusal.replace(reason.to_owned()).is_none_or(|last| last != reason) {
+            error!(%server, reason, "server rejects this node");
+        }
+        let address = server.to_string();
+        let Ok(Ok(mut heartbeat)) = timeout(self.settings.open_limit, self.client.describe(&address)).await else {
+            return false;
+        };
+        heartbeat.access.take().into_iter().for_each(|access| follow_settings(&self.authority, access.into()));
+        let is_excluded = reason.starts_with(&Denial::NotFound.to_string()) && self.decoder.index() > Index(0);
+        if is_excluded && !self.decoder.writer.reader().is_withheld() {
+            return false;
+        }
+        self.decoder.writer.set_withheld(true);
+        self.contact.hear(heartbeat);
+        sleep(PAUSE).await;
+        true
+    }
+}
