@@ -6,15 +6,17 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use lictor_catalog::view::Contact;
 use lictor_proto::internal::Heartbeat;
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 
 /// The state according to the last heartbeat. It is kept when all servers are lost, and ages.
 #[derive(Debug)]
 pub struct ServerContact {
     heard: Mutex<HeartbeatState>,
     silence_limit: Duration,
+    sidecar_authority: watch::Sender<Bytes>,
 }
 
 #[derive(Debug)]
@@ -42,7 +44,13 @@ impl ServerContact {
         let leader_at = Instant::now();
         let (at, earlier, peers) = (None, Duration::ZERO, Vec::new());
         let heard = HeartbeatState { leader_at, earlier, at, server: None, known_leader: false, leader: None, peers };
-        Self { heard: Mutex::new(heard), silence_limit }
+        Self { heard: Mutex::new(heard), silence_limit, sidecar_authority: watch::Sender::default() }
+    }
+
+    /// Publishes the fingerprint of the sidecars' CA here.
+    #[must_use]
+    pub fn publishing(self, sidecar_authority: watch::Sender<Bytes>) -> Self {
+        Self { sidecar_authority, ..self }
     }
 
     /// Sets the age of a view loaded from disk: the time since the last contact with a leader.
@@ -66,6 +74,10 @@ impl ServerContact {
 
     /// Stores a heartbeat.
     pub fn hear(&self, heartbeat: Heartbeat) {
+        if *self.sidecar_authority.borrow() != heartbeat.sidecar_authority {
+            // A copy, because the field shares the buffer of its message.
+            self.sidecar_authority.send_replace(Bytes::copy_from_slice(&heartbeat.sidecar_authority));
+        }
         let now = Instant::now();
         let mut heard = self.heard();
         heard.at = Some(now);

@@ -67,6 +67,8 @@ pub struct SidecarSettings {
     pub datacenter: String,
     /// The node's cluster. If it has none, it takes that of the server that it follows.
     pub cluster: OwnCluster,
+    /// Receives the fingerprint of the CA that issues the certificates of sidecars.
+    pub sidecar_authority: watch::Sender<bytes::Bytes>,
     /// How long a server may take to open the stream.
     pub open_limit: Duration,
     /// How long a server may be silent before the sidecar switches to another. Heartbeats arrive every 1 to 1.5 s.
@@ -95,6 +97,7 @@ impl SidecarSettings {
             node_id: None,
             datacenter: datacenter.to_owned(),
             cluster: OwnCluster::default(),
+            sidecar_authority: watch::Sender::default(),
             open_limit: Duration::from_secs(3),
             silence_limit: Duration::from_secs(4),
             behind_limit: Duration::from_secs(4),
@@ -125,7 +128,7 @@ impl Sidecar {
         authority: Arc<Authority>,
         tasks: &Tasks,
     ) -> Arc<dyn Backend> {
-        let mut contact = ServerContact::new(settings.silence_limit);
+        let mut contact = ServerContact::new(settings.silence_limit).publishing(settings.sidecar_authority.clone());
         let (server_ids, last_uses) = (Arc::new(ServerIds::default()), LastUses::default());
         let policy = CopyPolicy::new(&settings.node, &settings.copy, settings.copy_limits, last_uses.clone());
         if policy.needs_uses() {

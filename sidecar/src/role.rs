@@ -13,7 +13,11 @@ use rand::seq::IteratorRandom;
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
-use crate::{Sidecar, SidecarSettings, enrollment::Enrollment, identity, state_saver};
+use crate::{
+    Sidecar, SidecarSettings,
+    enrollment::{Enrollment, RunningNode},
+    identity, state_saver,
+};
 
 /// The average time between attempts to rejoin a failed server. One server at a time, because
 /// many nodes look for the same ones.
@@ -66,11 +70,13 @@ impl Role for SidecarRole {
             let client = Client::secured(tls.clone(), &datacenter).with_origin(origin.clone());
             client.of_node(node.clone(), move || authority.own_credential())
         };
+        let (current_authority, access) = (settings.sidecar_authority.subscribe(), ground.authority.clone());
         let backend =
             Sidecar::start(settings, servers.clone(), ground.writer, &connect, ground.authority, &ground.tasks);
         if let Some(enrollment) = self.enrollment.take() {
             self.renew = Some(enrollment.renew.clone());
-            enrollment.start(ground.tls, servers, backend.clone(), &ground.tasks);
+            let node = RunningNode { tls: ground.tls, servers, backend: backend.clone(), access, current_authority };
+            enrollment.start(node, &ground.tasks);
         }
         Ok(backend)
     }

@@ -2,6 +2,7 @@
 
 mod autopilot;
 mod raft;
+mod rotate_secret;
 mod usage;
 
 use std::{io, process::ExitCode};
@@ -17,6 +18,11 @@ pub enum OperatorCommand {
     /// The Raft servers
     #[command(subcommand)]
     Raft(raft::RaftCommand),
+    /// Replace the secret that the servers share, and the CA of the sidecars' certificates
+    ///
+    /// Do this when a server's disk, or a copy of it, has left your control. The cluster keeps working, and sidecars renew
+    /// their certificates. Requires acl:write.
+    RotateSecret(rotate_secret::RotateFlags),
     /// The number of registered objects
     #[command(subcommand)]
     Usage(usage::UsageCommand),
@@ -30,6 +36,7 @@ pub async fn run(command: OperatorCommand, out: &mut impl io::Write) -> anyhow::
     match command {
         OperatorCommand::Autopilot(command) => autopilot::run(command, out).await,
         OperatorCommand::Raft(command) => raft::run(command, out).await,
+        OperatorCommand::RotateSecret(flags) => rotate_secret::run(&flags, out).await,
         OperatorCommand::Usage(command) => usage::run(command, out).await,
     }
 }

@@ -2197,6 +2197,9 @@ pub struct Heartbeat {
     /// The server's settings, in the first heartbeat of a stream. Absent from earlier versions.
     #[prost(message, optional, tag = "10")]
     pub access: ::core::option::Option<AccessSettings>,
+    /// The fingerprint of the CA of sidecars. A sidecar with a certificate of another one renews it. Empty if there is none.
+    #[prost(bytes = "bytes", tag = "11")]
+    pub sidecar_authority: ::prost::bytes::Bytes,
 }
 /// The settings of access control that also hold at sidecars.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -2,7 +2,7 @@
 //!
 //! All servers of a datacenter are the same CA: its key is derived from the secret that they share, which the registry
 //! replicates to servers only. So any server can issue certificates, and no private key is stored or sent. A new secret,
-//! for example after the registry was restored from an archive, makes a new CA.
+//! after `operator rotate-secret` or a restore from an archive, makes a new CA.
 //!
 //! Certificates have the names of clients (`lictor_net::tls::Peer::Client`). A node cannot request other names in the
 //! cluster's domain, because those of servers have more permissions.

@@ -1,45 +1,49 @@
 //! Issues certificates and settings to sidecars that request them before they join (`auto_encrypt` and `auto_config` in
-//! Consul). `authority` is the CA.
+//! Consul). `authority` is the CA, and `trusted` the CAs whose certificates are accepted.
 //!
 //! A node gets a certificate if one of these holds:
 //!
 //! - It has a valid introduction. Then it also gets the settings for joining: the gossip key and a token, for example.
-//! - Its connection has a valid certificate already. This is how certificates are renewed.
-//! - Its token has write permission for the node.
-//! - `auto_encrypt.allow_tls` is set, and access control is disabled.
+//! - Access control is enabled, and its token has write permission for the node. This also applies to renewals.
+//! - Access control is disabled, and it has a valid certificate already or `auto_encrypt.allow_tls` is set.
 
 mod authority;
+mod trusted;
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use lictor_acl::{Authority, Credential, login::LoginError};
-use lictor_backend::forward::AskError;
-use lictor_base::tasks::Tasks;
+use lictor_backend::{Consistency, forward::AskError};
+use lictor_base::{tasks::Tasks, time::Time};
 use lictor_catalog::{
     command::{AccessCommand, Command, Named, Presence},
     model::{AccessToken, Grants, NodeIdentity, Secret},
-    state::{AccessRow, Topic},
+    state::{AccessRow, State, Topic},
     view::Reader,
 };
 use lictor_config::Config;
 use lictor_gossip::{MemberStatus, Pool, tags};
 use lictor_http::IntroductionVerifier;
-use lictor_net::tls::{Issued, Tls};
+use lictor_net::tls::{Issued, Tls, fingerprint};
 use lictor_proto::internal::{EnrollRequest, Enrolled, NodeSettings};
-use rustls_pki_types::CertificateDer;
 use smol_str::format_smolstr;
-use tokio::sync::watch;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep_until},
+};
 use uuid::Uuid;
 
-use self::authority::{CertificateAuthority, CertificateRequest};
+use self::{
+    authority::{CertificateAuthority, CertificateRequest},
+    trusted::TrustedAuthorities,
+};
 use crate::consensus::Consensus;
 
 /// How long a request waits for the CA of a server that has just started.
 const READY_LIMIT: Duration = Duration::from_secs(5);
 /// The pause before using the CA again if the TLS files are invalid.
 const RETRY: Duration = Duration::from_secs(10);
-/// The most former CAs whose certificates remain valid until this server restarts.
-const FORMER_AUTHORITIES: usize = 4;
 
 /// The caller of a request.
 pub struct Caller {
@@ -97,28 +101,36 @@ impl EnrollmentService {
     }
 
     async fn follow_secret(&self) -> Result<(), String> {
-        let mut known: Option<Secret> = None;
-        let mut authorities: Vec<CertificateDer<'static>> = Vec::new();
+        let mut trusted = TrustedAuthorities::default();
         loop {
-            let state = self.reader.load_full();
-            let secret = state.servers_secret().filter(|secret| Some(*secret) != known.as_ref());
-            if let Some((secret, text)) = secret.and_then(|secret| Some((secret.clone(), secret.text()?))) {
-                let authority =
-                    CertificateAuthority::derive(text, &self.config.tls).map_err(|error| error.to_string())?;
-                authorities.retain(|known| known != authority.certificate());
-                authorities.insert(0, authority.certificate().clone());
-                authorities.truncate(1 + FORMER_AUTHORITIES);
-                let issued = Issued { client_authorities: authorities.clone(), ..Issued::default() };
-                if let Err(error) = self.tls.set_issued(issued) {
+            let (secret, index) = {
+                let state = self.reader.load();
+                (state.servers_secret().cloned(), state.index_of(&Topic::Access))
+            };
+            let derived = secret.as_ref().and_then(Secret::text);
+            let derived = derived.map(|text| CertificateAuthority::derive(text, &self.config.tls)).transpose();
+            let authority = derived.map_err(|error| error.to_string())?;
+            if trusted.update(authority.as_ref().map(CertificateAuthority::certificate), Instant::now()) {
+                let issued = Issued { client_authorities: trusted.certificates(), ..Issued::default() };
+                while let Err(error) = self.tls.set_issued(issued.clone()) {
                     tracing::error!(%error, "sidecars cannot get certificates while the TLS files are invalid; retrying");
                     tokio::time::sleep(RETRY).await;
-                    continue;
                 }
-                self.current.send_replace(Some(Arc::new(authority)));
-                known = Some(secret);
+                authority.into_iter().for_each(|authority| _ = self.current.send_replace(Some(Arc::new(authority))));
             }
-            self.reader.changed(&Topic::Access, state.index_of(&Topic::Access)).await;
+            let expiry = trusted.next_expiry();
+            tokio::select! {
+                _ = self.reader.changed(&Topic::Access, index) => {}
+                () = sleep_until(expiry.unwrap_or_else(Instant::now)), if expiry.is_some() => {}
+            }
         }
+    }
+
+    /// The fingerprint of the current CA; empty until there is one.
+    #[must_use]
+    pub fn fingerprint(&self) -> Bytes {
+        let current = self.current.borrow();
+        current.as_ref().map(|authority| fingerprint(authority.certificate()).to_vec().into()).unwrap_or_default()
     }
 
     /// Issues a certificate, and settings if there is an introduction.
@@ -167,16 +179,13 @@ impl EnrollmentService {
                 Err(_) => denied("the introduction was refused; the server's log has the reason"),
             };
         }
-        if caller.is_certified {
-            return Ok(());
-        }
         if self.authority.is_enabled() {
             let allowed = self.authority.authorize_node(&caller.credential, node).await;
             return allowed.map_err(|denial| {
                 AskError::Denied(format!("{denial}: give the agent a token with write permission for its node"))
             });
         }
-        if self.config.enrollment.issues_certificates {
+        if caller.is_certified || self.config.enrollment.issues_certificates {
             return Ok(());
         }
         denied("a certificate requires an introduction (set auto_config, or auto_encrypt.allow_tls on the servers)")
@@ -199,12 +208,12 @@ impl EnrollmentService {
             acl_enabled: acl.settings.enabled,
             acl_allows_by_default: acl.settings.allowed_otherwise,
             acl_key_list_policy: acl.settings.key_list_policy,
-            agent_token: if acl.settings.enabled { self.create_token(node).await? } else { String::new() },
+            agent_token: if acl.settings.enabled { self.agent_token(node).await? } else { String::new() },
         })
     }
 
-    /// Creates the token of a node's agent and returns its secret.
-    async fn create_token(&self, node: &str) -> Result<String, AskError> {
+    /// The secret of the token for a node's agent. A node that is introduced again gets the same one.
+    async fn agent_token(&self, node: &str) -> Result<String, AskError> {
         let secret = Uuid::new_v4().to_string();
         let identity =
             NodeIdentity { node: node.to_lowercase().into(), datacenter: self.config.datacenter.as_str().into() };
@@ -214,6 +223,10 @@ impl EnrollmentService {
             is_local: true,
             ..AccessToken::new(Uuid::new_v4(), Secret::new(secret.as_str()))
         };
+        self.reader.reach(self.consensus.read_index(Consistency::Leader).await?).await;
+        if let Some(secret) = issued_before(&self.reader.load(), &token) {
+            return Ok(secret);
+        }
         let row = AccessRow::Token(Arc::new(token));
         let command = AccessCommand::Put { row, named: Named::default(), presence: Presence::Absent };
         let written = self.consensus.propose(Command::Access(command)).await?;
@@ -222,4 +235,13 @@ impl EnrollmentService {
         }
         Ok(secret)
     }
+}
+
+/// The secret of a token that equals `new`, and that no operator has changed.
+fn issued_before(state: &State, new: &AccessToken) -> Option<String> {
+    let is_same = |token: &&Arc<AccessToken>| {
+        token.is_local && token.description == new.description && token.grants == new.grants
+    };
+    let valid = state.access_tokens().filter(is_same).filter(|token| token.is_valid_at(Time::now()));
+    valid.filter_map(|token| token.secret.text()).map(str::to_owned).next()
 }

@@ -1,7 +1,8 @@
 //! Authorization on the RPC port, by the token in a request's metadata or next to each command.
 //!
-//! A node with a certificate of this datacenter needs no token for its own requests. A request
-//! on behalf of a caller is authorized by the caller's token, whichever node forwards it.
+//! A stream requires a token that can write the node, so that deleting the token excludes the host. For a node's other
+//! requests, which return no data, a certificate of this datacenter is enough. A request on behalf of a caller is authorized
+//! by the caller's token, whichever node forwards it.
 
 use lictor_acl::{Credential, Denial};
 use lictor_net::tls::Peer;
@@ -13,11 +14,14 @@ use super::Inner;
 impl Inner {
     /// Checks that the request comes from a node of this datacenter, with the node's name from the metadata.
     pub(super) async fn authorize_node<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        self.authorize_named_node(request, text(request, NODE)).await
+        if self.is_certified(request) {
+            return Ok(());
+        }
+        self.authorize_token_of(text(request, NODE), &shown(request)).await
     }
 
-    /// Checks that the request comes from this node of the datacenter.
-    pub(super) async fn authorize_named_node<T>(&self, request: &Request<T>, node: &str) -> Result<(), Status> {
+    /// Checks that the token can write this node.
+    pub(super) async fn authorize_token_of(&self, node: &str, token: &Credential) -> Result<(), Status> {
         let denied = |denial: Denial| {
             if matches!(denial, Denial::Unknown(_)) {
                 return Status::resource_exhausted(denial.to_string());
@@ -25,10 +29,7 @@ impl Inner {
             let remedy = "give its agent a token with write permission for its node (acl.tokens.agent)";
             Status::permission_denied(format!("{denial}: {remedy}"))
         };
-        if self.is_certified(request) {
-            return Ok(());
-        }
-        self.executor.authority.authorize_node(&shown(request), node).await.map_err(denied)
+        self.executor.authority.authorize_node(token, node).await.map_err(denied)
     }
 
     /// Whether the connection has a certificate of this datacenter.

@@ -384,16 +384,11 @@ impl Inner {
     }
 
     /// Admits the stream of a node that follows this server. Returns its place, and the token that must be checked again.
-    async fn admit<T>(
-        &self,
-        caller: &Request<T>,
-        begin: &WatchRequest,
-    ) -> Result<(Option<Credential>, WatcherEntry), Status> {
-        self.authorize_named_node(caller, &begin.node).await?;
-        // A certificate is valid for the whole connection.
-        let shown = (!self.is_certified(caller)).then(|| access::shown(caller));
+    async fn admit<T>(&self, caller: &Request<T>, begin: &WatchRequest) -> Result<(Credential, WatcherEntry), Status> {
+        let shown = access::shown(caller);
+        self.authorize_token_of(&begin.node, &shown).await?;
         self.refuse(begin)?;
-        self.complete_rename(begin, &access::shown(caller)).await?;
+        self.complete_rename(begin, &shown).await?;
         let held = self.watchers.enter(&begin.node);
         Ok((shown, held.ok_or_else(|| Status::resource_exhausted("too many watch streams at this server"))?))
     }
@@ -429,6 +424,7 @@ impl Inner {
             instances: Some(self.reader.load().instance_count() as u64),
             cluster: encode_cluster(self.cluster.get()),
             resumption: resumption.into(),
+            sidecar_authority: self.enrollment.as_ref().map(|service| service.fingerprint()).unwrap_or_default(),
         }
     }
 }

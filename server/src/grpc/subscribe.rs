@@ -71,7 +71,7 @@ pub(super) fn start(
     mut first: SubscribeRequest,
     beginning: Beginning,
     requests: Streaming<SubscribeRequest>,
-    token: Option<Credential>,
+    token: Credential,
     registration: WatcherEntry,
 ) -> Result<SubscribeStream, Status> {
     let (sender, events) = mpsc::channel(QUEUED_MESSAGES);
@@ -120,9 +120,9 @@ pub(super) fn start(
 
 struct Subscriber {
     inner: Arc<Inner>,
-    /// The subscriber's node, and its token if it was admitted by one.
+    /// The subscriber's node, and its token.
     node: String,
-    token: Option<Credential>,
+    token: Credential,
     requests: Streaming<SubscribeRequest>,
     executed_requests: u64,
     sender: mpsc::Sender<Result<SubscribeEvent, Status>>,
@@ -234,9 +234,7 @@ impl Subscriber {
 
     /// The heartbeat that is due. Fails if the subscriber's token is no longer valid.
     async fn heartbeat(&mut self) -> Result<Heartbeat, Ended> {
-        if let Some(token) = &self.token {
-            self.inner.executor.authority.authorize_node(token, &self.node).await?;
-        }
+        self.inner.executor.authority.authorize_node(&self.token, &self.node).await?;
         let heartbeat = self.inner.heartbeat(self.beginning.resumption, self.sent.is_none());
         self.heartbeat_at = next_heartbeat(if heartbeat.known_leader { QUIET_HEARTBEAT } else { HEARTBEAT });
         Ok(heartbeat)

@@ -122,7 +122,7 @@ pub(super) fn start(
     inner: Arc<Inner>,
     request: WatchRequest,
     beginning: Beginning,
-    shown: Option<Credential>,
+    shown: Credential,
     held: WatcherEntry,
 ) -> WatchStream {
     let (sender, messages) = mpsc::channel(QUEUED_MESSAGES);
@@ -173,9 +173,9 @@ pub(super) async fn send<E>(sender: &mpsc::Sender<E>, event: E) -> Result<(), En
 /// The second task of a watch stream, which sends heartbeats and whole states.
 struct HeartbeatTask {
     inner: Arc<Inner>,
-    /// The watcher's node, and its token if it was admitted by one.
+    /// The watcher's node, and its token.
     node: String,
-    shown: Option<Credential>,
+    shown: Credential,
     resumption: Resumption,
     sender: mpsc::Sender<Event>,
     /// Requests for a whole state with at least this index.
@@ -234,9 +234,7 @@ impl HeartbeatTask {
         if Instant::now() < self.beat {
             return Ok(());
         }
-        if let Some(shown) = &self.shown {
-            self.inner.executor.authority.authorize_node(shown, &self.node).await?;
-        }
+        self.inner.executor.authority.authorize_node(&self.shown, &self.node).await?;
         let heartbeat = self.inner.heartbeat(self.resumption, std::mem::take(&mut self.is_first));
         self.send(Event::Heartbeat(heartbeat)).await?;
         self.beat = next_heartbeat(HEARTBEAT);

@@ -35,7 +35,7 @@ fn initialise(state: &State, acl: &Acl) -> Option<AccessCommand> {
     // servers' secret.
     let may_create = state.access_bootstrapped() == Index(0) || state.servers_secret().is_none();
     let management = management.filter(|secret| !is_there(secret) && may_create);
-    let servers = Secret::new(format!("{}{}", Uuid::new_v4(), Uuid::new_v4()));
+    let servers = lictor_acl::new_servers_secret();
     (!complete).then(|| AccessCommand::Initialise { management, accessor: Uuid::new_v4(), servers })
 }
 

@@ -35,7 +35,10 @@ pub use self::{
     command::{authorize, authorize_operation},
     identity::{is_node_identity_name, is_policy_name, is_service_identity_name},
     permissions::Rights,
-    resolver::{AuthenticatedCaller, Authority, OwnTokens, Replication, TOKENS_AT_ONCE, TokenRows, TokenSource},
+    resolver::{
+        AuthenticatedCaller, Authority, OwnTokens, Replication, TOKENS_AT_ONCE, TokenRows, TokenSource,
+        new_servers_secret,
+    },
     rules::{Level, Resource, Rules, RulesError},
     settings::{DownPolicy, ServerSettings, Settings},
     template::{TemplateError, check_template},

@@ -19,7 +19,7 @@ use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use lictor_base::time::Time;
 use lictor_catalog::{
     command::Command,
-    model::{ANONYMOUS, AccessToken, Grants, Index, MANAGEMENT_POLICY, SecretDigest},
+    model::{ANONYMOUS, AccessToken, Grants, Index, MANAGEMENT_POLICY, Secret, SecretDigest},
     state::{State, Topic},
     view::{Reader, Waiting},
 };
@@ -35,6 +35,12 @@ use super::{
 
 /// The length of the secret that servers share, in bytes: two UUIDs.
 const SERVERS_SECRET_BYTES: usize = 72;
+
+/// Creates a secret for the servers to share.
+#[must_use]
+pub fn new_servers_secret() -> Secret {
+    Secret::new(format!("{}{}", Uuid::new_v4(), Uuid::new_v4()))
+}
 
 /// The tokens that the node itself uses, and the recovery token, which it accepts whatever the
 /// servers say. They can change at runtime.
@@ -353,12 +359,13 @@ impl Authority {
         state.servers_secret().is_some_and(|secret| secret.digest().is_of(credential.expose()))
     }
 
-    /// The credential that this node presents to servers: the servers' shared secret or the agent's token.
+    /// The credential that this node presents to servers: the servers' shared secret, the agent's token, or the default one.
     #[must_use]
     pub fn own_credential(&self) -> Credential {
         let state = self.reader.load();
         let secret = state.servers_secret().and_then(|secret| secret.text());
-        secret.map_or_else(|| self.own.load().agent.clone(), Credential::new)
+        let own = self.own.load();
+        secret.map_or_else(|| own.agent.or(&own.default), Credential::new)
     }
 
     fn is_recovery(&self, credential: &Credential) -> bool {

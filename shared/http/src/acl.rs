@@ -13,7 +13,7 @@ use std::{fs, sync::Arc};
 
 use bytes::Bytes;
 use http::StatusCode;
-use lictor_acl::{Credential, Denial};
+use lictor_acl::Denial;
 use lictor_backend::BackendError;
 use lictor_catalog::{
     command::{AccessCommand, Command, Named, Outcome, Presence},
@@ -80,25 +80,38 @@ pub(super) async fn write(
     command: AccessCommand,
     row: impl FnOnce(&State, &Rows) -> Option<Bytes>,
 ) -> Result<Answer, Failure> {
-    write_as(context, request, &request.token, command, row).await
+    let written = context.backend.write(Command::Access(command), &request.token).await?;
+    show_written(context, request, written.outcome, row)
 }
 
-/// As [`write()`], with another credential than the caller's.
-pub(super) async fn write_as(
+/// As [`write()`], with this server's credential instead of the caller's.
+pub(super) async fn write_as_server(
     context: &Context,
     request: &Request,
-    by: &Credential,
     command: AccessCommand,
     row: impl FnOnce(&State, &Rows) -> Option<Bytes>,
 ) -> Result<Answer, Failure> {
-    match context.backend.write(Command::Access(command), by).await?.outcome {
-        Outcome::Refused(refusal) => Err(refusal.into()),
-        _ => {
-            let rows = Rows::wanted(request, None)?;
-            let shown = row(&context.reader.load_full(), &rows);
-            Ok(Answer::json(shown.ok_or_else(|| Failure::Rejected("it has already been deleted".into()))?))
-        }
+    let command = Command::Access(command);
+    let mut written = context.backend.write(command.clone(), &context.authority.own_credential()).await;
+    if matches!(written, Err(BackendError::Denied(_))) {
+        // The leader may just have replaced the servers' secret.
+        ensure_consistency(context, Mode::Leader).await?;
+        written = context.backend.write(command, &context.authority.own_credential()).await;
     }
+    show_written(context, request, written?.outcome, row)
+}
+
+fn show_written(
+    context: &Context,
+    request: &Request,
+    outcome: Outcome,
+    row: impl FnOnce(&State, &Rows) -> Option<Bytes>,
+) -> Result<Answer, Failure> {
+    if let Outcome::Refused(refusal) = outcome {
+        return Err(refusal.into());
+    }
+    let shown = row(&context.reader.load_full(), &Rows::wanted(request, None)?);
+    Ok(Answer::json(shown.ok_or_else(|| Failure::Rejected("it has already been deleted".into()))?))
 }
 
 pub(super) fn done(_: &State, rows: &Rows) -> Option<Bytes> {
@@ -155,7 +168,7 @@ pub(super) async fn bootstrap(context: &Context, request: &Request) -> Result<An
     let accessor = token.accessor;
     let command = AccessCommand::Bootstrap { token: Box::new(token), reset };
     // Bootstrapping requires no permission: the first caller gets the token. So the server uses its own credential.
-    let answer = write_as(context, request, &context.authority.own_credential(), command, |state, rows| {
+    let answer = write_as_server(context, request, command, |state, rows| {
         Some(rows.value(&FirstTokenRow::new(TokenRow::new(state.access_token(accessor)?, state, true))))
     })
     .await?;

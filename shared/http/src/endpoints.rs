@@ -274,6 +274,9 @@ endpoints! {
         Write "Transfers the leadership to another server." query "raft.id" => "200:Success";
     DELETE "/v1/operator/raft/peer" => operator::remove_peer, Needs(Operator, Writes),
         Write "Removes a permanently lost server from the Raft cluster." query "raft.id raft.address" => "200";
+    POST "/v1/operator/rotate-secret" => operator::rotate_secret, Needs(Acl, Writes),
+        Write "Replaces the secret that the servers share, and the CA that issues the certificates of sidecars."
+        => "200:bool";
     GET "/v1/operator/autopilot/configuration" => operator::autopilot_configuration, Needs(Operator, Reads),
         Write "The autopilot configuration, which controls how the set of servers is managed." => "200:Autopilot";
     PUT "/v1/operator/autopilot/configuration" => operator::set_autopilot_configuration, Needs(Operator, Writes),

@@ -38,7 +38,7 @@ use self::log_interval::LogInterval;
 pub use self::{authenticators::Authenticators, introductions::IntroductionVerifier};
 use super::{
     Context, Failure,
-    acl::{LIFE, absent, ask, done, enabled, in_primary, new_secret, write, write_as},
+    acl::{LIFE, absent, ask, done, enabled, in_primary, new_secret, write, write_as_server},
     answer::Answer,
     catalog::named,
     context::datacenter_asked,
@@ -243,7 +243,7 @@ pub(super) async fn login(context: &Context, request: &Request) -> Result<Answer
     let accessor = token.accessor;
     let row = AccessRow::Token(Arc::new(token));
     let command = AccessCommand::Put { row, named: Named::default(), presence: Presence::Absent };
-    write_as(context, request, &context.authority.own_credential(), command, |state, rows| {
+    write_as_server(context, request, command, |state, rows| {
         Some(rows.value(&TokenRow::new(state.access_token(accessor)?, state, true)))
     })
     .await
@@ -313,7 +313,7 @@ pub(super) async fn logout(context: &Context, request: &Request) -> Result<Answe
         in_primary(context)?;
     }
     let gone = AccessCommand::Remove(vec![AccessRow::TokenGone(accessor)]);
-    write_as(context, request, &context.authority.own_credential(), gone, done).await
+    write_as_server(context, request, gone, done).await
 }
 
 /// Returns a server's response to a login once this node knows the token, because the client will use it here next.

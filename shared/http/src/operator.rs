@@ -1,18 +1,26 @@
 //! `/v1/operator/...`: the set of servers, for operators.
 
 use http::StatusCode;
+use lictor_acl::new_servers_secret;
 use lictor_backend::{ServerName, ServersChange};
-use lictor_catalog::{command::Command, model::Index, state::Topic};
+use lictor_catalog::{
+    command::{AccessCommand, Command, Named, Presence},
+    model::Index,
+    state::{AccessRow, Topic},
+};
+use lictor_gossip::tags;
 
 use super::{
-    Context, Failure,
+    Context, Failure, acl,
     answer::{Answer, encode},
+    context::datacenter_asked,
     json::{
         operator::{AutopilotRow, HealthRow, RaftConfigurationRow, StateRow, autopilot},
         usage::UsageRow,
     },
     params::{Mode, Options},
     read::{Question, Rows, ensure_consistency, read},
+    remote,
     route::Request,
 };
 
@@ -46,6 +54,29 @@ pub(super) async fn remove_peer(context: &Context, request: &Request) -> Result<
     };
     context.backend.change_servers(ServersChange::Remove(server), &request.token).await?;
     Ok(Answer::empty())
+}
+
+/// Replaces the secret that the servers share, and with it the CA of sidecars.
+pub(super) async fn rotate_secret(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    if !context.holds_keys() {
+        return remote::fetch_once(context, request).await;
+    }
+    let servers = context.backend.servers(false, &context.authority.own_credential()).await?.servers;
+    let members = context.members.members();
+    // A server of an earlier version would keep the former secret.
+    let is_current = |id| members.iter().any(|m| tags::id(m) == Some(id) && m.tags.contains_key(tags::CLUSTER));
+    if let Some(server) = servers.iter().find(|server| !is_current(server.node_id)) {
+        let name = &server.name;
+        return Err(Failure::Rejected(format!(
+            "server {name} is not known to run a version that can replace the secret: start, upgrade or remove it"
+        )));
+    }
+    let row = AccessRow::Servers(new_servers_secret());
+    let command = AccessCommand::Put { row, named: Named::default(), presence: Presence::Present };
+    let answer = acl::write(context, request, command, acl::done).await?;
+    tracing::info!("replaced the servers' secret");
+    Ok(answer)
 }
 
 pub(super) async fn autopilot_configuration(context: &Context, request: &Request) -> Result<Answer, Failure> {

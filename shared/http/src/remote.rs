@@ -49,7 +49,7 @@ const RESTORES: usize = 2;
 static RESTORE_PLACES: Semaphore = Semaphore::const_new(RESTORES);
 const SNAPSHOT: &str = "/v1/snapshot";
 /// The endpoints that other nodes of this datacenter may call. All others concern the called node itself.
-const ANSWERED: [(Method, &str); 19] = [
+const ANSWERED: [(Method, &str); 20] = [
     (Method::GET, "/v1/catalog/"),
     (Method::GET, "/v1/health/"),
     (Method::GET, "/v1/internal/ui/"),
@@ -61,6 +61,7 @@ const ANSWERED: [(Method, &str); 19] = [
     (Method::GET, "/v1/query"),
     (Method::GET, "/v1/status/cluster"),
     (Method::GET, "/v1/operator/usage"),
+    (Method::POST, "/v1/operator/rotate-secret"),
     (Method::GET, "/v1/operator/keyring"),
     (Method::POST, "/v1/operator/keyring"),
     (Method::PUT, "/v1/operator/keyring"),

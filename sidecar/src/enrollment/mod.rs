@@ -3,17 +3,18 @@
 //!
 //! A sidecar requests them before it joins, and waits until a server responds. They are `stored` in the data directory, so
 //! that the next start needs no servers. The certificate is renewed after half of its life, after a reload of the
-//! configuration, and if no server can be followed, because the servers' CA may have changed.
+//! configuration, when the servers have another CA, and if no server can be followed, because then they may have one.
 
 mod stored;
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
-use lictor_acl::Credential;
+use bytes::Bytes;
+use lictor_acl::{Authority, Credential};
 use lictor_backend::{Backend, forward::AskError};
 use lictor_base::{tasks::Tasks, time::Time};
 use lictor_config::{Config, EnrollmentRequest, IntroToken};
-use lictor_net::tls::{Issued, Tls};
+use lictor_net::tls::{Issued, Tls, fingerprint};
 use lictor_node::server_addresses;
 use lictor_proto::{
     client::Client,
@@ -36,6 +37,22 @@ const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// How long no leader may be known before another certificate is requested, and the same after a renewal.
 const UNREACHABLE_LIMITS: [Duration; 2] = [Duration::from_secs(30), Duration::from_secs(600)];
+/// Sidecars spread their renewals over this time when the CA has changed.
+const RENEWAL_SPREAD: Duration = Duration::from_secs(10);
+
+/// The parts of a running sidecar that renewals use.
+pub struct RunningNode {
+    /// Gets the new certificate.
+    pub tls: Arc<Tls>,
+    /// The known RPC addresses.
+    pub servers: watch::Receiver<Vec<SocketAddr>>,
+    /// Knows whether there is a leader.
+    pub backend: Arc<dyn Backend>,
+    /// Has the node's token.
+    pub access: Arc<Authority>,
+    /// The fingerprint of the servers' CA for sidecars; empty if it is not known.
+    pub current_authority: watch::Receiver<Bytes>,
+}
 
 /// The certificate of a running sidecar.
 pub struct Enrollment {
@@ -71,22 +88,17 @@ impl Enrollment {
         self.current.settings.as_ref()
     }
 
-    /// Starts to renew the certificate. `servers` are the known RPC addresses.
-    pub fn start(
-        self,
-        tls: Arc<Tls>,
-        servers: watch::Receiver<Vec<SocketAddr>>,
-        backend: Arc<dyn Backend>,
-        tasks: &Tasks,
-    ) {
+    /// Starts to renew the certificate.
+    pub fn start(self, node: RunningNode, tasks: &Tasks) {
         let stopping = tasks.stopping();
         tasks.spawn("this node's certificate", async move {
-            stopping.run_until_cancelled(self.renew_regularly(&tls, &servers, &*backend)).await;
+            stopping.run_until_cancelled(self.renew_regularly(node)).await;
             Ok::<(), String>(())
         });
     }
 
-    async fn renew_regularly(mut self, tls: &Tls, servers: &watch::Receiver<Vec<SocketAddr>>, backend: &dyn Backend) {
+    async fn renew_regularly(mut self, node: RunningNode) {
+        let RunningNode { tls, servers, backend, access, mut current_authority } = node;
         let renew = self.renew.clone();
         let [mut unreachable_limit, later_limit] = UNREACHABLE_LIMITS;
         let (mut pause, mut reported) = (FIRST_PAUSE, String::new());
@@ -94,10 +106,11 @@ impl Enrollment {
             tokio::select! {
                 () = tokio::time::sleep(until_renewal(&self.current, now())) => {}
                 () = renew.notified() => {}
-                () = unreachable(backend, unreachable_limit) => {}
+                () = unreachable(&*backend, unreachable_limit) => {}
+                () = replaced(&self.current.authority, &mut current_authority) => {}
             }
             let known = servers.borrow().clone();
-            match self.renew_once(known).await {
+            match self.renew_once(known, &access.own_credential()).await {
                 Ok(()) => {
                     (pause, unreachable_limit) = (FIRST_PAUSE, later_limit);
                     reported.clear();
@@ -122,7 +135,7 @@ impl Enrollment {
 
     /// Requests another certificate, first with the current one. If no server accepts that, the node starts again as a
     /// new one.
-    async fn renew_once(&mut self, mut servers: Vec<SocketAddr>) -> Result<(), String> {
+    async fn renew_once(&mut self, mut servers: Vec<SocketAddr>, token: &Credential) -> Result<(), String> {
         if servers.is_empty() {
             servers = server_addresses(&self.config).await?;
         }
@@ -130,11 +143,11 @@ impl Enrollment {
         let anonymous = Issued { own: None, ..certificates.clone() };
         let mut renewed = Err("the certificate has expired".into());
         if certificates.own.is_some() {
-            renewed = request(&self.config, &self.request, &servers, certificates, false).await;
+            renewed = request(&self.config, &self.request, &servers, (certificates, token), false).await;
         }
         if let Err(error) = &renewed {
             tracing::debug!(%error, "requesting a certificate without the current one");
-            renewed = request(&self.config, &self.request, &servers, anonymous, true).await;
+            renewed = request(&self.config, &self.request, &servers, (anonymous, token), true).await;
         }
         let renewed = renewed?;
         let settings = renewed.settings.or_else(|| self.current.settings.take());
@@ -147,9 +160,10 @@ impl Enrollment {
 /// Requests a certificate until a server issues one.
 async fn request_until_issued(config: &Config, asked: &EnrollmentRequest) -> Enrolled {
     let (mut pause, mut reported) = (FIRST_PAUSE, String::new());
+    let token = config.acl.tokens.agent.or(&config.acl.tokens.default);
     loop {
         let result = match server_addresses(config).await {
-            Ok(servers) => request(config, asked, &servers, Issued::default(), true).await,
+            Ok(servers) => request(config, asked, &servers, (Issued::default(), &token), true).await,
             Err(error) => Err(error),
         };
         match result {
@@ -175,7 +189,7 @@ async fn request(
     config: &Config,
     asked: &EnrollmentRequest,
     servers: &[SocketAddr],
-    certificates: Issued,
+    (certificates, token): (Issued, &Credential),
     is_new: bool,
 ) -> Result<Enrolled, String> {
     let introduction = match &asked.introduction {
@@ -191,7 +205,7 @@ async fn request(
         introduction,
     };
     let tls = Tls::open_issued(&config.tls, certificates).map_err(|error| error.to_string())?;
-    let token = config.acl.tokens.agent.or(&config.acl.tokens.default);
+    let token = token.clone();
     let client =
         Client::secured(tls, &config.datacenter).of_node(config.node_name.as_str().into(), move || token.clone());
     let mut errors = Vec::new();
@@ -290,6 +304,15 @@ async fn unreachable(backend: &dyn Backend, limit: Duration) {
         tokio::time::sleep(FIRST_PAUSE).await;
         silent = if backend.contact().known_leader { Duration::ZERO } else { silent + FIRST_PAUSE };
     }
+}
+
+/// Returns soon after the servers have named another CA than `own`.
+async fn replaced(own: &Encoded, current: &mut watch::Receiver<Bytes>) {
+    let own = fingerprint(&own.0);
+    if current.wait_for(|current| !current.is_empty() && current[..] != own).await.is_err() {
+        return std::future::pending().await;
+    }
+    tokio::time::sleep(RENEWAL_SPREAD.mul_f64(rand::random_range(0.1..1.0))).await;
 }
 
 fn now() -> i64 {

@@ -15,7 +15,7 @@ use super::{LIMIT, authority::Authority, call::Caller};
 use crate::jwt::{jwt, key, pem};
 
 /// A server that verifies its clients, with `settings`.
-fn server(authority: &Authority, settings: &Value) -> Agent {
+pub(super) fn server(authority: &Authority, settings: &Value) -> Agent {
     let server = Agent::server("server-1", 1).with_config_directory();
     authority.issue(&["-server"]).put_into(server.directory());
     let own = |name: &str| server.directory().join(name);
@@ -29,7 +29,7 @@ fn server(authority: &Authority, settings: &Value) -> Agent {
 }
 
 /// A sidecar without a certificate of its own, with gRPC over TLS on the returned port.
-fn sidecar(name: &str, server: &Agent, settings: &Value) -> (Agent, u16) {
+pub(super) fn sidecar(name: &str, server: &Agent, settings: &Value) -> (Agent, u16) {
     let make = if name.ends_with('2') { Agent::slim_sidecar } else { Agent::sidecar };
     let (sidecar, grpc) = (make(name).with_config_directory(), ports::free());
     let sidecar = sidecar.with_server_port(server.ports.server);
@@ -47,7 +47,7 @@ fn issuer(sidecar: &Agent, file: &Path) {
     fs::write(file, pem).unwrap();
 }
 
-fn wait_until_passing(agent: &Agent, node: &str) {
+pub(super) fn wait_until_passing(agent: &Agent, node: &str) {
     wait::until(&format!("{node} is passing"), LIMIT, || {
         let status = agent.check_status(node, "serfHealth")?;
         wait::ensure(status.as_deref() == Some("passing"), || format!("{status:?}"))

@@ -48,6 +48,13 @@ impl State {
                 AccessRow::Role(role) => self.put_role(role, named, *presence, changes),
                 AccessRow::AuthMethod(method) => self.put_auth_method(method, *presence, changes),
                 AccessRow::BindingRule(rule) => self.put_binding_rule(rule, *presence, changes),
+                AccessRow::Servers(_) if self.access.servers.is_none() => refuse(
+                    "the servers have no secret: they create one for access control or for the certificates of sidecars",
+                ),
+                AccessRow::Servers(_) => {
+                    self.change_access(row.clone(), changes);
+                    Ok(())
+                }
                 _ => Ok(()),
             },
             AccessCommand::Remove(rows) => self.remove_access(rows, changes),

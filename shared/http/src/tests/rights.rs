@@ -217,6 +217,7 @@ fn writing() -> Vec<Row> {
         ),
         Row(PUT, "/v1/snapshot", "", "x", WRITES_ACL, Denied(200)),
         Row(POST, "/v1/operator/raft/transfer-leader", "", "", OPERATES, Denied(500)),
+        Row(POST, "/v1/operator/rotate-secret", "", "", WRITES_ACL, Denied(500)),
         Row(PUT, "/v1/operator/autopilot/configuration", "", "{}", OPERATES, Denied(200)),
         Row(POST, "/v1/operator/keyring", "", GOSSIP_KEY, KEYRING, Denied(500)),
         Row(PUT, "/v1/operator/keyring", "", GOSSIP_KEY, KEYRING, Denied(500)),

@@ -7,12 +7,13 @@ use rustls::{
     ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion,
     client::Resumption,
     crypto::{CryptoProvider, ring},
-    pki_types::{CertificateDer, PrivateKeyDer},
+    pki_types::{CertificateDer, PrivateKeyDer, UnixTime},
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
     version::{TLS12, TLS13},
 };
 
 use super::{
+    Port,
     files::{self, Stamp, TlsError},
     issued::{Issued, OwnCertificate, with_authorities},
     names::Names,
@@ -38,6 +39,8 @@ pub struct TlsConfigs {
     pub rpc_verifies: bool,
     /// The CAs in the settings for that port.
     pub rpc_authorities: Vec<CertificateDer<'static>>,
+    /// Verifies against those CAs alone, if the port also accepts the sidecars' CA.
+    without_issued: Option<Arc<dyn ClientCertVerifier>>,
     /// For outgoing connections to servers.
     pub asking: Option<Arc<ClientConfig>>,
     /// For HTTPS.
@@ -93,6 +96,23 @@ impl TlsConfigs {
         Ok(material)
     }
 
+    /// The configuration for incoming connections to a port.
+    pub fn of_port(&self, port: Port) -> Option<Arc<ServerConfig>> {
+        match port {
+            Port::Rpc => self.rpc.clone(),
+            Port::Https => self.https.clone(),
+            Port::Grpc => self.grpc.clone(),
+            Port::DnsTls => self.dns_tls.clone(),
+            Port::DnsHttps => self.dns_https.clone(),
+        }
+    }
+
+    /// Whether a certificate that the servers' port has accepted is one of the sidecars' CA.
+    pub fn is_issued(&self, certificate: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> bool {
+        let verifier = self.without_issued.as_ref();
+        verifier.is_some_and(|files| files.verify_client_cert(certificate, intermediates, UnixTime::now()).is_err())
+    }
+
     /// The new configurations for those interfaces that had TLS before. Enabling or disabling TLS requires a restart.
     pub fn replacing_old(self, old: &Self) -> Self {
         fn keep_if_enabled<T: Clone>(new: Option<T>, old: &Option<T>) -> Option<T> {
@@ -100,6 +120,7 @@ impl TlsConfigs {
         }
         Self {
             rpc_verifies: if self.rpc.is_some() { self.rpc_verifies } else { old.rpc_verifies },
+            without_issued: if self.rpc.is_some() { self.without_issued } else { old.without_issued.clone() },
             rpc: keep_if_enabled(self.rpc, &old.rpc),
             asking: keep_if_enabled(self.asking, &old.asking),
             https: keep_if_enabled(self.https, &old.https),
@@ -122,6 +143,10 @@ impl TlsConfigs {
             let is_required = interface.verify_incoming && issued.client_authorities.is_empty();
             let roots = with_authorities(files.clone(), &issued.client_authorities);
             let verifier = roots.map(|roots| client_verifier(source, Arc::new(roots), is_required));
+            if !issued.client_authorities.is_empty() {
+                let roots = files.clone().unwrap_or_else(RootCertStore::empty);
+                self.without_issued = Some(client_verifier(source, Arc::new(roots), true)?);
+            }
             self.rpc =
                 Some(server(interface, verifier.transpose()?, chain.clone(), key.clone_key(), source, &[HTTP2])?);
         }

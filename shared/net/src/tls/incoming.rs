@@ -20,7 +20,7 @@ use tokio::{
 };
 use tokio_rustls::{Accept, TlsAcceptor, server::TlsStream};
 
-use super::{Peer, PeerCell, Port, Refusal, Tls};
+use super::{Peer, PeerCell, Port, Refusal, Tls, configs::TlsConfigs};
 
 /// Timeout of a handshake, from when the connection was accepted.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ pub struct IncomingConnection {
 enum State {
     /// No data was received yet.
     New(TcpStream, Pin<Box<Sleep>>),
-    Shaking(Box<Accept<TcpStream>>, Pin<Box<Sleep>>),
+    Shaking(Box<Accept<TcpStream>>, Arc<TlsConfigs>, Pin<Box<Sleep>>),
     Secured(Box<TlsStream<TcpStream>>),
     Plain(TcpStream),
     Ended,
@@ -80,9 +80,9 @@ impl IncomingConnection {
                         Err(error) => return Poll::Ready(Err(self.refuse(error))),
                     }
                 }
-                State::Shaking(accept, limit) => match Pin::new(accept).poll(cx) {
+                State::Shaking(accept, configs, limit) => match Pin::new(accept).poll(cx) {
                     Poll::Ready(Ok(stream)) => {
-                        self.seen.set(self.tls.peer(stream.get_ref().1.peer_certificates()));
+                        self.seen.set(self.tls.peer(configs, self.port, stream.get_ref().1.peer_certificates()));
                         self.state = State::Secured(Box::new(stream));
                     }
                     Poll::Ready(Err(error)) => return Poll::Ready(Err(self.refuse(error))),
@@ -97,9 +97,10 @@ impl IncomingConnection {
 
     fn begin(&mut self, is_tls: bool) -> io::Result<()> {
         let State::New(stream, limit) = mem::replace(&mut self.state, State::Ended) else { return Ok(()) };
-        match (is_tls, self.tls.serving(self.port)) {
+        let configs = self.tls.material.load_full();
+        match (is_tls, configs.of_port(self.port)) {
             (true, Some(config)) => {
-                self.state = State::Shaking(Box::new(TlsAcceptor::from(config).accept(stream)), limit);
+                self.state = State::Shaking(Box::new(TlsAcceptor::from(config).accept(stream)), configs, limit);
             }
             (false, _) if self.port == Port::Rpc && !self.tls.rpc_verifies() => {
                 self.seen.set(Peer::Plain);

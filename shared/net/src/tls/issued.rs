@@ -17,8 +17,9 @@ pub struct Issued {
     pub own: Option<OwnCertificate>,
     /// The CAs of the servers' certificates, for a sidecar that connects to servers.
     pub server_authorities: Vec<CertificateDer<'static>>,
-    /// The CAs of issued certificates, for a server that sidecars connect to. If there is one, the servers' port also
-    /// accepts handshakes without a certificate, so that sidecars can request theirs.
+    /// The CAs of issued certificates, for a server that sidecars connect to. Their certificates are always those of
+    /// clients. If there is one, the servers' port also accepts handshakes without a certificate, so that sidecars can
+    /// request theirs.
     pub client_authorities: Vec<CertificateDer<'static>>,
 }
 
@@ -47,6 +48,13 @@ impl OwnCertificate {
     pub(super) fn source() -> Source {
         Source::new("auto_encrypt", "issued by the servers")
     }
+}
+
+/// Tells the CAs of sidecars apart. It is a hint, not a proof.
+#[must_use]
+pub fn fingerprint(authority: &[u8]) -> [u8; 8] {
+    let digest = ring::digest::digest(&ring::digest::SHA256, authority);
+    std::array::from_fn(|place| digest.as_ref()[place])
 }
 
 /// Adds issued CAs to those of the files. A CA that this version cannot read is omitted.

@@ -48,7 +48,7 @@ use self::{
 pub use self::{
     files::TlsError,
     incoming::IncomingConnection,
-    issued::{Issued, OwnCertificate},
+    issued::{Issued, OwnCertificate, fingerprint},
     peer::{Peer, PeerCell},
     rejections::Refusal,
     settings::Settings,
@@ -276,19 +276,14 @@ impl Tls {
         self.material.load().dns_quic.clone()
     }
 
-    fn serving(&self, port: Port) -> Option<Arc<ServerConfig>> {
-        let material = self.material.load();
-        match port {
-            Port::Rpc => material.rpc.clone(),
-            Port::Https => material.https.clone(),
-            Port::Grpc => material.grpc.clone(),
-            Port::DnsTls => material.dns_tls.clone(),
-            Port::DnsHttps => material.dns_https.clone(),
+    /// The peer of a handshake that used `configs`.
+    fn peer(&self, configs: &TlsConfigs, port: Port, chain: Option<&[CertificateDer<'_>]>) -> Peer {
+        match chain.and_then(<[_]>::split_first) {
+            None => Peer::Anonymous,
+            // Every former server's disk has that CA's key, so the names in its certificates prove nothing.
+            Some((own, others)) if port == Port::Rpc && configs.is_issued(own, others) => self.names.own_client(),
+            Some((own, _)) => self.names.peer(own),
         }
-    }
-
-    fn peer(&self, certificates: Option<&[CertificateDer<'_>]>) -> Peer {
-        certificates.and_then(<[_]>::first).map_or(Peer::Anonymous, |certificate| self.names.peer(certificate))
     }
 
     fn certificates(&self) -> Vec<CertificateInUse> {

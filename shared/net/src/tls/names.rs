@@ -39,6 +39,11 @@ impl Names {
         ServerName::try_from(self.server(datacenter))
     }
 
+    /// A client of this datacenter.
+    pub fn own_client(&self) -> Peer {
+        Peer::Client { datacenter: SmolStr::new(&self.datacenter) }
+    }
+
     /// The role of a verified certificate's owner. Of several names, the one with the most permissions here counts.
     pub fn peer(&self, certificate: &CertificateDer<'_>) -> Peer {
         let names = in_certificate(certificate);

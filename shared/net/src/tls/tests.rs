@@ -126,6 +126,25 @@ async fn certificate_identifies_the_peer() {
 }
 
 #[tokio::test]
+async fn the_ca_of_sidecars_makes_no_server() {
+    use rustls::pki_types::pem::PemObject;
+
+    let (files, issuing) = (Authority::new(), Authority::new());
+    let client_authorities = vec![CertificateDer::from_pem_file(issuing.ca().path).unwrap()];
+    let asked = Tls::open_issued(&files.server(), Issued { client_authorities, ..Issued::default() }).unwrap();
+    let (client, server) = (Peer::Client { datacenter: "dc1".into() }, Peer::Server { datacenter: "dc1".into() });
+    for (authority, name, expected) in [
+        (&issuing, "server.dc1.consul", &client),
+        (&issuing, "server.dc2.consul", &client),
+        (&issuing, "example.com", &client),
+        (&files, "server.dc1.consul", &server),
+    ] {
+        let asking = tls(&files.strict(Some(authority.issue("asking", &[name], 2100))));
+        assert_eq!(&meet(&asking, &asked).await.1.unwrap(), expected, "{name}");
+    }
+}
+
+#[tokio::test]
 async fn reasons_for_rejected_connections() {
     let (authority, stranger) = (Authority::new(), Authority::new());
     let asked = tls(&authority.server());
