@@ -409,9 +409,7 @@ fn rules_of(state: &State, grants: &Grants, datacenter: &str) -> Vec<Rules> {
             if *id == MANAGEMENT_POLICY {
                 rules.push(Rules::management());
             } else if let Some(policy) = state.access_policy(*id).filter(|policy| counts(&policy.datacenters)) {
-                // The policy was valid when it was written, perhaps by a newer version. Since its
-                // denials are unknown here, deny everything.
-                rules.push(Rules::parse(&policy.rules).unwrap_or_else(|_| Rules::denial()));
+                rules.push(Rules::of_stored(&policy.rules));
             }
         }
         let services = grants.services.iter().filter(|identity| counts(&identity.datacenters));

@@ -10,6 +10,9 @@
 //! and the service mesh's resources have no label. `intentions` in a service's block, `mesh` and `peering` are parsed
 //! but have no effect, because Lictor has no service mesh.
 //!
+//! A repeated key never replaces a rule. Several blocks for one name are combined by [`Level::merge`], also in JSON. If one
+//! field has several values, the lowest level counts.
+//!
 //! Unknown resources and fields are ignored with their content, as in Consul. This accepts policies for its enterprise
 //! edition (`namespace_prefix`, `partition`) and for newer versions (`identity`).
 
@@ -166,10 +169,24 @@ impl Rules {
     /// # Errors
     /// The error and its position.
     pub fn parse(text: &str) -> Result<Self, RulesError> {
+        Self::parse_with(text, hcl::parse_with_repeats)
+    }
+
+    /// The rules of a stored policy, which another version may have validated. Earlier versions read only the last value of a
+    /// repeated key. Rules that cannot be parsed deny everything, since their denials are unknown.
+    #[must_use]
+    pub fn of_stored(text: &str) -> Self {
+        Self::parse(text).or_else(|_| Self::parse_with(text, hcl::parse)).unwrap_or_else(|_| Self::denial())
+    }
+
+    fn parse_with(
+        text: &str,
+        parse: fn(&str) -> Result<Map<String, Value>, hcl::SyntaxError>,
+    ) -> Result<Self, RulesError> {
         if text.len() > MAX_RULES_BYTES {
             return Err(RulesError(format!("the rules exceed {MAX_RULES_BYTES} bytes")));
         }
-        let body = hcl::parse(text).map_err(|error| RulesError(error.to_string()))?;
+        let body = parse(text).map_err(|error| RulesError(error.to_string()))?;
         let mut rules = Self::default();
         for (key, value) in &body {
             rules.add(key, value)?;
@@ -213,17 +230,19 @@ pub(super) fn add<K: Ord>(map: &mut BTreeMap<K, Level>, key: K, level: Level) {
     map.entry(key).and_modify(|old| *old = old.merge(level)).or_insert(level);
 }
 
+/// The values of a field: several if it is repeated.
+fn values(field: &Value) -> &[Value] {
+    field.as_array().filter(|list| !list.is_empty()).map_or(std::slice::from_ref(field), Vec::as_slice)
+}
+
 fn single(key: &str, value: &Value) -> Result<Level, RulesError> {
-    let text = match value {
-        Value::String(text) => Some(text.as_str()),
-        Value::Object(block) => block.get("policy").and_then(Value::as_str),
-        _ => None,
-    };
-    match text.map(|text| (text, Level::parse(text))) {
-        Some((_, Some(level))) if level != Level::List => Ok(level),
-        Some((text, _)) => Err(RulesError(format!("Invalid {key} policy: {text:?} (give read, write or deny)"))),
-        None => Err(RulesError(format!("{key}: write it as {key} = \"read\""))),
-    }
+    let fields = values(value).iter().map(|value| value.get("policy").unwrap_or(value));
+    fields.flat_map(values).try_fold(Level::Write, |lowest, value| {
+        let text = value.as_str().ok_or_else(|| RulesError(format!("{key}: write it as {key} = \"read\"")))?;
+        let wrong = || RulesError(format!("Invalid {key} policy: {text:?} (give read, write or deny)"));
+        let level = Level::parse(text).filter(|level| *level != Level::List).ok_or_else(wrong)?;
+        Ok(lowest.min(level))
+    })
 }
 
 /// A label with its block.
@@ -255,15 +274,15 @@ fn blocks<'a>(key: &str, value: &'a Value) -> Result<Vec<Labelled<'a>>, RulesErr
 }
 
 fn block_level(key: &str, resource: Resource, label: &str, block: &Map<String, Value>) -> Result<Level, RulesError> {
-    let mut level = None;
-    for (field, value) in block {
-        match (field.as_str(), value.as_str()) {
+    let mut levels = Vec::new();
+    for (field, value) in block.iter().flat_map(|(field, all)| values(all).iter().map(move |value| (field, value))) {
+        match (fold(field).as_str(), value.as_str()) {
             ("policy", Some(text)) => {
                 let read = Level::parse(text).filter(|level| *level != Level::List || resource == Resource::Key);
                 let choices =
                     if resource == Resource::Key { "read, list, write or deny" } else { "read, write or deny" };
                 let wrong = || RulesError(format!("Invalid {key} policy: {label:?} has {text:?} (give {choices})"));
-                level = Some(read.ok_or_else(wrong)?);
+                levels.push(read.ok_or_else(wrong)?);
             }
             ("intentions", Some(text)) if resource == Resource::Service => {
                 let wrong = || RulesError(format!("Invalid {key} intentions policy: {label:?} has {text:?}"));
@@ -275,7 +294,7 @@ fn block_level(key: &str, resource: Resource, label: &str, block: &Map<String, V
             _ => {}
         }
     }
-    level.ok_or_else(|| RulesError(format!("{key} {label:?}: missing policy")))
+    levels.into_iter().min().ok_or_else(|| RulesError(format!("{key} {label:?}: missing policy")))
 }
 
 #[cfg(test)]
@@ -311,5 +330,33 @@ mod tests {
             let error = Rules::parse(rules).unwrap_err().to_string();
             assert!(error.contains(expected), "{rules}: {error}");
         }
+    }
+
+    #[test]
+    fn a_repeated_key_replaces_no_rule() {
+        let denied = r#"key "a" { policy = "deny" }"#;
+        for (repeated, expected) in [
+            (r#"{"key": {"a": {"policy": "deny"}, "a": {"policy": "write"}}}"#, denied),
+            (r#"{"key": {"a": {"policy": "deny"}}, "key": {"a": {"policy": "write"}}}"#, denied),
+            (r#"{"key": {"a": {"policy": "deny", "policy": "write"}}}"#, denied),
+            (r#"{"key": {"a": {"policy": "deny"}}, "key": {}}"#, denied),
+            (r#"key "a" { policy = "deny" policy = "write" }"#, denied),
+            (r#"key "a" { Policy = "deny" policy = "write" }"#, denied),
+            (r#"key "a" { policy = "deny" } key = [{ a { policy = "write" } }]"#, denied),
+            (r#"key "a" { policy = "read" policy = "write" }"#, r#"key "a" { policy = "read" }"#),
+            (r#"key "a" { policy = "write" policy = "read" }"#, r#"key "a" { policy = "read" }"#),
+            (r#"operator = "deny" operator = "write""#, r#"operator = "deny""#),
+            (r#"{"acl": "read", "acl": {"policy": "write"}}"#, r#"acl = "read""#),
+        ] {
+            assert_eq!(Rules::parse(repeated).unwrap(), Rules::parse(expected).unwrap(), "{repeated}");
+        }
+    }
+
+    #[test]
+    fn a_stored_policy_may_have_an_invalid_value_that_was_replaced() {
+        let stored = r#"operator = "maybe" operator = "read""#;
+        assert!(Rules::parse(stored).is_err());
+        assert_eq!(Ok(Rules::of_stored(stored)), Rules::parse(r#"operator = "read""#));
+        assert_eq!(Rules::of_stored(r#"operator = "maybe""#), Rules::denial());
     }
 }

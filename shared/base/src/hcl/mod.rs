@@ -6,8 +6,10 @@
 //! value := string | heredoc | number | bool | list | object
 //! ```
 //!
-//! `lexer` creates tokens, `text` parses quoted strings and heredocs, `parser` builds the tree, and `print`
-//! writes one. As in HCL 1's own decoder, several objects with the same key become a list, a label becomes
+//! `lexer` creates tokens, `text` parses quoted strings and heredocs, `parser` builds the tree, `repeats` combines
+//! repeated keys, and `print` writes a tree.
+//!
+//! As in HCL 1's own decoder, several objects with the same key become a list, a label becomes
 //! an object around its block, and `${...}` in a string stays as it is. A body that starts with `{` is JSON.
 //!
 //! HCL 2 (expressions, functions, `for`) is not supported. This
@@ -16,6 +18,7 @@
 mod lexer;
 mod parser;
 mod print;
+mod repeats;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -24,6 +27,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 pub use self::print::Printed;
+use self::repeats::Repeats;
 
 /// Maximum nesting depth of objects and lists.
 pub const DEPTH_MAX: usize = 64;
@@ -45,7 +49,15 @@ pub struct SyntaxError {
 /// # Errors
 /// The first syntax error, or nesting deeper than [`DEPTH_MAX`].
 pub fn parse(text: &str) -> Result<Map<String, Value>, SyntaxError> {
-    parser::Parser::new(text).body()
+    parser::Parser::new(text, Repeats::LastCounts).body()
+}
+
+/// As [`parse`], but no value replaces another: the values of a repeated key become one list, also in JSON.
+///
+/// # Errors
+/// As [`parse`].
+pub fn parse_with_repeats(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+    parser::Parser::new(text, Repeats::AllCount).body()
 }
 
 /// Parses JSON, with the same type of errors.

@@ -6,6 +6,7 @@ use super::{
     DEPTH_MAX, SyntaxError,
     lexer::{Lexer, SourceOffset, Token},
     parse_json,
+    repeats::{JsonWithRepeats, Repeats},
 };
 
 /// A parser with one token of lookahead.
@@ -13,17 +14,21 @@ pub struct Parser<'a> {
     text: &'a str,
     lexer: Lexer<'a>,
     ahead: Option<(Token, SourceOffset)>,
+    repeats: Repeats,
 }
 
 impl<'a> Parser<'a> {
-    pub fn new(text: &'a str) -> Self {
-        Self { text, lexer: Lexer::new(text), ahead: None }
+    pub fn new(text: &'a str, repeats: Repeats) -> Self {
+        Self { text, lexer: Lexer::new(text), ahead: None, repeats }
     }
 
     /// Parses the whole text.
     pub fn body(mut self) -> Result<Map<String, Value>, SyntaxError> {
         if *self.peek()? == Token::Sign('{') {
-            return parse_json(self.text);
+            return match self.repeats {
+                Repeats::LastCounts => parse_json(self.text),
+                Repeats::AllCount => parse_json(self.text).map(JsonWithRepeats::into_object),
+            };
         }
         let object = self.items(0)?;
         let (token, source_offset) = self.take()?;
@@ -54,7 +59,7 @@ impl<'a> Parser<'a> {
         let mut object = Map::new();
         while !matches!(self.peek()?, Token::End | Token::Sign('}' | ']' | '[' | '{' | '=' | ',')) {
             let (key, value) = self.item(depth)?;
-            put(&mut object, key, value);
+            self.repeats.put(&mut object, key, value);
             if *self.peek()? == Token::Sign(',') {
                 self.take()?;
             }
@@ -154,22 +159,4 @@ impl<'a> Parser<'a> {
         }
         Ok(())
     }
-}
-
-/// Adds a setting. Several objects with the same key become a list; otherwise the last value counts.
-fn put(object: &mut Map<String, Value>, key: String, value: Value) {
-    let is_object = Value::is_object;
-    let joined = match (object.remove(&key), value) {
-        (Some(Value::Array(mut list)), value @ Value::Object(_)) if list.iter().all(is_object) => {
-            list.push(value);
-            Value::Array(list)
-        }
-        (Some(Value::Array(mut list)), Value::Array(more)) if list.iter().chain(&more).all(is_object) => {
-            list.extend(more);
-            Value::Array(list)
-        }
-        (Some(first @ Value::Object(_)), value @ Value::Object(_)) => Value::Array(vec![first, value]),
-        (_, value) => value,
-    };
-    object.insert(key, joined);
 }
