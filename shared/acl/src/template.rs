@@ -11,7 +11,7 @@ const TEMPLATES: [(&str, bool); 7] = [
     ("builtin/api-gateway", true),
     ("builtin/dns", false),
     ("builtin/node", true),
-    ("builtin/nomad-client", true),
+    ("builtin/nomad-client", false),
     ("builtin/nomad-server", false),
     ("builtin/service", true),
     ("builtin/workload-identity", true),
@@ -69,8 +69,9 @@ pub(super) fn rules(policy: &TemplatedPolicy) -> Rules {
             rules.prefix.insert(everything(Resource::Service), Level::Read);
         }
         "builtin/nomad-client" => {
-            rules.exact.insert((Resource::Agent, name()), Level::Read);
-            rules.exact.insert((Resource::Node, name()), Level::Write);
+            for resource in [Resource::Agent, Resource::Node, Resource::Key] {
+                rules.prefix.insert(everything(resource), Level::Read);
+            }
             rules.prefix.insert(everything(Resource::Service), Level::Write);
         }
         "builtin/nomad-server" => {
@@ -98,7 +99,7 @@ mod tests {
             ("builtin/node", [Read, Read, Write, Deny, Deny, Deny, Deny]),
             ("builtin/dns", [Read, Read, Read, Read, Read, Deny, Deny]),
             ("builtin/api-gateway", [Write, Read, Read, Read, Deny, Deny, Deny]),
-            ("builtin/nomad-client", [Write, Write, Write, Deny, Deny, Read, Deny]),
+            ("builtin/nomad-client", [Write, Write, Read, Read, Deny, Read, Deny]),
             ("builtin/nomad-server", [Write, Write, Read, Read, Deny, Read, Write]),
             ("builtin/workload-identity", [Deny; 7]),
             ("builtin/of-a-later-version", [Deny; 7]),
@@ -112,7 +113,8 @@ mod tests {
                 let found = [Write, Read].into_iter().find(|level| rights.allow(resource, *level, name));
                 assert_eq!(found.unwrap_or_default(), level, "{template}: {resource} {name:?}");
             }
-            assert!(!rights.allow(Key, Read, "a"), "{template}");
+            assert_eq!(rights.allow(Key, Read, "a"), template == "builtin/nomad-client", "{template}");
+            assert!(!rights.allow(Key, Write, "a"), "{template}");
         }
     }
 
@@ -123,7 +125,9 @@ mod tests {
             name: name.into(),
             datacenters: Vec::new(),
         };
-        assert_eq!(check_template(&policy("builtin/dns", "")), Ok(()));
+        for template in ["builtin/dns", "builtin/nomad-client", "builtin/nomad-server"] {
+            assert_eq!(check_template(&policy(template, "")), Ok(()));
+        }
         for name in ["", "Web", "a/b"] {
             let error = check_template(&policy("builtin/service", name)).unwrap_err().to_string();
             assert!(error.starts_with("validation error for templated policy \"builtin/service\""), "{error}");
