@@ -3,7 +3,8 @@
 //!
 //! **Registrations.** Writing a node requires `node:write`, writing a service `service:write`. With `node:write` a
 //! caller may also write services that already exist on the node, if their names do not change. So a restarted agent
-//! can continue with the services that it finds under its node's name, with no token but its own.
+//! can continue with the services that it finds under its node's name, with no token but its own. A proxy receives the
+//! traffic of its destination, so it also requires `service:write` for that, with the same exception.
 
 use lictor_catalog::{
     command::{
@@ -84,6 +85,17 @@ pub fn authorize_operation(rights: &Rights, state: &State, operation: &Operation
     }
 }
 
+/// Checks whether these permissions allow writing the destination of a service that is a proxy.
+///
+/// # Errors
+/// [`Denial`] names the missing permission.
+pub fn authorize_destination(rights: &Rights, service: &Service) -> Result<(), Denial> {
+    match service.proxied() {
+        Some(_) => rights.require(Resource::Service, Level::Write, &service.mesh.destination),
+        None => Ok(()),
+    }
+}
+
 struct CommandCheck<'a> {
     rights: &'a Rights,
     state: &'a State,
@@ -114,6 +126,8 @@ impl<'a> CommandCheck<'a> {
         let repeats = present.is_some_and(|present| {
             let same_id = node.id.is_none() || node.id == present.id;
             same_id
+                // Another letter case would rename the node.
+                && node.name.as_str() == present.name.as_str()
                 && node.address == present.address
                 && node.meta == present.meta
                 && node.tagged_addresses == present.tagged_addresses
@@ -140,15 +154,18 @@ impl<'a> CommandCheck<'a> {
 
     fn put_service(&self, node: &NodeName, service: &Service) -> Result<(), Denial> {
         let old = self.state.node_service(node, &service.id);
-        match old {
-            Some(old) if old.name.key() == service.name.key() && self.writes_node(node) => Ok(()),
-            Some(old) if old.name.key() != service.name.key() && !self.writes_node(node) => {
-                // The service would replace the one with the same ID.
-                self.service(&old.name)?;
-                self.service(&service.name)
-            }
-            _ => self.service(&service.name),
+        let kept = old.filter(|old| old.name.key() == service.name.key() && self.writes_node(node));
+        if let Some(old) = old.filter(|_| !self.writes_node(node)) {
+            // The service would replace the one with the same ID.
+            self.service(&old.name)?;
         }
+        if kept.is_none() {
+            self.service(&service.name)?;
+        }
+        if kept.is_some_and(|old| old.proxied() == service.proxied()) {
+            return Ok(());
+        }
+        authorize_destination(self.rights, service)
     }
 
     /// Checks the write of a health check. Its service, if any, may be in the same command.
@@ -240,7 +257,7 @@ impl<'a> CommandCheck<'a> {
 #[cfg(test)]
 mod tests {
     use lictor_base::time::Time;
-    use lictor_catalog::model::Index;
+    use lictor_catalog::model::{Index, MeshFields, mesh::CONNECT_PROXY};
     use uuid::Uuid;
 
     use super::*;
@@ -264,6 +281,52 @@ mod tests {
             assert_eq!(authorize(&rights, &state, &register).is_ok(), allowed, "{register:?}");
             let put = Command::Transaction(vec![Operation::Put(CatalogRow::Node(Box::new(node)), None)]);
             assert_eq!(authorize(&rights, &state, &put).is_ok(), allowed, "{put:?}");
+        }
+    }
+
+    #[test]
+    fn another_letter_case_requires_write_permission() {
+        let register =
+            |name| Command::Register(Box::new(Registration { node: node(name, 1), ..Registration::default() }));
+        let mut state = State::default();
+        state.apply(Index(1), Time(0), &register("vault"));
+        assert_eq!(authorize(&Rights::none(), &state, &register("vault")), Ok(()));
+        assert!(authorize(&Rights::none(), &state, &register("VAULT")).is_err());
+        assert_eq!(authorize(&Rights::all(), &state, &register("VAULT")), Ok(()));
+    }
+
+    #[test]
+    fn a_proxy_requires_write_permission_for_its_destination() {
+        let proxy = |destination: &str| {
+            let mesh =
+                MeshFields { kind: CONNECT_PROXY.into(), destination: destination.into(), ..MeshFields::default() };
+            Service {
+                node: "host".into(),
+                id: "p".into(),
+                name: "proxy".into(),
+                mesh: mesh.into(),
+                ..Service::default()
+            }
+        };
+        let register = |service| {
+            let registration =
+                Registration { node: node("host", 1), service: Some(service), ..Registration::default() };
+            Command::Register(Box::new(registration))
+        };
+        let mut state = State::default();
+        state.apply(Index(1), Time(0), &register(proxy("web")));
+        for (rules, destination, allowed) in [
+            (r#"service "proxy" { policy = "write" }"#, "web", false),
+            (r#"service "proxy" { policy = "write" } service "db" { policy = "read" }"#, "db", false),
+            (r#"service "proxy" { policy = "write" } service "db" { policy = "write" }"#, "db", true),
+            (r#"node "host" { policy = "write" }"#, "web", true),
+            (r#"node "host" { policy = "write" }"#, "db", false),
+        ] {
+            let rights = Rights::new([&Rules::parse(rules).unwrap()], false);
+            let put = Operation::Put(CatalogRow::Service(Box::new(proxy(destination))), None);
+            for command in [register(proxy(destination)), Command::Transaction(vec![put])] {
+                assert_eq!(authorize(&rights, &state, &command).is_ok(), allowed, "{rules}: {command:?}");
+            }
         }
     }
 }

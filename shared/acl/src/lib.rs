@@ -32,7 +32,7 @@ use std::fmt;
 use smol_str::SmolStr;
 
 pub use self::{
-    command::{authorize, authorize_operation},
+    command::{authorize, authorize_destination, authorize_operation},
     identity::{is_node_identity_name, is_policy_name, is_service_identity_name},
     permissions::Rights,
     resolver::{

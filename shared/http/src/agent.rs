@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use http::{HeaderName, HeaderValue};
-use lictor_acl::{Level, Resource};
+use lictor_acl::{Level, Resource, authorize_destination};
 use lictor_agent::definition::{CheckRegistration, ServiceDefinition};
 use lictor_base::insertion::CollectByInsertion;
 use lictor_catalog::{
@@ -36,7 +36,8 @@ const CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash")
 /// The members of a pool; empty for the WAN pool if this node is not in it.
 pub(super) async fn members(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let members = context.pool(wants_wan(request)).map(Pool::members).unwrap_or_default();
-    Ok(Answer::json(Rows::wanted(request, None)?.list(members.iter().map(MemberRow::new))))
+    let rows = Rows::wanted(request, None)?;
+    Ok(rows.mark_filtered(rows.list(members.iter().map(MemberRow::new))))
 }
 
 fn wants_wan(request: &Request) -> bool {
@@ -183,6 +184,7 @@ pub(super) async fn register_service(context: &Context, request: &Request) -> Re
     let definition = ServiceDefinition::from_json(&parse(&request.body)?)?;
     for definition in definition.with_sidecar() {
         writes_service(request, &definition.service.name)?;
+        authorize_destination(&request.caller.rights, &definition.service)?;
         writes_service_of(context, request, &definition.service.id)?;
         // The registration would take over a check that belongs to another service.
         let own = &definition.service.id;
