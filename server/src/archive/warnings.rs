@@ -1,7 +1,8 @@
-//! Finds signs that an archive is the wrong one for this registry.
+//! Finds signs that an archive is the wrong one for this registry, and auth methods in it that do not work here.
 //!
 //! They do not prevent the restore: an operator may rename a datacenter, or fill a new cluster, on purpose.
 
+use lictor_acl::login::{Method, MethodError};
 use lictor_backend::PreviousArchive;
 use lictor_catalog::{
     model::{ANONYMOUS, SecretDigest},
@@ -62,6 +63,12 @@ pub fn all_tokens_removed(archived: &ArchivedTokens, present: &State) -> Option<
     ))
 }
 
+/// The names of the auth methods whose type or configuration Lictor does not support, each with the reason.
+pub fn unusable_auth_methods(restored: &State) -> impl Iterator<Item = (&str, MethodError)> {
+    let methods = restored.auth_methods();
+    methods.filter_map(|method| Some((method.name.as_str(), Method::parse(&method.kind, &method.config).err()?)))
+}
+
 /// Adds the way back to a warning.
 pub fn with_remedy(warning: &str, previous: Option<&PreviousArchive>) -> String {
     match previous {
@@ -75,7 +82,7 @@ mod tests {
     use std::sync::Arc;
 
     use lictor_catalog::{
-        model::{AccessToken, Index, Secret},
+        model::{AccessToken, AuthMethod, Index, Secret},
         state::Loader,
     };
     use uuid::Uuid;
@@ -125,5 +132,19 @@ mod tests {
             assert_eq!(warning.is_some(), warns, "{warning:?}");
             assert!(warning.unwrap_or_default().len() < 1024);
         }
+    }
+
+    #[test]
+    fn an_auth_method_with_an_unsupported_algorithm_is_reported() {
+        let method = |name: &str| {
+            let config = format!(r#"{{"JWKSURL": "https://issuer.test/keys", "JWTSupportedAlgs": ["{name}"]}}"#);
+            let method =
+                AuthMethod { name: name.into(), kind: "jwt".into(), config: config.into(), ..AuthMethod::default() };
+            Record::Access(AccessRow::AuthMethod(Arc::new(method)))
+        };
+        let mut loader = Loader::default();
+        ["ES256", "ES512"].into_iter().for_each(|name| loader.push(method(name)));
+        let state = loader.finish(Index(1));
+        assert_eq!(unusable_auth_methods(&state).map(|(name, _)| name).collect::<Vec<_>>(), ["ES512"]);
     }
 }

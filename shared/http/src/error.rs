@@ -84,6 +84,9 @@ pub enum Failure {
     /// The issuer of an auth method does not answer: 503.
     #[error("The issuer of this auth method is not available; try again")]
     NoIssuer,
+    /// A restore has removed the servers' secret, and the leader has not created the next one yet: 503.
+    #[error("The servers have not initialized access control yet; try again")]
+    AccessNotInitialized,
     /// This program cannot take profiles: 501.
     #[error("This program has no profiler; use `lictor agent`")]
     NoProfiler,
@@ -141,6 +144,7 @@ impl Failure {
             | Self::TooManyLargeResponses(_)
             | Self::ProfileUnderWay
             | Self::NoIssuer
+            | Self::AccessNotInitialized
             | Self::Agent(AgentError::NoServers | AgentError::TooManyUnsent(_) | AgentError::NotLoaded)
             | Self::Backend(BackendError::DatacenterUnavailable { .. }) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Rejected(_)

@@ -243,10 +243,18 @@ pub(super) async fn login(context: &Context, request: &Request) -> Result<Answer
     let accessor = token.accessor;
     let row = AccessRow::Token(Arc::new(token));
     let command = AccessCommand::Put { row, named: Named::default(), presence: Presence::Absent };
+    wait_for_servers_secret(context).await?;
     write_as_server(context, request, command, |state, rows| {
         Some(rows.value(&TokenRow::new(state.access_token(accessor)?, state, true)))
     })
     .await
+}
+
+/// A server writes the token of a login with the servers' secret. After a restore, that is missing for a moment.
+async fn wait_for_servers_secret(context: &Context) -> Result<(), Failure> {
+    let exists = |state: &State| state.servers_secret().is_some();
+    wait_until(context, exists).await;
+    if exists(&context.reader.load()) { Ok(()) } else { Err(Failure::AccessNotInitialized) }
 }
 
 /// Creates the token for a login with this auth method.
@@ -313,6 +321,7 @@ pub(super) async fn logout(context: &Context, request: &Request) -> Result<Answe
         in_primary(context)?;
     }
     let gone = AccessCommand::Remove(vec![AccessRow::TokenGone(accessor)]);
+    wait_for_servers_secret(context).await?;
     write_as_server(context, request, gone, done).await
 }
 
@@ -349,6 +358,6 @@ async fn wait_until(context: &Context, is_so: impl Fn(&State) -> bool) {
         }
     };
     if tokio::time::timeout(KNOWN_LIMIT, becomes_so).await.is_err() {
-        tracing::debug!("login or logout completed before this node's view showed it");
+        tracing::debug!("login or logout: this node's view did not change in time");
     }
 }

@@ -66,6 +66,9 @@ impl ArchiveService {
         if !unused.is_empty() {
             tracing::warn!(records = %unused, "snapshot has records of Consul that Lictor stores but does not use");
         }
+        for (auth_method, error) in warnings::unusable_auth_methods(&self.reader.base()) {
+            tracing::warn!(auth_method, %error, "restored auth method denies every login");
+        }
         Ok(Restored { index, warnings, previous: location })
     }
 

@@ -14,8 +14,6 @@ use super::{
 
 /// Length limit of a claim's text in bytes.
 const MAX_VALUE_BYTES: usize = 1024;
-/// Limit on the items of a claim's list.
-const MAX_ITEMS: usize = 256;
 
 /// Validates the time claims at `now`, in seconds since 1970.
 pub(super) fn check_time(claims: &Value, leeways: Leeways, now: i64) -> Result<(), LoginError> {
@@ -69,7 +67,7 @@ pub(super) fn check_audience(claims: &Value, bound: &[String]) -> Result<(), Log
     }
 }
 
-/// Extracts the mapped claims.
+/// Extracts the mapped claims. Only the length of the JWT limits the items of a list.
 pub(super) fn mapped(claims: &Value, values: &[Mapping], lists: &[Mapping]) -> Result<Claims, LoginError> {
     let mut mapped = Claims::default();
     for Mapping { claim, name } in values {
@@ -79,9 +77,6 @@ pub(super) fn mapped(claims: &Value, values: &[Mapping], lists: &[Mapping]) -> R
     for Mapping { claim, name } in lists {
         let list = match find(claims, claim) {
             None => Vec::new(),
-            Some(Value::Array(list)) if list.len() > MAX_ITEMS => {
-                return Err(LoginError::claim(claim, "has more than 256 items"));
-            }
             Some(Value::Array(list)) => list.iter().map(|item| text(claim, item)).collect::<Result<_, _>>()?,
             Some(value) => vec![text(claim, value)?],
         };

@@ -6,7 +6,7 @@ use super::key::Key;
 
 /// Limit on the number of keys, since a login may have to try all of them.
 pub(super) const MAX_KEYS: usize = 32;
-/// Limit on the number of keys that an issuer may publish. Only those with the key ID of the JWT are tried.
+/// Limit on the number of keys that are taken from an issuer. Only those with the key ID of the JWT are tried.
 const MAX_PUBLISHED_KEYS: usize = 256;
 
 /// A set of public keys.
@@ -20,21 +20,20 @@ impl KeySet {
     }
 
     /// Parses a set that an issuer has published. Ignores keys that are invalid or have an unsupported type, because
-    /// the issuer may have them for other programs.
+    /// the issuer may have them for other programs. The result may be empty: an issuer revokes a key by omitting it.
     ///
     /// # Errors
-    /// A message that describes the problem: not a key set, or no usable key.
+    /// The body is not a key set.
     pub fn published(body: &[u8]) -> Result<Self, String> {
         let set: Value = serde_json::from_slice(body).map_err(|error| format!("not a JSON Web Key Set: {error}"))?;
-        let list = listed(&set)?;
-        if list.len() > MAX_PUBLISHED_KEYS {
-            return Err(format!("more than {MAX_PUBLISHED_KEYS} keys"));
-        }
-        let keys: Vec<Key> = list.iter().filter_map(|jwk| Key::of_set(jwk).ok().flatten()).collect();
-        if keys.is_empty() {
-            return Err(format!("none of the {} keys is a supported public key", list.len()));
-        }
-        Ok(Self(keys))
+        let keys = listed(&set)?.iter().filter_map(|jwk| Key::of_set(jwk).ok().flatten());
+        Ok(Self(keys.take(MAX_PUBLISHED_KEYS).collect()))
+    }
+
+    /// Whether the set has no usable key.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// The keys.

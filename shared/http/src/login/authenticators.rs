@@ -114,6 +114,9 @@ pub(super) async fn check_source(
         return Ok(());
     };
     let key = if matches!(new.source(), KeySource::Url(_)) { "JWKSURL" } else { "OIDCDiscoveryURL" };
-    let result = keys.request().await;
-    result.map(drop).map_err(|error| format!("Invalid Auth Method: error checking {key}: {error}"))
+    let result = match keys.request().await {
+        Ok(keys) if keys.is_empty() => Err("the issuer publishes no supported public key".into()),
+        result => result.map(drop),
+    };
+    result.map_err(|error| format!("Invalid Auth Method: error checking {key}: {error}"))
 }

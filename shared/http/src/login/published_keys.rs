@@ -1,8 +1,9 @@
 //! The public keys that the issuer of an auth method publishes.
 //!
 //! A login fetches them if no known key fits its JWT, or if they are old. It waits for that at most the
-//! time limit of `issuer_client`. If the issuer does not answer, the last keys remain valid. However many clients log
-//! in, and with whatever JWTs, the issuer gets at most one request per [`MIN_INTERVAL`].
+//! time limit of `issuer_client`. If the issuer does not answer, the last keys remain valid. Any well-formed set
+//! replaces them, even an empty one. However many clients log in, and with whatever JWTs, the issuer gets at most one request
+//! per [`MIN_INTERVAL`].
 
 use std::{
     sync::{Arc, Mutex, PoisonError},

@@ -358,3 +358,29 @@ async fn a_kubernetes_api_server_verifies_service_accounts() {
     put(&server, "/v1/acl/auth-method", &method(&token("expired"))).await;
     assert_eq!(log_in(&server, "minikube", &web).await.status, StatusCode::SERVICE_UNAVAILABLE);
 }
+
+#[tokio::test]
+async fn an_empty_key_set_revokes_the_keys() {
+    let (server, issuer) = (server().await, Issuer::of("ES256"));
+    let keys = Arc::new(Mutex::new(json!([])));
+    let published = keys.clone();
+    let address = start(None, Arc::new(move |_, _| Some((200, json!({"keys": *published.lock().unwrap()}))))).await;
+    let config = json!({"JWKSURL": format!("http://{address}/keys"), "BoundAudiences": ["consul.io"]});
+    let method = json!({"Name": "ci", "Type": "jwt", "Config": config});
+    let (status, text) = said(&send(&server, Method::PUT, "/v1/acl/auth-method", &method).await);
+    assert!(status == 500 && text.contains("no supported public key"), "{text}");
+    *keys.lock().unwrap() = json!([issuer.jwk("a")]);
+    put(&server, "/v1/acl/auth-method", &method).await;
+    put(&server, "/v1/acl/binding-rule", &json!({"AuthMethod": "ci", "BindType": "service", "BindName": "web"})).await;
+    let token = |key: &str| issuer.sign_with(&json!({"alg": "ES256", "kid": key}), &claims(&json!({})));
+    assert_eq!(log_in(&server, "ci", &token("a")).await.status, StatusCode::OK);
+
+    *keys.lock().unwrap() = json!([]);
+    let started = std::time::Instant::now();
+    while log_in(&server, "ci", &token("a")).await.status != StatusCode::FORBIDDEN {
+        assert!(started.elapsed() < PATIENCE, "the key is still valid");
+        // An unknown key makes the server fetch the keys before they are old.
+        assert_eq!(log_in(&server, "ci", &token("unknown")).await.status, StatusCode::FORBIDDEN);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}

@@ -2,7 +2,11 @@
 
 use lictor_acl::{Authority, OwnTokens, issuer::Issuer};
 use lictor_base::time::Time;
-use lictor_catalog::{command::AccessCommand, model::Secret};
+use lictor_catalog::{
+    command::{AccessCommand, RestoreCommand},
+    model::Secret,
+    state::{AccessRow, Record},
+};
 use serde_json::json;
 
 use super::*;
@@ -360,4 +364,27 @@ async fn another_datacenter_writes_methods_at_the_primary_and_makes_local_tokens
     let gone = lictor_catalog::state::AccessRow::AuthMethodGone("ci".into());
     other.backend.apply(&Command::Access(AccessCommand::Replicate(vec![gone])));
     assert_eq!(local(), 0);
+}
+
+#[tokio::test]
+async fn a_login_right_after_a_restore_can_be_retried() {
+    let (server, issuer) = (server().await, Issuer::of("ES256"));
+    put(&server, "/v1/acl/auth-method", &method_of(&issuer)).await;
+    put(&server, "/v1/acl/binding-rule", &rule()).await;
+    let (id, state) = (Uuid::new_v4(), server.backend.reader().base());
+    let methods = state.auth_methods().cloned().map(AccessRow::AuthMethod);
+    let records =
+        methods.chain(state.binding_rules().cloned().map(AccessRow::BindingRule)).map(Record::Access).collect();
+    for command in [
+        RestoreCommand::Begin(id),
+        RestoreCommand::Records { id, number: 0, records },
+        RestoreCommand::Commit { id, parts: 1, saved: state.index() },
+    ] {
+        assert!(server.backend.apply(&Command::Restore(command)).outcome.is_done());
+    }
+    let token = jwt(&issuer, "a", &["dev"]);
+    assert_eq!(log_in(&server, &token).await.status, StatusCode::SERVICE_UNAVAILABLE);
+    let servers = Secret::new("t".repeat(72));
+    server.backend.apply(&Command::Access(AccessCommand::Initialise { management: None, accessor: id, servers }));
+    assert_eq!(log_in(&server, &token).await.status, StatusCode::OK);
 }

@@ -117,7 +117,7 @@ fn claims_determine_whether_a_login_succeeds() {
         (json!({"sub": {"x": 1}}), "\"sub\" is not a string"),
         (json!({"sub": long}), "\"sub\" is longer than 1 KiB"),
         (json!({"groups": [["ops"]]}), "\"groups\" is not a string"),
-        (json!({"groups": vec!["g"; 257]}), "\"groups\" has more than 256 items"),
+        (json!({"groups": vec!["g"; 1000]}), "accepted"),
         (json!({"deep": 7}), "accepted"),
     ] {
         let found = reason(method.identify(&issuer.sign(&claims_but(&others)), NO_KEYS, now()));

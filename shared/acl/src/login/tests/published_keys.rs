@@ -23,16 +23,14 @@ fn published_keys_verify_a_jwt() {
         assert!(found == expected && found.depends_on_keys(), "{found}");
     }
     assert!(!method.identify("x", NO_KEYS, now()).unwrap_err().depends_on_keys());
-    for (body, expected) in [
-        ("<html>", "not a JSON Web Key Set"),
-        ("[]", "expected an object with a list \"keys\""),
-        (r#"{"keys": []}"#, "none of the 0 keys"),
-        (r#"{"keys": [{"kty": "oct", "k": "eA"}]}"#, "none of the 1 keys"),
-    ] {
+    for (body, expected) in [("<html>", "not a JSON Web Key Set"), ("[]", "expected an object with a list \"keys\"")] {
         let found = KeySet::published(body.as_bytes()).unwrap_err();
         assert!(found.contains(expected), "{body}: {found}");
     }
-    assert!(set(vec![issuer.jwk("a"); 257]).unwrap_err().contains("more than 256 keys"));
+    for keys in [Vec::new(), unusable.to_vec()] {
+        assert_eq!(set(keys), Ok(KeySet::default()));
+    }
+    assert_eq!(set(vec![issuer.jwk("a"); 257]).unwrap().keys().len(), 256);
 }
 
 #[test]
