@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeMap, ops::Bound};
 
-use lictor_catalog::state::common_prefix;
+use lictor_catalog::state::{Topic, common_prefix};
 use ring::digest;
 use smol_str::SmolStr;
 
@@ -162,6 +162,23 @@ impl Rights {
     pub fn sees_check(&self, node: &str, service: &str) -> bool {
         self.allow(Resource::Node, Level::Read, node)
             && (service.is_empty() || self.allow(Resource::Service, Level::Read, service))
+    }
+
+    /// Whether the caller may see the service or the node that a topic is about. True for all other topics.
+    #[must_use]
+    pub fn sees_topic(&self, topic: &Topic) -> bool {
+        match topic {
+            Topic::Service(name) => self.allow(Resource::Service, Level::Read, name.as_str()),
+            Topic::Node(name) => self.allow(Resource::Node, Level::Read, name.as_str()),
+            _ => true,
+        }
+    }
+
+    /// Whether there is a name under which the caller may see a service.
+    #[must_use]
+    pub fn sees_any_service(&self) -> bool {
+        let names = &self.names[resource_index(Resource::Service)];
+        names.uniform != Some(Level::Deny)
     }
 
     /// Whether the caller may see all nodes and all services.

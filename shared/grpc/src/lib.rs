@@ -113,9 +113,11 @@ async fn listen(
         .max_concurrent_streams(MAX_STREAMS_OF_CONNECTION)
         .add_service(TracedService::applications(registry))
         .add_service(discovery)
-        .add_service(tonic_health::pb::health_server::HealthServer::new(health))
-        .add_service(reflection().build_v1()?)
-        .add_service(reflection().build_v1alpha()?);
+        .add_service(
+            tonic_health::pb::health_server::HealthServer::new(health).max_decoding_message_size(MAX_REQUEST_BYTES),
+        )
+        .add_service(reflection().build_v1()?.max_decoding_message_size(MAX_REQUEST_BYTES))
+        .add_service(reflection().build_v1alpha()?.max_decoding_message_size(MAX_REQUEST_BYTES));
     let drained = async {
         stopping.cancelled().await;
         tokio::time::sleep(DRAIN_LIMIT).await;

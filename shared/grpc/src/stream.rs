@@ -202,7 +202,8 @@ impl<Q: Question> Watch<Q> {
         let topic = self.feed.subject.topic();
         let waiting = self.reader.wait_for(&topic);
         // The list of all services needs the whole catalog, even if this node usually copies only a part.
-        let _whole = (!topic.can_be_copied()).then(|| self.reader.require_whole());
+        let is_always_empty = !topic.can_be_copied() && !self.permit.rights.sees_any_service();
+        let _whole = (!topic.can_be_copied() && !is_always_empty).then(|| self.reader.require_whole());
         let access = self.permit.authority.changes();
         loop {
             // Register before reading the state, so that no change is missed in between.
@@ -220,6 +221,9 @@ impl<Q: Question> Watch<Q> {
             // An empty view has not been filled yet. It must not be sent as "there are no instances".
             if state.index() > Index(0) && is_covered {
                 self.tell(&state).await?;
+            } else if state.index() > Index(0) && is_always_empty && self.told.is_none() {
+                self.index = state.index();
+                self.begin(Arc::default()).await?;
             }
             if Instant::now() >= self.beat {
                 self.heartbeat(looked).await?;

@@ -25,19 +25,19 @@ use super::{
 const LIMIT: Duration = Duration::from_secs(20);
 /// The time in which nothing more arrives.
 const SILENCE: Duration = Duration::from_millis(100);
-const CLUSTER: &str = "type.googleapis.com/envoy.config.cluster.v3.Cluster";
-const ENDPOINTS: &str = "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment";
+pub(super) const CLUSTER: &str = "type.googleapis.com/envoy.config.cluster.v3.Cluster";
+pub(super) const ENDPOINTS: &str = "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment";
 const LISTENER: &str = "type.googleapis.com/envoy.config.listener.v3.Listener";
 const ROUTES: &str = "type.googleapis.com/envoy.config.route.v3.RouteConfiguration";
 
 /// A stream with its requests.
-struct Stream<Q, A> {
-    requests: mpsc::Sender<Q>,
-    answers: Streaming<A>,
+pub(super) struct Stream<Q, A> {
+    pub(super) requests: mpsc::Sender<Q>,
+    pub(super) answers: Streaming<A>,
 }
 
 impl<Q, A> Stream<Q, A> {
-    async fn ask(&mut self, request: Q) -> A {
+    pub(super) async fn ask(&mut self, request: Q) -> A {
         self.requests.send(request).await.unwrap();
         self.next().await
     }
@@ -51,9 +51,9 @@ impl<Q, A> Stream<Q, A> {
     }
 }
 
-type Incremental = Stream<DeltaDiscoveryRequest, DeltaDiscoveryResponse>;
+pub(super) type Incremental = Stream<DeltaDiscoveryRequest, DeltaDiscoveryResponse>;
 
-async fn incremental(world: &World) -> Incremental {
+pub(super) async fn incremental(world: &World) -> Incremental {
     let (requests, outgoing) = mpsc::channel(8);
     let mut client = AggregatedDiscoveryServiceClient::new(served(world).await.1);
     // The response starts with the first message.
@@ -68,12 +68,12 @@ async fn whole(world: &World) -> Stream<DiscoveryRequest, DiscoveryResponse> {
     Stream { requests, answers }
 }
 
-fn subscribe(kind: &str, names: &[&str]) -> DeltaDiscoveryRequest {
+pub(super) fn subscribe(kind: &str, names: &[&str]) -> DeltaDiscoveryRequest {
     let names = names.iter().map(ToString::to_string).collect();
     DeltaDiscoveryRequest { type_url: kind.into(), resource_names_subscribe: names, ..Default::default() }
 }
 
-fn names(response: &DeltaDiscoveryResponse) -> Vec<&str> {
+pub(super) fn names(response: &DeltaDiscoveryResponse) -> Vec<&str> {
     response.resources.iter().map(|resource| resource.name.as_str()).collect()
 }
 

@@ -5,6 +5,7 @@
 //! `semantics` tests the documented behaviour of the `.proto` file case by case, `interleavings`
 //! as a property. `slow` tests clients that do not read, and `port` the API on a socket.
 
+mod bounds;
 mod discovery;
 mod interleavings;
 mod port;

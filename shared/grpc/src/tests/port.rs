@@ -1,9 +1,7 @@
 //! Tests of the API on a socket: health, reflection, watches, and a shutdown that frees the port.
 
-use std::sync::Arc;
 use std::{net::SocketAddr, time::Duration};
 
-use lictor_acl::Authority;
 use lictor_catalog::model::Status;
 use lictor_net::limits::Connections;
 use lictor_node::Applications;
@@ -40,7 +38,7 @@ async fn served_with(world: &World, connections: Connections, streams_per_client
         domain: "consul".into(),
         reader: world.reader.clone(),
         backend: world.backend.clone(),
-        authority: Arc::new(Authority::open(world.reader.clone())),
+        authority: world.authority.clone(),
         tasks: world.tasks.clone(),
         connections,
         streams_per_client,

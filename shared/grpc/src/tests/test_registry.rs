@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use lictor_acl::{Authority, Credential};
+use lictor_acl::{Authority, Credential, OwnTokens, Settings};
 use lictor_backend::{Backend, BackendError, Request, Response};
 use lictor_base::{tasks::Tasks, time::Time};
 use lictor_catalog::{
@@ -41,6 +41,7 @@ pub struct World {
     pub writer: Writer,
     pub reader: Reader,
     pub backend: Arc<dyn Backend>,
+    pub authority: Arc<Authority>,
     pub service: RegistryService,
     pub tasks: Tasks,
     next: u64,
@@ -49,17 +50,21 @@ pub struct World {
 impl World {
     /// Creates a view without content.
     pub fn new() -> Self {
+        Self::with(Settings::default())
+    }
+
+    /// The same with access control, which allows nothing.
+    pub fn denying() -> Self {
+        Self::with(Settings { enabled: true, allowed_otherwise: false, ..Settings::default() })
+    }
+
+    fn with(settings: Settings) -> Self {
         let (writer, reader) = view::new();
+        let authority = Arc::new(Authority::new(settings, OwnTokens::default(), reader.clone()));
         let (backend, tasks): (Arc<dyn Backend>, _) = (Arc::new(Silent), Tasks::new());
-        let service = RegistryService::new(
-            reader.clone(),
-            backend.clone(),
-            Arc::new(Authority::open(reader.clone())),
-            "dc1",
-            usize::MAX,
-            &tasks,
-        );
-        Self { writer, reader, backend, service, tasks, next: 10 }
+        let service =
+            RegistryService::new(reader.clone(), backend.clone(), authority.clone(), "dc1", usize::MAX, &tasks);
+        Self { writer, reader, backend, authority, service, tasks, next: 10 }
     }
 
     /// Applies a command as servers and sidecars do. Returns its index.

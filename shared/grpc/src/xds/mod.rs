@@ -28,7 +28,7 @@ use lictor_proto::discovery::{
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
-use self::remote::{RemoteInstances, RemoteName};
+use self::remote::{MAX_OF_AGENT, RemoteInstances, RemoteName};
 pub(crate) use self::{remote::RemoteServices, service_list::ServiceLists};
 use crate::{service::RegistryService, stream::Events};
 
@@ -50,8 +50,12 @@ pub(crate) struct DiscoveryService {
 
 impl DiscoveryService {
     /// Follows a service in another datacenter until the receiver is dropped.
-    fn follow(&self, name: RemoteName, token: &Credential) -> watch::Receiver<RemoteInstances> {
-        self.remotes.follow(name, token, self.registry.backend(), self.registry.tasks())
+    fn follow(&self, name: RemoteName, token: &Credential) -> Result<watch::Receiver<RemoteInstances>, Status> {
+        self.remotes.follow(name, token, self.registry.backend(), self.registry.tasks()).ok_or_else(|| {
+            Status::resource_exhausted(format!(
+                "this agent has reached its limit of {MAX_OF_AGENT} services of other datacenters (try again later)"
+            ))
+        })
     }
 }
 

@@ -29,6 +29,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The largest response, in bytes.
 const MAX_BYTES: usize = 16 << 20;
+/// The most services that one stream follows, and that all streams of an agent follow.
+pub(super) const MAX_OF_STREAM: usize = 1024;
+pub(super) const MAX_OF_AGENT: usize = 8192;
 
 /// A service of another datacenter.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -54,18 +57,21 @@ pub(crate) struct RemoteServices {
 type Followed = HashMap<(RemoteName, String), Arc<watch::Sender<RemoteInstances>>>;
 
 impl RemoteServices {
-    /// Follows a service until the receiver is dropped.
+    /// Follows a service until the receiver is dropped. `None` if the agent has reached [`MAX_OF_AGENT`].
     pub(super) fn follow(
         &self,
         name: RemoteName,
         token: &Credential,
         backend: &Arc<dyn Backend>,
         tasks: &Tasks,
-    ) -> watch::Receiver<RemoteInstances> {
+    ) -> Option<watch::Receiver<RemoteInstances>> {
         let key = (name.clone(), token.expose().to_owned());
         let mut followed = lock(&self.followed);
         if let Some(sender) = followed.get(&key) {
-            return sender.subscribe();
+            return Some(sender.subscribe());
+        }
+        if followed.len() >= MAX_OF_AGENT {
+            return None;
         }
         let (sender, receiver) = watch::channel(RemoteInstances::default());
         let sender = Arc::new(sender);
@@ -89,7 +95,7 @@ impl RemoteServices {
                 }
             }
         });
-        receiver
+        Some(receiver)
     }
 }
 

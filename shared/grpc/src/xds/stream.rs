@@ -34,12 +34,12 @@ use super::{
     client::ClientSettings,
     cluster_name::ClusterName,
     endpoints::endpoints,
-    remote::RemoteInstances,
+    remote::{MAX_OF_STREAM, RemoteInstances},
     request::{Asked, Update, Variant},
     resources::{Kind, SERVICES, client_listener, cluster, proxy_listener, routes},
     service_list::ServiceList,
     service_settings::ServiceSettings,
-    subscription::{Subscription, Version},
+    subscription::{MAX_NAMES, Subscription, Version},
 };
 use crate::{
     stream::{Ended, Events, Permit, QUEUED_MESSAGES, STALL_LIMIT},
@@ -50,6 +50,8 @@ use crate::{
 const PACE: Duration = Duration::from_millis(5);
 /// While a stream waits for the whole catalog, it checks this often whether the servers are lost.
 const WHOLE_PAUSE: Duration = Duration::from_millis(500);
+/// The most characters of a client's text in the log.
+const MAX_LOGGED_CHARACTERS: usize = 1024;
 
 /// Starts the task of a stream. It ends when the client disconnects or the node stops.
 ///
@@ -122,11 +124,15 @@ fn change(remote: &mut watch::Receiver<RemoteInstances>) -> BoxFuture<'static, (
     changed.boxed()
 }
 
+fn for_log(text: &str) -> String {
+    text.chars().take(MAX_LOGGED_CHARACTERS).collect()
+}
+
 impl<V: Variant> Session<V> {
     async fn run(mut self) -> Result<(), Ended> {
         let reader = self.service.registry.reader().clone();
         let access = self.permit.authority.changes();
-        let mut watched = self.watched();
+        let mut watched = self.watched().map_err(Ended::Refused)?;
         loop {
             // Register before reading the state, so that no change is missed in between.
             let local = watched.waiting.iter().map(|waiting| waiting.next().boxed());
@@ -147,7 +153,7 @@ impl<V: Variant> Session<V> {
                 request = self.requests.message() => {
                     let Ok(Some(request)) = request else { return Err(Ended::Gone) };
                     self.take(request.into()).await?;
-                    watched = self.watched();
+                    watched = self.watched().map_err(Ended::Refused)?;
                     continue;
                 }
                 _ = changed => {}
@@ -163,17 +169,23 @@ impl<V: Variant> Session<V> {
     async fn take(&mut self, mut asked: Asked) -> Result<(), Ended> {
         if let Some(client) = asked.client.take() {
             self.client = client.into();
+            self.client.id = for_log(&self.client.id);
+            let count = self.client.services.len();
+            if count > MAX_NAMES {
+                let reason = format!("{count} services in the node's metadata: at most {MAX_NAMES} are possible");
+                return Err(Ended::Refused(Status::invalid_argument(reason)));
+            }
             if !self.client.token.is_empty() {
                 let token = Credential::new(&self.client.token);
                 self.permit = self.service.registry.permit(token).await.map_err(Ended::Refused)?;
             }
         }
         let Some(kind) = Kind::ALL.into_iter().find(|kind| kind.url() == asked.type_url) else {
-            debug!(client = self.client.id, kind = asked.type_url, "unsupported kind of resources");
+            debug!(client = self.client.id, kind = for_log(&asked.type_url), "unsupported kind of resources");
             return Ok(());
         };
         if let Some(error) = &asked.error {
-            warn!(client = self.client.id, ?kind, reason = error.message, "a client rejected resources");
+            warn!(client = self.client.id, ?kind, reason = for_log(&error.message), "a client rejected resources");
         }
         let is_first = self.subscriptions[kind as usize].is_none();
         let mut subscription = self.subscriptions[kind as usize].take().unwrap_or_default();
@@ -182,34 +194,47 @@ impl<V: Variant> Session<V> {
         taken.map_err(|reason| Ended::Refused(Status::invalid_argument(reason)))
     }
 
-    fn watched(&mut self) -> Watched {
+    /// A partial view copies what streams wait for, so a stream waits only for services that its client may read.
+    fn watched(&mut self) -> Result<Watched, Status> {
         let reader = self.service.registry.reader().clone();
         let subscriptions = self.subscriptions.iter().flatten();
-        let is_whole =
-            self.client.services.is_empty() && subscriptions.clone().any(|subscription| subscription.wants_all);
+        let is_whole = self.client.services.is_empty()
+            && self.permit.rights.sees_any_service()
+            && subscriptions.clone().any(|subscription| subscription.wants_all);
         let clusters =
             subscriptions.flat_map(|subscription| subscription.items.values()).filter_map(|item| item.cluster.clone());
         let proxied = self.client.services.iter().filter_map(|name| self.parse(name));
         let clusters: BTreeSet<ClusterName> = clusters.chain(proxied).collect_by_insertion();
-        let mut topics: BTreeSet<Topic> = clusters.iter().map(ClusterName::topic).collect_by_insertion();
-        let state = reader.load_full();
-        self.remotes = clusters
-            .into_iter()
-            .filter_map(|cluster| {
-                let (name, is_certain) = cluster.remote()?;
-                if !is_certain && state.service(cluster.service.as_str()).is_some() {
-                    return None;
-                }
-                let known = self.remotes.remove(&cluster);
-                let remote = known.unwrap_or_else(|| self.service.follow(name, &self.permit.shown));
-                Some((cluster, remote))
-            })
-            .collect_by_insertion();
+        let visible = clusters.iter().filter(|cluster| self.sees(&cluster.service));
+        let mut topics: BTreeSet<Topic> = visible.map(ClusterName::topic).collect_by_insertion();
+        self.follow_remotes(&reader.load_full(), clusters)?;
         if is_whole || topics.is_empty() {
             topics = [Topic::Services, Topic::Checks, Topic::Nodes].into();
         }
         let waiting = topics.iter().map(|topic| reader.wait_for(topic)).collect();
-        Watched { waiting, whole: is_whole.then(|| reader.require_whole()) }
+        Ok(Watched { waiting, whole: is_whole.then(|| reader.require_whole()) })
+    }
+
+    /// Follows those of the clusters that may be in other datacenters, and no others.
+    fn follow_remotes(&mut self, state: &State, clusters: BTreeSet<ClusterName>) -> Result<(), Status> {
+        let remote = |cluster: ClusterName| {
+            let (name, is_certain) = cluster.remote()?;
+            let is_local =
+                !is_certain && self.sees(&cluster.service) && state.service(cluster.service.as_str()).is_some();
+            (!is_local).then_some((cluster, name))
+        };
+        let wanted: Vec<_> = clusters.into_iter().filter_map(remote).collect();
+        if wanted.len() > MAX_OF_STREAM {
+            let reason =
+                format!("{} clusters of other datacenters: at most {MAX_OF_STREAM} are possible", wanted.len());
+            return Err(Status::invalid_argument(reason));
+        }
+        let mut known = std::mem::take(&mut self.remotes);
+        for (cluster, name) in wanted {
+            let remote = known.remove(&cluster).map_or_else(|| self.service.follow(name, &self.permit.shown), Ok)?;
+            self.remotes.insert(cluster, remote);
+        }
+        Ok(())
     }
 
     /// Sends everything that the client does not have.
@@ -350,7 +375,7 @@ impl<V: Variant> Session<V> {
         let remote = self.remotes.get(cluster)?;
         let (_, is_certain) = cluster.remote()?;
         let has_service = || !state.covers(&cluster.topic()) || state.service(cluster.service.as_str()).is_some();
-        (is_certain || !has_service()).then(|| remote.borrow().clone())
+        (is_certain || !self.sees(&cluster.service) || !has_service()).then(|| remote.borrow().clone())
     }
 
     /// The index of the data that a resource is made of; 0 if this node does not have the data yet.
@@ -359,7 +384,8 @@ impl<V: Variant> Session<V> {
             (Kind::Cluster | Kind::Endpoints, Some(cluster)) => match self.remote(state, cluster) {
                 // These indexes must differ from those of this datacenter.
                 Some(remote) => Index(u64::MAX - remote.index.0),
-                None => state.index_of(&cluster.topic()),
+                None if self.sees(&cluster.service) => state.index_of(&cluster.topic()),
+                None => Index(1),
             },
             (Kind::Routes, _) => Index(services.version + 1),
             _ => Index(1),

@@ -13,7 +13,9 @@ use super::{
 /// The name that stands for all.
 const ALL: &str = "*";
 /// The most names of one kind in requests.
-const MAX_NAMES: usize = 20_000;
+pub(super) const MAX_NAMES: usize = 20_000;
+/// Their greatest total length, in bytes.
+const MAX_NAMES_BYTES: usize = 2 << 20;
 
 /// The subscription to one kind of resources.
 #[derive(Debug, Default)]
@@ -56,7 +58,7 @@ impl Subscription {
     /// Takes a request. `is_first` is the first one of this kind.
     ///
     /// # Errors
-    /// There are too many names.
+    /// The names are too many or too long.
     pub fn take(
         &mut self,
         asked: &Asked,
@@ -90,14 +92,25 @@ impl Subscription {
             // A client that asks again has lost the resource.
             self.items.insert(name.clone(), Item::new(parse(name), true));
         }
-        for (name, version) in &asked.versions {
+        // The protocol has versions only in the first request, whose size limits their number.
+        for (name, version) in asked.versions.iter().filter(|_| is_first) {
             let item = self.items.entry(name.clone()).or_insert_with(|| Item::new(parse(name), false));
             item.version = u64::from_str_radix(version, 16).map_or(Version::Unsent, Version::Sent);
         }
-        if self.items.len() > MAX_NAMES && !self.wants_all {
-            return Err(format!("{} names of one kind: at most {MAX_NAMES} are possible", self.items.len()));
-        }
         self.listed = None;
+        self.check_limits()
+    }
+
+    /// The resources that only `*` selects do not count, because the catalog limits them.
+    fn check_limits(&self) -> Result<(), String> {
+        let requested = self.items.iter().filter(|(_, item)| item.is_named || !self.wants_all);
+        let (count, bytes) = requested.fold((0, 0), |(count, bytes), (name, _)| (count + 1, bytes + name.len()));
+        if count > MAX_NAMES {
+            return Err(format!("{count} names of one kind: at most {MAX_NAMES} are possible"));
+        }
+        if bytes > MAX_NAMES_BYTES {
+            return Err(format!("{bytes} bytes of names of one kind: at most {MAX_NAMES_BYTES} are possible"));
+        }
         Ok(())
     }
 
