@@ -134,8 +134,8 @@ fn learns_nothing_by_http(agent: &Agent) {
         ("/v1/kv/a", None),
         ("/v1/snapshot", None),
         ("/v1/acl/tokens", None),
-        ("/v1/status/peers", None),
-        ("/v1/catalog/datacenters", None),
+        ("/v1/status/cluster", None),
+        ("/v1/catalog/datacenters", Some(r#"["dc1"]"#)),
         ("/v1/operator/raft/configuration", None),
     ] {
         let answer = agent.http().showing(None).get(path).unwrap();

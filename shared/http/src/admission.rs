@@ -13,7 +13,7 @@ use super::{Context, Failure, context::datacenter_asked, remote::may_cross_datac
 /// The permission that an endpoint requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Guard {
-    /// None: the endpoint reveals nothing about the registry, or it is needed to get a token.
+    /// None: the endpoint reveals no more than the servers and datacenters, or it is needed to get a token.
     Open,
     /// A valid token, or a default policy that allows everything. The endpoint reveals little, but not to everyone.
     Member,

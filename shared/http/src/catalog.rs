@@ -18,6 +18,7 @@ use serde_json::Value;
 use super::{
     Context, Failure,
     answer::Answer,
+    context::datacenter_asked,
     json::{
         registration::{self, Addressed},
         rows::{NodeRow, NodeServiceListRow, NodeServicesRow, ServiceOnNodeRow, ServiceRow},
@@ -47,6 +48,7 @@ async fn write(
 
 /// The datacenters by distance. A sidecar asks a server and, if none answers, returns only its own datacenter.
 pub(super) async fn datacenters(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
     if !context.holds_keys()
         && let Ok(answer) = fetch_from_any(context, request).await
     {

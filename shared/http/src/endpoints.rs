@@ -83,7 +83,7 @@ endpoints! {
     PUT "/v1/catalog/deregister" => catalog::deregister, Written,
         Write "Removes a check, a service with its checks, or a node with its services and checks."
         right "node:write service:write" body "Deregistration" => "200:true";
-    GET "/v1/catalog/datacenters" => catalog::datacenters, Member,
+    GET "/v1/catalog/datacenters" => catalog::datacenters, Open,
         Write "The known datacenters, nearest first." => "200:[string]";
     GET "/v1/catalog/nodes" => catalog::nodes, Filtered,
         Read "All nodes." right "node:read" query "filter near node-meta" => "200:[Node]";
@@ -256,7 +256,7 @@ endpoints! {
     GET "/v1/event/list" => event::list, Filtered,
         Local "The last user events that this agent has received."
         right "event:read" query "event.name index wait" => "200:[Event]";
-    GET "/v1/coordinate/datacenters" => coordinate::datacenters, Member,
+    GET "/v1/coordinate/datacenters" => coordinate::datacenters, Open,
         Write "The servers of each datacenter with their network coordinates." => "200:[DatacenterCoordinates]";
     GET "/v1/coordinate/nodes" => coordinate::nodes, Filtered,
         Read "All nodes with their network coordinates." right "node:read" => "200:[NodeCoordinate]";
@@ -425,6 +425,6 @@ endpoints! {
         query "stale consistent" => "200:ClusterHistory";
     GET "/v1/status/leader" => status::leader, Open,
         Write "The address of the leader, or an empty string if no leader is known." => "200:string";
-    GET "/v1/status/peers" => status::peers, Member,
+    GET "/v1/status/peers" => status::peers, Open,
         Write "The addresses of the servers." => "200:[string]";
 }

@@ -17,6 +17,7 @@ pub(super) async fn leader(context: &Context, request: &Request) -> Result<Answe
 }
 
 pub(super) async fn peers(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
     Ok(Answer::json(Rows::wanted(request, None)?.value(&context.backend.peers())))
 }
 

@@ -78,7 +78,7 @@ fn rows() -> Vec<Row> {
 
 fn reading() -> Vec<Row> {
     vec![
-        Row(GET, "/v1/catalog/datacenters", "", "", "", Member(200)),
+        Row(GET, "/v1/catalog/datacenters", "", "", "", Open(200)),
         Row(GET, "/v1/catalog/nodes", "", "", NODES, Hidden("on-web")),
         Row(GET, "/v1/catalog/services", "", "", CATALOG, Hidden("web")),
         Row(GET, "/v1/catalog/service/*", "web", "", WEB, Hidden("on-web")),
@@ -120,7 +120,7 @@ fn reading() -> Vec<Row> {
         Row(GET, "/v1/query", "", "", QUERIES, Hidden(QUERY)),
         Row(GET, "/v1/query/*", QUERY, "", QUERIES, Denied(200)),
         Row(GET, "/v1/event/list", "", "", r#"event "deploy" { policy = "read" }"#, Hidden("deploy")),
-        Row(GET, "/v1/coordinate/datacenters", "", "", "", Member(200)),
+        Row(GET, "/v1/coordinate/datacenters", "", "", "", Open(200)),
         Row(GET, "/v1/coordinate/nodes", "", "", NODES, Hidden("on-web")),
         Row(GET, "/v1/coordinate/node/*", "on-web", "", NODES, Hidden("on-web")),
         Row(GET, "/v1/snapshot", "", "", WRITES_ACL, Denied(200)),
@@ -162,7 +162,7 @@ fn reading() -> Vec<Row> {
         Row(DELETE, "/v1/config/*", "service-defaults/web", "", "", Open(200)),
         Row(GET, "/v1/status/leader", "", "", "", Open(200)),
         Row(GET, "/v1/status/cluster", "", "", "", Member(200)),
-        Row(GET, "/v1/status/peers", "", "", "", Member(200)),
+        Row(GET, "/v1/status/peers", "", "", "", Open(200)),
     ]
 }
 
