@@ -31,6 +31,7 @@ mod documents;
 mod encrypted_dns;
 mod full_disk;
 mod gossip_keys;
+mod guards;
 mod haproxy;
 mod histories;
 mod image;

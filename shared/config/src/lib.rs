@@ -325,6 +325,13 @@ impl Config {
         for reason in &self.warnings {
             tracing::warn!(%reason, "configuration warning");
         }
+        let denies_by_default = self.acl.settings.enabled && !self.acl.settings.allowed_otherwise;
+        if self.script_checks == ScriptChecks::Everywhere && !denies_by_default {
+            tracing::warn!(
+                "script checks are enabled without access control: every HTTP client can run programs on this host (use \
+                 enable_local_script_checks, or enable acl with default_policy = \"deny\")"
+            );
+        }
     }
 
     /// Whether this node is a server.

@@ -196,7 +196,7 @@ fn find(
     order: &mut Order<impl Rng>,
 ) -> Answer {
     let question = question::parse(name, settings);
-    if let Some(missing) = MissingData::of(state, &question.subject, settings) {
+    if let Some(missing) = MissingData::of(state, &question.subject, settings, order.rights.as_deref()) {
         return Answer::without(missing);
     }
     let asks_servers = order.asks_servers;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use lictor_acl::Credential;
+use lictor_acl::{Credential, Rights};
 use lictor_backend::Backend;
 use lictor_catalog::{
     model::{Key, PreparedQuery},
@@ -35,8 +35,12 @@ pub(super) fn needs_server(state: &State, query: &PreparedQuery) -> bool {
 }
 
 impl MissingData {
-    /// What the state lacks to answer a question about this subject. Marks the service or the node as used.
-    pub(super) fn of(state: &State, subject: &Subject, settings: &Settings) -> Option<Self> {
+    /// What the state lacks to answer a question about this subject. Marks the service or the node as used. One that `rights`
+    /// hide is not needed.
+    pub(super) fn of(state: &State, subject: &Subject, settings: &Settings, rights: Option<&Rights>) -> Option<Self> {
+        // A prepared query may have a token of its own.
+        let rights = rights.filter(|_| !matches!(subject, Subject::Query { .. }));
+        let is_hidden = |topic: &Topic| rights.is_some_and(|rights| !rights.sees_topic(topic));
         let is_own = |datacenter: &Option<SmolStr>| {
             datacenter.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(&settings.datacenter))
         };
@@ -59,7 +63,7 @@ impl MissingData {
             _ => return None,
         };
         let is_there = match &needed {
-            Self::Copy(topic) => state.covers(topic),
+            Self::Copy(topic) => state.covers(topic) || is_hidden(topic),
             Self::Rows(_) => !state.is_partial(),
         };
         (!is_there).then_some(needed)

@@ -5,8 +5,9 @@
 //!  "path":"/v1/kv/a","status":403,"allowed":false}
 //! ```
 //!
-//! `accessor` is the accessor ID of the request's token, or null if the request has no valid token. Secrets are never
-//! logged, and neither is the query string, because it may contain one.
+//! `accessor` is the accessor ID of the request's token, or null if the request has no valid token. `address` is that of
+//! the connection. `forwarded_for` is present if the request has `X-Forwarded-For`, which any client can set. Secrets are
+//! never logged (`redaction`), and neither is the query string, because it may contain one.
 //!
 //! A writer thread takes the lines from a bounded queue, so a slow disk does not delay requests. Lines that do not fit
 //! in the queue are dropped, counted in `lictor_audit_lost_total` and reported in the log. The file is rotated like the
@@ -35,13 +36,16 @@ const QUEUE: usize = 8192;
 pub struct Entry<'a> {
     /// The accessor ID of the request's token, if the token is valid.
     pub accessor: Option<Uuid>,
-    /// The client's address.
+    /// The address of the connection; `None` on a unix socket.
     pub address: Option<IpAddr>,
+    /// The first address in `X-Forwarded-For`. It is not verified.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forwarded_for: Option<IpAddr>,
     /// `http`.
     pub interface: &'static str,
     /// The HTTP method.
     pub method: &'a str,
-    /// The path, without the query string.
+    /// The path, without the query string and without secrets.
     pub path: &'a str,
     /// The status of the response.
     pub status: u16,
@@ -124,8 +128,16 @@ mod tests {
         let (told, lines): (_, Receiver<Vec<u8>>) = channel();
         let audit = Audit::start(Told(told)).unwrap();
         let (accessor, address) = (Some(Uuid::from_u128(7)), Some([10, 0, 0, 7].into()));
-        let entry =
-            Entry { accessor, address, interface: "http", method: "GET", path: "/a\n", status: 403, allowed: false };
+        let entry = Entry {
+            accessor,
+            address,
+            forwarded_for: None,
+            interface: "http",
+            method: "GET",
+            path: "/a\n",
+            status: 403,
+            allowed: false,
+        };
         audit.record(entry);
         let line = lines.recv().unwrap();
         assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1);

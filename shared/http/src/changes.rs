@@ -127,7 +127,7 @@ pub(super) async fn changes(context: &Context, request: &Request) -> Result<Answ
             "Changes are available for this agent's own datacenter only; use an agent in that datacenter".into(),
         )
     })?;
-    let place = context.guests.watch(request.client)?;
+    let place = context.guests.watch(request.peer)?;
     let reads_access = request.caller.rights.allow(Resource::Acl, Level::Read, "");
     let tables: Vec<_> = TABLES.into_iter().filter(|(name, _)| reads_access || *name != ACCESS).collect();
     let follower = Follower {

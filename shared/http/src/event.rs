@@ -36,21 +36,24 @@ pub(super) async fn list(context: &Context, request: &Request) -> Result<Answer,
     let (mut rows, options) = (Rows::wanted(request, None)?, Options::parse(&request.query)?);
     let name = request.query.filled("name");
     let mut changes = context.events.changes();
+    let access = context.authority.changes();
     let time_out = tokio::time::sleep(with_jitter(options.wait));
     tokio::pin!(time_out);
     let mut waits = true;
     loop {
         changes.borrow_and_update();
+        let revoked = access.next();
+        rows.caller = reauthorize(context, request).await?;
         let mut events = context.events.recent();
         events.retain(|event| name.is_none_or(|name| event.name == name));
         let index = index_of(&events);
         if !waits || index != options.index.0 {
-            rows.caller = reauthorize(context, request).await?;
             let listed = rows.list(events.iter().map(|event| EventRow::new(event)));
-            return Ok(Answer::json(listed).with_header(INDEX, index));
+            return Ok(rows.mark_filtered(listed).with_header(INDEX, index));
         }
         tokio::select! {
             changed = changes.changed() => waits = changed.is_ok(),
+            () = revoked => {}
             () = &mut time_out => waits = false,
             () = request.stopping.cancelled() => waits = false,
         }

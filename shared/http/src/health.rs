@@ -59,7 +59,9 @@ pub(super) async fn service(context: &Context, request: &Request) -> Result<Answ
         let worst = if passing { Status::Passing } else { Status::Critical };
         let mut instances = state.served(name, worst, context.settings.protection);
         instances.retain(|instance| wanted.matches(instance));
-        let protected = instances.iter().filter(|instance| instance.is_protected(worst)).count();
+        let protected = instances.iter().filter(|instance| instance.is_protected(worst));
+        let protected =
+            protected.filter(|instance| rows.keeps(&InstanceRow::new(instance, context.datacenter()))).count();
         let instances = near.sort(state, instances.into_iter(), |instance| &instance.node.name).into_iter();
         let row = |instance| InstanceRow::new(instance, context.datacenter()).since_if(since, instance);
         let answer = Answer::json(rows.list(instances.map(|instance| row(instance))));

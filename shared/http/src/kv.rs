@@ -159,8 +159,11 @@ fn name(request: &Request) -> Result<&str, Failure> {
 
 fn refuse_conflict(request: &Request, names: &[&str]) -> Result<(), Failure> {
     if names.iter().filter(|name| request.query.has(name)).count() > 1 {
-        let query = request.target.split_once('?').map_or("", |(_, query)| query);
-        return Err(Failure::BadRequest(format!("Conflicting flags: {query}")));
+        // The other parameters may contain a token.
+        let flags = names.iter().filter_map(|name| Some(format!("{name}={}", request.query.get(name)?)));
+        let mut flags: Vec<String> = flags.collect();
+        flags.sort();
+        return Err(Failure::BadRequest(format!("Conflicting flags: {}", flags.join("&"))));
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! The HTTP interface: Consul's `/v1` API on hyper.
 //!
 //! - `listener` accepts connections, `path_redirect` normalizes paths, `endpoints` has the table of all endpoints, and
-//!   `route` finds them.
+//!   `route` finds them. `cross_site` refuses writes of foreign web pages, and `redaction` keeps secrets out of logs.
 //! - Handlers (`catalog`, `health`, `agent`, `status`) define the query, and `read` answers it from the node's own
 //!   view, optionally after waiting for a change.
 //! - `params` and `query` parse parameters, `json` defines Consul's JSON, `error` the HTTP
@@ -34,6 +34,7 @@ mod context;
 pub mod control;
 mod coordinate;
 mod copy_terms;
+mod cross_site;
 mod diagnostics;
 mod endpoints;
 mod error;
@@ -65,6 +66,7 @@ mod prepared;
 mod profile;
 mod query_tokens;
 mod read;
+mod redaction;
 mod remote;
 mod remote_copies;
 mod response_cache;

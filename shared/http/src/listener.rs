@@ -37,8 +37,9 @@ use super::{
     Context, Failure,
     answer::{Answer, Body},
     connection_limits::ReceivedBody,
-    path_redirect, profile,
+    cross_site, path_redirect, profile,
     read::again,
+    redaction,
     route::{self, Found, Origin, Request, Router},
     shared_body::accepts_gzip,
     shared_reads::SharedRead,
@@ -260,7 +261,7 @@ impl Server {
     ) -> Response<Body> {
         let began = Instant::now();
         let (head, body) = request.into_parts();
-        let mut span = spans::arrival(&head, peer, secured, || {
+        let mut span = spans::arrival(&head, peer, secured, &self.context.reader, || {
             self.router.route(&head.method, &self.context.settings.page.own_path(head.uri.path()))
         });
         let waits = head
@@ -269,7 +270,7 @@ impl Server {
             .is_some_and(|query| query.split('&').any(|own| own.starts_with("index=") || own.starts_with("hash=")))
             || head.uri.path() == profile::PATH;
         let is_gzip_accepted = accepts_gzip(&head.headers);
-        let audited = self.context.audit.as_ref().map(|_| Audited::new(&head, peer, &self.context.authority));
+        let audited = self.context.audit.as_ref().map(|_| Audited::new(&head, peer, &self.context));
         let answer = match self.check_limits(&head, peer) {
             Err(failure) => {
                 route::count_unknown(failure.status());
@@ -282,7 +283,7 @@ impl Server {
                     // Releases the connection's buffer, which the next request can then use.
                     drop(head);
                     let answered = span.around(read.answer()).await;
-                    conclude(answered, read.endpoint(), (&Method::GET, read.target()), peer, began)
+                    conclude(&self.context, answered, read.endpoint(), (&Method::GET, read.target()), peer, began)
                 } else {
                     // Boxed, so that the two cases above do not copy its large future.
                     span.around(Box::pin(self.dispatch(head, body, peer, began))).await
@@ -356,7 +357,9 @@ impl Server {
 
     async fn dispatch(&self, head: Parts, body: Incoming, peer: Option<IpAddr>, began: Instant) -> Answer {
         let path = head.uri.path();
-        if let Err(failure) = self.context.settings.access.check(&head.method, path, peer) {
+        let access = &self.context.settings.access;
+        let admitted = access.check(&head.method, path, peer);
+        if let Err(failure) = admitted.and_then(|()| cross_site::check(&head, &access.response_headers)) {
             return failure.into();
         }
         if let Some(redirect) = path_redirect::redirect(path, head.uri.query()) {
@@ -368,7 +371,8 @@ impl Server {
         {
             return answer;
         }
-        let span = tracing::debug_span!("request", method = %head.method, path);
+        let span =
+            tracing::debug_span!("request", method = %head.method, path = redaction::path(path, &self.context.reader));
         self.answer(head, body, peer, began).instrument(span).await
     }
 
@@ -404,7 +408,7 @@ impl Server {
         drop(head);
         let (place, asked) = (found.place, (method.clone(), target.clone()));
         let answered = self.handle(found, method, target, query, body, caller).await;
-        conclude(answered, place, (&asked.0, &asked.1), peer, began)
+        conclude(&self.context, answered, place, (&asked.0, &asked.1), peer, began)
     }
 
     async fn handle(
@@ -423,7 +427,7 @@ impl Server {
         };
         let (stopping, answers) = (self.stopping.clone(), self.context.answers.clone());
         let (endpoint, parameter) = (found.place, found.parameter);
-        let (pieces, Caller { client, token }) = (Mutex::new(pieces), caller);
+        let (pieces, Caller { peer, forwarded_for, token }) = (Mutex::new(pieces), caller);
         let origin = Origin::Here;
         let request = Request {
             origin,
@@ -434,7 +438,8 @@ impl Server {
             query,
             body: received.body.clone(),
             pieces,
-            client,
+            peer,
+            client: forwarded_for.or(peer),
             token,
             caller: self.context.authority.nobody(),
             stopping,
@@ -474,25 +479,27 @@ fn may_have_token_parameter(head: &Parts) -> bool {
 
 /// Turns the result of an endpoint into a response, which is counted, and logged if it is a failure.
 fn conclude(
+    context: &Context,
     answered: Result<Answer, Failure>,
     endpoint: usize,
     (method, target): (&Method, &str),
     peer: Option<IpAddr>,
     began: Instant,
 ) -> Answer {
-    let answer =
-        answered.inspect_err(|failure| log_failure(method, target, peer, failure)).unwrap_or_else(Answer::from);
+    let answer = answered
+        .inspect_err(|failure| log_failure(context, method, target, peer, failure))
+        .unwrap_or_else(Answer::from);
     route::count(endpoint, &answer, began);
     answer
 }
 
-/// Logs a failed request. Requests for missing objects and for exceeded limits are frequent and not logged. The query
-/// string is omitted, because it may contain a token.
-fn log_failure(method: &Method, target: &str, from: Option<IpAddr>, failure: &Failure) {
+/// Logs a failed request. Requests for missing objects and for exceeded limits are frequent and not logged.
+fn log_failure(context: &Context, method: &Method, target: &str, from: Option<IpAddr>, failure: &Failure) {
     if !matches!(failure.status(), StatusCode::NOT_FOUND | StatusCode::TOO_MANY_REQUESTS) {
         let from = from.map(|address| address.to_string());
-        let url = target.split('?').next();
-        tracing::warn!(%method, url, from, error = %failure, "Request error");
+        let (url, error) =
+            (redaction::path(target, &context.reader), redaction::text(&failure.to_string(), &context.reader));
+        tracing::warn!(%method, url, from, %error, "Request error");
     }
 }
 
@@ -500,22 +507,25 @@ fn log_failure(method: &Method, target: &str, from: Option<IpAddr>, failure: &Fa
 struct Audited {
     accessor: Option<Uuid>,
     address: Option<IpAddr>,
+    forwarded_for: Option<IpAddr>,
     method: Method,
     path: String,
 }
 
 impl Audited {
-    fn new(head: &Parts, peer: Option<IpAddr>, authority: &Authority) -> Self {
+    fn new(head: &Parts, peer: Option<IpAddr>, context: &Context) -> Self {
         let query = Query::parse(head.uri.query().unwrap_or_default());
-        let Caller { client, token } = Caller::new(&head.headers, &query, peer, authority);
-        let accessor = authority.recall(&token).and_then(|known| known.accessor);
-        Self { accessor, address: client, method: head.method.clone(), path: head.uri.path().to_owned() }
+        let Caller { forwarded_for, token, .. } = Caller::new(&head.headers, &query, peer, &context.authority);
+        let accessor = context.authority.recall(&token).and_then(|known| known.accessor);
+        let path = redaction::path(head.uri.path(), &context.reader);
+        Self { accessor, address: peer, forwarded_for, method: head.method.clone(), path }
     }
 
     fn record(self, audit: &Audit, status: StatusCode) {
         audit.record(Entry {
             accessor: self.accessor,
             address: self.address,
+            forwarded_for: self.forwarded_for,
             interface: "http",
             method: self.method.as_str(),
             path: &self.path,
@@ -527,8 +537,10 @@ impl Audited {
 
 /// The client of a request.
 pub(super) struct Caller {
-    /// The address given by a proxy, or else that of the connection.
-    client: Option<IpAddr>,
+    /// The address of the connection.
+    peer: Option<IpAddr>,
+    /// The first address in `X-Forwarded-For`. Any client can set it.
+    forwarded_for: Option<IpAddr>,
     /// The client's credential or, if it is missing, the node's default token.
     token: Credential,
 }
@@ -536,11 +548,11 @@ pub(super) struct Caller {
 impl Caller {
     fn new(headers: &HeaderMap, query: &Query, peer: Option<IpAddr>, authority: &Authority) -> Self {
         let proxied = headers.get(FORWARDED_FOR).and_then(|value| value.to_str().ok());
-        let first = proxied.and_then(|value| value.split(',').next()?.trim().parse().ok());
+        let forwarded_for = proxied.and_then(|value| value.split(',').next()?.trim().parse().ok());
         let shown = Self::token_in(headers);
         let shown = if shown.is_empty() { query.filled("token").unwrap_or_default() } else { shown };
         let token = Credential::new(shown).or(&authority.own().default);
-        Self { client: first.or(peer), token }
+        Self { peer, forwarded_for, token }
     }
 
     /// The token in the headers; empty if it is missing.

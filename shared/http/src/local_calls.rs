@@ -75,6 +75,7 @@ impl HttpInterface {
                 endpoint: found.place,
                 parameter: found.parameter,
                 body,
+                peer: None,
                 client: None,
                 token,
                 caller: self.context.authority.nobody(),

@@ -2,7 +2,7 @@
 //!
 //! A service or a node is copied when a client asks for it for the first time, and the view then answers all questions
 //! about it. A server answers until the copy is there, and always answers what needs the whole catalog: lists, searches and
-//! distances.
+//! distances. A caller causes no copy of what it may not read.
 
 use lictor_backend::prepared::{ASKER, OWN_NODE, near_address};
 use lictor_base::query::encode;
@@ -37,7 +37,8 @@ pub(super) async fn answer(
     if is_covered && has_besides {
         return Ok(None);
     }
-    let can_be_copied = question.topics.iter().all(Topic::can_be_copied);
+    let is_permitted = is_covered || question.topics.iter().all(|topic| request.caller.rights.sees_topic(topic));
+    let can_be_copied = is_permitted && question.topics.iter().all(Topic::can_be_copied);
     // A blocking query is better held here, where it costs the servers nothing. With floors, a server's index may be
     // lower than one that this node has shown.
     let can_wait = (options.index > Index(0) || state.has_floors()) && has_besides;

@@ -42,7 +42,7 @@ fn may_be_unclean(path: &str) -> bool {
 }
 
 /// Removes empty segments, `.` and `..` from a path. A trailing slash is kept.
-fn clean(path: &str) -> String {
+pub(super) fn clean(path: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/') {
         match part {

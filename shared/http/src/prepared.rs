@@ -142,8 +142,8 @@ async fn answer(context: &Context, request: &Request, name: &str) -> Result<Answ
     Ok(failover(context, request, &query, limit.unwrap_or_default()).await.unwrap_or(answer))
 }
 
-/// Lets a server execute a query that needs coordinates or a service's mesh proxies, if this node's view does not have them.
-/// `None` if this node can execute it, or must because there is no server.
+/// Lets a server execute a query that needs coordinates or a service's mesh proxies, if this node's view does not have them,
+/// or a copy of a service that the caller may not read. `None` if this node can execute it, or must because there is no server.
 async fn answer_from_server(context: &Context, request: &Request, name: &str) -> Option<Result<Answer, Failure>> {
     let state = context.reader.load_full();
     if state.covers(&Topic::Coordinates) || request.origin == Origin::OtherDatacenter {
@@ -152,7 +152,7 @@ async fn answer_from_server(context: &Context, request: &Request, name: &str) ->
     context.refuse_other_datacenter(datacenter_asked(&request.query)).ok()?;
     let query = state.find_query(name).ok()??;
     let near = request.query.filled("near").unwrap_or(&query.service.near);
-    if query.service.connect || switch(&request.query, "connect").ok()? {
+    if is_copy_denied(&state, request, &query) || query.service.connect || switch(&request.query, "connect").ok()? {
         return Some(partial_view::ask_server(context, request, near).await);
     }
     if near.is_empty() || !context.backend.contact().known_leader {
@@ -166,7 +166,19 @@ async fn answer_from_server(context: &Context, request: &Request, name: &str) ->
     partial_view::ask_server(context, request, near).await.ok().map(Ok)
 }
 
+/// Whether the view lacks the query's service, and the caller may not cause a copy of it.
+fn is_copy_denied(state: &State, request: &Request, query: &PreparedQuery) -> bool {
+    let service = Topic::Service(Key::new(&query.service.service));
+    !has_token(query) && !request.caller.rights.sees_topic(&service) && !state.covers(&service)
+}
+
 async fn explain(context: &Context, request: &Request, name: &str) -> Result<Answer, Failure> {
+    let needs_server = |state: &State| {
+        state.find_query(name).ok().flatten().is_some_and(|query| is_copy_denied(state, request, &query))
+    };
+    if needs_server(&context.reader.load()) {
+        return remote::fetch(context, request).await;
+    }
     let from_view = find(context, request, name, |_, rows, query, freshness| {
         Ok(rows.value(&ExplanationRow { query: row(context, query, rows)?, freshness }))
     });

@@ -53,6 +53,8 @@ pub(super) struct Request {
     pub query: Query,
     /// The complete body; empty if the endpoint streams it.
     pub body: Bytes,
+    /// The address of the connection, to which limits apply. `None` on a unix socket and within this process.
+    pub peer: Option<IpAddr>,
     /// The client's address, as given by the nearest proxy or by the connection. `None` on a
     /// unix socket and within this process.
     pub client: Option<IpAddr>,

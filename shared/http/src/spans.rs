@@ -8,7 +8,10 @@ use http::{
     header::{HOST, USER_AGENT},
     request::Parts,
 };
+use lictor_catalog::view::Reader;
 use lictor_telemetry::traces::{HEADER, Kind, Span};
+
+use super::redaction;
 
 /// The methods of HTTP (RFC 9110, section 9, and RFC 5789).
 const METHODS: [&str; 9] = ["GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH"];
@@ -18,6 +21,7 @@ pub(super) fn arrival(
     head: &Parts,
     peer: Option<IpAddr>,
     secured: bool,
+    reader: &Reader,
     route: impl FnOnce() -> Option<&'static str>,
 ) -> Span {
     let text = |name: HeaderName| head.headers.get(name).and_then(|value| value.to_str().ok());
@@ -34,7 +38,7 @@ pub(super) fn arrival(
         Some(route) => {
             span.name(format!("{named} {route}"));
             span.set("http.route", route);
-            span.set("url.path", head.uri.path().to_owned());
+            span.set("url.path", redaction::path(head.uri.path(), reader));
         }
         // Omit the path of an unknown endpoint: clients choose it freely, and it may contain a secret.
         None => span.name(named),

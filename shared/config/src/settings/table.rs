@@ -299,7 +299,7 @@ settings! {
         /// Requests are refused with status 403 if their path begins with one of these.
         http_block_endpoints: Vec<String>, "http_config.block_endpoints",
             STRINGS.shown("list of paths", "[\"/v1/x\"]"), RESTART;
-        /// Headers to add to every response.
+        /// Headers to add to every response. `Access-Control-Allow-Origin` also lets web pages of that origin write.
         http_response_headers: Meta, "http_config.response_headers http_api_response_headers", PAIRS, RESTART;
         /// The maximum total size of a request's headers, up to 61440. 0 or less: the default.
         http_max_header_bytes: Option<usize>, "http_config.max_header_bytes",

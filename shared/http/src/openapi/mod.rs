@@ -70,7 +70,7 @@ const ABOUT: &str = "The HTTP interface of a Lictor agent. It is Consul's interf
     `/v1/agent/version` reports. In request bodies, keys are case-insensitive, null is the same as a missing field, \
     and unknown fields are refused. Paths are normalized: those with empty parts, `.` or `..` are redirected with 301. \
     Methods that a path does not support get status 405, and requests that are too long or too slow get 408, 414 or \
-    431.";
+    431. A write that a browser marks as cross-site gets 403, unless the agent's response headers allow its origin.";
 
 /// Returns the description. It is the same for every agent, so it requires no permission.
 pub(super) async fn describe(_: &Context, request: &Request) -> Result<Answer, Failure> {

@@ -7,6 +7,7 @@ mod connections;
 mod datacenters;
 mod diagnostics;
 mod events;
+mod guards;
 mod health;
 mod issuers;
 mod key_copies;

@@ -99,6 +99,7 @@ impl Desk {
             parameter: found.parameter,
             query: lictor_base::query::Query::parse(query),
             body: Bytes::new(),
+            peer: None,
             client: None,
             token: Credential::none(),
             caller: self.context.authority.nobody(),

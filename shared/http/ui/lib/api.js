@@ -65,6 +65,8 @@ export async function ask(path, { method = "GET", query = {}, body, signal, orNo
     if (value !== "" && value != null && value !== false) url.searchParams.set(name, value === true ? "" : value);
   }
   const headers = token.value ? { "X-Consul-Token": token.value } : {};
+  // Behind a reverse proxy, the agent may have no other way to tell a write of this page from one of another site.
+  if (method !== "GET") headers["X-Lictor-Page"] = "1";
   // Writes have no timeout: after aborting one, its outcome would be unknown.
   const until = method === "GET" ? AbortSignal.timeout(limitMs) : null, began = performance.now();
   let answer, text;
