@@ -14,11 +14,11 @@ const LIMIT: Duration = Duration::from_secs(30);
 const EARLY_SIDECAR: &str = "sidecar-2";
 const USED_MODE: &str = r#"catalog_copy { mode = "used" }"#;
 
-fn former_program() -> PathBuf {
+pub(crate) fn former_program() -> PathBuf {
     env::var_os("LICTOR_FORMER").map_or_else(|| binary::path("lictor"), PathBuf::from)
 }
 
-fn upgrade(agent: &mut Agent) {
+pub(crate) fn upgrade(agent: &mut Agent) {
     assert!(agent.terminate().success(), "{}", agent.name);
     agent.upgrade();
     agent.start();

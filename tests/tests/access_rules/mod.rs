@@ -6,6 +6,7 @@ mod holdings;
 mod nodes;
 mod random_reads;
 mod sidecars;
+mod upgrade;
 
 use std::time::Duration;
 
