@@ -124,6 +124,7 @@ impl Duties {
             shown: None,
             brake: FailureLimiter::default(),
             doubts: false,
+            unfinished: HashSet::new(),
         };
         let stopping = tasks.stopping();
         tasks.spawn("leader's duties", async move {
@@ -147,6 +148,8 @@ struct Run {
     brake: FailureLimiter,
     /// Whether the pool reports a node as failed that has not turned critical.
     doubts: bool,
+    /// The Raft IDs of servers whose addition or removal has outlasted a pass. Raft may complete it before the next one.
+    unfinished: HashSet<u64>,
 }
 
 impl Run {
@@ -166,6 +169,7 @@ impl Run {
                 self.lead().await;
             } else {
                 self.unmet.clear();
+                self.unfinished.clear();
                 self.doubts = false;
                 // Only the leader sets these metrics.
                 watch_streams::note_no_leader();
@@ -347,16 +351,19 @@ impl Run {
     }
 
     /// Adds new servers, updates the addresses and names of moved ones and removes those that have left.
-    async fn sync_servers(&self, members: &[Member]) {
+    async fn sync_servers(&mut self, members: &[Member]) {
         if let Ok(Err(error)) = timeout(SERVER_CHANGE, self.duties.raft.complete_change()).await {
             tracing::debug!(%error, "change to the set of servers still in progress");
         }
-        for member in members {
-            let Ok(changed) = timeout(SERVER_CHANGE, self.sync_server(member)).await else {
+        for (member, id) in members.iter().filter_map(|member| Some((member, formation::raft_id(member)?))) {
+            let Ok(changed) = timeout(SERVER_CHANGE, self.sync_server(member, id)).await else {
+                self.unfinished.insert(id);
                 tracing::debug!(server = %member.name, "change to the set of servers still in progress");
                 continue;
             };
-            match changed {
+            let is_server = || self.duties.raft.servers().iter().any(|server| server.raft_id == id);
+            let has_finished = self.unfinished.remove(&id) && is_server() == (member.status != MemberStatus::Left);
+            match changed.map(|changed| changed || has_finished) {
                 Ok(false) => {}
                 Ok(true) => {
                     tracing::info!(server = %member.name, status = ?member.status, "changed the set of servers")
@@ -368,10 +375,9 @@ impl Run {
     }
 
     /// Returns whether anything had to be changed.
-    async fn sync_server(&self, member: &Member) -> Result<bool, MembershipError> {
+    async fn sync_server(&self, member: &Member, id: u64) -> Result<bool, MembershipError> {
         let duties = &self.duties;
         let Some(rpc) = tags::server_address(member, &duties.datacenter) else { return Ok(false) };
-        let Some(id) = formation::raft_id(member) else { return Ok(false) };
         let present = duties.raft.servers();
         let known = present.iter().find(|server| server.raft_id == id);
         let address = formation::address(member, rpc);
