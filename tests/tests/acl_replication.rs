@@ -35,7 +35,7 @@ fn primary() -> Agent {
 /// A secondary datacenter that has the token `APP`.
 fn secondary(datacenter: &str, primary: &Agent) -> Agent {
     let agent = server(datacenter).argument(format!("-retry-join-wan=127.0.0.1:{}", primary.ports.serf_wan)).started();
-    expect(&agent, &[(MANAGEMENT, 200), (APP, 200)]);
+    expect(&agent, &[(MANAGEMENT, 200), (APP, 200), (REPLICATION, 200)]);
     agent
 }
 
@@ -69,12 +69,20 @@ fn restore(agent: &Agent, archive: &[u8]) {
     wait::until("the management token works", LIMIT, || own(agent, MANAGEMENT));
 }
 
-/// Waits until requests with these tokens get these statuses.
+/// Checks that the agent has its own copy of a token. Otherwise it asks the primary datacenter.
+fn has_copy(agent: &Agent, secret: &'static str) -> Result<(), String> {
+    let (accessor, tokens) = (own(agent, secret)?["AccessorID"].take(), agent.http().json("/v1/acl/tokens")?);
+    let is_listed = tokens.as_array().unwrap().iter().any(|token| token["AccessorID"] == accessor);
+    wait::ensure(is_listed, || format!("no copy of {secret}"))
+}
+
+/// Waits until requests with these tokens get these statuses, and the valid ones are copied.
 fn expect(agent: &Agent, statuses: &[(&'static str, u16)]) {
     wait::until(&format!("{} answers {statuses:?}", agent.name), LIMIT, || {
         statuses.iter().try_for_each(|(secret, expected)| {
             let status = agent.http().showing(Some(secret)).get("/v1/acl/token/self")?.status;
-            wait::ensure(status == *expected, || format!("{secret}: {status}\n{}", agent.log()))
+            wait::ensure(status == *expected, || format!("{secret}: {status}\n{}", agent.log()))?;
+            if status == 200 { has_copy(agent, secret) } else { Ok(()) }
         })
     });
 }
@@ -176,7 +184,8 @@ fn a_row_that_cannot_be_copied_blocks_nothing_else() {
     delete(&one, &token_path(&one, LEAKED));
     put(&one, "/v1/acl/policy", &json!({"Name": "new", "Rules": ""}));
     put(&one, &token_path(&one, APP), &json!({"Policies": [{"Name": "new"}]}));
-    expect(&two, &[(LEAKED, 403), (LATER, 403)]);
+    expect(&two, &[(LEAKED, 403)]);
+    assert_eq!(has_copy(&two, LATER), Err(format!("no copy of {LATER}")), "the primary datacenter vouches for it");
     wait::until("the other rows arrive", LIMIT, || {
         let copy = own(&two, APP)?;
         wait::ensure(copy["Policies"][0]["Name"] == "new", || copy.to_string())

@@ -42,6 +42,7 @@ fn a_host_with_a_token_for_both_names_keeps_its_checks_under_the_new_one() {
     host.rename("host-b");
     host.start();
     wait::until("it passes again", LIMIT, || has_node(&server, "web", "host-b 127.0.0.1"));
+    wait_for_answer(&host, Some(MANAGEMENT), "/v1/agent/checks", (200, "passing"));
     let mut server = server;
     server.kill();
     wait_for_answer(&host, Some(MANAGEMENT), "/v1/agent/checks", (200, "critical"));

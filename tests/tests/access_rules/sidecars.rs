@@ -13,7 +13,8 @@ fn the_servers_settings_hold_at_a_laxer_sidecar_and_in_its_saved_copy() {
     let mut server = server();
     register(&server, "vault", "payments");
     put(&server, "/v1/kv/password", &json!("secret"));
-    let lax = [("no-policy", "-hcl=acl { enabled = true }"), ("disabled", USED_MODE)];
+    let partial = r#"-hcl=catalog_copy { mode = "used" prefetch = ["payments"] }"#;
+    let lax = [("no-policy", "-hcl=acl { enabled = true }"), ("disabled", partial)];
     let mut sidecars = lax.map(|(name, setting)| {
         bare_sidecar(name, &server).argument(own_token("agent", node_token(&server, name))).argument(setting).started()
     });

@@ -76,15 +76,17 @@ fn cluster_id(agent: &Agent) -> String {
     wait::until(&format!("the cluster of {} has an ID", agent.name), LIMIT, || agent.cluster_id())
 }
 
-/// Waits until the agent has logged and counted a refusal in this protocol.
+/// Checks that the agent has logged and counted a refusal in this protocol.
+fn has_refusal(agent: &Agent, protocol: &str) -> Result<(), String> {
+    let metrics = agent.http().get("/v1/agent/metrics?format=prometheus")?.text();
+    let name = format!(r#"lictor_cluster_refusals_total{{protocol="{protocol}"}} "#);
+    let count = metrics.lines().find_map(|line| line.strip_prefix(&name));
+    let is_logged = agent.log().lines().any(|line| line.contains(REFUSAL) && line.contains(protocol));
+    wait::ensure(is_logged && count.is_some_and(|count| count != "0"), || format!("counted {count:?}"))
+}
+
 fn wait_for_refusal(agent: &Agent, protocol: &str) {
-    wait::until(&format!("{} reports a refusal in {protocol}", agent.name), LIMIT, || {
-        let metrics = agent.http().get("/v1/agent/metrics?format=prometheus")?.text();
-        let name = format!(r#"lictor_cluster_refusals_total{{protocol="{protocol}"}} "#);
-        let count = metrics.lines().find_map(|line| line.strip_prefix(&name));
-        let is_logged = agent.log().lines().any(|line| line.contains(REFUSAL) && line.contains(protocol));
-        wait::ensure(is_logged && count.is_some_and(|count| count != "0"), || format!("counted {count:?}"))
-    });
+    wait::until(&format!("{} reports a refusal in {protocol}", agent.name), LIMIT, || has_refusal(agent, protocol));
 }
 
 fn image(agent: &Agent) -> PathBuf {

@@ -110,7 +110,11 @@ fn sidecars_follow_a_survivor_that_lagged_and_excluded_servers_change_nothing() 
 
     // Against the manual, the others return with their data. Together they are a majority of the former servers.
     cluster.servers[1..].iter_mut().for_each(Agent::start);
-    cluster.servers.iter().for_each(|server| wait_for_refusal(server, "raft"));
+    wait_for_refusal(&cluster.servers[0], "raft");
+    // Only a candidate or leader contacts the recovered server.
+    wait::until("one of them is refused", LIMIT, || {
+        has_refusal(&cluster.servers[1], "raft").or_else(|_| has_refusal(&cluster.servers[2], "raft"))
+    });
     cluster.servers[0].kill();
     wait::hold("the sidecars wait for the recovered server", WATCH, || {
         cluster.sidecars.iter().try_for_each(|sidecar| has_web(sidecar, &recovered))
