@@ -42,6 +42,10 @@ pub async fn may_add(
     if let Err(other) = OtherCluster::check(own, theirs) {
         return refuse(&other);
     }
+    // It would ignore commands that the log may have since the cluster has its ID.
+    if own.is_some() && !member.tags.contains_key(tags::CLUSTER) {
+        return refuse(&format_args!("server {} runs an earlier version than all others; upgrade it", member.name));
+    }
     if !member.tags.contains_key(tags::FORMED) {
         return true;
     }

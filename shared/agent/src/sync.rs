@@ -280,7 +280,7 @@ impl Sync {
                 let commands = local.commands(&group, base, now);
                 if !commands.is_empty() {
                     self.flying.insert(group.clone(), false);
-                    let by = self.credentials(&group, local, &commands);
+                    let by = self.credentials(&group, local, base);
                     let news = news(&commands, base);
                     if !news.is_empty() {
                         self.settle_at = Some(now + SETTLE_DELAY);
@@ -307,16 +307,19 @@ impl Sync {
     /// The tokens to try, in order, for writing a group. If a client has registered a service
     /// with a token, only that token is used: the agent must not lend the client its own
     /// permissions. The same applies to services from configuration files, whose definition or
-    /// `config_file_service_registration` has the token. Otherwise, and for deregistrations, the
-    /// agent's own tokens are tried as well.
-    fn credentials(&self, group: &Key, local: &Local, commands: &[Command]) -> Vec<Credential> {
+    /// `config_file_service_registration` has the token. The agent's own tokens are tried as well for other groups, and once
+    /// the registry has the service: its health must arrive even after its token is deleted.
+    fn credentials(&self, group: &Key, local: &Local, base: &State) -> Vec<Credential> {
         let own = self.agent.inner.authority.own();
         let mut registrant = local.token(group);
         if local.is_from_file(group) {
             registrant = registrant.or(&own.registration);
         }
-        let takes_away = commands.iter().all(|command| matches!(command, Command::Deregister(_)));
-        if !group.as_str().is_empty() && !registrant.is_none() && !takes_away {
+        let registered = base.node_service(&self.agent.inner.node.name, group.as_str());
+        let is_new = local.services.get(group).is_some_and(|wanted| {
+            registered.is_none_or(|found| found.name.key() != wanted.name.key() || found.proxied() != wanted.proxied())
+        });
+        if is_new && !registrant.is_none() {
             return vec![registrant];
         }
         let mut all = match group.as_str().is_empty() {

@@ -368,8 +368,9 @@ impl<'a, R: Rng> Search<'a, R> {
             instances.sort_by_key(|instance| instance.service.create_index);
         }
         if instances.is_empty() {
-            // Another datacenter may have instances, if the query allows failover.
-            let far = query.service.failover.names_others().then_some(by_server);
+            // Another datacenter may have instances, or the query's own token, which only servers know, may see some.
+            let may_see_more = self.order.rights.is_some() && !query.token.0.is_empty();
+            let far = (query.service.failover.names_others() || may_see_more).then_some(by_server);
             return Answer { is_for_asker, far, ..self.without_records(self.is_above_query(name)) };
         }
         let ttl = prepared::dns_ttl(&query).as_ref().map(seconds);

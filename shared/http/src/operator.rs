@@ -8,7 +8,6 @@ use lictor_catalog::{
     model::Index,
     state::{AccessRow, Topic},
 };
-use lictor_gossip::tags;
 
 use super::{
     Context, Failure, acl,
@@ -62,15 +61,10 @@ pub(super) async fn rotate_secret(context: &Context, request: &Request) -> Resul
     if !context.holds_keys() {
         return remote::fetch_once(context, request).await;
     }
-    let servers = context.backend.servers(false, &context.authority.own_credential()).await?.servers;
-    let members = context.members.members();
-    // A server of an earlier version would keep the former secret.
-    let is_current = |id| members.iter().any(|m| tags::id(m) == Some(id) && m.tags.contains_key(tags::CLUSTER));
-    if let Some(server) = servers.iter().find(|server| !is_current(server.node_id)) {
-        let name = &server.name;
-        return Err(Failure::Rejected(format!(
-            "server {name} is not known to run a version that can replace the secret: start, upgrade or remove it"
-        )));
+    // A server of an earlier version would keep the former secret. The cluster gets its ID when there is none.
+    if context.reader.load().history().cluster.is_none() {
+        let problem = "the cluster has no ID yet, so a server may run an earlier version: upgrade all servers first";
+        return Err(Failure::Rejected(problem.into()));
     }
     let row = AccessRow::Servers(new_servers_secret());
     let command = AccessCommand::Put { row, named: Named::default(), presence: Presence::Present };

@@ -10,7 +10,7 @@ mod stored;
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use lictor_acl::{Authority, Credential};
+use lictor_acl::{Authority, Credential, OwnTokens};
 use lictor_backend::{Backend, forward::AskError};
 use lictor_base::{tasks::Tasks, time::Time};
 use lictor_config::{Config, EnrollmentRequest, IntroToken};
@@ -35,8 +35,10 @@ const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// The longest pause.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
-/// How long no leader may be known before another certificate is requested, and the same after a renewal.
-const UNREACHABLE_LIMITS: [Duration; 2] = [Duration::from_secs(30), Duration::from_secs(600)];
+/// How long no leader may be known before another certificate is requested.
+const UNREACHABLE_LIMIT: Duration = Duration::from_secs(30);
+/// The same after a renewal, until a leader is known again.
+const UNREACHABLE_AGAIN_LIMIT: Duration = Duration::from_secs(600);
 /// Sidecars spread their renewals over this time when the CA has changed.
 const RENEWAL_SPREAD: Duration = Duration::from_secs(10);
 
@@ -100,19 +102,22 @@ impl Enrollment {
     async fn renew_regularly(mut self, node: RunningNode) {
         let RunningNode { tls, servers, backend, access, mut current_authority } = node;
         let renew = self.renew.clone();
-        let [mut unreachable_limit, later_limit] = UNREACHABLE_LIMITS;
+        let (mut unreachable_limit, mut issued_tokens) = (UNREACHABLE_LIMIT, Vec::new());
         let (mut pause, mut reported) = (FIRST_PAUSE, String::new());
         loop {
             tokio::select! {
                 () = tokio::time::sleep(until_renewal(&self.current, now())) => {}
                 () = renew.notified() => {}
-                () = unreachable(&*backend, unreachable_limit) => {}
+                () = unreachable(&*backend, &mut unreachable_limit) => {}
                 () = replaced(&self.current.authority, &mut current_authority) => {}
             }
+            // A reload brings back the token that this process has started with.
+            self.use_issued_token(&access, &mut issued_tokens);
             let known = servers.borrow().clone();
             match self.renew_once(known, &access.own_credential()).await {
                 Ok(()) => {
-                    (pause, unreachable_limit) = (FIRST_PAUSE, later_limit);
+                    (pause, unreachable_limit) = (FIRST_PAUSE, UNREACHABLE_AGAIN_LIMIT);
+                    self.use_issued_token(&access, &mut issued_tokens);
                     reported.clear();
                     match tls.set_issued(self.certificates()) {
                         Ok(()) => tracing::info!("certificate renewed"),
@@ -133,21 +138,36 @@ impl Enrollment {
         }
     }
 
-    /// Requests another certificate, first with the current one. If no server accepts that, the node starts again as a
-    /// new one.
+    /// Replaces the agent's token if it is one that the servers have issued before. `issued` collects those.
+    fn use_issued_token(&self, access: &Authority, issued: &mut Vec<Credential>) {
+        let token = self.settings().and_then(|settings| settings["acl"]["tokens"]["agent"].as_str());
+        let Some(token) = token.map(Credential::new) else { return };
+        let own = access.own();
+        if own.agent != token && issued.contains(&own.agent) {
+            access.set_own(OwnTokens { agent: token.clone(), ..OwnTokens::clone(&own) });
+        }
+        if !issued.contains(&token) {
+            issued.push(token);
+        }
+    }
+
+    /// Requests another certificate: with the current one, then with the token alone, then with the introduction.
     async fn renew_once(&mut self, mut servers: Vec<SocketAddr>, token: &Credential) -> Result<(), String> {
         if servers.is_empty() {
             servers = server_addresses(&self.config).await?;
         }
         let certificates = self.certificates();
         let anonymous = Issued { own: None, ..certificates.clone() };
-        let mut renewed = Err("the certificate has expired".into());
-        if certificates.own.is_some() {
-            renewed = request(&self.config, &self.request, &servers, (certificates, token), false).await;
-        }
-        if let Err(error) = &renewed {
-            tracing::debug!(%error, "requesting a certificate without the current one");
-            renewed = request(&self.config, &self.request, &servers, (anonymous, token), true).await;
+        let attempts = [
+            certificates.own.is_some().then_some((certificates, false)),
+            Some((anonymous.clone(), false)),
+            self.request.introduction.is_some().then_some((anonymous, true)),
+        ];
+        let mut renewed = Err(String::new());
+        for (certificates, is_new) in attempts.into_iter().flatten() {
+            renewed = request(&self.config, &self.request, &servers, (certificates, token), is_new).await;
+            let Err(error) = &renewed else { break };
+            tracing::debug!(%error, "request for a certificate failed");
         }
         let renewed = renewed?;
         let settings = renewed.settings.or_else(|| self.current.settings.take());
@@ -297,12 +317,15 @@ fn until_renewal(current: &Enrolled, now: i64) -> Duration {
     Duration::from_secs(u64::try_from(due - now).unwrap_or(0))
 }
 
-/// Returns when no leader has been known for this time.
-async fn unreachable(backend: &dyn Backend, limit: Duration) {
+/// Returns when no leader has been known for `limit`. A known leader resets the limit.
+async fn unreachable(backend: &dyn Backend, limit: &mut Duration) {
     let mut silent = Duration::ZERO;
-    while silent < limit {
+    while silent < *limit {
         tokio::time::sleep(FIRST_PAUSE).await;
-        silent = if backend.contact().known_leader { Duration::ZERO } else { silent + FIRST_PAUSE };
+        silent += FIRST_PAUSE;
+        if backend.contact().known_leader {
+            (silent, *limit) = (Duration::ZERO, UNREACHABLE_LIMIT);
+        }
     }
 }
 

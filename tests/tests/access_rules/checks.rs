@@ -48,6 +48,25 @@ fn an_alias_sees_what_its_registration_may_also_after_a_restart() {
     wait_for_output(&sidecar, "service:strong", "Node vault could not be found");
 }
 
+#[test]
+fn the_health_of_a_service_outlives_the_token_of_its_registration() {
+    let server = server();
+    let (web, sidecar) =
+        (token(&server, "web", r#"service "web" { policy = "write" }"#), sidecar("host", &server).started());
+    let alias = json!({"ID": "alias", "Name": "web", "Check": {"AliasService": "web"}});
+    for service in [json!({"Name": "web", "Check": {"TTL": "1h"}}), alias] {
+        sidecar.http().showing(Some(web)).put("/v1/agent/service/register", &service).unwrap();
+    }
+    delete_token(&server, web);
+    for (update, expected) in [("pass", ["alias", "web"].as_slice()), ("fail", &[])] {
+        put(&sidecar, &format!("/v1/agent/check/{update}/service:web"), &json!({}));
+        wait::until(&format!("{expected:?} pass"), LIMIT, || {
+            let passing = server.passing("web")?;
+            wait::ensure(passing == expected, || format!("{passing:?}"))
+        });
+    }
+}
+
 /// Writes a check for `host` as its agent would, with a token for the service only.
 fn plant(server: &Agent, token: &str, id: &str, runs: CheckDefinition) {
     let service = Service { id: "web".into(), name: "web".into(), origin: Origin::Agent, ..Service::default() };

@@ -56,6 +56,11 @@ fn global_tokens_work_without_replication_and_can_be_revoked() {
         answers(agent, Some(unused), NODES, (500, "cannot be checked")).unwrap();
         wait::hold("a known token keeps working", WATCH, || answers(agent, Some(kept), NODES, (200, "secondary")));
     }
+    let mut secondary = secondary;
+    secondary.kill();
+    start_alone(&mut secondary);
+    wait_for_answer(&secondary, None, "/v1/status/leader", (200, "127.0.0.1"));
+    answers(&secondary, None, NODES, (500, "cannot be checked")).unwrap();
 }
 
 #[test]

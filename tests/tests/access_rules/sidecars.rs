@@ -139,3 +139,16 @@ fn an_acknowledged_registration_reaches_the_catalog_or_is_counted() {
     wait_for_answer(&server, Some(MANAGEMENT), "/v1/catalog/service/open", (200, "host"));
     wait_for_metric(&sidecar, "lictor_unsent_services 1");
 }
+
+#[test]
+fn dns_executes_a_query_with_the_token_of_the_query() {
+    let server = server();
+    register(&server, "vault", "payments");
+    create_query(&server, &json!({"Name": "pay", "Token": MANAGEMENT, "Service": {"Service": "payments"}}));
+    for agent in [&sidecar("host", &server).started(), &server] {
+        wait::until("the query has its instance", LIMIT, || {
+            wait::ensure(agent.dns().ports("pay.query.consul")? == [80], || "no instance".into())
+        });
+        assert!(agent.dns().ports("payments.service.consul").unwrap().is_empty());
+    }
+}

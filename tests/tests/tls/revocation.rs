@@ -86,6 +86,27 @@ fn a_host_without_its_token_gets_neither_certificates_nor_changes() {
     wait_for_log(&host, "certificate not renewed");
     assert_eq!(issued(&host, "certificate"), last);
     assert_eq!(host.http().json("/v1/catalog/service/later?stale").unwrap(), json!([]));
+
+    fs::write(host.directory().join("introduction"), jwt(&issuer, "sidecar-1")).unwrap();
+    host.signal(Signal::HUP);
+    wait::until("it is back with a new token", LIMIT, || {
+        let found = host.http().json("/v1/catalog/service/later?stale")?;
+        wait::ensure(found != json!([]), || host.log())
+    });
+}
+
+#[test]
+fn a_host_that_has_missed_a_new_ca_returns_with_its_token() {
+    let (authority, issuer) = (Authority::new(), key());
+    let settings = json!({"acl": access_control(), "auto_config": accepts_introductions(&issuer)});
+    let mut server = server(&authority, &settings).shown(ROOT);
+    let mut host = introduced(&server, &authority, &issuer);
+    host.kill();
+    assert_eq!(server.http().send("POST", "/v1/operator/rotate-secret", &[], b"").unwrap().status, 200);
+    server.kill();
+    let (_server, mut host) = (server.started(), host.started());
+    host.signal(Signal::HUP);
+    wait::until("it writes", LIMIT, || host.http().put("/v1/kv/a", &json!(1)));
 }
 
 #[test]

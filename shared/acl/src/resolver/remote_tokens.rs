@@ -209,9 +209,9 @@ impl Authority {
         };
         let rows = match (found.map(|mut found| found.pop().flatten()), caught_up) {
             (Ok(Some(rows)), _) => Some(rows),
-            // Without a token there is always an answer: this datacenter's, until the primary one gives its own.
             (Ok(None), _) if credential.is_none() => fallback.or_else(|| Some(without_grants())),
-            (Err(_), _) if fallback.is_some() => fallback,
+            // This datacenter's anonymous token stands in, unless that would hide everything.
+            (Err(_), _) if fallback.is_some() && (settings.allowed_otherwise || is_complete) => fallback,
             // This server may lack a local token.
             (Ok(None), Err(reason)) if !settings.is_sidecar => return Err(Denial::Unknown(reason)),
             (Ok(None), _) => None,

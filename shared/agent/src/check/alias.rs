@@ -109,6 +109,8 @@ async fn sight(runner: &Runner, is_local: bool) -> Option<Sight> {
     }
     let (row, registrant) =
         runner.agent.inner.local().checks.get(&runner.key).map(|c| (c.row.clone(), c.registrant.clone()))?;
+    // A registration outlives its token, and a proxy must keep following its service.
+    let deleted = || if is_local { Sight::Statuses } else { Sight::Of(authority.nobody().rights.clone(), false) };
     let credential = match (row.origin, registrant) {
         // The host's own files may look at the host.
         (Origin::File, _) if is_local => return Some(Sight::Everything),
@@ -120,9 +122,7 @@ async fn sight(runner: &Runner, is_local: bool) -> Option<Sight> {
             let accessor = row.runs.as_deref().and_then(proof::registrant);
             return Some(match accessor.map(|accessor| authority.rights_of(accessor)) {
                 Some(Some(rights)) => Sight::Of(Arc::new(rights), is_local),
-                Some(None) if !authority.settings().lacks_global_tokens => {
-                    Sight::Of(authority.nobody().rights.clone(), is_local)
-                }
+                Some(None) if !authority.settings().lacks_global_tokens => deleted(),
                 _ => Sight::Statuses,
             });
         }
@@ -130,7 +130,7 @@ async fn sight(runner: &Runner, is_local: bool) -> Option<Sight> {
     match authority.identify(&credential).await {
         Ok(caller) => Some(Sight::Of(caller.rights.clone(), is_local)),
         Err(Denial::Unknown(_)) => None,
-        Err(Denial::NotFound | Denial::Missing { .. }) => Some(Sight::Of(authority.nobody().rights.clone(), is_local)),
+        Err(Denial::NotFound | Denial::Missing { .. }) => Some(deleted()),
     }
 }
 
