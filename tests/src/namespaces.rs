@@ -6,6 +6,9 @@
 //! disappears with the last process there. Every host ([`Network::of`]) is a further namespace.
 //! Packets between hosts are routed through the program's own namespace, where a cut is a rule
 //! that drops packets from one host to another. The program itself always reaches every host.
+//!
+//! To reject packets, the rule routes them to the host's *twin*: a namespace with the same address and no sockets. Its
+//! kernel resets connections and refuses new ones, as a firewall does. This needs no packet filter.
 
 use std::{
     env,
@@ -29,6 +32,11 @@ const WAYS: [&[&str]; 2] = [&["--net", "--mount"], &["--net", "--mount", "--map-
 const PREPARE: &str = "ip link set lo up && mount -t tmpfs tmpfs /run && mkdir /run/netns";
 /// Priority of the router's rules, ahead of the kernel's main table.
 const PRIORITY: &str = "100";
+/// The address prefixes of the lines to hosts and to twins. Both are reserved for benchmarks (RFC 2544).
+const HOSTS: [u8; 2] = [198, 18];
+const TWINS: [u8; 2] = [198, 19];
+/// Above the numbers of the kernel's own routing tables.
+const FIRST_TWIN_TABLE: u32 = 1000;
 
 /// The result of [`enter`].
 #[derive(Debug)]
@@ -105,6 +113,17 @@ pub struct Host {
     pub namespace: String,
     /// The router's interface to the host.
     interface: String,
+    /// The router's table that leads to the host's twin.
+    twin_table: String,
+}
+
+/// What happens to the packets of a cut.
+#[derive(Clone, Copy, Debug)]
+pub enum Packets {
+    /// The sender gets no response.
+    Dropped,
+    /// The sender gets a TCP reset, or "port unreachable" for UDP.
+    Rejected,
 }
 
 /// The line between a host and the router.
@@ -147,8 +166,11 @@ impl Network {
     #[must_use]
     pub fn of(count: u8) -> Self {
         assert!(env::var_os(INSIDE).is_some(), "hosts are made inside namespaces only");
-        let forwarding = fs::write("/proc/sys/net/ipv4/ip_forward", "1");
-        forwarding.unwrap_or_else(|error| panic!("forwarding between hosts: {error}"));
+        // A filter of reverse paths would drop the responses of twins.
+        for (setting, value) in [("ip_forward", "1"), ("conf/all/rp_filter", "0"), ("conf/default/rp_filter", "0")] {
+            let written = fs::write(format!("/proc/sys/net/ipv4/{setting}"), value);
+            written.unwrap_or_else(|error| panic!("the router's {setting}: {error}"));
+        }
         Self { hosts: (1..=count).map(make).collect(), cuts: Mutex::default(), lines: Vec::new() }
     }
 
@@ -166,9 +188,22 @@ impl Network {
     /// # Panics
     /// The rule cannot be added.
     pub fn cut(&self, from: usize, to: usize) {
-        let (from, to) = (&self.hosts[from].interface, self.hosts[to].address.to_string());
-        let rule = ["priority", PRIORITY, "iif", from, "to", &to, "type", "blackhole"];
-        let rule: Vec<String> = rule.map(str::to_owned).into();
+        self.block(from, to, None, Packets::Dropped);
+    }
+
+    /// Blocks packets from the host `from` to the host `to` from now on: all of them, or those to one TCP port.
+    ///
+    /// # Panics
+    /// The rule cannot be added.
+    pub fn block(&self, from: usize, to: usize, port: Option<u16>, packets: Packets) {
+        let (from, to) = (&self.hosts[from], &self.hosts[to]);
+        let port = port.map(|port| format!("ipproto tcp dport {port}")).unwrap_or_default();
+        let action = match packets {
+            Packets::Dropped => "type blackhole".to_owned(),
+            Packets::Rejected => format!("lookup {}", to.twin_table),
+        };
+        let rule = format!("priority {PRIORITY} iif {} to {} {port} {action}", from.interface, to.address);
+        let rule: Vec<String> = rule.split_whitespace().map(str::to_owned).collect();
         ip(&[&["rule", "add"], &words(&rule)[..]].concat());
         self.locked().push(rule);
     }
@@ -181,6 +216,17 @@ impl Network {
         for other in (0..self.hosts.len()).filter(|&other| other != host) {
             self.cut(host, other);
             self.cut(other, host);
+        }
+    }
+
+    /// Acts like a relay in front of `host` that ends: the connections between it and `peers` are reset, whoever opened
+    /// them, and new ones are refused. Packets from `host` still arrive, so that a peer responds and gets its reset.
+    ///
+    /// # Panics
+    /// As [`Network::block`].
+    pub fn reset_connections(&self, host: usize, peers: impl IntoIterator<Item = usize>) {
+        for peer in peers.into_iter().filter(|&peer| peer != host) {
+            self.block(peer, host, None, Packets::Rejected);
         }
     }
 
@@ -217,20 +263,28 @@ fn words(rule: &[String]) -> Vec<&str> {
     rule.iter().map(String::as_str).collect()
 }
 
-/// Creates a namespace and a pair of interfaces between it and the
-/// router. The addresses are reserved for benchmarks (RFC 2544).
+/// Creates a host and its twin.
 fn make(number: u8) -> Host {
     let (name, interface) = (format!("host-{number}"), format!("to-{number}"));
-    ip(&["netns", "add", &name]);
-    ip(&["-n", &name, "link", "set", "lo", "up"]);
-    ip(&["link", "add", &interface, "type", "veth", "peer", "name", "eth0", "netns", &name]);
-    let address = set_up(number, &name, &interface);
-    Host { address, namespace: format!("/run/netns/{name}"), interface }
+    let address = attach(HOSTS, number, &name, &interface);
+    let (twin, twin_table) = (format!("twin-{number}"), (FIRST_TWIN_TABLE + u32::from(number)).to_string());
+    let gateway = attach(TWINS, number, &twin, &format!("to-{twin}"));
+    ip(&["-n", &twin, "address", "add", &format!("{address}/32"), "dev", "lo"]);
+    ip(&["route", "add", "default", "via", &gateway.to_string(), "table", &twin_table]);
+    Host { address, namespace: format!("/run/netns/{name}"), interface, twin_table }
+}
+
+/// Creates a namespace and a pair of interfaces between it and the router. Returns its address.
+fn attach(prefix: [u8; 2], number: u8, name: &str, interface: &str) -> Ipv4Addr {
+    ip(&["netns", "add", name]);
+    ip(&["-n", name, "link", "set", "lo", "up"]);
+    ip(&["link", "add", interface, "type", "veth", "peer", "name", "eth0", "netns", name]);
+    set_up(prefix, number, name, interface)
 }
 
 /// Assigns addresses to both ends of a host's line and adds the host's default route. Returns the host's address.
-fn set_up(number: u8, name: &str, interface: &str) -> Ipv4Addr {
-    let (router, address) = (Ipv4Addr::new(198, 18, number, 1), Ipv4Addr::new(198, 18, number, 2));
+fn set_up([first, second]: [u8; 2], number: u8, name: &str, interface: &str) -> Ipv4Addr {
+    let (router, address) = (Ipv4Addr::new(first, second, number, 1), Ipv4Addr::new(first, second, number, 2));
     ip(&["address", "add", &format!("{router}/30"), "dev", interface]);
     ip(&["link", "set", interface, "up"]);
     let inside = |arguments: &[&str]| ip(&[&["-n", name], arguments].concat());
@@ -249,7 +303,7 @@ fn slow_line(number: u8, line: Line) -> ImpairedLink {
     ip(&["link", "add", &interface, "type", "veth", "peer", "name", &near]);
     ip(&["link", "add", &far, "type", "veth", "peer", "name", "eth0", "netns", &host]);
     [&near, &far].iter().for_each(|end| ip(&["link", "set", end, "up"]));
-    set_up(number, &host, &interface);
+    set_up(HOSTS, number, &host, &interface);
     let (delay, loss) = (line.delay.as_secs_f64().to_string(), line.loss.to_string());
     let mut python = Command::new("python3");
     python.args(["-c", include_str!("slow_link.py"), &near, &far, &delay, &loss]);

@@ -1,4 +1,4 @@
-//! Keys are linearizable while servers are killed, paused and cut off. A longer campaign:
+//! Keys are linearizable while servers are killed, paused, cut off or lose their connections. A longer campaign:
 //! `cargo run --release -p lictor-tests --bin linearizability -- --seconds 60`.
 
 use std::{env, time::Duration};

@@ -31,18 +31,22 @@ enum Fault {
     /// One server receives nothing from another, which still receives its packets.
     CutOneWay,
     CutOffSidecar,
+    /// The leader runs, but its connections with the other servers are reset and refused, as if it had ended.
+    ResetLeader,
 }
 
 const WITHOUT_NETWORK: [Fault; 6] =
     [Fault::Kill, Fault::KillLeader, Fault::KillAll, Fault::KillSidecar, Fault::Pause, Fault::PauseLeader];
 /// A leader that is cut off without noticing is the likely source of stale reads, so it is chosen more often.
-const WITH_NETWORK: [Fault; 6] = [
+const WITH_NETWORK: [Fault; 8] = [
     Fault::CutOff,
     Fault::CutOffLeader,
     Fault::CutOffLeader,
     Fault::CutOffLeader,
     Fault::CutOneWay,
     Fault::CutOffSidecar,
+    Fault::ResetLeader,
+    Fault::ResetLeader,
 ];
 
 /// Injects faults into a cluster.
@@ -106,6 +110,9 @@ impl<'a> Nemesis<'a> {
             Fault::CutOneWay => self.cut(format!("from {any} to {other}"), |network| network.cut(any, other)),
             Fault::CutOffSidecar => {
                 self.cut(format!("sidecar {sidecar}"), |network| network.cut_off(servers + sidecar))
+            }
+            Fault::ResetLeader => {
+                self.cut(format!("server {leader}"), |network| network.reset_connections(leader, 0..servers))
             }
         };
         self.told.push(format!("{:.3} s: {fault:?} {who} for {time:?}", at.as_secs_f64()));
