@@ -38,6 +38,7 @@ mod image;
 mod jwt;
 mod keys;
 mod large;
+mod leader_changes;
 mod linearizability;
 mod login;
 mod membership;
