@@ -14,6 +14,7 @@ mod keys;
 mod memory;
 mod million;
 mod propagation;
+mod stalls;
 mod streams;
 mod ten_million;
 mod writes;
@@ -99,6 +100,10 @@ pub const SECTIONS: &[Section] = &[
     Section { is_slow: true, ..section("checks", "1,000 checks of one sidecar, each every 10 s", &[], checks::run) },
     section("acl", "cost of access control: results with and without it", &["wrk", "dnsperf"], acl::run),
     section("failover", "the leader is killed", &[], failover::run),
+    Section {
+        limit: Duration::from_secs(300),
+        ..section("stalls", "the longest time without a write at a sidecar, 300,000 keys", &[], stalls::run)
+    },
 ];
 
 /// The section with this name.
