@@ -72,6 +72,7 @@ pub struct Client {
     /// The name of this node, and its token.
     own: Option<(NodeName, TokenProvider)>,
     origin: Option<Origin>,
+    wants_relay: bool,
     tls: Arc<Tls>,
     /// The datacenter of the servers.
     datacenter: String,
@@ -115,6 +116,12 @@ impl Client {
     #[must_use]
     pub fn without_position(self) -> Self {
         Self { origin: self.origin.map(|origin| Origin { view: None, ..origin }), ..self }
+    }
+
+    /// Lets followers pass requests on to the leader, instead of naming it. Earlier versions still name it.
+    #[must_use]
+    pub fn relayed(self) -> Self {
+        Self { wants_relay: true, ..self }
     }
 
     /// A request on this node's own behalf.
@@ -206,7 +213,7 @@ impl Client {
             endpoint.connect_with_connector_lazy(connector)
         };
         let (service, origin) = (TracedChannel::new(channel, server), self.origin.clone());
-        let channel = OriginChannel { service, origin, server: server.into() };
+        let channel = OriginChannel { service, origin, wants_relay: self.wants_relay, server: server.into() };
         let connection = Connection { writes: WriteBatches::new(Server(channel.clone())), channel };
         connections.insert(server.to_owned(), connection.clone());
         Ok(connection)

@@ -15,6 +15,7 @@ use tonic::{
         BoxFuture, Service,
         http::{HeaderMap, HeaderValue, Request, Response},
     },
+    metadata::MetadataMap,
 };
 
 use crate::{decode_epoch, encode_epoch};
@@ -25,6 +26,13 @@ pub const OTHER_CLUSTER: Code = Code::Aborted;
 const CLUSTER: &str = "x-lictor-cluster";
 /// The epoch and the index, as decimal numbers with a hyphen.
 const POSITION: &str = "x-lictor-position";
+const RELAY: &str = "x-lictor-relay";
+
+/// Whether a follower may pass the request on to the leader.
+#[must_use]
+pub fn wants_relay(metadata: &MetadataMap) -> bool {
+    metadata.contains_key(RELAY)
+}
 
 /// The cluster of the node that has sent a request, if it knows one.
 #[must_use]
@@ -67,6 +75,8 @@ pub(crate) struct OriginChannel<S> {
     pub service: S,
     /// `None` for requests that do not depend on a cluster.
     pub origin: Option<Origin>,
+    /// See [`wants_relay`].
+    pub wants_relay: bool,
     /// The server's address, `ip:port`.
     pub server: Arc<str>,
 }
@@ -85,6 +95,9 @@ where
 
     fn call(&mut self, mut request: Request<Q>) -> Self::Future {
         self.origin.iter().for_each(|origin| origin.describe(request.headers_mut()));
+        if self.wants_relay {
+            request.headers_mut().insert(RELAY, HeaderValue::from_static("1"));
+        }
         let (response, server) = (self.service.call(request), self.server.clone());
         Box::pin(async move {
             let response = response.await?;

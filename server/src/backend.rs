@@ -9,11 +9,12 @@ use std::{
 };
 
 use async_trait::async_trait;
+use futures_util::stream::BoxStream;
 use lictor_acl::Credential;
 use lictor_backend::{
     Fetch, Fetched, Request, Response,
     datacenters::{Datacenters, RemoteServers},
-    forward::{AskError, Forward, Servers},
+    forward::{AskError, Forward, Servers, Timeouts},
 };
 use lictor_base::tasks::Tasks;
 use lictor_catalog::view::{Contact, Reader};
@@ -34,12 +35,20 @@ pub struct LocalServer {
     pub address: String,
     /// Forwards requests to other datacenters.
     pub datacenters: Datacenters,
+    /// How long its requests wait.
+    pub timeouts: Timeouts,
 }
 
 /// Creates the backend from the server's own parts, its view (`reader`), and a client for the other servers.
 #[must_use]
 pub fn server_backend(own: LocalServer, client: Client, reader: Reader, tasks: &Tasks) -> ServerBackend {
-    Forward::new(ClusterServers { own, client, started: Instant::now() }, reader, tasks)
+    let timeouts = own.timeouts;
+    Forward::new(
+        ClusterServers { own, client, reader: reader.clone(), started: Instant::now() },
+        timeouts,
+        reader,
+        tasks,
+    )
 }
 
 /// A client for servers of other datacenters, with separate connections.
@@ -84,13 +93,38 @@ impl RemoteServers for RemoteDatacenterClient {
 pub struct ClusterServers {
     own: LocalServer,
     client: Client,
+    reader: Reader,
     started: Instant,
+}
+
+impl ClusterServers {
+    /// Whether another server is known to lead.
+    #[must_use]
+    pub fn follows(&self) -> bool {
+        self.leader().is_some_and(|leader| leader != self.own.address)
+    }
 }
 
 #[async_trait]
 impl Servers for ClusterServers {
     fn leader(&self) -> Option<String> {
         self.own.executor.consensus.leader()
+    }
+
+    fn leader_changes(&self) -> BoxStream<'static, ()> {
+        self.own.executor.consensus.leader_changes()
+    }
+
+    async fn leader_of(&self, _: &str) -> Result<Option<String>, AskError> {
+        Ok(self.leader())
+    }
+
+    fn is_relayed(&self) -> bool {
+        false
+    }
+
+    fn applies_once(&self) -> bool {
+        self.reader.load().cluster().is_some()
     }
 
     /// Only this server: no other one knows more about the leader than Raft reports here.

@@ -5,11 +5,13 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use lictor_backend::{Consistency, ServersChange, ServersReport, forward::AskError};
+use futures_util::stream::{self, BoxStream, StreamExt};
+use lictor_backend::{ServersChange, ServersReport, forward::AskError};
 use lictor_catalog::{
     command::{Command, Written},
     model::Index,
 };
+use tokio_stream::wrappers::WatchStream;
 
 use crate::raft::{ProposeError, RaftNode, ReadError, ServerAddress};
 
@@ -29,14 +31,19 @@ pub trait Consensus: Send + Sync + 'static {
         outcome.unwrap_or_else(|| Err(AskError::Unknown("a command without an outcome".into())))
     }
 
-    /// The index that a view must have reached to answer a read of this consistency.
+    /// The index that a view must have reached to have every acknowledged write. A quorum confirms it.
     ///
     /// # Errors
     /// [`AskError`]: `NotLeader` if this server is not the leader.
-    async fn read_index(&self, consistency: Consistency) -> Result<Index, AskError>;
+    async fn read_index(&self) -> Result<Index, AskError>;
 
     /// The leader's RPC address, `ip:port`, if known.
     fn leader(&self) -> Option<String>;
+
+    /// Yields when [`Self::leader`] may have changed.
+    fn leader_changes(&self) -> BoxStream<'static, ()> {
+        stream::pending().boxed()
+    }
 
     /// The RPC addresses of all voters.
     fn servers(&self) -> Vec<String>;
@@ -80,12 +87,16 @@ impl Consensus for RaftNode {
         outcomes.into_iter().map(|outcome| outcome.map_err(AskError::from)).collect()
     }
 
-    async fn read_index(&self, consistency: Consistency) -> Result<Index, AskError> {
-        Ok(RaftNode::read_index(self, consistency).await?)
+    async fn read_index(&self) -> Result<Index, AskError> {
+        Ok(RaftNode::read_index(self).await?)
     }
 
     fn leader(&self) -> Option<String> {
         RaftNode::leader(self).map(|(_, address)| address.rpc)
+    }
+
+    fn leader_changes(&self) -> BoxStream<'static, ()> {
+        WatchStream::new(self.leadership()).map(drop).boxed()
     }
 
     fn servers(&self) -> Vec<String> {

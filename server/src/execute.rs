@@ -2,16 +2,22 @@
 
 use std::{mem, sync::Arc};
 
-use lictor_acl::{Authority, Credential, Denial, Level, Resource};
+use lictor_acl::{Authority, Credential, Level, Resource};
 use lictor_backend::{
     Request, Response,
-    forward::{ANSWER_LIMIT, AskError},
+    coalesce::{Coalesce, Question},
+    forward::{AskError, SHED},
     write_batches::{Recipient, WriteBatches, WriteResult},
 };
-use lictor_catalog::command::{Command, KeyCommand, Operation, SessionCommand};
-use tokio::time::timeout;
+use lictor_base::tasks::Tasks;
+use lictor_catalog::{
+    command::{Command, KeyCommand, Operation, SessionCommand},
+    model::Index,
+};
 
-use crate::{archive::ArchiveService, consensus::Consensus, leader::sessions::SessionTimers};
+use crate::{
+    archive::ArchiveService, consensus::Consensus, leader::sessions::SessionTimers, request_limits::RequestLimiter,
+};
 
 /// The parts of a server that execute requests.
 pub struct Executor {
@@ -19,12 +25,28 @@ pub struct Executor {
     pub consensus: Arc<dyn Consensus>,
     /// The writes of this server's own clients.
     writes: Arc<WriteBatches<Proposals>>,
+    /// Concurrent reads share one confirmation by a quorum.
+    confirmations: Arc<Coalesce<Confirmation>>,
+    /// Sheds load.
+    pub(crate) limiter: RequestLimiter,
     /// The expiry timers of sessions.
     pub sessions: Arc<SessionTimers>,
     /// Saves and restores the registry.
     pub archives: Arc<ArchiveService>,
     /// Checks tokens and permissions.
     pub authority: Arc<Authority>,
+}
+
+/// Asks a quorum whether this server leads.
+struct Confirmation(Arc<dyn Consensus>);
+
+impl Question for Confirmation {
+    type Answer = Result<Index, AskError>;
+    const NAME: &'static str = "raft.confirm";
+
+    async fn ask(&self) -> Self::Answer {
+        self.0.read_index().await
+    }
 }
 
 /// Proposes batches of commands to this Raft node.
@@ -35,7 +57,7 @@ impl Recipient for Proposals {
 
     /// The values of keys. Everything else is small.
     fn bytes(command: &Command) -> usize {
-        match command {
+        match command.plain() {
             Command::Key(write) => value_bytes(write),
             Command::Transaction(operations) => {
                 let writes = operations.iter().filter_map(|operation| match operation {
@@ -49,8 +71,7 @@ impl Recipient for Proposals {
     }
 
     async fn execute(&self, writes: Vec<Command>) -> Result<Vec<WriteResult>, AskError> {
-        let written = timeout(ANSWER_LIMIT, self.0.propose_all(writes)).await;
-        written.map_err(|_| AskError::Unknown("not committed in time".into()))
+        Ok(self.0.propose_all(writes).await)
     }
 }
 
@@ -72,9 +93,12 @@ impl Executor {
         sessions: Arc<SessionTimers>,
         archives: Arc<ArchiveService>,
         authority: Arc<Authority>,
+        tasks: &Tasks,
     ) -> Arc<Self> {
         let writes = WriteBatches::new(Proposals(consensus.clone()));
-        Arc::new(Self { consensus, writes, sessions, archives, authority })
+        let confirmations = Coalesce::new(Confirmation(consensus.clone()), tasks.clone());
+        let limiter = RequestLimiter::default();
+        Arc::new(Self { consensus, writes, confirmations, limiter, sessions, archives, authority })
     }
 
     /// Executes a request on this server, if the credential `by` has the permission. An upload is taken out of the
@@ -86,7 +110,10 @@ impl Executor {
         self.authorize(request, by).await?;
         match request {
             Request::Write(command) => self.writes.write(command.clone()).await.map(Response::Written),
-            Request::Barrier(consistency) => self.consensus.read_index(*consistency).await.map(Response::Index),
+            Request::Barrier => {
+                let stopping = || Err(AskError::Unsent("this server is stopping".into()));
+                self.confirmations.ask().await.unwrap_or_else(stopping).map(Response::Index)
+            }
             Request::Servers { any_server } => self.consensus.report(*any_server).map(Response::Servers),
             // The server's own handlers answer from its view and do not forward.
             Request::Fetch(_) => Err(AskError::Rejected("a server tried to forward a request to itself".into())),
@@ -100,22 +127,35 @@ impl Executor {
         }
     }
 
+    /// Checks that a write may be proposed now.
+    ///
+    /// # Errors
+    /// The caller lacks a permission, there is no leader, or the write is shed.
+    pub async fn admit(&self, command: &Command, by: &Credential) -> Result<(), AskError> {
+        // A leader without a majority would hold the write with an unknown outcome.
+        if self.consensus.leader().is_none() {
+            return Err(AskError::NotLeader { leader: None });
+        }
+        self.authority.authorize(by, command).await?;
+        if self.limiter.sheds_write(command) { Err(AskError::Rejected(SHED.into())) } else { Ok(()) }
+    }
+
     /// Checks that the caller has the permission for a request.
-    async fn authorize(&self, request: &mut Request, by: &Credential) -> Result<(), Denial> {
+    async fn authorize(&self, request: &mut Request, by: &Credential) -> Result<(), AskError> {
         let (resource, level) = match request {
-            Request::Write(command) => return self.authority.authorize(by, command).await,
+            Request::Write(command) => return self.admit(command, by).await,
             // Permission to destroy a session includes permission to renew it.
             Request::Renew(session) => {
-                return self.authority.authorize(by, &Command::Session(SessionCommand::Destroy(*session))).await;
+                return Ok(self.authority.authorize(by, &Command::Session(SessionCommand::Destroy(*session))).await?);
             }
             // Nodes send barriers on their own behalf, which the Registry service checks. The HTTP interface
             // authorizes the requests that it answers.
-            Request::Barrier(_) | Request::Fetch(_) => return Ok(()),
+            Request::Barrier | Request::Fetch(_) => return Ok(()),
             Request::Servers { .. } => (Resource::Operator, Level::Read),
             Request::SaveArchive(_) | Request::RestoreArchive(_) => (Resource::Acl, Level::Write),
             Request::ChangeServers(_) => (Resource::Operator, Level::Write),
         };
-        self.authority.require(by, resource, level, "").await
+        Ok(self.authority.require(by, resource, level, "").await?)
     }
 }
 

@@ -9,6 +9,7 @@ pub mod fanout;
 pub mod grpc;
 pub mod leader;
 pub mod raft;
+mod request_limits;
 mod role;
 
 pub use role::ServerRole;

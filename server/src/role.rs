@@ -22,13 +22,13 @@ use crate::{
     fanout::Fanout,
     grpc::{self, DirectRaft, PeerAuthorization, RegistryService, ServerParts},
     leader::{
-        Duties, leaving,
+        Duties, leaving, reachability,
         replication::Replicator,
         sessions::{self, SessionTimers},
         watch_streams::WatchStreamMonitor,
     },
     raft::{
-        ChangeSink, RaftNode, RaftSettings, ServerAddress,
+        RaftNode, RaftSettings, ServerAddress,
         data_dir::{DataDir, Owner, new_raft_id},
     },
 };
@@ -49,6 +49,7 @@ struct BindError {
 pub struct ServerRole {
     prepared: Option<Prepared>,
     running: Option<Running>,
+    executor: Option<Arc<Executor>>,
     /// Locks the directory until the process ends.
     data_dir: Option<DataDir>,
 }
@@ -104,8 +105,7 @@ impl Role for ServerRole {
             RaftSettings { cluster: cluster.clone(), ..RaftSettings::new(prepared.raft_id, address.clone()) };
         let settings = raft_settings(&config, defaults, &tls);
         let fanout = Arc::new(Fanout::new());
-        let sink: Arc<dyn ChangeSink> = fanout.clone();
-        let raft = RaftNode::start(settings, writer, sink, &tasks).await?;
+        let raft = RaftNode::start(settings, writer, fanout.clone(), &tasks).await?;
         let origin = Origin { cluster: cluster.clone(), view: Some(reader.clone()) };
         let own_client = || own_client(&config, &tls, &authority, &origin);
         let (node_id, client) = (prepared.node_id, own_client());
@@ -115,12 +115,14 @@ impl Role for ServerRole {
         let timers = SessionTimers::new(reader.clone());
         let (name, dir) = (config.node_name.as_str(), config.data_dir.clone());
         let archives = ArchiveService::new(consensus.clone(), reader.clone(), name, &config.datacenter, dir);
-        let executor = Executor::new(consensus, timers.clone(), archives, authority.clone());
+        let executor = Executor::new(consensus, timers.clone(), archives, authority.clone(), &tasks);
+        executor.limiter.set(config.request_limits);
+        self.executor = Some(executor.clone());
         let enrollment = EnrollmentService::new(&config, &pool, &reader, &tls, &authority, &executor.consensus);
         enrollment.iter().for_each(|enrollment| enrollment.start(&tasks));
         let datacenters = Datacenters::new(wan, RemoteDatacenterClient::new(tls.clone()), &tasks);
-        let own = LocalServer { executor: executor.clone(), address: rpc, datacenters };
-        let backend: Arc<dyn Backend> = Arc::new(server_backend(own, own_client(), reader.clone(), &tasks));
+        let own = LocalServer { executor: executor.clone(), address: rpc, datacenters, timeouts: config.rpc_timeouts };
+        let backend = Arc::new(server_backend(own, own_client(), reader.clone(), &tasks));
         let issues_certificates = enrollment.is_some();
         let parts = ServerParts {
             executor,
@@ -135,6 +137,7 @@ impl Role for ServerRole {
         let registry = RegistryService::new(parts, &config.datacenter, &tasks);
         let witness = WatchStreamMonitor::new(registry.watchers(), own_client());
         serve(prepared.listener, &config, registry, &raft, &tls, &tasks);
+        reachability::start(raft.clone(), own_client().relayed(), &tasks);
         sessions::start(timers, raft.clone(), reader.clone(), &tasks);
         let (tokens, replicates) = (config.acl.replicates_tokens, backend.clone());
         let (raft_node, view) = (raft.clone(), reader.clone());
@@ -161,6 +164,10 @@ impl Role for ServerRole {
         };
         duties.start(&tasks)?;
         Ok(backend)
+    }
+
+    fn reload(&mut self, config: &Config) {
+        self.executor.iter().for_each(|executor| executor.limiter.set(config.request_limits));
     }
 
     async fn hand_over(&mut self) {

@@ -6,6 +6,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use async_trait::async_trait;
+use futures_util::stream::{BoxStream, StreamExt};
 use lictor_acl::Credential;
 use lictor_backend::{
     Request, Response,
@@ -14,6 +15,7 @@ use lictor_backend::{
 use lictor_catalog::view::Contact;
 use lictor_proto::client::Client;
 use tokio::sync::watch;
+use tokio_stream::wrappers::WatchStream;
 
 use crate::{Connect, contact::ServerContact};
 
@@ -30,7 +32,7 @@ impl KnownServers {
     /// Creates the list from the RPC addresses in `alive`. `connect` creates the clients.
     #[must_use]
     pub fn new(alive: watch::Receiver<Vec<SocketAddr>>, contact: Arc<ServerContact>, connect: &Connect) -> Self {
-        Self { alive, contact, client: connect(), long_requests: connect() }
+        Self { alive, contact, client: connect().relayed(), long_requests: connect().relayed() }
     }
 }
 
@@ -38,6 +40,29 @@ impl KnownServers {
 impl Servers for KnownServers {
     fn leader(&self) -> Option<String> {
         self.contact.leader()
+    }
+
+    fn leader_changes(&self) -> BoxStream<'static, ()> {
+        WatchStream::new(self.contact.leader_changes()).map(drop).boxed()
+    }
+
+    async fn leader_of(&self, server: &str) -> Result<Option<String>, AskError> {
+        match self.client.describe(server).await {
+            // An earlier version has no such request.
+            Err(AskError::Unsent(_)) => match self.client.barrier(server).await {
+                Err(AskError::NotLeader { leader }) => Ok(leader),
+                confirmed => confirmed.map(|_| Some(server.to_owned())),
+            },
+            described => described.map(|heartbeat| Some(heartbeat.leader).filter(|leader| !leader.is_empty())),
+        }
+    }
+
+    fn is_relayed(&self) -> bool {
+        true
+    }
+
+    fn applies_once(&self) -> bool {
+        self.contact.has_cluster()
     }
 
     fn followed(&self) -> Option<String> {

@@ -16,6 +16,8 @@ use tokio::{sync::watch, time::Instant};
 pub struct ServerContact {
     heard: Mutex<HeartbeatState>,
     silence_limit: Duration,
+    /// The leader's RPC address from the last heartbeat.
+    leader: watch::Sender<Option<String>>,
     sidecar_authority: watch::Sender<Bytes>,
 }
 
@@ -30,7 +32,8 @@ struct HeartbeatState {
     /// The server of the current stream, once it has everything that the view has.
     server: Option<SocketAddr>,
     known_leader: bool,
-    leader: Option<String>,
+    /// Whether the cluster has an ID.
+    has_cluster: bool,
     peers: Vec<String>,
 }
 
@@ -43,8 +46,14 @@ impl ServerContact {
     pub fn new(silence_limit: Duration) -> Self {
         let leader_at = Instant::now();
         let (at, earlier, peers) = (None, Duration::ZERO, Vec::new());
-        let heard = HeartbeatState { leader_at, earlier, at, server: None, known_leader: false, leader: None, peers };
-        Self { heard: Mutex::new(heard), silence_limit, sidecar_authority: watch::Sender::default() }
+        let heard =
+            HeartbeatState { leader_at, earlier, at, server: None, known_leader: false, has_cluster: false, peers };
+        Self {
+            heard: Mutex::new(heard),
+            silence_limit,
+            leader: watch::Sender::default(),
+            sidecar_authority: watch::Sender::default(),
+        }
     }
 
     /// Publishes the fingerprint of the sidecars' CA here.
@@ -82,7 +91,9 @@ impl ServerContact {
         let mut heard = self.heard();
         heard.at = Some(now);
         heard.known_leader = heartbeat.known_leader;
-        heard.leader = Some(heartbeat.leader).filter(|leader| !leader.is_empty());
+        heard.has_cluster = !heartbeat.cluster.is_empty();
+        let leader = Some(heartbeat.leader).filter(|leader| !leader.is_empty());
+        self.leader.send_if_modified(|known| std::mem::replace(known, leader.clone()) != leader);
         heard.peers = heartbeat.servers;
         heard.peers.truncate(MAX_PEERS);
         if heartbeat.known_leader {
@@ -112,7 +123,19 @@ impl ServerContact {
     /// The leader's RPC address from the last heartbeat.
     #[must_use]
     pub fn leader(&self) -> Option<String> {
-        self.heard().leader.clone()
+        self.leader.borrow().clone()
+    }
+
+    /// Watches that address.
+    #[must_use]
+    pub fn leader_changes(&self) -> watch::Receiver<Option<String>> {
+        self.leader.subscribe()
+    }
+
+    /// Whether the cluster had an ID at the last heartbeat.
+    #[must_use]
+    pub fn has_cluster(&self) -> bool {
+        self.heard().has_cluster
     }
 
     /// The RPC addresses of the voters from the last heartbeat.

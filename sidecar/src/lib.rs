@@ -39,7 +39,10 @@ mod subscriptions;
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use lictor_acl::Authority;
-use lictor_backend::{Backend, forward::Forward};
+use lictor_backend::{
+    Backend,
+    forward::{Forward, Timeouts},
+};
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_catalog::{model::NodeName, view::Writer};
 use lictor_config::CatalogCopy;
@@ -69,6 +72,8 @@ pub struct SidecarSettings {
     pub cluster: OwnCluster,
     /// Receives the fingerprint of the CA that issues the certificates of sidecars.
     pub sidecar_authority: watch::Sender<bytes::Bytes>,
+    /// How long requests to the servers wait.
+    pub timeouts: Timeouts,
     /// How long a server may take to open the stream.
     pub open_limit: Duration,
     /// How long a server may be silent before the sidecar switches to another. Heartbeats arrive every 1 to 1.5 s.
@@ -98,6 +103,7 @@ impl SidecarSettings {
             datacenter: datacenter.to_owned(),
             cluster: OwnCluster::default(),
             sidecar_authority: watch::Sender::default(),
+            timeouts: Timeouts::default(),
             open_limit: Duration::from_secs(3),
             silence_limit: Duration::from_secs(4),
             behind_limit: Duration::from_secs(4),
@@ -149,15 +155,16 @@ impl Sidecar {
             let keeper = StateSaver::new(directory, &settings, reader.clone(), authority.clone(), sources);
             tasks.spawn("last good state", keeper.run(tasks.stopping()));
         }
+        let backend = Forward::new(known, settings.timeouts, reader, tasks);
         let follow = Follow::new(
             settings,
             servers,
             writer,
-            (contact, server_ids, authority),
+            (contact, server_ids, authority, backend.router()),
             connect().without_position(),
             policy,
         );
         tasks.spawn("watch stream", follow.run(tasks.stopping()));
-        Arc::new(Forward::new(known, reader, tasks))
+        Arc::new(backend)
     }
 }

@@ -60,7 +60,7 @@ impl Role for SidecarRole {
         let usual = SidecarSettings::new(&config.node_name, &config.datacenter);
         let mut settings =
             SidecarSettings { data_dir, copy: config.catalog_copy.clone(), cluster: ground.cluster.clone(), ..usual };
-        settings.node_id = node_id;
+        (settings.node_id, settings.timeouts) = (node_id, config.rpc_timeouts);
         settings.last_known = state_saver::last_known(&settings, max_age).await;
         let (node, datacenter) = (settings.node.clone(), settings.datacenter.clone());
         let (tls, authority) = (ground.tls.clone(), ground.authority.clone());
@@ -81,7 +81,7 @@ impl Role for SidecarRole {
         Ok(backend)
     }
 
-    fn reload(&mut self) {
+    fn reload(&mut self, _: &Config) {
         self.renew.iter().for_each(|renew| renew.notify_one());
     }
 

@@ -4,7 +4,7 @@
 //! a stream that worked, the next server is tried immediately. When no server can be followed, the delays
 //! grow, with jitter; a change to the list of servers ends a delay early. A stream resumes from the view's
 //! position. The whole state is requested only after a gap or for an empty view. The sidecar leaves a server that stays
-//! behind its view, or that knows no leader while another one does. A server with another history is followed only after
+//! behind its view, or that is silent or knows no leader while another one does. A server with another history is followed only after
 //! all others have been tried again. If a recovery has excluded it, they must also have been away for five minutes.
 //!
 //! `copy_policy` decides whether the sidecar follows everything, as here, or only some services and nodes
@@ -12,13 +12,9 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
 use lictor_acl::Authority;
-use lictor_backend::{Consistency, forward::AskError};
-use lictor_catalog::{
-    model::Index,
-    view::{Contact, Writer},
-};
+use lictor_backend::forward::{AskError, Router};
+use lictor_catalog::{model::Index, view::Writer};
 use lictor_proto::{
     DecodeError,
     client::{Client, PROTOCOL_VERSION},
@@ -79,7 +75,7 @@ pub(super) enum Ended {
     OtherHistory,
     #[error("the server belongs to another cluster")]
     OtherCluster,
-    #[error("the server knows no leader, but others do")]
+    #[error("the server is silent or knows no leader, but others do")]
     Leaderless(Vec<SocketAddr>),
 }
 
@@ -118,6 +114,7 @@ pub struct Follow {
     /// Why the servers have refused the stream, if they have since the last one.
     pub(super) last_refusal: Option<String>,
     pub(super) client: Arc<Client>,
+    router: Arc<Router>,
     pub(super) policy: CopyPolicy,
     /// Whether to request the whole state instead of resuming.
     anew: bool,
@@ -140,7 +137,7 @@ impl Follow {
         settings: SidecarSettings,
         servers: watch::Receiver<Vec<SocketAddr>>,
         writer: Writer,
-        (contact, server_ids, authority): (Arc<ServerContact>, Arc<ServerIds>, Arc<Authority>),
+        (contact, server_ids, authority, router): (Arc<ServerContact>, Arc<ServerIds>, Arc<Authority>, Arc<Router>),
         client: Client,
         mut policy: CopyPolicy,
     ) -> Self {
@@ -155,6 +152,7 @@ impl Follow {
             authority,
             last_refusal: None,
             client: Arc::new(client),
+            router,
             policy,
             anew: false,
             round: Vec::new(),
@@ -201,7 +199,7 @@ impl Follow {
                 continue;
             }
             // A stream from a server that lags has not worked, so the next server of the round is tried.
-            let worked = opened.elapsed() >= LIVED && !ended.is_behind();
+            let worked = (opened.elapsed() >= LIVED && !ended.is_behind()) || matches!(ended, Ended::Leaderless(_));
             self.log_end(server, &ended, worked);
             self.anew |= matches!(ended, Ended::Absorb(AbsorbError::Hole { .. }));
             if worked {
@@ -235,11 +233,14 @@ impl Follow {
 
     /// Follows one server until its stream ends.
     async fn follow(&mut self, server: SocketAddr) -> Ended {
-        let (client, contact, servers) = (self.client.clone(), self.contact.clone(), self.servers.clone());
-        let interval = self.settings.behind_limit / 2;
+        let (router, contact, address) = (self.router.clone(), self.contact.clone(), server.to_string());
+        let silence = self.settings.behind_limit / 2;
         tokio::select! {
             ended = self.follow_when_admitted(server) => ended,
-            others = servers_with_leader(server, interval, &client, &contact, &servers) => Ended::Leaderless(others),
+            others = router.better_than(&address) => {
+                Ended::Leaderless(others.iter().filter_map(|other| other.parse().ok()).collect())
+            }
+            never = doubt_when_silent(&router, &contact, silence) => match never {},
         }
     }
 
@@ -317,7 +318,7 @@ impl Follow {
                 self.remember_servers(server);
                 Ok(())
             }
-            AppliedMessage::Heartbeat(heartbeat) => self.take_heartbeat(heartbeat, server),
+            AppliedMessage::Heartbeat(heartbeat) => self.take_heartbeat(*heartbeat, server),
         }
     }
 
@@ -448,29 +449,15 @@ impl Follow {
     }
 }
 
-/// Returns other servers that know a leader, while the followed one knows none: that one may be cut off from the majority, or
-/// the cluster may have been recovered without it.
-async fn servers_with_leader(
-    followed: SocketAddr,
-    interval: Duration,
-    client: &Client,
-    contact: &ServerContact,
-    servers: &watch::Receiver<Vec<SocketAddr>>,
-) -> Vec<SocketAddr> {
+/// Raises a doubt whenever no leader has been heard for `silence`: the followed server may have failed, or be cut off from the
+/// majority, or the cluster may have been recovered without it.
+async fn doubt_when_silent(router: &Router, contact: &ServerContact, silence: Duration) -> std::convert::Infallible {
+    sleep(silence / 4).await;
     loop {
-        sleep(interval).await;
-        let Contact { known_leader, last } = contact.contact();
-        if known_leader || last < interval {
-            continue;
+        let remaining = silence.saturating_sub(contact.contact().last);
+        if remaining.is_zero() {
+            router.doubt();
         }
-        let others: Vec<SocketAddr> = servers.borrow().iter().copied().filter(|server| *server != followed).collect();
-        let ask = async |server: SocketAddr| {
-            let index = timeout(interval, client.barrier(&server.to_string(), Consistency::Leader)).await;
-            matches!(index, Ok(Ok(_) | Err(AskError::NotLeader { leader: Some(_) }))).then_some(server)
-        };
-        let with_leader: Vec<_> = join_all(others.into_iter().map(ask)).await.into_iter().flatten().collect();
-        if !with_leader.is_empty() {
-            return with_leader;
-        }
+        sleep(if remaining.is_zero() { silence } else { remaining }).await;
     }
 }

@@ -53,7 +53,7 @@ pub enum AbsorbError {
 #[derive(Clone, Debug, PartialEq)]
 pub enum AppliedMessage {
     /// A heartbeat.
-    Heartbeat(Heartbeat),
+    Heartbeat(Box<Heartbeat>),
     /// The end of a whole state, which the view now shows.
     State,
     /// Changes, or a part of a whole state.
@@ -105,7 +105,7 @@ impl StreamDecoder {
     /// [`AbsorbError`]. The view is then unchanged.
     pub fn take(&mut self, event: WatchEvent) -> Result<AppliedMessage, AbsorbError> {
         match event.event {
-            Some(Event::Heartbeat(heartbeat)) => return Ok(AppliedMessage::Heartbeat(heartbeat)),
+            Some(Event::Heartbeat(heartbeat)) => return Ok(AppliedMessage::Heartbeat(Box::new(heartbeat))),
             Some(Event::InitBegin(_)) => self.loading = Some((Loader::default(), 0)),
             Some(Event::Records(records)) => self.load(&records)?,
             Some(Event::InitDone(done)) => {

@@ -5,7 +5,7 @@ use std::{fs, path::Path, thread, time::Duration};
 
 use hickory_proto::{op::ResponseCode, rr::RecordType};
 use lictor_acl::Credential;
-use lictor_backend::{Consistency, Fetch, SaveOptions, forward::AskError};
+use lictor_backend::{Fetch, SaveOptions, forward::AskError};
 use lictor_catalog::{
     command::{AccessCommand, Command, Deregistration},
     model::{ANONYMOUS, AccessToken, Secret},
@@ -177,7 +177,7 @@ async fn learns_nothing_by_rpc(server: &str) {
     let remove = Command::Deregister(Deregistration::Node("sidecar-1".into()));
     let denied = [
         stranger.watch(server, request).await.err(),
-        stranger.barrier(server, Consistency::Leader).await.err(),
+        stranger.barrier(server).await.err(),
         stranger.servers(server, true, &nobody).await.err(),
         stranger.watching(server, vec!["sidecar-1".into()]).await.err(),
         stranger.write(server, &remove, &nobody).await.err(),

@@ -16,7 +16,7 @@ use std::{
 };
 
 use lictor_acl::Credential;
-use lictor_backend::{Backend, BackendError, Consistency};
+use lictor_backend::{Backend, BackendError};
 use lictor_base::tasks::Tasks;
 use lictor_catalog::{
     command::{Command, Deregistration, Registration},
@@ -232,7 +232,7 @@ async fn a_write_waits_for_an_election() {
         let backend = host.backend.clone();
         async move { backend.write(register("n1", "web", Status::Passing), &Credential::none()).await }
     });
-    let barrier = host.backend.barrier(Consistency::Quorum).await;
+    let barrier = host.backend.barrier().await;
     assert_eq!(barrier, Err(BackendError::NoLeader), "a barrier is not held as long");
     assert!(!writing.is_finished());
     log.lead(Some(&server));
@@ -251,7 +251,7 @@ async fn barriers_that_come_together_cost_one() {
     log.barrier_permits.forget_permits(all);
     let ask = || {
         let backend = host.backend.clone();
-        tokio::spawn(async move { backend.barrier(Consistency::Leader).await })
+        tokio::spawn(async move { backend.barrier().await })
     };
     let first = ask();
     until("the first is on its way", || log.barriers.load(Ordering::SeqCst) == 1).await;
@@ -281,7 +281,7 @@ async fn the_view_outlives_every_server_and_says_how_old_it_is() {
     let records = server.store.records();
     let store = server.stop().await;
     until("no leader is known", || !host.backend.contact().known_leader).await;
-    assert_eq!(host.backend.barrier(Consistency::Leader).await, Err(BackendError::NoServers));
+    assert_eq!(host.backend.barrier().await, Err(BackendError::NoServers));
     let age = host.backend.contact().last;
     until("the contact grows older", || host.backend.contact().last > age + Duration::from_millis(500)).await;
     assert_eq!(host.records(), records);

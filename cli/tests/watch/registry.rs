@@ -12,7 +12,11 @@ use std::{
 
 use async_trait::async_trait;
 use lictor_acl::Authority;
-use lictor_backend::{Consistency, ServersReport, datacenters::Datacenters, forward::AskError};
+use lictor_backend::{
+    ServersReport,
+    datacenters::Datacenters,
+    forward::{AskError, Timeouts},
+};
 use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
 use lictor_catalog::{
     command::{Command, Outcome, Written},
@@ -113,10 +117,16 @@ impl Store {
             SessionTimers::new(self.reader.clone()),
             ArchiveService::new(self.clone(), self.reader.clone(), "server", "dc1", None),
             Arc::new(Authority::open(self.reader.clone())),
+            tasks,
         );
         let (reader, fanout) = (self.reader.clone(), self.fanout.clone());
         let datacenters = Datacenters::new(None, RemoteDatacenterClient::new(Arc::default()), tasks);
-        let own = LocalServer { executor: executor.clone(), address: self.port.address.to_string(), datacenters };
+        let own = LocalServer {
+            executor: executor.clone(),
+            address: self.port.address.to_string(),
+            datacenters,
+            timeouts: Timeouts::default(),
+        };
         let backend = Arc::new(server_backend(own, Client::new(), reader.clone(), tasks));
         let (cluster, interface) = (OwnCluster::default(), Interface::default());
         let parts = ServerParts { executor, backend, cluster, enrollment: None, interface, reader, fanout, pool: None };
@@ -184,7 +194,7 @@ impl Consensus for Store {
         commands.into_iter().map(propose).collect()
     }
 
-    async fn read_index(&self, _: Consistency) -> Result<Index, AskError> {
+    async fn read_index(&self) -> Result<Index, AskError> {
         if *self.log.leader.lock().unwrap() != Some(self.port.address) {
             return Err(AskError::NotLeader { leader: self.leader() });
         }

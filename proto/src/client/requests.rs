@@ -11,8 +11,8 @@ use std::{
 use futures_util::{Stream, StreamExt, ready};
 use lictor_acl::Credential;
 use lictor_backend::{
-    Archive, BackendError, ByteStream, Consistency, Fetch, Fetched, PreviousArchive, Request, Response, Restored,
-    SaveOptions, ServersChange, ServersReport, forward::AskError,
+    Archive, BackendError, ByteStream, Fetch, Fetched, PreviousArchive, Request, Response, Restored, SaveOptions,
+    ServersChange, ServersReport, forward::AskError,
 };
 use lictor_catalog::{
     command::{Command, Written},
@@ -40,7 +40,7 @@ impl Client {
     pub async fn send(&self, server: &str, request: &mut Request, by: &Credential) -> Result<Response, AskError> {
         match request {
             Request::Write(command) => self.write(server, command, by).await.map(Response::Written),
-            Request::Barrier(consistency) => self.barrier(server, *consistency).await.map(Response::Index),
+            Request::Barrier => self.barrier(server).await.map(Response::Index),
             Request::Servers { any_server } => self.servers(server, *any_server, by).await.map(Response::Servers),
             Request::Fetch(fetch) => self.fetch(server, fetch).await.map(Response::Fetched),
             Request::Renew(session) => self.renew(server, *session, by).await.map(Response::Renewed),
@@ -60,12 +60,12 @@ impl Client {
         self.connection(server)?.writes.write((command.into(), by.clone())).await
     }
 
-    /// Returns the index that a view must have reached for a read of this consistency.
+    /// Returns the index that a view must have reached for a current read.
     ///
     /// # Errors
     /// [`AskError`].
-    pub async fn barrier(&self, server: &str, consistency: Consistency) -> Result<Index, AskError> {
-        let request = BarrierRequest { consistency: internal::Consistency::from(consistency).into() };
+    pub async fn barrier(&self, server: &str) -> Result<Index, AskError> {
+        let request = BarrierRequest { consistency: internal::Consistency::Quorum.into() };
         let reply = self.registry(server)?.barrier(self.own(request)).await.map_err(refused)?;
         match reply.into_inner().reply {
             Some(barrier_reply::Reply::Index(index)) => Ok(Index(index)),

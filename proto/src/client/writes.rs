@@ -1,8 +1,10 @@
 //! Sends a batch of writes to a server as one request.
 
+use std::time::Duration;
+
 use lictor_acl::Credential;
 use lictor_backend::{
-    forward::{ANSWER_LIMIT, AskError},
+    forward::AskError,
     write_batches::{Recipient, WriteResult},
 };
 use prost::Message;
@@ -14,6 +16,9 @@ use super::{
     missing, registry,
 };
 use crate::internal::{Command, WriteOutcome, WriteRequest, write_outcome};
+
+/// Time limit for a batch, which delays the next one. It is longer than the time limit of a proposal.
+const BATCH_LIMIT: Duration = Duration::from_secs(15);
 
 /// The server at the other end of a connection.
 pub(super) struct Server(pub ServerChannel);
@@ -28,7 +33,7 @@ impl Recipient for Server {
     async fn execute(&self, writes: Vec<Self::Write>) -> Result<Vec<WriteResult>, AskError> {
         let request = request(writes);
         let mut registry = registry(self.0.clone());
-        let reply = timeout(ANSWER_LIMIT, registry.write(request)).await;
+        let reply = timeout(BATCH_LIMIT, registry.write(request)).await;
         let reply = reply.map_err(|_| AskError::Unknown("no response in time".into()))?.map_err(refused)?;
         Ok(reply.into_inner().outcomes.into_iter().map(result).collect())
     }

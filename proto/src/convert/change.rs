@@ -6,7 +6,7 @@ use bytes::Bytes;
 use lictor_base::time::Time;
 use lictor_catalog::{
     model::{ConsulRecord, Index},
-    state::{Change, Indexes, Record, Row},
+    state::{Change, Indexes, LastWrite, Record, Row},
 };
 
 use super::{
@@ -109,6 +109,13 @@ impl From<&Record> for internal::Record {
                 record::Record::Restoring(internal::Restoring { id: id_bytes(*id), time_ms: time.0 })
             }
             Record::Staged(records) => record::Record::Staged(part(0, records)),
+            Record::LastWrite(write) => record::Record::LastWrite(internal::LastWrite {
+                writer: write.writer,
+                sequence: write.sequence,
+                index: write.index.0,
+                outcome: Some((&write.outcome).into()),
+            }),
+            Record::WritesForgotten(index) => record::Record::WritesForgotten(index.0),
         };
         Self { record: Some(record), history }
     }
@@ -142,6 +149,11 @@ impl TryFrom<internal::Record> for Record {
             record::Record::Consul(foreign) => Self::Consul(Arc::new(foreign.try_into()?)),
             record::Record::Restoring(what) => Self::Restoring(id(&what.id, "Restoring.id")?, Time(what.time_ms)),
             record::Record::Staged(part) => Self::Staged(records(&part.records)?),
+            record::Record::LastWrite(internal::LastWrite { writer, sequence, index, outcome }) => {
+                let outcome = required(outcome, "LastWrite.outcome")?.try_into()?;
+                Self::LastWrite(Arc::new(LastWrite { writer, sequence, index: Index(index), outcome }))
+            }
+            record::Record::WritesForgotten(index) => Self::WritesForgotten(Index(index)),
         })
     }
 }

@@ -1,9 +1,9 @@
 //! Commands and their outcomes.
 
-use lictor_backend::Consistency;
 use lictor_catalog::{
     command::{
-        Command, Deregistration, Operation, OperationError, OperationResult, Outcome, Refusal, Registration, Written,
+        Command, Deregistration, Operation, OperationError, OperationResult, Outcome, Refusal, Registration, WriteId,
+        Written,
     },
     model::{Check, Index, NodeCoordinate, NodeName, Service},
 };
@@ -19,6 +19,10 @@ impl From<&Command> for internal::Command {
     fn from(command: &Command) -> Self {
         let mut identify = None;
         let command = match command {
+            Command::Once(WriteId { writer, sequence, after }, command) => {
+                let id = internal::WriteId { writer: *writer, sequence: *sequence, after: after.0 };
+                return Self { id: Some(id), ..Self::from(&**command) };
+            }
             Command::Identify(cluster) => {
                 identify = Some(*cluster);
                 command::Command::UpdateCoordinates(internal::UpdateCoordinates::default())
@@ -43,7 +47,7 @@ impl From<&Command> for internal::Command {
             Command::Restore(what) => command::Command::Restore(what.into()),
             Command::Access(what) => command::Command::Access(what.into()),
         };
-        Self { command: Some(command), identify: encode_cluster(identify) }
+        Self { command: Some(command), identify: encode_cluster(identify), id: None }
     }
 }
 
@@ -53,6 +57,10 @@ impl TryFrom<internal::Command> for Command {
     fn try_from(command: internal::Command) -> Result<Self, DecodeError> {
         if let Some(cluster) = decode_cluster(&command.identify)? {
             return Ok(Self::Identify(cluster));
+        }
+        if let Some(internal::WriteId { writer, sequence, after }) = command.id {
+            let plain = internal::Command { id: None, ..command }.try_into()?;
+            return Ok(Self::Once(WriteId { writer, sequence, after: Index(after) }, Box::new(plain)));
         }
         Ok(match required(command.command, "Command.command")? {
             command::Command::Register(registration) => Self::Register(Box::new(registration.try_into()?)),
@@ -187,6 +195,7 @@ impl From<&Refusal> for internal::Refusal {
             Refusal::TooManyQueries(most) => refusal::Reason::TooManyQueries(*most),
             Refusal::Access(reason) => refusal::Reason::Access(reason.clone()),
             Refusal::Bootstrapped(index) => refusal::Reason::Bootstrapped(index.0),
+            Refusal::Forgotten => refusal::Reason::Forgotten(internal::Forgotten {}),
             Refusal::NotRestoring(restore) => refusal::Reason::NotRestoring(id_bytes(*restore)),
         };
         Self { reason: Some(reason) }
@@ -213,6 +222,7 @@ impl TryFrom<internal::Refusal> for Refusal {
             refusal::Reason::TooManyQueries(most) => Self::TooManyQueries(most),
             refusal::Reason::Access(reason) => Self::Access(reason),
             refusal::Reason::Bootstrapped(index) => Self::Bootstrapped(Index(index)),
+            refusal::Reason::Forgotten(_) => Self::Forgotten,
             refusal::Reason::NotRestoring(restore) => Self::NotRestoring(id(&restore, "Refusal.not_restoring")?),
         })
     }
@@ -230,28 +240,5 @@ impl TryFrom<internal::Written> for Written {
     fn try_from(written: internal::Written) -> Result<Self, DecodeError> {
         let outcome = required(written.outcome, "Written.outcome")?.try_into()?;
         Ok(Self { index: Index(written.index), outcome })
-    }
-}
-
-impl From<Consistency> for internal::Consistency {
-    fn from(consistency: Consistency) -> Self {
-        match consistency {
-            Consistency::Leader => Self::Leader,
-            Consistency::Quorum => Self::Quorum,
-        }
-    }
-}
-
-impl TryFrom<internal::BarrierRequest> for Consistency {
-    type Error = DecodeError;
-
-    fn try_from(request: internal::BarrierRequest) -> Result<Self, DecodeError> {
-        let field = "BarrierRequest.consistency";
-        match internal::Consistency::try_from(request.consistency) {
-            Ok(internal::Consistency::Leader) => Ok(Self::Leader),
-            Ok(internal::Consistency::Quorum) => Ok(Self::Quorum),
-            Ok(internal::Consistency::Unspecified) => Err(DecodeError::Missing { field }),
-            Err(_) => Err(DecodeError::OutOfRange { field, value: request.consistency.into() }),
-        }
     }
 }

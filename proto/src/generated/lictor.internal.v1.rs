@@ -1050,6 +1050,9 @@ pub struct Command {
     /// has no effect on earlier versions.
     #[prost(bytes = "bytes", tag = "11")]
     pub identify: ::prost::bytes::Bytes,
+    /// If present, the command is applied at most once. Sent only in a cluster with an ID.
+    #[prost(message, optional, tag = "12")]
+    pub id: ::core::option::Option<WriteId>,
     #[prost(oneof = "command::Command", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -1078,6 +1081,19 @@ pub mod command {
         #[prost(message, tag = "10")]
         Access(super::AccessCommand),
     }
+}
+/// Identifies a write in all of its attempts.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WriteId {
+    /// A random number. A writer has one write at a time.
+    #[prost(fixed64, tag = "1")]
+    pub writer: u64,
+    /// Increases with each write of the writer.
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    /// An index that the registry had reached before the first attempt.
+    #[prost(uint64, tag = "3")]
+    pub after: u64,
 }
 /// A step of a restore, which replaces the whole state.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1213,7 +1229,7 @@ pub struct Done {}
 pub struct Refusal {
     #[prost(
         oneof = "refusal::Reason",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
     )]
     pub reason: ::core::option::Option<refusal::Reason>,
 }
@@ -1259,8 +1275,13 @@ pub mod refusal {
         /// The index at which the first token was created.
         #[prost(uint64, tag = "14")]
         Bootstrapped(u64),
+        #[prost(message, tag = "15")]
+        Forgotten(super::Forgotten),
     }
 }
+/// The write may have been applied before, but its outcome is not known any more.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Forgotten {}
 /// A check refers to a service that its node does not have.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MissingService {}
@@ -1414,7 +1435,7 @@ pub struct Record {
     pub history: ::core::option::Option<History>,
     #[prost(
         oneof = "record::Record",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 40, 41"
     )]
     pub record: ::core::option::Option<record::Record>,
 }
@@ -1461,7 +1482,24 @@ pub mod record {
         /// These are in snapshots only.
         #[prost(message, tag = "17")]
         Consul(super::ConsulRecord),
+        #[prost(message, tag = "40")]
+        LastWrite(super::LastWrite),
+        /// The index of the latest write whose writer was forgotten.
+        #[prost(uint64, tag = "41")]
+        WritesForgotten(u64),
     }
+}
+/// The last write of a writer (see WriteId).
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LastWrite {
+    #[prost(fixed64, tag = "1")]
+    pub writer: u64,
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    #[prost(uint64, tag = "3")]
+    pub index: u64,
+    #[prost(message, optional, tag = "4")]
+    pub outcome: ::core::option::Option<Outcome>,
 }
 /// A record of a restored archive of Consul that has no meaning here.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2331,7 +2369,7 @@ pub struct SubscribeEvent {
     #[prost(fixed64, tag = "6")]
     pub epoch: u64,
 }
-/// The consistency of a read.
+/// The consistency of a read. Only earlier versions make a difference: later ones always ask a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Consistency {

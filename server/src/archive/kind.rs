@@ -28,5 +28,6 @@ pub fn of(record: &Record) -> Cow<'static, str> {
         },
         Record::Consul(foreign) => return kinds::name(foreign.kind),
         Record::Restoring(..) | Record::Staged(_) => "Restore",
+        Record::LastWrite(_) | Record::WritesForgotten(_) => "Write",
     })
 }

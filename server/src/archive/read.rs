@@ -131,7 +131,10 @@ fn frames(
         return Err(ArchiveError::Damaged(format!("{META} does not match {STATE}")));
     }
     while let Some((record, bytes)) = frames.next_sized().map_err(damaged)? {
-        if matches!(record, Record::Restoring(..) | Record::Staged(_)) {
+        if matches!(
+            record,
+            Record::Restoring(..) | Record::Staged(_) | Record::LastWrite(_) | Record::WritesForgotten(_)
+        ) {
             return Err(ArchiveError::Damaged(format!("{STATE} contains invalid records")));
         }
         take(Entry { kind: kind::of(&record), bytes, records: vec![record] })?;

@@ -14,7 +14,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lictor_acl::{Authority, Credential, login::LoginError};
-use lictor_backend::{Consistency, forward::AskError};
+use lictor_backend::forward::AskError;
 use lictor_base::{tasks::Tasks, time::Time};
 use lictor_catalog::{
     command::{AccessCommand, Command, Named, Presence},
@@ -223,7 +223,7 @@ impl EnrollmentService {
             is_local: true,
             ..AccessToken::new(Uuid::new_v4(), Secret::new(secret.as_str()))
         };
-        self.reader.reach(self.consensus.read_index(Consistency::Leader).await?).await;
+        self.reader.reach(self.consensus.read_index().await?).await;
         if let Some(secret) = issued_before(&self.reader.load(), &token) {
             return Ok(secret);
         }

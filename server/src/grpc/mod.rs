@@ -1,11 +1,10 @@
 //! The Registry gRPC service of a server: writes, read barriers, watch streams, and requests
 //! that a sidecar cannot answer itself. Its clients are sidecars and other servers.
 //!
-//! Only the leader accepts writes and barriers. Any server provides watch streams, from its own view and
-//! the changes in the [`Fanout`]. A server that is not the leader returns the leader's address instead of
-//! forwarding the request.
+//! Only the leader executes writes and barriers. A follower relays them if the caller asks for that, and otherwise returns the
+//! leader's address. Any server provides watch streams, from its own view and the changes in the [`Fanout`].
 //!
-//! - `operator` contains the operators' requests, `enroll` issues certificates, and `fetch` splits responses.
+//! - `requests` executes or relays, `operator` contains the operators' requests, `enroll` issues certificates, and `fetch` splits responses.
 //! - `watch` is a stream with everything, `encoded_state` its initial state, and `subscribe` a stream of some services
 //!   and nodes, made of `encoded_parts`. `resumption` decides where they begin. `watchers` tracks which nodes hold one.
 //! - [`listen`] opens the port for this service and Raft's, and [`serve`] serves it; `direct` separates Raft's
@@ -21,6 +20,7 @@ mod fetch;
 mod operator;
 mod peer_authorization;
 mod renaming;
+mod requests;
 mod resumption;
 mod same_history;
 mod subscribe;
@@ -31,13 +31,12 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::StreamExt;
 use lictor_acl::Credential;
-use lictor_backend::{self as backend, Backend, Consistency, forward::AskError};
-use lictor_base::{cluster::OwnCluster, tasks::Tasks};
-use lictor_catalog::{
-    command::{Command, Written},
-    model::NodeName,
-    view::Reader,
+use lictor_backend::{
+    self as backend, Backend,
+    forward::{AskError, SHED},
 };
+use lictor_base::{cluster::OwnCluster, tasks::Tasks};
+use lictor_catalog::{model::NodeName, view::Reader};
 use lictor_gossip::Pool;
 use lictor_http::Interface;
 use lictor_net::{
@@ -48,14 +47,12 @@ use lictor_proto::{
     client::{MAX_MESSAGE_BYTES, PROTOCOL_VERSION},
     connection, encode_cluster,
     internal::{
-        self, BarrierReply, BarrierRequest, ChangeServersReply, ChangeServersRequest, Denied, DescribeRequest,
-        EnrollReply, EnrollRequest, FetchRequest, Heartbeat, NotLeader, Rejected, RenewReply, RenewRequest,
-        RestoreArchivePiece, RestoreArchiveReply, SaveArchiveRequest, ServersReply, ServersRequest, SubscribeRequest,
-        Unknown, Unsent, WatchRequest, WatchingReply, WatchingRequest, WriteOutcome, WriteReply, WriteRequest,
-        barrier_reply,
+        self, BarrierReply, BarrierRequest, ChangeServersReply, ChangeServersRequest, DescribeRequest, EnrollReply,
+        EnrollRequest, FetchRequest, Heartbeat, NotLeader, Rejected, RenewReply, RenewRequest, RestoreArchivePiece,
+        RestoreArchiveReply, SaveArchiveRequest, ServersReply, ServersRequest, SubscribeRequest, Unknown, WatchRequest,
+        WatchingReply, WatchingRequest, WriteReply, WriteRequest, barrier_reply,
         registry_server::{Registry, RegistryServer},
         renew_reply, servers_reply,
-        write_outcome::Outcome,
     },
 };
 use tokio::{net::TcpListener, sync::Semaphore, time::timeout};
@@ -71,7 +68,7 @@ pub use self::{
     direct::DirectRaft, fetch::FetchStream, operator::ArchiveStream, peer_authorization::PeerAuthorization,
     same_history::SameHistory, subscribe::SubscribeStream, watch::HEARTBEAT, watch::WatchStream, watchers::Watchers,
 };
-use crate::{enrollment::EnrollmentService, execute::Executor, fanout::Fanout};
+use crate::{backend::ServerBackend, enrollment::EnrollmentService, execute::Executor, fanout::Fanout};
 
 /// The most concurrent writes and barriers. Further ones are rejected; the client retries.
 pub const MAX_REQUESTS: usize = 4096;
@@ -109,7 +106,7 @@ pub struct ServerParts {
     /// Executes requests.
     pub executor: Arc<Executor>,
     /// Reaches the leader.
-    pub backend: Arc<dyn Backend>,
+    pub backend: Arc<ServerBackend>,
     /// The cluster's ID.
     pub cluster: OwnCluster,
     /// Issues the certificates of sidecars.
@@ -127,6 +124,8 @@ pub struct ServerParts {
 struct Inner {
     executor: Arc<Executor>,
     backend: Arc<dyn Backend>,
+    /// The same backend.
+    relay: Arc<ServerBackend>,
     cluster: OwnCluster,
     enrollment: Option<Arc<EnrollmentService>>,
     interface: Interface,
@@ -150,7 +149,8 @@ impl RegistryService {
         let ServerParts { executor, backend, cluster, enrollment, interface, reader, fanout, pool } = parts;
         let inner = Inner {
             executor,
-            backend,
+            backend: backend.clone(),
+            relay: backend,
             cluster,
             enrollment,
             interface,
@@ -243,32 +243,28 @@ impl Registry for RegistryService {
     type WatchStream = WatchStream;
 
     async fn write(&self, request: Request<WriteRequest>) -> Result<Response<WriteReply>, Status> {
-        let WriteRequest { commands, tokens } = request.into_inner();
+        let (relays, WriteRequest { commands, tokens }) = (self.inner.relays(&request), request.into_inner());
         let places =
             u32::try_from(commands.len()).ok().and_then(|count| self.inner.requests.try_acquire_many(count).ok());
         let _places = places.ok_or_else(|| Status::resource_exhausted("too many requests"))?;
-        Ok(Response::new(WriteReply { outcomes: self.inner.propose(commands, &tokens).await }))
+        Ok(Response::new(WriteReply { outcomes: self.inner.propose(commands, &tokens, relays).await }))
     }
 
     async fn barrier(&self, request: Request<BarrierRequest>) -> Result<Response<BarrierReply>, Status> {
         self.inner.authorize_node(&request).await?;
-        let consistency = Consistency::try_from(request.into_inner());
-        let consistency = consistency.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let _place = self.inner.requests.try_acquire().map_err(|_| Status::resource_exhausted("too many requests"))?;
-        let reply = match self.inner.executor.consensus.read_index(consistency).await {
-            Ok(index) => barrier_reply::Reply::Index(index.0),
+        let reply = match self.inner.execute(backend::Request::Barrier, &self.inner.caller(&request)).await {
+            Ok(backend::Response::Index(index)) => barrier_reply::Reply::Index(index.0),
             Err(AskError::NotLeader { leader }) => barrier_reply::Reply::NotLeader(not_leader(leader)),
-            Err(AskError::Unsent(reason)) => return Err(Status::resource_exhausted(reason)),
-            Err(AskError::Denied(reason)) => return Err(Status::permission_denied(reason)),
-            Err(AskError::Rejected(reason)) => return Err(Status::failed_precondition(reason)),
             Err(AskError::Unknown(reason)) => barrier_reply::Reply::Unknown(Unknown { reason }),
+            other => return Err(status(other)),
         };
         Ok(Response::new(BarrierReply { reply: Some(reply) }))
     }
 
     async fn servers(&self, request: Request<ServersRequest>) -> Result<Response<ServersReply>, Status> {
         let report = backend::Request::Servers { any_server: request.get_ref().any_server };
-        let reply = match self.inner.execute(report, &access::shown(&request)).await {
+        let reply = match self.inner.execute(report, &self.inner.caller(&request)).await {
             Ok(backend::Response::Servers(report)) => servers_reply::Reply::Report((&report).into()),
             Err(AskError::NotLeader { leader }) => servers_reply::Reply::NotLeader(not_leader(leader)),
             other => return Err(status(other)),
@@ -279,7 +275,11 @@ impl Registry for RegistryService {
     async fn fetch(&self, request: Request<FetchRequest>) -> Result<Response<FetchStream>, Status> {
         let place = self.inner.fetches.clone().try_acquire_owned();
         let place = place.map_err(|_| Status::resource_exhausted("too many requests"))?;
-        let fetched = self.inner.interface.answer(request.into_inner().into()).await;
+        let fetch = backend::Fetch::from(request.into_inner());
+        let fetched = match self.inner.executor.limiter.sheds_read(&fetch) {
+            true => Some(backend::Fetched { status: 429, body: SHED.into(), ..backend::Fetched::default() }),
+            false => self.inner.interface.answer(fetch).await,
+        };
         let fetched = fetched.ok_or_else(|| Status::resource_exhausted("this server is not ready"))?;
         Ok(Response::new(FetchStream::new(fetched, place)))
     }
@@ -287,7 +287,7 @@ impl Registry for RegistryService {
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewReply>, Status> {
         let session = Uuid::try_from(request.get_ref().clone());
         let session = session.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let reply = match self.inner.execute(backend::Request::Renew(session), &access::shown(&request)).await {
+        let reply = match self.inner.execute(backend::Request::Renew(session), &self.inner.caller(&request)).await {
             Ok(backend::Response::Renewed(known)) => renew_reply::Reply::Known(known),
             Err(AskError::NotLeader { leader }) => renew_reply::Reply::NotLeader(not_leader(leader)),
             other => return Err(status(other)),
@@ -309,7 +309,7 @@ impl Registry for RegistryService {
     }
 
     async fn save_archive(&self, request: Request<SaveArchiveRequest>) -> Result<Response<ArchiveStream>, Status> {
-        let by = access::shown(&request);
+        let by = self.inner.caller(&request);
         self.inner.save_archive(request.into_inner(), &by).await.map(Response::new)
     }
 
@@ -317,7 +317,7 @@ impl Registry for RegistryService {
         &self,
         request: Request<Streaming<RestoreArchivePiece>>,
     ) -> Result<Response<RestoreArchiveReply>, Status> {
-        let by = access::shown(&request);
+        let by = self.inner.caller(&request);
         self.inner.restore_archive(request.into_inner(), &by).await.map(Response::new)
     }
 
@@ -325,7 +325,7 @@ impl Registry for RegistryService {
         &self,
         request: Request<ChangeServersRequest>,
     ) -> Result<Response<ChangeServersReply>, Status> {
-        let by = access::shown(&request);
+        let by = self.inner.caller(&request);
         self.inner.change_servers(request.into_inner(), &by).await.map(Response::new)
     }
 
@@ -355,34 +355,6 @@ impl Registry for RegistryService {
 }
 
 impl Inner {
-    async fn execute(&self, mut request: backend::Request, by: &Credential) -> Result<backend::Response, AskError> {
-        self.executor.execute(&mut request, by).await
-    }
-
-    async fn propose(&self, commands: Vec<internal::Command>, tokens: &[String]) -> Vec<WriteOutcome> {
-        let mut outcomes: Vec<Option<Outcome>> = Vec::with_capacity(commands.len());
-        let mut readable = Vec::with_capacity(commands.len());
-        for (place, command) in commands.into_iter().enumerate() {
-            let by = Credential::new(tokens.get(place).map_or("", String::as_str));
-            outcomes.push(match Command::try_from(command) {
-                Ok(Command::Identify(_)) => {
-                    Some(Outcome::Rejected(rejected("only a leader creates the cluster's ID".into())))
-                }
-                Ok(command) => match self.executor.authority.authorize(&by, &command).await {
-                    Ok(()) => {
-                        readable.push(command);
-                        None
-                    }
-                    Err(denial) => Some(outcome(Err(denial.into()))),
-                },
-                Err(error) => Some(Outcome::Rejected(rejected(format!("WriteRequest.commands: {error}")))),
-            });
-        }
-        let mut proposed = self.executor.consensus.propose_all(readable).await.into_iter().map(outcome);
-        let outcomes = outcomes.into_iter().map(|outcome| outcome.or_else(|| proposed.next()));
-        outcomes.map(|outcome| WriteOutcome { outcome }).collect()
-    }
-
     /// Admits the stream of a node that follows this server. Returns its place, and the token that must be checked again.
     async fn admit<T>(&self, caller: &Request<T>, begin: &WatchRequest) -> Result<(Credential, WatcherEntry), Status> {
         let shown = access::shown(caller);
@@ -426,17 +398,6 @@ impl Inner {
             resumption: resumption.into(),
             sidecar_authority: self.enrollment.as_ref().map(|service| service.fingerprint()).unwrap_or_default(),
         }
-    }
-}
-
-fn outcome(proposed: Result<Written, AskError>) -> Outcome {
-    match proposed {
-        Ok(written) => Outcome::Written((&written).into()),
-        Err(AskError::NotLeader { leader }) => Outcome::NotLeader(not_leader(leader)),
-        Err(AskError::Unsent(reason)) => Outcome::Unsent(Unsent { reason }),
-        Err(AskError::Unknown(reason)) => Outcome::Unknown(Unknown { reason }),
-        Err(AskError::Denied(reason)) => Outcome::Denied(Denied { reason }),
-        Err(AskError::Rejected(reason)) => Outcome::Rejected(rejected(reason)),
     }
 }
 

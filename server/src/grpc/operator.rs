@@ -1,7 +1,6 @@
 //! Operator requests over gRPC: streaming of archives, and changes to the set of servers.
 
 use futures_util::{StreamExt, stream, stream::BoxStream};
-use lictor_acl::Credential;
 use lictor_backend::{
     Archive, BackendError, ByteStream, Request, Response, Restored, SaveOptions, ServersChange, forward::AskError,
 };
@@ -12,17 +11,13 @@ use lictor_proto::internal::{
 };
 use tonic::{Status, Streaming};
 
-use super::{Inner, not_leader, rejected, status};
+use super::{Inner, not_leader, rejected, requests::Caller, status};
 
 /// The messages of a saved archive.
 pub type ArchiveStream = BoxStream<'static, Result<SaveArchivePiece, Status>>;
 
 impl Inner {
-    pub(super) async fn save_archive(
-        &self,
-        request: SaveArchiveRequest,
-        by: &Credential,
-    ) -> Result<ArchiveStream, Status> {
+    pub(super) async fn save_archive(&self, request: SaveArchiveRequest, by: &Caller) -> Result<ArchiveStream, Status> {
         let options = SaveOptions { any_server: request.any_server, for_consul: request.for_consul };
         match self.execute(Request::SaveArchive(options), by).await {
             Ok(Response::Archive(archive)) => Ok(pieces_of(archive)),
@@ -37,7 +32,7 @@ impl Inner {
     pub(super) async fn restore_archive(
         &self,
         pieces: Streaming<RestoreArchivePiece>,
-        by: &Credential,
+        by: &Caller,
     ) -> Result<RestoreArchiveReply, Status> {
         let pieces = pieces.map(|piece| match piece {
             Ok(piece) => Ok(piece.bytes),
@@ -60,7 +55,7 @@ impl Inner {
     pub(super) async fn change_servers(
         &self,
         request: ChangeServersRequest,
-        by: &Credential,
+        by: &Caller,
     ) -> Result<ChangeServersReply, Status> {
         use change_servers_reply::Reply;
         let change = ServersChange::try_from(request).map_err(|error| Status::invalid_argument(error.to_string()))?;

@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use lictor_acl::{Credential, Denial};
-use lictor_backend::Consistency;
 use lictor_catalog::model::Key;
 use lictor_gossip::{MemberStatus, tags};
 use lictor_proto::internal::WatchRequest;
@@ -40,7 +39,7 @@ impl Inner {
             return Ok(());
         }
         let rename = async {
-            self.reader.reach(self.backend.barrier(Consistency::Leader).await.ok()?).await;
+            self.reader.reach(self.backend.barrier().await.ok()?).await;
             while let Some(command) = reconcile::rename_step(&watcher.node, id, &self.reader.base()) {
                 let written = self.backend.write(command, &authority.own_credential()).await.ok()?;
                 written.outcome.is_done().then_some(())?;

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use lictor_backend::Consistency;
 use lictor_catalog::{
     history::{Continuity, Position},
     model::Index,
@@ -75,7 +74,7 @@ impl Inner {
 
     /// Compares again when this server has everything that its leader has committed. `None` without a leader.
     async fn catch_up(&self, request: &WatchRequest, index: Index) -> Option<Resumption> {
-        let committed = self.backend.barrier(Consistency::Quorum).await.ok()?;
+        let committed = self.backend.barrier().await.ok()?;
         self.reader.reach(committed).await;
         Some(self.resumption(request, index).unwrap_or(Resumption::Diverged))
     }

@@ -35,6 +35,10 @@ impl<S> SameHistory<S> {
             refusals::report(Protocol::Rpc, peer.map(|peer| peer.ip().to_string()).unwrap_or_default(), other);
             return Err(Status::new(OTHER_CLUSTER, other.to_string()));
         }
+        // It has no data, and tells a sidecar that servers with another history have a leader.
+        if request.uri().path().ends_with("/Describe") {
+            return Ok(());
+        }
         match origin::position(request.headers()).filter(|position| self.is_of_other_history(*position)) {
             // The caller tries again, and its stream replaces its view in the meantime.
             Some(position) => {

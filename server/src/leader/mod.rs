@@ -9,6 +9,7 @@ pub mod access;
 pub mod formation;
 mod identity;
 pub mod leaving;
+pub mod reachability;
 pub mod reaper;
 pub mod reconcile;
 pub mod replication;
@@ -27,7 +28,6 @@ use std::{
 
 use futures_util::{StreamExt, stream};
 use lictor_acl::{Authority, Credential, Level, Resource};
-use lictor_backend::Consistency;
 use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
 use lictor_catalog::{
     command::{Command, Outcome},
@@ -278,7 +278,7 @@ impl Run {
 
     async fn lead(&mut self) {
         // The view must contain everything that earlier leaders committed before it is compared with the pool.
-        let Ok(index) = self.duties.raft.read_index(Consistency::Quorum).await else { return };
+        let Ok(index) = self.duties.raft.read_index().await else { return };
         self.duties.reader.reach(index).await;
         let _measured = RECONCILE.time();
         // Includes members that the pool has pruned: they must leave the catalog, too.

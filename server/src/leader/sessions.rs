@@ -13,7 +13,6 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use lictor_backend::Consistency;
 use lictor_base::tasks::Tasks;
 use lictor_catalog::{
     command::{Command, SessionCommand},
@@ -123,7 +122,7 @@ async fn keep_time(timers: &SessionTimers, raft: &RaftNode, reader: &Reader) {
 /// A new leader's view must contain everything that earlier leaders committed; a session that
 /// it lacks could not be renewed.
 async fn has_caught_up(raft: &RaftNode, reader: &Reader) -> bool {
-    let Ok(index) = raft.read_index(Consistency::Quorum).await else { return false };
+    let Ok(index) = raft.read_index().await else { return false };
     reader.reach(index).await;
     true
 }

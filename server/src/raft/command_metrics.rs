@@ -25,6 +25,7 @@ impl CommandMetrics {
             Command::Session(_) => (&consul::SESSION_WRITES, &consul::APPLIED_SESSIONS),
             Command::Query(_) => (&consul::QUERY_WRITES, &consul::APPLIED_QUERIES),
             Command::Transaction(_) => (&consul::TRANSACTIONS, &consul::APPLIED_TRANSACTIONS),
+            Command::Once(_, command) => return Self::of(command),
             Command::Access(command) => return Self::of_access(command),
             Command::UpdateCoordinates(_)
             | Command::SetAutopilot { .. }

@@ -18,7 +18,6 @@
 //! | `snapshot` | the state as it is sent to another server |
 //! | `network` | client and server side of Raft's RPCs, on the port that sidecars use, too |
 //! | `admission` | refuses servers of another cluster or history, and candidates that lack committed entries |
-//! | `former_lease` | rejects votes that would break a read lease granted before a restart |
 //! | `data_dir` | identity, format and lock of the data directory |
 //! | `migration` | moves the data of the former format over |
 //! | `fail_point` | places where a test can abort the process (debug builds only) |
@@ -34,7 +33,6 @@ pub mod data_dir;
 mod environment;
 mod epochs;
 mod fail_point;
-mod former_lease;
 mod log;
 mod machine;
 mod migration;

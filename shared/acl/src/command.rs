@@ -30,6 +30,7 @@ pub fn authorize(rights: &Rights, state: &State, command: &Command) -> Result<()
         Command::Deregister(Deregistration::Check(node, id)) => asked.remove_check(node, id),
         Command::UpdateCoordinates(updates) => updates.iter().try_for_each(|update| asked.node(&update.node)),
         Command::SetAutopilot { .. } => rights.require(Resource::Operator, Level::Write, ""),
+        Command::Once(_, command) => authorize(rights, state, command),
         Command::Key(command) => asked.key(command),
         Command::Session(SessionCommand::Create(session)) => asked.session(&session.node),
         Command::Session(SessionCommand::Destroy(id)) => asked.end_session(*id),

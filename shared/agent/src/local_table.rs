@@ -384,7 +384,8 @@ impl Local {
             self.to_start.insert(key.clone());
         }
         self.bound.insert((group_of(&check.row), key.clone()));
-        self.checks.entry(key).insert_entry(check).into_mut()
+        self.checks.remove(&key);
+        self.checks.entry(key).or_insert(check)
     }
 
     /// Signs the checks again, after the agent's token has changed.

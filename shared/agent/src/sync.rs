@@ -25,7 +25,7 @@ use std::{
 };
 
 use lictor_acl::Credential;
-use lictor_backend::{BackendError, Consistency, forward::REACH_LIMIT};
+use lictor_backend::{BackendError, forward::REACH_LIMIT};
 use lictor_base::{insertion::CollectByInsertion, time::Time};
 use lictor_catalog::{
     command::{Command, Deregistration, Outcome, Refusal, Written},
@@ -461,7 +461,7 @@ fn wait_for_current_view(agent: &Agent) -> impl Future<Output = ()> + use<> {
     let inner = agent.inner.clone();
     async move {
         for tries in 1_u32.. {
-            match inner.backend.barrier(Consistency::Leader).await {
+            match inner.backend.barrier().await {
                 Ok(index) if timeout(REACH_LIMIT, inner.reader.reach(index)).await.is_ok() => return,
                 // The view may now have another history, which does not reach the index.
                 Ok(_) => continue,

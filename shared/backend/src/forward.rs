@@ -1,23 +1,27 @@
 //! Forwards requests to the leader, for sidecars and for servers that do not lead.
 //!
 //! [`Forward`] is the [`Backend`] of both roles. They differ in [`Servers`], which lists the servers and sends a request
-//! to one of them. `route` selects the server for each attempt. `deliver` repeats requests according to their
-//! [`Delivery`](crate::Delivery), and `fetch` does so for HTTP requests.
+//! to one of them. `router` decides which server gets requests, and `route` selects one for each attempt. `deliver` repeats
+//! requests according to their [`Delivery`](crate::Delivery), and `fetch` does so for HTTP requests. `write_ids` makes writes
+//! repeatable.
 //!
 //! Read barriers that arrive while one is in flight share the next one (see `coalesce`). They have a short timeout,
 //! because the caller can answer from its own view instead.
 //!
-//! [`Forward`] never interprets a command, and never answers a read.
+//! [`Forward`] never interprets a command or answers a read.
 
 mod deliver;
 mod fetch;
 mod route;
+mod router;
 #[cfg(test)]
 mod tests;
+mod write_ids;
 
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use futures_util::stream::BoxStream;
 use lictor_acl::{Credential, Denial};
 use lictor_base::tasks::Tasks;
 use lictor_catalog::{
@@ -28,22 +32,19 @@ use tokio::{sync::Semaphore, time::timeout};
 use tracing::debug;
 
 use self::route::Route;
+pub use self::router::Router;
 use crate::{
-    Backend, BackendError, Consistency, Request, Response,
+    Backend, BackendError, Request, Response,
     coalesce::{Coalesce, Question},
     datacenters::Datacenters,
     request::content,
 };
 
-/// How long a write is retried while there is no leader: Consul's `rpc_hold_timeout`.
-pub const WRITE_HOLD: Duration = Duration::from_secs(7);
 /// How long a read barrier is retried; an election takes less.
 pub const BARRIER_HOLD: Duration = Duration::from_secs(2);
 /// After this time without a leader, a node that can answer from its view stops asking for one (immediately if it knows
 /// no server). It learns of a new leader from its stream or from Raft.
 pub const LEADERLESS_LIMIT: Duration = Duration::from_secs(5);
-/// How long one server may take to answer before the next one is tried.
-pub const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// Pause between two attempts.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// How long a request avoids an unreachable server, if there are others.
@@ -53,15 +54,24 @@ pub const REACH_LIMIT: Duration = Duration::from_secs(5);
 /// The same for a restore.
 const RESTORE_REACH_LIMIT: Duration = Duration::from_secs(30);
 
-/// The timeouts above; tests use shorter ones.
-#[derive(Clone, Copy)]
-struct Limits {
-    write_hold: Duration,
-    barrier_hold: Duration,
-    answer: Duration,
+/// The reason with which a server rejects a request beyond its `limits.request_limits`.
+pub const SHED: &str = "rate limit exceeded at the servers (limits.request_limits); try again later";
+
+/// How long requests wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timeouts {
+    /// While no server accepts the request: `rpc_hold_timeout`.
+    pub hold: Duration,
+    /// In total, for the response: `rpc_client_timeout`.
+    pub response: Duration,
 }
 
-const LIMITS: Limits = Limits { write_hold: WRITE_HOLD, barrier_hold: BARRIER_HOLD, answer: ANSWER_LIMIT };
+impl Default for Timeouts {
+    /// Consul's defaults.
+    fn default() -> Self {
+        Self { hold: Duration::from_secs(7), response: Duration::from_secs(60) }
+    }
+}
 
 /// Why one server did not execute a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -101,6 +111,21 @@ pub trait Servers: Send + Sync + 'static {
     /// The leader's RPC address, `ip:port`, if the role knows it.
     fn leader(&self) -> Option<String>;
 
+    /// Yields when [`Self::leader`] may have changed.
+    fn leader_changes(&self) -> BoxStream<'static, ()>;
+
+    /// Asks `server` for the leader that it knows. The caller sets the time limit.
+    ///
+    /// # Errors
+    /// [`AskError`] if it does not say.
+    async fn leader_of(&self, server: &str) -> Result<Option<String>, AskError>;
+
+    /// Whether a follower passes this node's requests on to the leader.
+    fn is_relayed(&self) -> bool;
+
+    /// Whether all servers apply a write with an ID at most once. They do in a cluster that has an ID.
+    fn applies_once(&self) -> bool;
+
     /// The RPC address of the server from which the node's view is being updated, if any.
     fn followed(&self) -> Option<String> {
         None
@@ -131,8 +156,7 @@ pub trait Servers: Send + Sync + 'static {
 pub struct Forward<S: Servers> {
     route: Arc<Route<S>>,
     reader: Reader,
-    leader_barrier: Arc<Coalesce<Barrier<S>>>,
-    quorum_barrier: Arc<Coalesce<Barrier<S>>>,
+    barrier: Arc<Coalesce<Barrier<S>>>,
     fetches: Semaphore,
     /// Permits for fetches that concern other datacenters; these also need a permit of `fetches`.
     fetches_abroad: Semaphore,
@@ -141,16 +165,33 @@ pub struct Forward<S: Servers> {
 impl<S: Servers> Forward<S> {
     /// Creates a backend for the node whose view `reader` reads.
     #[must_use]
-    pub fn new(servers: S, reader: Reader, tasks: &Tasks) -> Self {
-        Self::within(LIMITS, servers, reader, tasks)
+    pub fn new(servers: S, timeouts: Timeouts, reader: Reader, tasks: &Tasks) -> Self {
+        let route = Arc::new(Route::new(servers, timeouts));
+        let (routing, stopping) = (route.clone(), tasks.stopping());
+        tasks.spawn_short(async move {
+            stopping.run_until_cancelled(routing.router.run(&routing.servers)).await;
+        });
+        let barrier = Coalesce::new(Barrier(route.clone()), tasks.clone());
+        let (fetches, fetches_abroad) = (Semaphore::new(fetch::MAX_FETCHES), Semaphore::new(fetch::MAX_FETCHES_ABROAD));
+        Self { route, reader, barrier, fetches, fetches_abroad }
     }
 
-    fn within(limits: Limits, servers: S, reader: Reader, tasks: &Tasks) -> Self {
-        let route = Arc::new(Route::new(servers, limits));
-        let barrier = |consistency| Coalesce::new(Barrier { route: route.clone(), consistency }, tasks.clone());
-        let (leader_barrier, quorum_barrier) = (barrier(Consistency::Leader), barrier(Consistency::Quorum));
-        let (fetches, fetches_abroad) = (Semaphore::new(fetch::MAX_FETCHES), Semaphore::new(fetch::MAX_FETCHES_ABROAD));
-        Self { route, reader, leader_barrier, quorum_barrier, fetches, fetches_abroad }
+    /// Decides which server gets requests.
+    #[must_use]
+    pub fn router(&self) -> Arc<Router> {
+        self.route.router.clone()
+    }
+
+    /// Passes the request of another node on to the leader, once. That node repeats it if necessary.
+    ///
+    /// # Errors
+    /// The leader's [`AskError`]; `NotLeader` if this node knows or reaches none.
+    pub async fn relay(&self, request: &mut Request, by: &Credential) -> Result<Response, AskError> {
+        let leader = self.route.servers.leader().ok_or(AskError::NotLeader { leader: None })?;
+        self.route.attempt(&leader, request, by).await.map_err(|error| match error {
+            AskError::Unsent(_) | AskError::NotLeader { .. } => AskError::NotLeader { leader: None },
+            other => other,
+        })
     }
 
     /// The servers that requests are forwarded to.
@@ -160,7 +201,7 @@ impl<S: Servers> Forward<S> {
     }
 
     /// Returns the index that a read must reach. Callers that arrive at the same time share one request.
-    async fn shared_barrier(&self, consistency: Consistency) -> Result<Index, BackendError> {
+    async fn shared_barrier(&self) -> Result<Index, BackendError> {
         let contact = self.contact();
         if !contact.known_leader && self.reader.load().index() > Index(0) {
             if self.route.knows_no_server() {
@@ -170,11 +211,7 @@ impl<S: Servers> Forward<S> {
                 return Err(BackendError::NoLeader);
             }
         }
-        let barrier = match consistency {
-            Consistency::Leader => &self.leader_barrier,
-            Consistency::Quorum => &self.quorum_barrier,
-        };
-        barrier.ask().await.unwrap_or_else(|| Err(BackendError::Failed("this node is stopping".into())))
+        self.barrier.ask().await.unwrap_or_else(|| Err(BackendError::Failed("this node is stopping".into())))
     }
 }
 
@@ -182,7 +219,11 @@ impl<S: Servers> Forward<S> {
 impl<S: Servers> Backend for Forward<S> {
     async fn send(&self, mut request: Request, by: &Credential) -> Result<Response, BackendError> {
         let response = match request {
-            Request::Barrier(consistency) => Response::Index(self.shared_barrier(consistency).await?),
+            Request::Barrier => Response::Index(self.shared_barrier().await?),
+            Request::Write(command) => {
+                let seen = self.reader.base().index();
+                self.route.write(command, by, seen).await?
+            }
             // Boxed, because its size would otherwise be part of the future of every write.
             Request::Fetch(fetch) => Box::pin(self.forward_fetch(fetch)).await?,
             _ => self.route.send(&mut request, by).await?,
@@ -215,16 +256,13 @@ impl<S: Servers> Backend for Forward<S> {
 }
 
 /// The coalesced request for the index that a read must reach.
-struct Barrier<S: Servers> {
-    route: Arc<Route<S>>,
-    consistency: Consistency,
-}
+struct Barrier<S: Servers>(Arc<Route<S>>);
 
 impl<S: Servers> Question for Barrier<S> {
     type Answer = Result<Index, BackendError>;
     const NAME: &'static str = "barrier.round";
 
     async fn ask(&self) -> Self::Answer {
-        content!(self.route.send(&mut Request::Barrier(self.consistency), &Credential::none()).await?, Index)
+        content!(self.0.send(&mut Request::Barrier, &Credential::none()).await?, Index)
     }
 }

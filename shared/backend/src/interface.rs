@@ -41,6 +41,9 @@ pub enum BackendError {
     /// This node exceeds the request rate that its servers allow.
     #[error("RPC rate limit exceeded (limits.rpc_rate)")]
     RateExceeded,
+    /// The servers get more requests than their operator allows. Nothing was changed.
+    #[error("{}", crate::forward::SHED)]
+    Shed,
     /// A server rejected the request.
     #[error("rpc error: {0}")]
     Failed(String),

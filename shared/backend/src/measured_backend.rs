@@ -23,7 +23,7 @@ impl Backend for MeasuredBackend {
     async fn send(&self, request: Request, by: &Credential) -> Result<Response, BackendError> {
         let (name, seconds, total) = match request {
             Request::Write(_) => ("write", &WRITE_SECONDS, &WRITES),
-            Request::Barrier(_) => ("barrier", &BARRIER_SECONDS, &BARRIERS),
+            Request::Barrier => ("barrier", &BARRIER_SECONDS, &BARRIERS),
             _ => return counted(self.0.send(request, by).await),
         };
         let timer = seconds.time();

@@ -20,15 +20,6 @@ use uuid::Uuid;
 
 use crate::BackendError;
 
-/// The consistency of a read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Consistency {
-    /// The read sees at least everything that the leader had applied when it was asked.
-    Leader,
-    /// As `Leader`, after a quorum has confirmed that the leader still leads.
-    Quorum,
-}
-
 /// The servers, as their leader sees them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServersReport {
@@ -82,6 +73,15 @@ pub struct Fetch {
     pub once: bool,
     /// Whether the request came from another datacenter. It is then not forwarded to a third one.
     pub crossed: bool,
+}
+
+impl Fetch {
+    /// Whether it is a blocking query, which a working server may hold for minutes.
+    #[must_use]
+    pub fn is_blocking(&self) -> bool {
+        let mut parameters = self.path_and_query.split(['?', '&']).skip(1);
+        parameters.any(|parameter| parameter.strip_prefix("index=").is_some_and(|index| index != "0"))
+    }
 }
 
 /// The response to a [`Fetch`].

@@ -55,7 +55,7 @@ mod tests {
     use lictor_catalog::model::Index;
 
     use super::*;
-    use crate::{Consistency, ServersReport};
+    use crate::ServersReport;
 
     /// A leader that accepts everything.
     struct Leader;
@@ -64,7 +64,7 @@ mod tests {
     impl Backend for Leader {
         async fn send(&self, request: Request, _: &Credential) -> Result<Response, BackendError> {
             match request {
-                Request::Barrier(_) => Ok(Response::Index(Index(1))),
+                Request::Barrier => Ok(Response::Index(Index(1))),
                 Request::Servers { .. } => Ok(Response::Servers(ServersReport::default())),
                 _ => Err(BackendError::NoLeader),
             }
@@ -86,10 +86,8 @@ mod tests {
     #[tokio::test]
     async fn requests_above_the_rate_are_rejected() {
         let paced: &dyn Backend = &RateLimitedBackend::new(Arc::new(Leader), Rate::per_second(0.001, 2).unwrap());
-        assert!(
-            paced.barrier(Consistency::Leader).await.is_ok() && paced.servers(false, &Credential::none()).await.is_ok()
-        );
-        assert_eq!(paced.barrier(Consistency::Leader).await, Err(BackendError::RateExceeded));
+        assert!(paced.barrier().await.is_ok() && paced.servers(false, &Credential::none()).await.is_ok());
+        assert_eq!(paced.barrier().await, Err(BackendError::RateExceeded));
         assert!(paced.contact().known_leader, "needs no request");
     }
 }

@@ -12,8 +12,7 @@ use lictor_catalog::{
 use uuid::Uuid;
 
 use crate::{
-    Archive, Backend, BackendError, ByteStream, Consistency, Fetch, Fetched, Restored, SaveOptions, ServersChange,
-    ServersReport,
+    Archive, Backend, BackendError, ByteStream, Fetch, Fetched, Restored, SaveOptions, ServersChange, ServersReport,
 };
 
 /// Timeout of a change of the servers: the leader may have to wait for an election or for a quorum.
@@ -25,7 +24,7 @@ pub enum Request {
     /// Propose a command. The response is [`Response::Written`].
     Write(Command),
     /// Determine the index that a read must reach. The response is [`Response::Index`].
-    Barrier(Consistency),
+    Barrier,
     /// List the servers. The response is [`Response::Servers`].
     Servers {
         /// Whether a server that does not lead may answer.
@@ -67,14 +66,16 @@ pub enum Response {
 /// Which server receives a request, and whether the request is sent again if that server fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
-    /// To the leader. Without a leader, the request waits for the next one, up to `forward::WRITE_HOLD`. After an
-    /// unknown outcome, the request is sent again only if it is idempotent.
+    /// To the leader. Without a leader, the request waits for the next one, up to `Timeouts::hold`. After an unknown
+    /// outcome, it is sent again only if it is idempotent, as every write with an ID is.
     Write {
         /// Whether executing the request twice has the same effect as executing it once.
         idempotent: bool,
     },
-    /// To the leader or, with `any_server`, to the servers in turn. The request can be repeated: it is sent again after
-    /// any failure, up to `forward::BARRIER_HOLD`. It fails immediately if no server is reachable.
+    /// As a read from the leader, for at most `forward::BARRIER_HOLD`: the caller may answer from its own view.
+    Barrier,
+    /// To the leader or, with `any_server`, to the servers in turn. The request is sent again after any failure, up to
+    /// `Timeouts::hold`. It fails immediately if no server is reachable.
     Read {
         /// Whether a server that does not lead may answer.
         any_server: bool,
@@ -95,13 +96,33 @@ pub enum Delivery {
     },
 }
 
+impl Delivery {
+    /// Whether a server that does not lead may answer.
+    #[must_use]
+    pub fn is_for_any_server(self) -> bool {
+        matches!(self, Self::Read { any_server: true } | Self::Http { any_server: true, .. })
+    }
+
+    /// Whether the request may be sent again after an unknown outcome.
+    #[must_use]
+    pub fn is_repeatable(self) -> bool {
+        match self {
+            Self::Write { idempotent } => idempotent,
+            Self::Barrier | Self::Read { .. } => true,
+            Self::Once { .. } => false,
+            Self::Http { once, .. } => !once,
+        }
+    }
+}
+
 impl Request {
     /// Returns how the request is sent.
     #[must_use]
     pub fn delivery(&self) -> Delivery {
         match self {
             Self::Write(command) => Delivery::Write { idempotent: command.is_idempotent() },
-            Self::Barrier(_) | Self::Renew(_) => Delivery::Read { any_server: false },
+            Self::Barrier => Delivery::Barrier,
+            Self::Renew(_) => Delivery::Read { any_server: false },
             Self::Servers { any_server } => Delivery::Read { any_server: *any_server },
             Self::SaveArchive(options) => Delivery::Read { any_server: options.any_server },
             // An upload cannot be sent twice, and may take any time.
@@ -137,17 +158,17 @@ impl dyn Backend + '_ {
     /// view, so that a later read sees it.
     ///
     /// # Errors
-    /// [`BackendError`]. After `TimedOut` the outcome is unknown; idempotent commands have been retried by then.
+    /// [`BackendError`]. After `TimedOut` the outcome is unknown.
     pub async fn write(&self, command: Command, by: &Credential) -> Result<Written, BackendError> {
         content!(self.send(Request::Write(command), by).await?, Written)
     }
 
-    /// Returns the index that this node's view must reach before it answers a read with this consistency.
+    /// Returns the index that this node's view must reach to have every acknowledged write. A quorum confirms it.
     ///
     /// # Errors
     /// [`BackendError`] if there is no leader to ask.
-    pub async fn barrier(&self, consistency: Consistency) -> Result<Index, BackendError> {
-        content!(self.send(Request::Barrier(consistency), &Credential::none()).await?, Index)
+    pub async fn barrier(&self) -> Result<Index, BackendError> {
+        content!(self.send(Request::Barrier, &Credential::none()).await?, Index)
     }
 
     /// Returns the set of servers as the leader sees it. With `any_server`, any server may answer, but it knows the

@@ -7,7 +7,7 @@ use lictor_acl::{Credential, TokenRows, TokenSource};
 use lictor_catalog::view::{Contact, Reader};
 use tokio::time::timeout;
 
-use crate::{Backend, BackendError, Consistency, Fetch};
+use crate::{Backend, BackendError, Fetch};
 
 /// The path of the request. Its body is a JSON list of secrets. Only other nodes can send it.
 pub const PATH: &str = "/v1/acl/internal/tokens";
@@ -43,7 +43,7 @@ impl TokenSource for ServerTokens {
             return Err("the servers do not accept this agent's token".into());
         }
         let caught_up = async {
-            let index = self.backend.barrier(Consistency::Leader).await?;
+            let index = self.backend.barrier().await?;
             self.reader.reach(index).await;
             Ok(())
         };

@@ -55,6 +55,20 @@ pub enum Command {
     Access(AccessCommand),
     /// Give the cluster this ID unless it has one, and begin an epoch. Only a leader proposes it.
     Identify(ClusterId),
+    /// Execute another command, unless a write with this ID has been executed: then return its outcome. Only for a cluster
+    /// with an ID, whose servers all know this.
+    Once(WriteId, Box<Command>),
+}
+
+/// Identifies a write in all of its attempts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteId {
+    /// A random number. A writer begins a write only when it has finished or given up the previous one.
+    pub writer: u64,
+    /// Increases with each write of the writer.
+    pub sequence: u64,
+    /// An index that the registry had reached before the first attempt.
+    pub after: Index,
 }
 
 /// The content of [`Command::Register`].
@@ -82,6 +96,12 @@ pub enum Deregistration {
 }
 
 impl Command {
+    /// The command without its [`WriteId`].
+    #[must_use]
+    pub fn plain(&self) -> &Self {
+        if let Self::Once(_, command) = self { command } else { self }
+    }
+
     /// Whether the command is refused unless the node `name` is registered.
     #[must_use]
     pub fn needs_node(&self, name: &str) -> bool {
@@ -102,6 +122,7 @@ impl Command {
     pub fn is_idempotent(&self) -> bool {
         match self {
             Self::Register(_) | Self::Deregister(_) | Self::UpdateCoordinates(_) | Self::Identify(_) => true,
+            Self::Once(..) => true,
             // The second attempt would find the modify index that the first one wrote.
             Self::SetAutopilot { expected, .. } => expected.is_none(),
             // Another client may have written between the two attempts, and the second would overwrite that.
@@ -191,6 +212,9 @@ pub enum Refusal {
     /// A part of a restore that is not in progress.
     #[error("the restore {0} is no longer in progress: another one has started, or it took too long")]
     NotRestoring(Uuid),
+    /// The write may have been applied before, but its outcome is not known any more.
+    #[error("the outcome of the write is not known any more")]
+    Forgotten,
 }
 
 /// The result of a committed and applied command.

@@ -98,16 +98,10 @@ pub const IGNORED_WITHIN: &[(&str, &[&str])] = &[
     ("cache", &["entry_fetch_max_burst", "entry_fetch_rate"]),
     ("dns_config", &["allow_stale", "cache_max_age", "max_stale", "prefer_namespace", "use_cache"]),
     ("http_config", &["idle_timeout", "read_header_timeout", "read_timeout", "use_cache", "write_timeout"]),
-    ("limits", &["https_handshake_timeout", "request_limits", "rpc_client_timeout"]),
+    ("limits", &["https_handshake_timeout"]),
     (
         "performance",
-        &[
-            "enable_xds_load_balancing",
-            "grpc_keepalive_interval",
-            "grpc_keepalive_timeout",
-            "leave_drain_time",
-            "rpc_hold_timeout",
-        ],
+        &["enable_xds_load_balancing", "grpc_keepalive_interval", "grpc_keepalive_timeout", "leave_drain_time"],
     ),
     ("ports", &["expose_max_port", "expose_min_port", "proxy_max_port", "proxy_min_port", "rpc"]),
     (

@@ -74,6 +74,7 @@ pub use self::{
     flags::AgentFlags,
     gossip::Gossip,
     layer::Values,
+    limits::RequestLimits,
     reload::needs_restart,
     telemetry::Telemetry,
     traces::Traces,
@@ -138,6 +139,10 @@ pub struct Config {
     /// The rate limit of this node's requests to the servers (`limits.rpc_rate`,
     /// `limits.rpc_max_burst`); `None`, the default: no limit.
     pub rpc_rate: Option<Rate>,
+    /// How long this node's requests to the servers wait.
+    pub rpc_timeouts: lictor_backend::forward::Timeouts,
+    /// When a server sheds load.
+    pub request_limits: RequestLimits,
     /// Limits for clients of the gRPC interface.
     pub grpc_limits: Connections,
     /// Maximum number of watch streams per address at the gRPC interface.

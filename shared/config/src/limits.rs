@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use lictor_backend::forward::Timeouts;
 use lictor_base::network::Network;
 use lictor_http::Limits;
 use lictor_net::limits::{Connections, Rate};
@@ -118,6 +119,41 @@ pub(super) fn rpc(said: &Partial) -> Connections {
 pub(super) fn rpc_rate(said: &Partial) -> Resolved<Option<Rate>> {
     let burst = said.rpc_max_burst.filter(|burst| *burst > 0).unwrap_or(RPC_BURST);
     rate(["limits.rpc_rate", "limits.rpc_max_burst"], said.rpc_rate, Some(burst))
+}
+
+pub(super) fn rpc_timeouts(said: &Partial) -> Timeouts {
+    // A longer time would overflow a deadline.
+    let (usual, longest) = (Timeouts::default(), Duration::from_secs(365 * 24 * 3600));
+    Timeouts {
+        hold: said.rpc_hold_timeout.unwrap_or(usual.hold).min(longest),
+        response: said.rpc_client_timeout.filter(|limit| !limit.is_zero()).unwrap_or(usual.response).min(longest),
+    }
+}
+
+/// The rates beyond which a server sheds load.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RequestLimits {
+    /// Whether the excess is refused, and not only counted.
+    pub is_enforced: bool,
+    /// The reads that other nodes send.
+    pub reads: Option<Rate>,
+    /// The writes at the leader.
+    pub writes: Option<Rate>,
+}
+
+pub(super) fn requests(said: &Partial) -> Resolved<RequestLimits> {
+    let is_enforced = match said.request_limits_mode.as_deref() {
+        None | Some("disabled") => return Ok(RequestLimits::default()),
+        Some("permissive") => false,
+        Some("enforcing") => true,
+        Some(other) => {
+            let problem = format!("invalid value {other:?} (give \"disabled\", \"permissive\" or \"enforcing\")");
+            return Err(ConfigError::setting("limits.request_limits.mode", problem));
+        }
+    };
+    let reads = rate(["limits.request_limits.read_rate"; 2], said.request_limits_read_rate, None)?;
+    let writes = rate(["limits.request_limits.write_rate"; 2], said.request_limits_write_rate, None)?;
+    Ok(RequestLimits { is_enforced, reads, writes })
 }
 
 pub(super) fn grpc(said: &Partial) -> Connections {

@@ -38,6 +38,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<&'static str> {
         http_limits: "limits",
         rpc_limits: "limits",
         rpc_rate: "limits",
+        rpc_timeouts: "limits.rpc_client_timeout or performance.rpc_hold_timeout",
         grpc_limits: "limits",
         grpc_streams_per_client: "limits",
         remote_copies: "cache.remote",
@@ -51,7 +52,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<&'static str> {
         traces: "traces"
     } but {
         values, listen, tls, dns, log, services, checks, watches, acl, leave_on_terminate, skip_leave_on_interrupt,
-        ignored, warnings
+        request_limits, ignored, warnings
     });
     let log = differing!(&old.log, &new.log, Log {
         json: "log_json",

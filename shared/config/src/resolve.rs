@@ -50,6 +50,7 @@ pub fn resolve(said: Partial, host: Host) -> Resolved<Config> {
     let in_wan_pool = is_server && listen.serf_wan > 0;
     let (ignored, warnings) =
         (warnings::ignored(&said, in_wan_pool), warnings::warnings(&said, &listen, &node_name, host));
+    let (rpc_timeouts, request_limits) = (limits::rpc_timeouts(&said), limits::requests(&said)?);
     let (http_limits, rpc_limits, rpc_rate) = (limits::http(&said)?, limits::rpc(&said), limits::rpc_rate(&said)?);
     let (grpc_limits, grpc_streams_per_client) = (limits::grpc(&said), limits::grpc_streams(&said));
     Ok(Config {
@@ -93,6 +94,8 @@ pub fn resolve(said: Partial, host: Host) -> Resolved<Config> {
         http_limits,
         rpc_limits,
         rpc_rate,
+        rpc_timeouts,
+        request_limits,
         grpc_limits,
         grpc_streams_per_client,
         services: said.services,

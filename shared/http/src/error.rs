@@ -136,9 +136,9 @@ impl Failure {
             Self::TooSlow => StatusCode::REQUEST_TIMEOUT,
             Self::LongTarget(_) => StatusCode::URI_TOO_LONG,
             Self::LargeHead(_) => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
-            Self::TooOften { .. } | Self::TooManyWatches(_) | Self::Backend(BackendError::RateExceeded) => {
-                StatusCode::TOO_MANY_REQUESTS
-            }
+            Self::TooOften { .. }
+            | Self::TooManyWatches(_)
+            | Self::Backend(BackendError::RateExceeded | BackendError::Shed) => StatusCode::TOO_MANY_REQUESTS,
             Self::NoProfiler | Self::NoSuchProfile => StatusCode::NOT_IMPLEMENTED,
             Self::NoRoom(_)
             | Self::TooManyLargeResponses(_)

@@ -222,7 +222,7 @@ impl Backend for Fake {
     async fn send(&self, request: Request, by: &Credential) -> Result<Response, BackendError> {
         match request {
             Request::Write(command) => self.write(&command, by).map(Response::Written),
-            Request::Barrier(_) => self.barrier().map(Response::Index),
+            Request::Barrier => self.barrier().map(Response::Index),
             Request::Servers { .. } => self.servers().map(Response::Servers),
             Request::Fetch(fetch) => self.fetch(fetch).await.map(Response::Fetched),
             Request::Renew(session) => self.renew(session, by).map(Response::Renewed),

@@ -24,7 +24,7 @@ use bytes::Bytes;
 use futures_util::future::{Either, FutureExt, OptionFuture, select_all};
 use http::{HeaderName, HeaderValue};
 use lictor_acl::{AuthenticatedCaller, Rights};
-use lictor_backend::{BackendError, Consistency};
+use lictor_backend::BackendError;
 use lictor_catalog::{
     model::Index,
     state::{State, Topic},
@@ -351,11 +351,8 @@ pub(super) async fn ensure_consistency(context: &Context, mode: Mode) -> Result<
     if let Some(freshness) = without_asking(context, mode) {
         return freshness;
     }
-    let (consistency, level) = match mode {
-        Mode::Consistent => (Consistency::Quorum, "consistent"),
-        Mode::Stale(_) | Mode::Leader | Mode::Cached => (Consistency::Leader, "leader"),
-    };
-    let failure = match tokio::time::timeout(LEADER_LIMIT, catch_up(context, consistency)).await {
+    let level = if mode == Mode::Consistent { "consistent" } else { "leader" };
+    let failure = match tokio::time::timeout(LEADER_LIMIT, catch_up(context)).await {
         Ok(Ok(())) => {
             return Ok(Freshness { contact: Contact { known_leader: true, last: Duration::ZERO }, level });
         }
@@ -364,7 +361,7 @@ pub(super) async fn ensure_consistency(context: &Context, mode: Mode) -> Result<
     };
     let contact = Contact { known_leader: false, ..context.backend.contact() };
     let fresh_enough = !contact.is_lost_for(context.settings.discovery_max_stale);
-    if consistency == Consistency::Quorum || !fresh_enough { Err(failure.into()) } else { as_it_is(context, contact) }
+    if mode == Mode::Consistent || !fresh_enough { Err(failure.into()) } else { as_it_is(context, contact) }
 }
 
 /// Uses the current view if the mode allows that; `None` if the servers must be asked.
@@ -386,8 +383,8 @@ fn as_it_is(context: &Context, contact: Contact) -> Result<Freshness, Failure> {
     Ok(Freshness { contact, level: "stale" })
 }
 
-async fn catch_up(context: &Context, consistency: Consistency) -> Result<(), BackendError> {
-    let index = context.backend.barrier(consistency).await?;
+async fn catch_up(context: &Context) -> Result<(), BackendError> {
+    let index = context.backend.barrier().await?;
     context.reader.reach(index).await;
     Ok(())
 }

@@ -110,7 +110,7 @@ pub trait Role: Send {
     async fn start(&mut self, ground: NodeContext) -> Result<Arc<dyn Backend>, RoleError>;
 
     /// The configuration was reloaded.
-    fn reload(&mut self) {}
+    fn reload(&mut self, _: &Config) {}
 
     /// Hands over responsibilities in the cluster before this node stops, whether permanently or for a restart.
     async fn hand_over(&mut self);

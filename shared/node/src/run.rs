@@ -504,7 +504,7 @@ impl<R: Role> Running<R> {
                 }
                 new.log_warnings();
                 self.config = Arc::new(new);
-                self.role.reload();
+                self.role.reload(&self.config);
                 tracing::info!("configuration reloaded");
                 Ok(())
             }

@@ -13,7 +13,7 @@ use std::{
 };
 
 use futures_util::StreamExt;
-use lictor_backend::{ByteStream, Consistency, PreviousArchive, Restored, forward::AskError};
+use lictor_backend::{ByteStream, PreviousArchive, Restored, forward::AskError};
 use lictor_base::durable_files;
 use lictor_catalog::{
     command::{Command, Outcome, RestoreCommand},
@@ -43,11 +43,11 @@ impl ArchiveService {
         let busy = |_| AskError::Rejected("another restore is in progress; try again later".into());
         let _one_at_a_time = self.restores.try_acquire().map_err(busy)?;
         // Refuse early, before a client uploads gigabytes to a server that cannot restore them.
-        self.consensus.read_index(Consistency::Quorum).await?;
+        self.consensus.read_index().await?;
         let file = self.receive(pieces).await?;
         let Checked { file, manifest, unused, tokens } = blocking(move || check(file)).await?;
         // The upload may have taken long, and the state to keep must have all writes until now.
-        let index = self.consensus.read_index(Consistency::Quorum).await?;
+        let index = self.consensus.read_index().await?;
         self.reader.reach(index).await;
         let previous = self.keep_current_state().await?;
         let location = previous.as_ref().map(|path| self.locate(path));

@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use lictor_backend::{Archive, BackendError, ByteStream, Consistency, SaveOptions, forward::AskError};
+use lictor_backend::{Archive, BackendError, ByteStream, SaveOptions, forward::AskError};
 use lictor_catalog::{state::State, view::Contact};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -37,7 +37,7 @@ impl ArchiveService {
             |_| AskError::Rejected(format!("this server is already saving {MAX_SAVES} snapshots; try again later"));
         let place = self.saves.clone().try_acquire_owned().map_err(busy)?;
         if !options.any_server {
-            let index = self.consensus.read_index(Consistency::Quorum).await?;
+            let index = self.consensus.read_index().await?;
             self.reader.reach(index).await;
         }
         let (known_leader, last) = self.consensus.contact();

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
 use lictor_acl::Replication;
-use lictor_backend::Consistency;
 use lictor_catalog::{
     command::{AccessCommand, Command},
     model::Index,
@@ -81,7 +80,7 @@ impl<'a> Round<'a> {
         let Replicator { raft, reader, tokens, .. } = self.replicator;
         let history = self.replicator.primary().history().await.map_err(|error| error.to_string())?;
         // A new leader may not have applied the rows that the former one has copied.
-        reader.reach(raft.read_index(Consistency::Leader).await.map_err(|error| error.to_string())?).await;
+        reader.reach(raft.read_index().await.map_err(|error| error.to_string())?).await;
         self.memory.advance(history.as_ref(), reader.base().restored());
         self.has_history = history.is_some();
         let mut lists = Vec::new();

@@ -39,7 +39,6 @@ use crate::raft::{
     LogId, SnapshotMeta, TypeConfig, Vote,
     admission::{Admission, Sender},
     environment,
-    former_lease::FormerLease,
     machine::Machine,
     node::LatestConnection,
     snapshot::{Snapshot, SnapshotData, SnapshotError, SnapshotReceiver},
@@ -81,7 +80,6 @@ pub(in crate::raft) struct Server {
     pub raft: Raft<TypeConfig, Machine>,
     pub contact: Arc<Contact>,
     pub leader_connection: Arc<LatestConnection>,
-    pub former_lease: Option<FormerLease>,
     pub admission: Arc<Admission>,
     pub store: Arc<StateStore>,
     pub tasks: Tasks,
@@ -119,10 +117,6 @@ impl Server {
             Method::Vote | Method::PreVote => {
                 let (request, sender): (VoteRequest<TypeConfig>, _) = self.read(request)?;
                 self.admit(&request.vote, sender, []).await?;
-                if self.former_lease.is_some_and(|lease| lease.forbids(&request)) {
-                    tracing::info!("vote rejected: the previous leader's lease may still be valid");
-                    return self.refuse_vote().await;
-                }
                 if self.admission.lacks_committed(request.last_log_id) {
                     return self.refuse_vote().await;
                 }

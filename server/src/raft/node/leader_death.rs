@@ -1,8 +1,7 @@
 //! Replaces a leader whose process has ended, without waiting for its lease.
 //!
-//! A server that has acknowledged a leader votes for no other one for the length of the lease, because that leader may
-//! answer reads without asking anybody. A leader whose process has ended answers nothing, so its lease protects
-//! nothing. Two observations together are evidence of that:
+//! A server that has acknowledged a leader votes for no other one for the length of the lease, so that a short stall causes no
+//! election. Two observations together suggest that waiting is useless:
 //!
 //! 1. The connection on which the leader replicates to this server was closed. The leader opened it.
 //! 2. The leader's host refuses a new connection: nobody listens on the leader's port.
@@ -16,15 +15,15 @@
 //! - a leader that connects again: its port accepts the connection;
 //! - a leader that stops in an orderly way: it closes its connections after Raft has stopped, and then leads no more.
 //!
-//! The remaining assumption: while a leader runs, nobody else resets its connections *and* refuses new ones in its name
-//! on the way to a majority of the servers.
+//! A proxy or a firewall can produce the same evidence for a leader that runs. That costs an election and nothing else, because
+//! a quorum confirms every read.
 
 use std::{io::ErrorKind, time::Duration};
 
 use openraft::{async_runtime::WatchReceiver, errors::Fatal, raft::TransferLeaderRequest};
 use tokio::{
     sync::watch,
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -133,7 +132,7 @@ impl RaftNode {
             if raft.with_raft_state(move |state| *state.vote_ref() != dead).await? {
                 return Ok(());
             }
-            if *candidate == self.id() && self.inner.former_lease.is_none_or(|lease| lease.end <= Instant::now()) {
+            if *candidate == self.id() {
                 tracing::info!(leader, "the leader's process has ended: requesting votes");
                 raft.trigger().elect(true).await?;
             }

@@ -19,7 +19,6 @@ mod start;
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
-use lictor_backend::Consistency;
 use lictor_base::tasks::Tasks;
 use lictor_catalog::{model::Index, view::Reader};
 use openraft::{Raft, ReadPolicy, async_runtime::WatchReceiver};
@@ -38,7 +37,6 @@ use super::{
     RaftService, ServerAddress, TypeConfig,
     admission::Admission,
     environment,
-    former_lease::FormerLease,
     log::LogReader,
     machine::Machine,
     network::{Contact, Peers, Server},
@@ -58,7 +56,6 @@ struct Inner {
     store: Arc<StateStore>,
     contact: Arc<Contact>,
     leader_connection: Arc<LatestConnection>,
-    former_lease: Option<FormerLease>,
     admission: Arc<Admission>,
     tasks: Tasks,
     peers: Peers,
@@ -91,7 +88,6 @@ impl RaftNode {
             raft: inner.raft.clone(),
             contact: inner.contact.clone(),
             leader_connection: inner.leader_connection.clone(),
-            former_lease: inner.former_lease,
             admission: inner.admission.clone(),
             store: inner.store.clone(),
             tasks: inner.tasks.clone(),
@@ -99,21 +95,14 @@ impl RaftNode {
         })
     }
 
-    /// The index that a view must have reached before it can answer a read of this consistency.
-    ///
-    /// [`Consistency::Leader`] needs no round trip: the leader has been confirmed by a majority within its
-    /// lease, and the index includes everything that earlier leaders acknowledged. For [`Consistency::Quorum`]
-    /// a majority confirms the leader again first (`ReadIndex`, Raft dissertation section 6.4).
+    /// The index that a view must have reached to have every acknowledged write. A majority confirms first that this server
+    /// leads (`ReadIndex`, Raft dissertation section 6.4), so the result does not depend on clocks.
     ///
     /// # Errors
     /// [`ReadError`].
-    pub async fn read_index(&self, consistency: Consistency) -> Result<Index, ReadError> {
-        let policy = match consistency {
-            Consistency::Leader => ReadPolicy::LeaseRead,
-            Consistency::Quorum => ReadPolicy::ReadIndex,
-        };
+    pub async fn read_index(&self) -> Result<Index, ReadError> {
         let read = async {
-            let (id, _) = self.inner.raft.get_read_log_id(policy).await?;
+            let (id, _) = self.inner.raft.get_read_log_id(ReadPolicy::ReadIndex).await?;
             Ok::<_, ReadError>(self.made_by(id.log_id().index).await)
         };
         let limit = self.inner.settings.leader_limit();

@@ -12,7 +12,7 @@ use crate::raft::ServerAddress;
 const HEARTBEAT_MS: u64 = 100;
 /// The lease at a multiplier of 1: for this long after a follower acknowledged a leader, it votes
 /// for no other server. Long enough for several heartbeats, to survive an ordinary stall of a
-/// disk or the scheduler. The lease also holds when the follower restarts: see `former_lease`.
+/// disk or the scheduler. It only prevents needless elections: no read depends on it.
 const LEASE_MS: u64 = 800;
 /// The shortest time at a multiplier of 1 that a follower waits after the lease before it becomes a
 /// candidate. The longest is another lease. Together, an election starts after 1.2 to 1.6 seconds of

@@ -9,18 +9,13 @@ use std::{
 use lictor_base::{durable_files, tasks::Tasks};
 use lictor_catalog::view;
 use openraft::Raft;
-use tokio::{
-    sync::{Semaphore, watch},
-    time::{Instant, sleep_until},
-};
-use tokio_util::sync::CancellationToken;
+use tokio::sync::{Semaphore, watch};
 
 use super::{Inner, LatestConnection, RaftNode, RaftSettings, StartError, propose::IN_FLIGHT_KIB};
 use crate::raft::{
     ChangeSink,
     admission::Admission,
     environment,
-    former_lease::FormerLease,
     log::LogStore,
     machine::Machine,
     network::{Contact, Peers},
@@ -50,8 +45,7 @@ impl RaftNode {
         sink: Arc<dyn ChangeSink>,
         tasks: &Tasks,
     ) -> Result<Self, StartError> {
-        let started = Instant::now();
-        let mut config = settings.config().map_err(|error| StartError::Settings(error.to_string()))?;
+        let config = settings.config().map_err(|error| StartError::Settings(error.to_string()))?;
         let (data_dir, for_failures) = (settings.data_dir.clone(), tasks.clone());
         let open = move || open(data_dir.as_deref(), for_failures);
         let opened = environment::blocking(open).await.map_err(|error| StartError::Storage(error.to_string()))?;
@@ -59,8 +53,6 @@ impl RaftNode {
         if let Some(dir) = &settings.data_dir {
             recovery::recover(&dir.join(RAFT_DIR), settings.raft_id, &log, &stored.meta).await?;
         }
-        let former_lease = FormerLease::find(log.vote(), settings.raft_id, started, settings.lease());
-        config.enable_elect = former_lease.is_none();
         let (log_reader, reader) = (log.reader(), writer.reader());
         let machine = Machine::new(writer, sink, store.clone(), stored);
         let (own, directory) =
@@ -78,7 +70,6 @@ impl RaftNode {
             store,
             contact: Arc::new(Contact::never()),
             leader_connection: Arc::new(LatestConnection::none()),
-            former_lease,
             admission,
             tasks: tasks.clone(),
             peers,
@@ -90,18 +81,7 @@ impl RaftNode {
         let node = Self { inner: Arc::new(inner) };
         tasks.spawn("raft", node.clone().publish_leader_changes(tasks.stopping()));
         tasks.spawn_short(node.clone().replace_dead_leaders(tasks.stopping()));
-        if let Some(lease) = former_lease {
-            tasks.spawn_short(node.clone().elect_after(lease.end, tasks.stopping()));
-        }
         Ok(node)
-    }
-
-    /// Allows this server to become a candidate once the former lease has ended.
-    async fn elect_after(self, end: Instant, stopping: CancellationToken) {
-        tokio::select! {
-            () = stopping.cancelled() => {}
-            () = sleep_until(end) => self.inner.raft.runtime_config().elect(true),
-        }
     }
 }
 

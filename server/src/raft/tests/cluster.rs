@@ -13,7 +13,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lictor_backend::Consistency;
 use lictor_base::tasks::Tasks;
 use lictor_catalog::{
     command::Outcome,
@@ -138,9 +137,7 @@ async fn a_server_alone_keeps_nothing_on_disk() {
     server.node.bootstrap([(place.raft_id, place.server())].into()).await.unwrap();
     until("it leads", || server.node.is_leader()).await;
     let index = server.write("a").await;
-    for consistency in [Consistency::Leader, Consistency::Quorum] {
-        assert!(server.node.read_index(consistency).await.unwrap() >= index);
-    }
+    assert!(server.node.read_index().await.unwrap() >= index);
     assert!(server.has("a"));
     assert_eq!(server.node.last_contact(), Duration::ZERO);
     server.stop().await;
@@ -154,7 +151,7 @@ async fn three_servers_agree_and_outlive_their_leader() {
     }
     let refused = running[1].node.propose(registration("x")).await;
     assert_eq!(refused, Err(ProposeError::NotLeader { leader: Some(places[0].server()) }));
-    let index = running[0].node.read_index(Consistency::Quorum).await.unwrap();
+    let index = running[0].node.read_index().await.unwrap();
     within(running[1].view.reach(index)).await;
     assert!(running[1].has("n19"));
     until("the leader was heard recently", || running[1].node.last_contact() < Duration::from_secs(1)).await;
@@ -174,7 +171,7 @@ async fn three_servers_agree_and_outlive_their_leader() {
     until("no majority, no leader", || old.node.leader().is_none()).await;
     assert!(!old.node.is_leader());
     assert_eq!(old.node.propose(registration("x")).await.unwrap_err(), ProposeError::NotLeader { leader: None });
-    assert!(old.node.read_index(Consistency::Leader).await.is_err());
+    assert!(old.node.read_index().await.is_err());
     assert!(old.has("after"), "the view outlives the cluster");
     old.stop().await;
 }
@@ -219,7 +216,7 @@ async fn a_leader_that_restarts_is_elected_anew() {
 
     let again = place.start().await;
     until("it leads again", || again.node.is_leader()).await;
-    let index = again.node.read_index(Consistency::Leader).await.unwrap();
+    let index = again.node.read_index().await.unwrap();
     assert!(index > last, "{index} is not of an entry after {last}");
     assert!(last_term(&again) > term);
     again.stop().await;

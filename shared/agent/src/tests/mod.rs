@@ -99,7 +99,7 @@ impl Backend for Registry {
                 let takes = self.leads.load(Ordering::SeqCst) && !self.stuck.load(Ordering::SeqCst);
                 if takes { Ok(Response::Written(self.apply(&command))) } else { Err(BackendError::NoLeader) }
             }
-            Request::Barrier(_) if self.leads.load(Ordering::SeqCst) => Ok(Response::Index(self.index())),
+            Request::Barrier if self.leads.load(Ordering::SeqCst) => Ok(Response::Index(self.index())),
             _ => Err(BackendError::NoLeader),
         }
     }

@@ -3,96 +3,102 @@
 use std::time::Duration;
 
 use lictor_acl::Credential;
+use lictor_catalog::{
+    command::{Command, Outcome, Refusal, Written},
+    model::Index,
+};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
-use tracing::debug;
 
 use super::{
-    AskError, RETRY_PAUSE, Servers,
+    AskError, BARRIER_HOLD, RETRY_PAUSE, SHED, Servers, Timeouts,
     route::{FailedAttempts, Route},
 };
-use crate::{BackendError, Consistency, Delivery, Request, Response};
+use crate::{BackendError, Delivery, Request, Response};
 
-/// The rules for repeating a request.
-struct Retries {
-    /// Whether a server that does not lead may answer.
-    any_server: bool,
-    /// Whether to send the request again after an unknown outcome.
-    idempotent: bool,
-    /// Whether to fail immediately if no server is reachable, so that the caller can answer from its own view.
-    fail_fast: bool,
-    /// Time limit for all attempts.
-    hold: Duration,
-    /// Time limit for one attempt.
-    answer: Duration,
+/// A request that a server has executed.
+struct Delivered {
+    server: String,
+    response: Response,
+    /// Whether an earlier attempt may have been executed, too.
+    is_repetition: bool,
 }
 
 impl<S: Servers> Route<S> {
     /// Sends a request and returns the response. `request` is mutable because an upload can be read only once.
     pub(super) async fn send(&self, request: &mut Request, by: &Credential) -> Result<Response, BackendError> {
-        let (any_server, retries) = match request.delivery() {
-            Delivery::Write { idempotent } => (false, self.write_retries(idempotent)),
-            Delivery::Read { any_server } => (any_server, self.read_retries(any_server)),
-            Delivery::Once { limit } => return self.send_once(request, by, limit).await,
-            Delivery::Http { any_server, once, limit } => {
-                return self.send_http(request, any_server, once, limit).await;
+        match request.delivery() {
+            Delivery::Write { .. } | Delivery::Barrier | Delivery::Read { .. } => {
+                Ok(self.retry(request, by, Instant::now()).await?.response)
             }
-        };
-        let (server, response) = self.retry(request, by, retries).await?;
-        if !any_server {
-            self.remember(Some(server));
+            Delivery::Once { limit } => self.send_once(request, by, limit).await,
+            Delivery::Http { any_server, once, limit } => self.send_http(request, any_server, once, limit).await,
         }
-        Ok(response)
     }
 
-    fn write_retries(&self, idempotent: bool) -> Retries {
-        let (hold, answer) = (self.limits.write_hold, self.limits.answer);
-        Retries { any_server: false, idempotent, fail_fast: false, hold, answer }
-    }
-
-    fn read_retries(&self, any_server: bool) -> Retries {
-        let hold = self.limits.barrier_hold;
-        Retries { any_server, idempotent: true, fail_fast: true, hold, answer: hold }
-    }
-
-    /// Sends a request until a server executes it. Returns this server and its response.
-    async fn retry(
-        &self,
-        request: &mut Request,
-        by: &Credential,
-        retries: Retries,
-    ) -> Result<(String, Response), BackendError> {
-        let deadline = Instant::now() + retries.hold;
-        let mut tried = FailedAttempts::default();
+    /// Sends a command, with an ID if the servers know those. `seen` is an index that the registry has reached.
+    pub(super) async fn write(&self, command: Command, by: &Credential, seen: Index) -> Result<Response, BackendError> {
+        if !self.servers.applies_once() {
+            return self.send(&mut Request::Write(command), by).await;
+        }
+        let (started, mut writer) = (Instant::now(), self.writers.take());
+        let mut request = Request::Write(Command::Once(writer.next_id(seen), Box::new(command)));
         loop {
-            let Some(server) = self.choose(retries.any_server, &tried) else {
-                pause(deadline).await.ok_or_else(|| self.unavailable_error(&tried))?;
-                continue;
+            let Delivered { response, is_repetition, .. } = self.retry(&mut request, by, started).await?;
+            let Response::Written(Written { index, outcome: Outcome::Refused(Refusal::Forgotten) }) = response else {
+                return Ok(response);
             };
-            let limit = deadline.min(Instant::now() + retries.answer);
-            let sent = timeout_at(limit, self.servers.send_to(&server, request, by)).await;
-            let error = match sent.unwrap_or_else(|_| Err(AskError::Unknown("no response in time".into()))) {
-                Ok(response) => return Ok((server, response)),
-                Err(AskError::Rejected(reason)) => return Err(BackendError::Failed(reason)),
-                Err(AskError::Denied(reason)) => return Err(BackendError::Denied(reason)),
-                Err(AskError::Unknown(reason)) if !retries.idempotent => {
-                    debug!(server, reason, "outcome of write unknown");
-                    return Err(BackendError::TimedOut(retries.answer));
-                }
-                Err(error) => error,
-            };
-            let unknown = matches!(error, AskError::Unknown(_));
-            if self.failed(&mut tried, server, error) {
-                continue;
+            match &mut request {
+                // The view was too old for the servers to tell that the write is new. This node knows that it is.
+                Request::Write(Command::Once(id, _)) if !is_repetition => *id = writer.next_id(index),
+                _ => return Err(timed_out(started)),
             }
-            if retries.fail_fast {
-                if self.all_unreachable(&tried) {
+        }
+    }
+
+    /// Sends a request until a server executes it.
+    async fn retry(&self, request: &mut Request, by: &Credential, started: Instant) -> Result<Delivered, BackendError> {
+        let delivery = request.delivery();
+        let is_write = matches!(delivery, Delivery::Write { .. });
+        let Timeouts { hold, mut response } = self.timeouts;
+        if delivery == Delivery::Barrier {
+            response = response.min(BARRIER_HOLD);
+        }
+        let (end, mut hold_end) = (started + response, started + hold.min(response));
+        let (mut tried, mut is_repetition) = (FailedAttempts::default(), false);
+        loop {
+            if let Some(server) = self.choose(delivery.is_for_any_server(), &tried) {
+                let sent = timeout_at(end, self.attempt(&server, request, by)).await;
+                let error = match sent.unwrap_or_else(|_| Err(AskError::Unknown("no response in time".into()))) {
+                    Ok(response) => return Ok(Delivered { server, response, is_repetition }),
+                    // A refusal says nothing about the earlier attempt.
+                    Err(AskError::Rejected(_) | AskError::Denied(_)) if is_write && is_repetition => {
+                        return Err(timed_out(started));
+                    }
+                    Err(AskError::Rejected(reason)) if reason == SHED => return Err(BackendError::Shed),
+                    Err(AskError::Rejected(reason)) => return Err(BackendError::Failed(reason)),
+                    Err(AskError::Denied(reason)) => return Err(BackendError::Denied(reason)),
+                    Err(AskError::Unknown(_)) if !delivery.is_repeatable() => return Err(timed_out(started)),
+                    Err(error) => error,
+                };
+                if matches!(error, AskError::Unknown(_)) {
+                    (is_repetition, hold_end) = (true, end.min(Instant::now() + hold));
+                }
+                if self.failed(&mut tried, server, error) {
+                    continue;
+                }
+                // A caller that reads may answer from its own view.
+                if !is_write && self.all_unreachable(&tried) {
                     return Err(BackendError::NoServers);
                 }
-                pause(deadline).await.ok_or_else(|| self.unavailable_error(&tried))?;
-            } else {
-                let out_of_time =
-                    || if unknown { BackendError::TimedOut(retries.hold) } else { self.unavailable_error(&tried) };
-                pause(deadline).await.ok_or_else(out_of_time)?;
+            }
+            if pause(hold_end).await.is_none() {
+                return Err(if is_write && is_repetition {
+                    timed_out(started)
+                } else {
+                    self.unavailable_error(&tried)
+                });
+            }
+            if is_write {
                 tried.retry_unreachable();
             }
         }
@@ -105,9 +111,7 @@ impl<S: Servers> Route<S> {
         by: &Credential,
         limit: Duration,
     ) -> Result<Response, BackendError> {
-        let mut barrier = Request::Barrier(Consistency::Quorum);
-        let (leader, _) = self.retry(&mut barrier, &Credential::none(), self.read_retries(false)).await?;
-        self.remember(Some(leader.clone()));
+        let leader = self.retry(&mut Request::Barrier, &Credential::none(), Instant::now()).await?.server;
         let is_restore = matches!(request, Request::RestoreArchive(_));
         let sent = timeout(limit, self.servers.send_to(&leader, request, by)).await;
         sent.map_err(|_| BackendError::TimedOut(limit))?.map_err(|error| match error {
@@ -120,6 +124,11 @@ impl<S: Servers> Route<S> {
             AskError::Unsent(reason) | AskError::Unknown(reason) => BackendError::Failed(reason),
         })
     }
+}
+
+/// The error of a write whose outcome stays unknown, with the time that it has waited, in whole seconds.
+fn timed_out(started: Instant) -> BackendError {
+    BackendError::TimedOut(Duration::from_secs((started.elapsed() + Duration::from_millis(500)).as_secs()))
 }
 
 /// Waits before the next attempt. Returns `None` if the deadline leaves no time for one.

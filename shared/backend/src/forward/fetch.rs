@@ -56,15 +56,16 @@ impl<S: Servers> Route<S> {
         once: bool,
         limit: Duration,
     ) -> Result<Response, BackendError> {
-        let deadline = Instant::now() + limit;
+        let is_blocking = matches!(request, Request::Fetch(fetch) if fetch.is_blocking());
+        let mut deadline = Instant::now() + limit;
         // How long to look for a server that answers.
-        let patience = Instant::now() + self.limits.write_hold;
+        let mut patience = Instant::now() + self.timeouts.hold;
         let mut tried = FailedAttempts::default();
         let prefers_followed = any_server && matches!(request, Request::Fetch(fetch) if fetch.datacenter.is_empty());
         loop {
             let followed = prefers_followed.then(|| self.followed(&tried)).flatten();
             let server = followed.or_else(|| self.choose(any_server, &tried)).ok_or(BackendError::NoServers)?;
-            let error = match timeout_at(deadline, self.servers.send_to(&server, request, &Credential::none())).await {
+            let error = match timeout_at(deadline, self.attempt(&server, request, &Credential::none())).await {
                 Err(_) => return Err(BackendError::Failed(format!("no server responded within {limit:?}"))),
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(AskError::Rejected(reason))) => return Err(BackendError::Failed(reason)),
@@ -76,6 +77,10 @@ impl<S: Servers> Route<S> {
                 }
                 Ok(Err(error)) => error,
             };
+            if is_blocking && matches!(error, AskError::Unknown(_)) && Instant::now() >= patience {
+                // The query has waited at a working server, and its wait begins again at the next one.
+                (deadline, patience) = (Instant::now() + limit, Instant::now() + self.timeouts.hold);
+            }
             let immediately = self.failed(&mut tried, server, error);
             if self.all_unreachable(&tried) {
                 return Err(BackendError::NoServers);

@@ -1,24 +1,29 @@
-//! Finds the leader, and selects a server for each attempt.
+//! Selects a server for each attempt, and ends an attempt that has a better one.
 //!
-//! The first choice is the server that led at the last request, then the leader that the role reports, then the other
-//! servers in turn. A `NotLeader` response with a hint is followed immediately.
+//! The first choice is the router's target, then the leader that the role reports, then the other servers in turn. A
+//! `NotLeader` response with a hint is followed immediately.
 
 use std::sync::{
-    Mutex, MutexGuard, PoisonError,
+    Arc,
     atomic::{AtomicUsize, Ordering},
 };
 
-use tokio::time::Instant;
+use lictor_acl::Credential;
+use tokio::time::{Instant, sleep};
 use tracing::debug;
 
-use super::{AskError, Limits, Servers, UNREACHABLE_FOR};
-use crate::BackendError;
+use super::{
+    AskError, Servers, Timeouts, UNREACHABLE_FOR,
+    router::{Router, STALL},
+    write_ids::Writers,
+};
+use crate::{BackendError, Delivery, Request, Response};
 
 pub(super) struct Route<S> {
     pub(super) servers: S,
-    pub(super) limits: Limits,
-    /// The server that led at the last request.
-    remembered: Mutex<Option<String>>,
+    pub(super) timeouts: Timeouts,
+    pub(super) router: Arc<Router>,
+    pub(super) writers: Writers,
     /// Round-robin counter for the servers.
     turn: AtomicUsize,
 }
@@ -58,8 +63,60 @@ impl FailedAttempts {
 }
 
 impl<S: Servers> Route<S> {
-    pub(super) fn new(servers: S, limits: Limits) -> Self {
-        Self { servers, limits, remembered: Mutex::new(None), turn: AtomicUsize::new(0) }
+    pub(super) fn new(servers: S, timeouts: Timeouts) -> Self {
+        Self { servers, timeouts, router: Arc::default(), writers: Writers::default(), turn: AtomicUsize::new(0) }
+    }
+
+    /// Sends a request to `server`. A repeatable one ends with an unknown outcome when it has a better server.
+    pub(super) async fn attempt(
+        &self,
+        server: &String,
+        request: &mut Request,
+        by: &Credential,
+    ) -> Result<Response, AskError> {
+        let delivery = request.delivery();
+        let may_take_long = matches!(request, Request::Fetch(fetch) if fetch.is_blocking() || !fetch.datacenter.is_empty())
+            || matches!(delivery, Delivery::Once { .. });
+        let doubt = async {
+            loop {
+                sleep(STALL).await;
+                self.router.doubt();
+            }
+        };
+        tokio::select! {
+            biased;
+            sent = self.servers.send_to(server, request, by) => sent,
+            () = self.superseded(server, delivery), if delivery.is_repeatable() => {
+                Err(AskError::Unknown("no response before the leader has changed or become unreachable".into()))
+            }
+            never = doubt, if !may_take_long => never,
+        }
+    }
+
+    /// Returns when there is news that a request in flight should not wait for `server`.
+    async fn superseded(&self, server: &String, delivery: Delivery) {
+        let (mut target, mut findings) = (self.router.target.subscribe(), self.router.findings.subscribe());
+        loop {
+            let has_failed = tokio::select! {
+                _ = target.changed() => false,
+                _ = findings.changed() => {
+                    let findings = findings.borrow_and_update();
+                    let needs_leader = !matches!(delivery, Delivery::Http { .. }) && !delivery.is_for_any_server();
+                    findings.has_better_than(server) || (needs_leader && findings.leaderless.contains(server))
+                }
+            };
+            let has_moved = target.borrow_and_update().as_ref().is_some_and(|target| target != server);
+            if has_failed || (has_moved && !delivery.is_for_any_server()) {
+                return;
+            }
+        }
+    }
+
+    /// The servers to try. Those that the last probe has found silent are left out.
+    fn candidates(&self) -> Vec<String> {
+        let (all, findings) = (self.servers.to_ask(), self.router.findings.borrow());
+        let answering: Vec<String> = all.iter().filter(|server| !findings.silent.contains(server)).cloned().collect();
+        if answering.is_empty() { all } else { answering }
     }
 
     /// Selects the next server: the leader or, with `any_server`, any of them.
@@ -74,7 +131,7 @@ impl<S: Servers> Route<S> {
 
     /// Selects the next server in turn, whether it leads or not.
     fn any(&self, tried: &FailedAttempts) -> Option<String> {
-        let all = self.servers.to_ask();
+        let all = self.candidates();
         let there: Vec<&String> = all.iter().filter(|server| !tried.avoids(server)).collect();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         if there.is_empty() { self.next(tried) } else { Some(there[turn % there.len()].clone()) }
@@ -82,11 +139,11 @@ impl<S: Servers> Route<S> {
 
     /// Selects the server for the next attempt.
     fn next(&self, tried: &FailedAttempts) -> Option<String> {
-        let known = self.remembered().clone().or_else(|| self.servers.leader());
+        let known = self.router.target.borrow().clone().or_else(|| self.servers.leader());
         if let Some(leader) = known.clone().filter(|leader| !tried.avoids(leader)) {
             return Some(leader);
         }
-        let all = self.servers.to_ask();
+        let all = self.candidates();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         let in_turn = |servers: Vec<&String>| {
             let count = servers.len();
@@ -94,6 +151,9 @@ impl<S: Servers> Route<S> {
         };
         in_turn(all.iter().filter(|server| !tried.avoids(server)).collect())
             .or_else(|| in_turn(all.iter().filter(|server| !tried.unreachable.contains(server)).collect()))
+            .or_else(|| {
+                in_turn(self.servers.to_ask().iter().filter(|server| !tried.unreachable.contains(server)).collect())
+            })
             .or_else(|| in_turn(all.iter().collect()))
             .or(known)
     }
@@ -112,7 +172,10 @@ impl<S: Servers> Route<S> {
         tried.failed = Some(server);
         let hint = hint.filter(|leader| !tried.avoids(leader));
         tried.by_hint = hint.is_some();
-        self.remember(hint);
+        match hint {
+            Some(leader) => self.router.set_target(leader),
+            None => self.router.doubt(),
+        }
         if self.all_unreachable(tried) {
             return false;
         }
@@ -120,7 +183,7 @@ impl<S: Servers> Route<S> {
     }
 
     pub(super) fn knows_no_server(&self) -> bool {
-        self.remembered().is_none() && self.servers.leader().is_none() && self.servers.to_ask().is_empty()
+        self.servers.leader().is_none() && self.servers.to_ask().is_empty()
     }
 
     pub(super) fn all_unreachable(&self, tried: &FailedAttempts) -> bool {
@@ -129,13 +192,5 @@ impl<S: Servers> Route<S> {
 
     pub(super) fn unavailable_error(&self, tried: &FailedAttempts) -> BackendError {
         if self.all_unreachable(tried) { BackendError::NoServers } else { BackendError::NoLeader }
-    }
-
-    pub(super) fn remember(&self, leader: Option<String>) {
-        *self.remembered() = leader;
-    }
-
-    fn remembered(&self) -> MutexGuard<'_, Option<String>> {
-        self.remembered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, ops::Deref, sync::Mutex, time::Duration};
 
 use lictor_acl::Credential;
 use lictor_catalog::{
-    command::{Command, Deregistration, Outcome, Written},
+    command::{Command, Deregistration, KeyCommand, Outcome, Refusal, WriteId, Written},
     view,
 };
 use tokio::time::Instant;
@@ -12,11 +12,10 @@ use tokio::time::Instant;
 use super::*;
 use crate::{ByteStream, Fetch, Fetched, Restored, ServersChange};
 
-const SHORT: Limits = Limits {
-    write_hold: Duration::from_millis(700),
-    barrier_hold: Duration::from_millis(300),
-    answer: Duration::from_millis(100),
-};
+const SHORT: Timeouts = Timeouts { hold: Duration::from_secs(3), response: Duration::from_secs(20) };
+
+/// The scripted index with which a write is refused as forgotten.
+const FORGOTTEN: Index = Index(999);
 
 /// Servers that return scripted responses in order and record which of them was called.
 #[derive(Default)]
@@ -27,6 +26,13 @@ struct Scripted {
     answers: Mutex<VecDeque<Result<u64, AskError>>>,
     asked: Mutex<Vec<String>>,
     leaderless_for: Duration,
+    /// The leader that servers name in a probe; `None`: none answers.
+    probed: Option<String>,
+    /// Servers that never answer.
+    frozen: Vec<String>,
+    applies_once: bool,
+    /// The IDs of all writes that were sent.
+    ids: Mutex<Vec<WriteId>>,
 }
 
 impl Scripted {
@@ -41,6 +47,23 @@ impl Scripted {
 impl Servers for Scripted {
     fn leader(&self) -> Option<String> {
         self.leader.clone()
+    }
+
+    fn leader_changes(&self) -> BoxStream<'static, ()> {
+        Box::pin(futures_util::stream::pending())
+    }
+
+    async fn leader_of(&self, server: &str) -> Result<Option<String>, AskError> {
+        let leader = self.probed.clone().filter(|_| !self.frozen.iter().any(|frozen| frozen == server));
+        leader.map(Some).ok_or(AskError::Unknown("no answer".into()))
+    }
+
+    fn is_relayed(&self) -> bool {
+        true
+    }
+
+    fn applies_once(&self) -> bool {
+        self.applies_once
     }
 
     fn followed(&self) -> Option<String> {
@@ -60,10 +83,20 @@ impl Servers for Scripted {
     }
 
     async fn send_to(&self, server: &str, request: &mut Request, _: &Credential) -> Result<Response, AskError> {
+        if let Request::Write(Command::Once(id, _)) = request {
+            self.ids.lock().unwrap().push(*id);
+        }
+        if self.frozen.iter().any(|frozen| frozen == server) {
+            self.asked.lock().unwrap().push(server.into());
+            return std::future::pending().await;
+        }
         let index = self.answer(server)?;
         match request {
+            Request::Write(_) if index == FORGOTTEN => {
+                Ok(Response::Written(Written { index, outcome: Outcome::Refused(Refusal::Forgotten) }))
+            }
             Request::Write(_) => Ok(Response::Written(Written { index, outcome: Outcome::Done })),
-            Request::Barrier(_) => Ok(Response::Index(index)),
+            Request::Barrier => Ok(Response::Index(index)),
             Request::Fetch(_) => {
                 Ok(Response::Fetched(Fetched { body: server.to_owned().into(), ..Fetched::default() }))
             }
@@ -106,7 +139,7 @@ fn forward_to(scripted: Scripted) -> Forward<Scripted> {
     let mut state = lictor_catalog::state::State::default();
     state.skip_to(Index(1000));
     writer.replace(state);
-    Forward::within(SHORT, scripted, reader, &Tasks::new())
+    Forward::new(scripted, SHORT, reader, &Tasks::new())
 }
 
 fn command() -> Command {
@@ -122,7 +155,7 @@ async fn a_hint_is_followed_and_remembered() {
     let forward = forward(Some("a"), &["a", "b"], vec![not_leader(Some("b")), Ok(5), Ok(6)]);
     assert_eq!(forward.write(command(), &Credential::none()).await.unwrap().index, Index(5));
     assert_eq!(asked(&forward), ["a", "b"]);
-    assert_eq!(forward.barrier(Consistency::Leader).await, Ok(Index(6)));
+    assert_eq!(forward.barrier().await, Ok(Index(6)));
     assert_eq!(asked(&forward), ["b"]);
 }
 
@@ -144,16 +177,16 @@ async fn without_a_leader_a_write_gives_up_in_time_and_a_barrier_sooner() {
     let forward = forward(None, &["a", "b"], vec![]);
     let started = Instant::now();
     assert_eq!(forward.write(command(), &Credential::none()).await, Err(BackendError::NoLeader));
-    assert!(started.elapsed() >= SHORT.write_hold - RETRY_PAUSE * 2);
+    assert!(started.elapsed() >= SHORT.hold - RETRY_PAUSE * 2);
     let started = Instant::now();
-    assert_eq!(forward.barrier(Consistency::Quorum).await, Err(BackendError::NoLeader));
-    assert!(started.elapsed() >= SHORT.barrier_hold - RETRY_PAUSE * 2);
+    assert_eq!(forward.barrier().await, Err(BackendError::NoLeader));
+    assert!(started.elapsed() >= BARRIER_HOLD - RETRY_PAUSE * 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn barrier_fails_immediately_without_servers() {
     let forward = forward(Some("a"), &["a", "b", "c"], (0..9).map(|_| unsent()).collect());
-    assert_eq!(forward.barrier(Consistency::Leader).await, Err(BackendError::NoServers));
+    assert_eq!(forward.barrier().await, Err(BackendError::NoServers));
     let mut servers = asked(&forward);
     servers.sort();
     assert_eq!(servers, ["a", "b", "c"]);
@@ -163,7 +196,7 @@ async fn barrier_fails_immediately_without_servers() {
 async fn barrier_fails_without_a_request_after_long_leader_loss() {
     let scripted = Scripted { leaderless_for: LEADERLESS_LIMIT, ..scripted(None, &["a", "b"], vec![]) };
     let forward = forward_to(scripted);
-    assert_eq!(forward.barrier(Consistency::Leader).await, Err(BackendError::NoLeader));
+    assert_eq!(forward.barrier().await, Err(BackendError::NoLeader));
     assert!(asked(&forward).is_empty());
 }
 
@@ -180,8 +213,8 @@ async fn without_any_server_the_error_says_so() {
     let forward = forward(None, &[], vec![]);
     assert_eq!(forward.write(command(), &Credential::none()).await, Err(BackendError::NoServers));
     let started = Instant::now();
-    assert_eq!(forward.barrier(Consistency::Leader).await, Err(BackendError::NoServers));
-    assert!(started.elapsed() < SHORT.barrier_hold, "the node has something to answer from");
+    assert_eq!(forward.barrier().await, Err(BackendError::NoServers));
+    assert!(started.elapsed() < BARRIER_HOLD, "the node has something to answer from");
 }
 
 #[tokio::test(start_paused = true)]
@@ -236,4 +269,56 @@ async fn change_of_servers_and_restore_are_sent_once_to_the_confirmed_leader() {
     assert_eq!(forward.restore_archive(ByteStream::default(), &by).await, Err(unknown));
     assert_eq!(forward.restore_archive(ByteStream::default(), &by).await.map(|restored| restored.index), Ok(Index(7)));
     assert_eq!(asked(&forward), ["b"; 4]);
+}
+
+fn delete_key() -> Command {
+    Command::Key(KeyCommand::Delete("a".into()))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_leaves_a_silent_leader_with_its_id_and_later_ones_do_not_try_it() {
+    for (named, target) in [("a", "b"), ("b", "b")] {
+        let (probed, frozen) = (Some(named.into()), vec!["a".into()]);
+        let servers =
+            Scripted { probed, frozen, applies_once: true, ..scripted(Some("a"), &["a", "b"], vec![Ok(1), Ok(2)]) };
+        let (forward, started) = (forward_to(servers), Instant::now());
+        for _ in 0..2 {
+            forward.write(delete_key(), &Credential::none()).await.unwrap();
+        }
+        assert!(started.elapsed() < Duration::from_secs(1));
+        assert_eq!(asked(&forward), ["a", target, target]);
+        let ids = forward.servers().ids.lock().unwrap().clone();
+        assert!(ids[0] == ids[1] && ids[2] == WriteId { sequence: 2, ..ids[0] }, "{ids:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_is_repeated_only_where_that_is_safe() {
+    let reset = || Err(AskError::Unknown("reset".into()));
+    let denied = || Err(AskError::Denied("no".into()));
+    // Whether the servers know IDs, their answers, the sequence numbers sent, and whether the write succeeds.
+    let table = [
+        (false, vec![reset(), Ok(1)], vec![], false),
+        (true, vec![reset(), Ok(1)], vec![1, 1], true),
+        (true, vec![Ok(FORGOTTEN.0), Ok(1)], vec![1, 2], true),
+        (true, vec![reset(), Ok(FORGOTTEN.0), Ok(1)], vec![1, 1], false),
+        (true, vec![reset(), denied()], vec![1, 1], false),
+    ];
+    for (applies_once, answers, sequences, succeeds) in table {
+        let forward = forward_to(Scripted { applies_once, ..scripted(Some("a"), &["a"], answers) });
+        let written = forward.write(delete_key(), &Credential::none()).await;
+        assert!(
+            if succeeds { written.is_ok() } else { matches!(written, Err(BackendError::TimedOut(_))) },
+            "{written:?}"
+        );
+        assert_eq!(forward.servers().ids.lock().unwrap().iter().map(|id| id.sequence).collect::<Vec<_>>(), sequences);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_waits_for_its_only_server_until_the_response_timeout() {
+    let forward =
+        forward_to(Scripted { frozen: vec!["a".into()], applies_once: true, ..scripted(Some("a"), &["a"], vec![]) });
+    assert_eq!(forward.write(delete_key(), &Credential::none()).await, Err(BackendError::TimedOut(SHORT.response)));
+    assert_eq!(asked(&forward), ["a"]);
 }

@@ -187,6 +187,7 @@ impl Command {
             Self::Session(SessionCommand::Create(row)) => session(row),
             Self::Query(QueryCommand::Create(row) | QueryCommand::Update(row)) => query(row),
             Self::Transaction(operations) => operations.iter().try_for_each(operation),
+            Self::Once(_, command) => command.check_sizes(),
             // These commands store no texts of the caller.
             Self::Deregister(_)
             | Self::UpdateCoordinates(_)

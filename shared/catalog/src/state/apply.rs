@@ -34,34 +34,46 @@ impl State {
         self.keys.forget(time);
         self.forget_stale_restore(time);
         let (mut changes, mut replaced) = (Changes::at(time), false);
-        let outcome = match command {
-            Command::Register(registration) => match self.register(registration, &mut changes) {
+        let outcome = self.execute(command, &mut changes, &mut replaced);
+        let change = Change { position: self.position(), rows: changes.rows };
+        Applied { change, touched: changes.touched, outcome, replaced }
+    }
+
+    fn execute(&mut self, command: &Command, changes: &mut Changes, replaced: &mut bool) -> Outcome {
+        let time = changes.time;
+        match command {
+            Command::Once(id, command) => self.earlier_outcome(*id).unwrap_or_else(|| {
+                let outcome = self.execute(command, changes, replaced);
+                self.writers.remember(*id, self.index, &outcome);
+                outcome
+            }),
+            Command::Register(registration) => match self.register(registration, changes) {
                 Ok(()) => Outcome::Done,
                 Err(refusal) => Outcome::Refused(refusal),
             },
             Command::Deregister(what) => {
-                self.deregister(what, &mut changes);
+                self.deregister(what, changes);
                 Outcome::Done
             }
             Command::UpdateCoordinates(updates) => {
-                self.update_coordinates(updates, &mut changes);
+                self.update_coordinates(updates, changes);
                 Outcome::Done
             }
-            Command::SetAutopilot { autopilot, expected } => self.set_autopilot(autopilot, *expected, &mut changes),
-            Command::Key(command) => match self.write_key(command, &mut changes) {
+            Command::SetAutopilot { autopilot, expected } => self.set_autopilot(autopilot, *expected, changes),
+            Command::Key(command) => match self.write_key(command, changes) {
                 Ok(true) => Outcome::Done,
                 Ok(false) => Outcome::Mismatch,
                 Err(refusal) => Outcome::Refused(refusal),
             },
-            Command::Session(command) => match self.write_session(command, &mut changes) {
+            Command::Session(command) => match self.write_session(command, changes) {
                 Ok(()) => Outcome::Done,
                 Err(refusal) => Outcome::Refused(refusal),
             },
-            Command::Query(command) => match self.write_query(command, &mut changes) {
+            Command::Query(command) => match self.write_query(command, changes) {
                 Ok(()) => Outcome::Done,
                 Err(refusal) => Outcome::Refused(refusal),
             },
-            Command::Access(command) => match self.write_access(command, &mut changes) {
+            Command::Access(command) => match self.write_access(command, changes) {
                 Ok(()) => Outcome::Done,
                 Err(refusal) => Outcome::Refused(refusal),
             },
@@ -69,17 +81,15 @@ impl State {
                 self.identify(*cluster, time);
                 Outcome::Done
             }
-            Command::Transaction(operations) => self.transact(operations, &mut changes),
+            Command::Transaction(operations) => self.transact(operations, changes),
             Command::Restore(command) => match self.restore(command, time) {
                 Ok(done) => {
-                    replaced = done;
+                    *replaced = done;
                     Outcome::Done
                 }
                 Err(refusal) => Outcome::Refused(refusal),
             },
-        };
-        let change = Change { position: self.position(), rows: changes.rows };
-        Applied { change, touched: changes.touched, outcome, replaced }
+        }
     }
 
     /// Advances to `index` for a log entry without a command.

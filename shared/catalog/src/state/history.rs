@@ -41,6 +41,12 @@ impl State {
         }
     }
 
+    /// The cluster's ID, once all of its servers have a version that knows IDs.
+    #[must_use]
+    pub fn cluster(&self) -> Option<ClusterId> {
+        self.history.cluster
+    }
+
     /// Executes [`Command::Identify`](crate::command::Command::Identify). The new epoch is the first one for a server
     /// whose state was stored by an earlier version.
     pub(super) fn identify(&mut self, cluster: ClusterId, time: Time) {

@@ -62,6 +62,7 @@ pub(crate) mod tests;
 mod topic;
 mod transaction;
 mod use_marks;
+mod writers;
 
 use std::sync::Arc;
 
@@ -83,6 +84,7 @@ pub use self::{
     template::{TemplateError, check as check_template},
     topic::{ChangedTopics, CoordinationIndexes, Indexes, Topic, common_prefix, for_each_woken},
     use_marks::UseMarks,
+    writers::LastWrite,
 };
 use self::{
     access::AccessTables,
@@ -119,6 +121,8 @@ pub struct State {
     access: AccessTables,
     keys: Keys,
     sessions: Sessions,
+    /// Empty on sidecars.
+    writers: writers::Writers,
     /// What a restored archive of Consul had and nothing here uses; empty on sidecars.
     consul: Vector<Arc<ConsulRecord>>,
     indexes: Indexes,

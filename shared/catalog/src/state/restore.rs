@@ -118,7 +118,7 @@ impl State {
         let mut state = Arc::unwrap_or_clone(staged).loader.finish(index);
         // The saved state may itself be the result of a restore.
         (state.ahead, state.indexes.restored, state.staged) = (ahead, index, None);
-        state.history = self.history.clone();
+        (state.history, state.writers) = (self.history.clone(), self.writers.clone());
         *self = state;
     }
 }

@@ -97,6 +97,10 @@ pub enum Record {
     Restoring(Uuid, Time),
     /// The next of its received parts.
     Staged(Arc<[Record]>),
+    /// The last write of a writer. Archives have neither this nor the next.
+    LastWrite(Arc<super::LastWrite>),
+    /// The index of the latest write whose writer was forgotten.
+    WritesForgotten(Index),
 }
 
 impl State {
@@ -114,7 +118,7 @@ impl State {
     pub fn records(&self) -> impl Iterator<Item = Record> {
         let access = self.access_rows().map(Record::Access);
         let rows = self.catalog(Arc::clone).chain(access).chain(self.coordination_records());
-        rows.chain(self.history_record()).chain(self.staged_records())
+        rows.chain(self.writers.records()).chain(self.history_record()).chain(self.staged_records())
     }
 
     /// As [`State::records`], without a restore in progress and without the secrets of tokens, for archives.
@@ -438,6 +442,8 @@ impl Loader {
             Record::Consul(foreign) => self.state.consul.push_back(foreign),
             Record::Restoring(id, time) => self.state.begin_restore(id, time),
             Record::Staged(records) => self.state.stage(records),
+            Record::LastWrite(write) => self.state.writers.put(write),
+            Record::WritesForgotten(index) => self.state.writers.forgotten = index,
         }
         self.touched.clear();
     }

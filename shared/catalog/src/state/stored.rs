@@ -56,6 +56,8 @@ pub enum Table {
     Sessions,
     /// Unused records of Consul, by position.
     Consul,
+    /// The last write of each writer, by its number.
+    Writers,
     /// The records of which a state has at most one, by name.
     Single,
     /// The parts of a restore in progress, by number.
@@ -64,7 +66,7 @@ pub enum Table {
 
 impl Table {
     /// All tables, in the order in which they must be loaded.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Nodes,
         Self::Checks,
         Self::Services,
@@ -81,6 +83,7 @@ impl Table {
         Self::LockDelays,
         Self::Sessions,
         Self::Consul,
+        Self::Writers,
         Self::Single,
         Self::Staged,
     ];
@@ -105,6 +108,7 @@ impl Table {
             Self::LockDelays => "lock-delays",
             Self::Sessions => "sessions",
             Self::Consul => "consul",
+            Self::Writers => "writers",
             Self::Single => "single",
             Self::Staged => "staged",
         }
@@ -168,6 +172,9 @@ impl State {
             .chain(edits(Table::LockDelays, &old.keys.delays.rows, &keys.delays.rows, delay))
             .chain(edits(Table::Sessions, &old.sessions.rows, &sessions.rows, |_, row| Record::Session(row.clone())))
             .chain(list_edits(Table::Consul, &old.consul, &self.consul, |row| Record::Consul(row.clone())))
+            .chain(edits(Table::Writers, &old.writers.rows, &self.writers.rows, |_, row| {
+                Record::LastWrite(row.clone())
+            }))
     }
 
     /// The edits of the locks that sessions hold, if these are stored beside the keys: the lock, and whether it is new.
@@ -190,6 +197,7 @@ impl State {
                 ("indexes", Some(Record::Indexes(state.indexes))),
                 ("restoring", state.staged.as_ref().map(|staged| Record::Restoring(staged.id, staged.time))),
                 ("servers", access.servers.clone().map(|secret| Record::Access(AccessRow::Servers(secret)))),
+                ("writes-forgotten", state.writers.forgotten_record()),
             ]
         };
         let pairs = singles(old).into_iter().zip(singles(self));
@@ -282,6 +290,12 @@ impl StoredKey for SmolStr {
 impl StoredKey for Key {
     fn stored(&self) -> Vec<u8> {
         self.as_str().as_bytes().to_vec()
+    }
+}
+
+impl StoredKey for u64 {
+    fn stored(&self) -> Vec<u8> {
+        self.to_be_bytes().to_vec()
     }
 }
 

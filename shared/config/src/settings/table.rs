@@ -446,6 +446,22 @@ settings! {
         /// The number of requests allowed in a burst after a pause, if `rpc_rate` is set. 0: the default.
         rpc_max_burst: Option<u32>, "limits.rpc_max_burst", limit(), RESTART,
             of(|_| code(with("limits { rpc_rate = 1 }").rpc_rate.map_or(0, |rate| rate.burst)));
+        /// How long a request to the servers waits while they have no leader, or none can be reached.
+        rpc_hold_timeout: Option<Duration>, "performance.rpc_hold_timeout", TIME, RESTART,
+            of(|config| time(config.rpc_timeouts.hold));
+        /// How long a write waits for its response in total. After that its outcome is unknown. `0s`: the default.
+        rpc_client_timeout: Option<Duration>, "limits.rpc_client_timeout", TIME, RESTART,
+            of(|config| time(config.rpc_timeouts.response));
+        /// What a server does with requests beyond the next two rates. `enforcing`: it refuses them with 429.
+        /// `permissive`: it only counts them in `lictor_refused_total`.
+        request_limits_mode: Option<SmolStr>, "limits.request_limits.mode",
+            TEXT.shown("`disabled`, `permissive` or `enforcing`", "\"enforcing\""), RELOAD, words("`disabled`");
+        /// The reads that other nodes send to this server, such as those of keys, with a burst of two seconds. 0 or less: no
+        /// limit.
+        request_limits_read_rate: Option<f64>, "limits.request_limits.read_rate", RATE, RELOAD, words("no limit");
+        /// The same for the writes at the leader. The registrations and checks of agents, removals, the renewal and end of
+        /// sessions, and access control are never refused.
+        request_limits_write_rate: Option<f64>, "limits.request_limits.write_rate", RATE, RELOAD, words("no limit");
     }
 
     section WITHOUT_SERVERS {

@@ -68,7 +68,7 @@ pub(super) async fn start<V: Variant>(
     let session = Session {
         service: service.clone(),
         permit,
-        requests: requests,
+        requests,
         sender,
         client: ClientSettings::default(),
         subscriptions: Default::default(),

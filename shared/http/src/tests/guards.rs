@@ -27,7 +27,7 @@ async fn get_with(server: &TestServer, path: &str, secret: &str) -> Reply {
 async fn cross_site_writes_need_an_allowed_origin() {
     let (foreign, own) = (("origin", "http://page.test"), ("origin", "http://TEST"));
     let site = |relation| ("sec-fetch-site", relation);
-    let rows: [(&str, &[(&str, &str)], u16); 15] = [
+    let rows: [(_, &[(&str, &str)], _); 15] = [
         ("", &[], 200),
         ("", &[own], 200),
         ("", &[site("none")], 200),

@@ -104,7 +104,7 @@ pub static GRPC_WATCHING_CLIENTS: Sizes = Sizes::new(
     "Client addresses with watch streams at this agent, by the number of streams.",
 );
 /// Connections, requests and packets refused because of a limit, by [`Refusal`].
-pub static REFUSED: Counter<14> = Counter::labelled(
+pub static REFUSED: Counter<16> = Counter::labelled(
     "lictor_refused_total",
     "Connections, requests and packets refused because of a limit, by limit.",
     "limit",
@@ -123,6 +123,8 @@ pub static REFUSED: Counter<14> = Counter::labelled(
         "dns_connections",
         "dns_responses",
         "http_responses",
+        "server_reads",
+        "server_writes",
     ],
 );
 
@@ -157,6 +159,10 @@ pub enum Refusal {
     DnsResponses = 12,
     /// The total size of the large responses being sent.
     HttpResponses = 13,
+    /// The rate of reads that other nodes send to a server. Also counted while the limit is not enforced.
+    ServerReads = 14,
+    /// The same for the writes at a leader.
+    ServerWrites = 15,
 }
 
 impl Refusal {

@@ -42,7 +42,7 @@ impl Backend for Servers {
     async fn send(&self, request: Request, _: &Credential) -> Result<Response, BackendError> {
         match request {
             Request::Write(_) => Ok(Response::Written(Written { index: Index(100), outcome: Outcome::Done })),
-            Request::Barrier(_) => Ok(Response::Index(Index(1))),
+            Request::Barrier => Ok(Response::Index(Index(1))),
             Request::Servers { .. } => Ok(Response::Servers(ServersReport::default())),
             Request::Renew(_) => Err(BackendError::NoLeader),
             _ => Err(BackendError::NoServers),

@@ -158,11 +158,10 @@ impl Client {
 
     /// Returns `None` if there was no answer. Such a read is not recorded.
     async fn read(&mut self, server: &str, key: u64) -> Option<Option<(Value, u64)>> {
-        let quorum = self.random.random_bool(0.7);
         let mut at = self.leader.clone().unwrap_or_else(|| server.to_owned());
         let mut index = None;
         for _ in 0..2 {
-            match ask(&at, &Ask::Barrier { quorum }).await {
+            match ask(&at, &Ask::Barrier).await {
                 Some(Answer::Index(found)) => {
                     index = Some(found);
                     self.leader = Some(at);

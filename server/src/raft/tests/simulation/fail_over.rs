@@ -44,7 +44,7 @@ fn a_dead_leader_is_replaced_before_its_lease_ends() {
             sim.step().unwrap();
         }
         sim.crash(server::name(leader));
-        shared_state::with(|world| world.oracles.leaders.seen(leader, None)).unwrap();
+        shared_state::with(|world| world.oracles.leaders.seen(leader, None));
         took.push(wait_for_leader(&mut sim, Some(leader)).1);
         shared_state::lose_power(leader);
         sim.bounce(server::name(leader));

@@ -322,7 +322,7 @@ impl Faults {
         // Stop the disk first: the dying process must not write any more.
         shared_state::lose_power(server);
         sim.crash(name(server));
-        shared_state::with(|world| world.oracles.leaders.seen(server, None).map(drop)).unwrap();
+        shared_state::with(|world| world.oracles.leaders.seen(server, None));
         self.add(sim, Fault::Down(server), down_ms);
     }
 

@@ -7,8 +7,7 @@
 //! LICTOR_SEED=N cargo test -p lictor-server --lib simulation -- --nocapture
 //! ```
 //!
-//! Most seeds mix all kinds of faults. `a_quick_restart_breaks_no_lease` and `a_broken_connection_ends_no_lease` repeat
-//! kinds that are rare in the mix.
+//! Most seeds mix all kinds of faults. Two tests repeat kinds that are rare in the mix.
 //!
 //! Each seed runs in a separate process, because the `select!` of `futures` polls its branches
 //! in an order from a generator that is only reset in a new process. Tokio has another one, for
@@ -34,8 +33,6 @@
 //! | an append acknowledged before it is synced | 4 of 8 | `applied` |
 //! | a vote that is never persisted | 8 of 8 | `leaders` |
 //! | a vote that is persisted, but without waiting for it | 6 of 8 | `leaders` |
-//! | a vote right after a restart, while the leader's lease is valid | 8 of 8 (`a_quick_restart_breaks_no_lease`) | `leaders` |
-//! | a closed connection alone taken for the end of the leader's process | 3 of 8 (`a_broken_connection_ends_no_lease`) | `leaders` |
 //! | the last two entries of a snapshot applied again after a restart | 8 of 8 | `applied`; in one run the server did not start |
 //!
 //! The counts change slightly with every change to the simulation.
@@ -140,15 +137,15 @@ fn every_seed_keeps_all_promises() {
     run_all(&seeds((0..NEW).map(|number| clock + number)), &[]);
 }
 
-/// While a leader serves reads under its lease, no other leader is elected, even if followers restart during the lease.
+/// A follower that restarts may help to elect another leader while the former one still serves.
 #[test]
-fn a_quick_restart_breaks_no_lease() {
+fn a_quick_restart_causes_no_stale_read() {
     run_all(&seeds(iter::empty()), &[QUICK_RESTARTS]);
 }
 
-/// The same if all connections between the servers break: only the end of a process ends its lease.
+/// The same if all connections between the servers break.
 #[test]
-fn a_broken_connection_ends_no_lease() {
+fn a_broken_connection_causes_no_stale_read() {
     run_all(&seeds(iter::empty()), &[BROKEN_CONNECTIONS]);
 }
 

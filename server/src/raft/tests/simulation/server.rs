@@ -12,7 +12,6 @@ use std::{
     time::Duration,
 };
 
-use lictor_backend::Consistency;
 use lictor_base::tasks::Tasks;
 use lictor_catalog::{
     command::{Command, Outcome},
@@ -50,8 +49,8 @@ const MAX_FRAME: usize = 64 << 10;
 /// A client's request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Ask {
-    /// The index that a read must see, confirmed by a quorum or under the lease.
-    Barrier { quorum: bool },
+    /// The index that a read must see.
+    Barrier,
     /// A key, read at this index or later.
     Get { key: String, index: u64 },
     /// A command, encoded with protobuf.
@@ -167,10 +166,6 @@ async fn watch(server: usize, servers: usize, node: RaftNode) {
     loop {
         let term = node.is_leader().then(|| node.term());
         let begun = shared_state::with(|world| world.oracles.leaders.seen(server, term));
-        let begun = begun.unwrap_or_else(|wrong| {
-            shared_state::with(|world| world.oracles.hear(Err(wrong)));
-            false
-        });
         if let Some(term) = term.filter(|_| begun) {
             shared_state::note(|| format!("{} leads term {term}", name(server)));
             shared_state::with(|world| world.elections += 1);
@@ -223,14 +218,11 @@ fn digest(state: &State) -> u64 {
 async fn answer(mut stream: TcpStream, node: RaftNode, reader: Reader) -> io::Result<()> {
     let ask = receive(&mut stream).await?;
     let answer = match ask {
-        Ask::Barrier { quorum } => {
-            let consistency = if quorum { Consistency::Quorum } else { Consistency::Leader };
-            match node.read_index(consistency).await {
-                Ok(index) => Answer::Index(index.0),
-                Err(ReadError::NotLeader { leader }) => Answer::Elsewhere(leader.map(|leader| leader.name.to_string())),
-                Err(_) => Answer::Elsewhere(None),
-            }
-        }
+        Ask::Barrier => match node.read_index().await {
+            Ok(index) => Answer::Index(index.0),
+            Err(ReadError::NotLeader { leader }) => Answer::Elsewhere(leader.map(|leader| leader.name.to_string())),
+            Err(_) => Answer::Elsewhere(None),
+        },
         Ask::Get { key, index } => match timeout(REACH, reader.reach(Index(index))).await {
             Ok(()) => {
                 let state = reader.load();

@@ -1,0 +1,91 @@
+//! Executes the requests of other nodes. A follower passes them on to the leader for a sidecar that cannot reach it.
+
+use futures_util::future::join_all;
+use lictor_acl::Credential;
+use lictor_backend::{self as backend, forward::AskError};
+use lictor_catalog::command::{Command, Written};
+use lictor_proto::{
+    internal::{self, Denied, Unknown, Unsent, WriteOutcome, write_outcome::Outcome},
+    origin,
+};
+use tonic::Request;
+
+use super::{Inner, access, not_leader, rejected};
+
+/// The sender of a request.
+pub(super) struct Caller {
+    token: Credential,
+    /// Whether its request goes on to the leader.
+    is_relayed: bool,
+}
+
+impl Inner {
+    pub(super) fn relays<T>(&self, request: &Request<T>) -> bool {
+        origin::wants_relay(request.metadata()) && self.relay.servers().follows()
+    }
+
+    pub(super) fn caller<T>(&self, request: &Request<T>) -> Caller {
+        Caller { token: access::shown(request), is_relayed: self.relays(request) }
+    }
+
+    pub(super) async fn execute(
+        &self,
+        mut request: backend::Request,
+        by: &Caller,
+    ) -> Result<backend::Response, AskError> {
+        if by.is_relayed && !request.delivery().is_for_any_server() {
+            return self.relay.relay(&mut request, &by.token).await;
+        }
+        self.executor.execute(&mut request, &by.token).await
+    }
+
+    /// Executes a batch of writes in their order.
+    pub(super) async fn propose(
+        &self,
+        commands: Vec<internal::Command>,
+        tokens: &[String],
+        relays: bool,
+    ) -> Vec<WriteOutcome> {
+        let by = |place: usize| Credential::new(tokens.get(place).map_or("", String::as_str));
+        let commands = commands.into_iter().map(decode).enumerate();
+        if relays {
+            let relayed = commands.map(|(place, command)| self.relay_write(command, by(place)));
+            return join_all(relayed).await.into_iter().map(outcome).collect();
+        }
+        let (mut refusals, mut admitted) = (Vec::with_capacity(commands.len()), Vec::with_capacity(commands.len()));
+        for (place, command) in commands {
+            refusals.push(match command {
+                Ok(command) => self.executor.admit(&command, &by(place)).await.map(|()| admitted.push(command)).err(),
+                Err(error) => Some(error),
+            });
+        }
+        let mut proposed = self.executor.consensus.propose_all(admitted).await.into_iter();
+        refusals.into_iter().filter_map(|refusal| refusal.map(Err).or_else(|| proposed.next())).map(outcome).collect()
+    }
+
+    async fn relay_write(&self, command: Result<Command, AskError>, by: Credential) -> Result<Written, AskError> {
+        match self.relay.relay(&mut backend::Request::Write(command?), &by).await? {
+            backend::Response::Written(written) => Ok(written),
+            _ => Err(AskError::Unknown("the response does not match the request".into())),
+        }
+    }
+}
+
+fn decode(command: internal::Command) -> Result<Command, AskError> {
+    match Command::try_from(command) {
+        Ok(Command::Identify(_)) => Err(AskError::Rejected("only a leader creates the cluster's ID".into())),
+        decoded => decoded.map_err(|error| AskError::Rejected(format!("WriteRequest.commands: {error}"))),
+    }
+}
+
+fn outcome(proposed: Result<Written, AskError>) -> WriteOutcome {
+    let outcome = match proposed {
+        Ok(written) => Outcome::Written((&written).into()),
+        Err(AskError::NotLeader { leader }) => Outcome::NotLeader(not_leader(leader)),
+        Err(AskError::Unsent(reason)) => Outcome::Unsent(Unsent { reason }),
+        Err(AskError::Unknown(reason)) => Outcome::Unknown(Unknown { reason }),
+        Err(AskError::Denied(reason)) => Outcome::Denied(Denied { reason }),
+        Err(AskError::Rejected(reason)) => Outcome::Rejected(rejected(reason)),
+    };
+    WriteOutcome { outcome: Some(outcome) }
+}

@@ -1,0 +1,80 @@
+//! Sheds load at a server (`limits.request_limits`): writes at the leader, and the reads that other nodes send.
+//!
+//! What keeps the registry true, and what an operator needs in an emergency, is never shed: the registrations and checks of
+//! agents, removals, the renewal and end of sessions, and access control.
+
+use std::{sync::Arc, time::Instant};
+
+use arc_swap::ArcSwap;
+use lictor_backend::Fetch;
+use lictor_catalog::{
+    command::{CatalogRow, Command, Operation, SessionCommand},
+    model::Origin,
+};
+use lictor_config::RequestLimits;
+use lictor_net::limits::RateLimiter;
+use lictor_telemetry::metrics::Refusal;
+
+/// The limits in effect.
+#[derive(Default)]
+pub struct RequestLimiter(ArcSwap<Limiters>);
+
+#[derive(Default)]
+struct Limiters {
+    settings: RequestLimits,
+    reads: Option<RateLimiter>,
+    writes: Option<RateLimiter>,
+}
+
+impl RequestLimiter {
+    /// Applies these limits from now on.
+    pub fn set(&self, settings: RequestLimits) {
+        if self.0.load().settings != settings {
+            let (reads, writes) = (settings.reads.map(RateLimiter::new), settings.writes.map(RateLimiter::new));
+            self.0.store(Arc::new(Limiters { settings, reads, writes }));
+        }
+    }
+
+    /// Counts a write. Returns whether it must be refused.
+    pub fn sheds_write(&self, command: &Command) -> bool {
+        let limiters = self.0.load();
+        may_shed(command) && limiters.sheds(limiters.writes.as_ref(), Refusal::ServerWrites)
+    }
+
+    /// Counts an HTTP request of another node. Returns whether it must be refused. Writes count when they are proposed.
+    pub fn sheds_read(&self, fetch: &Fetch) -> bool {
+        let (limiters, target) = (self.0.load(), &fetch.path_and_query);
+        let is_vital = ["/v1/acl/", "/v1/operator/", "/v1/status/"].iter().any(|path| target.starts_with(path));
+        fetch.method == "GET" && !is_vital && limiters.sheds(limiters.reads.as_ref(), Refusal::ServerReads)
+    }
+}
+
+impl Limiters {
+    fn sheds(&self, limiter: Option<&RateLimiter>, refusal: Refusal) -> bool {
+        let is_excess = limiter.is_some_and(|limiter| limiter.take(Instant::now()).is_err());
+        if is_excess {
+            refusal.count();
+        }
+        is_excess && self.settings.is_enforced
+    }
+}
+
+fn may_shed(command: &Command) -> bool {
+    match command {
+        Command::Once(_, command) => may_shed(command),
+        Command::Register(registration) => {
+            registration.service.as_ref().is_some_and(|service| service.origin == Origin::Catalog)
+        }
+        Command::Transaction(operations) => {
+            !operations.iter().all(|operation| matches!(operation, Operation::Put(CatalogRow::Check(_), _)))
+        }
+        Command::Key(_) | Command::Query(_) | Command::Session(SessionCommand::Create(_)) => true,
+        Command::Session(SessionCommand::Destroy(_))
+        | Command::Deregister(_)
+        | Command::UpdateCoordinates(_)
+        | Command::SetAutopilot { .. }
+        | Command::Restore(_)
+        | Command::Access(_)
+        | Command::Identify(_) => false,
+    }
+}
