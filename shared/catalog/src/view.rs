@@ -14,6 +14,10 @@
 //! may be cached while the indexes of its topics stay the same. [`State::index`] is the index of the base. It decreases
 //! only when a state of another history replaces it ([`Writer::begin_anew`], [`State::replacements`]).
 //!
+//! **Keys.** A state with keys refers to one version of a server's database, which can reuse no space until that state is
+//! dropped. So readers get snapshots without keys, and may keep them for any time. Reading a key from one is a bug and
+//! panics. Only [`Reader::read_keys`] and [`Reader::base_with_keys`] give access to keys.
+//!
 //! **Partial states.** In a large registry, the base of a sidecar has only some services and nodes. [`Reader::copy`]
 //! waits until it has a topic, and the sidecar requests what readers wait for ([`Writer::demand`]).
 
@@ -69,8 +73,10 @@ pub fn new() -> (Writer, Reader) {
 
 #[derive(Default)]
 struct Shared {
-    /// The shown state.
+    /// The shown state, without its keys.
     state: ArcSwap<State>,
+    /// The shown state. Stored first, so it is never older than `state`.
+    state_with_keys: ArcSwap<State>,
     /// Locked while the shown state is computed.
     layers: Mutex<Layers>,
     /// Records the use of whole states, if that is needed.
@@ -86,7 +92,9 @@ struct Shared {
 /// The parts of the shown state.
 #[derive(Default)]
 struct Layers {
+    /// The base, without its keys.
     base: Arc<State>,
+    base_with_keys: Arc<State>,
     /// The readers that track changes of the base.
     trackers: Trackers,
     /// This node's commands that could not yet be sent to the servers, and when they were created.
@@ -120,10 +128,10 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// The base as last published, without this node's pending commands.
+    /// The base as last published, with its keys and without this node's pending commands.
     #[must_use]
     pub fn state(&self) -> Arc<State> {
-        lock(&self.shared.layers).base.clone()
+        lock(&self.shared.layers).base_with_keys.clone()
     }
 
     /// Creates a reader of this view.
@@ -193,7 +201,8 @@ impl Shared {
         }
         let is_restored = base.index() > Index(0) && state.restored() != base.restored();
         state.replacements = base.replacements + u64::from(has_diverged || is_restored);
-        layers.base = Arc::new(state);
+        layers.base_with_keys = Arc::new(state);
+        layers.base = layers.base_with_keys.without_keys();
         self.show(&mut layers, step);
         let trackers = layers.trackers.mark(step);
         drop(layers);
@@ -210,13 +219,14 @@ impl Shared {
 
     /// Computes the shown state from the layers, and wakes the readers that wait for a topic that differs.
     fn show(&self, layers: &mut Layers, step: &Step<'_>) {
-        let previous = self.state.load();
+        let previous = self.state_with_keys.load();
         let plain = layers.local.is_empty() && layers.local_touched.is_empty() && !previous.has_floors();
         if plain && !matches!(step, Step::Anew { .. }) {
+            self.state_with_keys.store(layers.base_with_keys.clone());
             self.state.store(layers.base.clone());
             return self.wake(step);
         }
-        let mut state = State::clone(&layers.base);
+        let mut state = State::clone(&layers.base_with_keys);
         let index = state.index();
         // Include the topics that the previous commands changed, because they may change back now.
         let mut touched = std::mem::take(&mut layers.local_touched);
@@ -232,7 +242,9 @@ impl Shared {
             // The differences are unknown, so raise the index of every topic.
             Step::Whole | Step::Anew { .. } => state.raise_all_indexes_over(&previous),
         }
-        self.state.store(Arc::new(state));
+        let state = Arc::new(state);
+        self.state_with_keys.store(state.clone());
+        self.state.store(state.without_keys());
         match step {
             Step::ChangedTopics(_) => self.wake(&Step::ChangedTopics(&touched)),
             whole => self.wake(whole),
@@ -280,6 +292,17 @@ impl Reader {
         lock(&self.shared.layers).base.clone()
     }
 
+    /// As [`Reader::base`], with the keys. The caller must limit how long it keeps the state.
+    #[must_use]
+    pub fn base_with_keys(&self) -> Arc<State> {
+        lock(&self.shared.layers).base_with_keys.clone()
+    }
+
+    /// Calls `read` with the current snapshot, including its keys. The caller must limit how long it keeps a clone.
+    pub fn read_keys<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        read(&self.shared.state_with_keys.load())
+    }
+
     /// Replaces this node's pending commands, which are applied on top of the base. They cannot be sent to the servers
     /// at the moment. Called only by the node's agent.
     pub fn show(&self, commands: Vec<Command>, time: Time) {
@@ -291,7 +314,7 @@ impl Reader {
         self.shared.show(&mut layers, &Step::ChangedTopics(&ChangedTopics::new()));
     }
 
-    /// The current snapshot.
+    /// The current snapshot, without keys.
     #[must_use]
     pub fn load(&self) -> arc_swap::Guard<Arc<State>> {
         self.shared.state.load()
@@ -309,7 +332,7 @@ impl Reader {
         self.shared.wake(&Step::ChangedTopics(&[topic].into_iter().collect()));
     }
 
-    /// The current snapshot, for long-term use.
+    /// The current snapshot without keys, for long-term use.
     #[must_use]
     pub fn load_full(&self) -> Arc<State> {
         self.shared.state.load_full()
@@ -374,13 +397,13 @@ impl Reader {
         RequiresWhole(self.shared.clone())
     }
 
-    /// Returns when `topic` has changed after `index`, with a snapshot that includes the change. Cancel-safe.
+    /// Returns when `topic` has changed after `index`, with a snapshot that includes the change. Not for topics of keys.
+    /// Cancel-safe.
     pub async fn changed(&self, topic: &Topic, index: Index) -> Arc<State> {
         let waiting = self.wait_for(topic);
         loop {
             let next = waiting.next();
-            let state = self.load_full();
-            if state.index_of(topic) > index {
+            if let Some(state) = Some(self.load_full()).filter(|state| state.index_of(topic) > index) {
                 return state;
             }
             next.await;

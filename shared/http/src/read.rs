@@ -284,7 +284,7 @@ async fn answer_from_view(
     };
     let (reader, is_large_scan) = (&context.reader, question.is_large_scan(&context.reader.load(), rows));
     let Some(besides) = &question.besides else {
-        let encode = || encode(&reader.load_full());
+        let encode = || reader.read_keys(encode);
         return if is_large_scan { scans::run(encode).await } else { encode() };
     };
     let made_of = question.topics.iter().chain(besides).cloned();
@@ -412,7 +412,7 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Questi
         if access.is_some() && (context.reader.is_withheld() || reauthorize(context, request).await.is_err()) {
             return true;
         }
-        let has_changed = seen(&context.reader.load());
+        let has_changed = context.reader.read_keys(seen);
         if has_waited {
             WAKE_UPS.count(usize::from(!has_changed));
         }

@@ -77,8 +77,8 @@ pub(super) async fn transact(context: &Context, request: &Request) -> Result<Ans
         return Err(BackendError::NoLeader.into());
     }
     let contact = freshness.contact;
-    let state = context.reader.load_full();
-    let found = state.look(&operations).unwrap_or_else(|failed| {
+    let (found, state) = context.reader.read_keys(|state| (state.look(&operations), state.clone()));
+    let found = found.unwrap_or_else(|failed| {
         let placed = |error: OperationError| OperationError { place: places[error.place as usize], ..error };
         errors.extend(failed.into_iter().map(placed));
         Vec::new()

@@ -75,7 +75,7 @@ impl ArchiveService {
     /// Returns the path of the archive, or `None` without a data directory.
     async fn keep_current_state(&self) -> Result<Option<PathBuf>, AskError> {
         let Some(archives) = self.previous.clone() else { return Ok(None) };
-        let (state, manifest, server) = (self.reader.base(), self.manifest(), self.node_name.clone());
+        let (state, manifest, server) = (self.reader.base_with_keys(), self.manifest(), self.node_name.clone());
         blocking(move || {
             archives.add(manifest, &state).map(Some).map_err(|error| {
                 let directory = archives.directory().display();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use lictor_telemetry::metrics::{
-    RAFT_APPLIED_INDEX, RAFT_LAST_INDEX, RAFT_LEADS, RAFT_SNAPSHOT_INDEX, RAFT_TERM, consul,
+    RAFT_APPLIED_INDEX, RAFT_LAST_INDEX, RAFT_LEADS, RAFT_OLDEST_READER, RAFT_SNAPSHOT_INDEX, RAFT_TERM, consul,
 };
 use openraft::{Instant, ServerState, async_runtime::WatchReceiver};
 use tokio::{
@@ -152,6 +152,7 @@ impl RaftNode {
         RAFT_LAST_INDEX.reach(last.unwrap_or(0));
         RAFT_APPLIED_INDEX.reach(applied.map_or(0, |id| id.index));
         RAFT_SNAPSHOT_INDEX.reach(snapshot.map_or(0, |id| id.index));
+        RAFT_OLDEST_READER.reach(self.inner.store.oldest_reader().as_secs());
         if let (Some(leader), Some(age)) = self.leader_heard()
             && leader == self.id()
             && !age.is_zero()
@@ -162,12 +163,11 @@ impl RaftNode {
 
     /// Stores the state when much of it is only in memory: after a restore, and when many keys have changed.
     async fn store_large_changes(&self) {
-        let (log_index, restored, changed_bytes) = {
-            let state = self.inner.reader.load();
+        let (log_index, restored, changed_bytes) = self.inner.reader.read_keys(|state| {
             let log_index = state.log_index();
             let restored = (state.restored().0 + log_index).saturating_sub(state.index().0);
             (log_index, restored, state.changed_key_bytes())
-        };
+        });
         let stored = self.inner.raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index);
         if restored > stored || (changed_bytes > MAX_CHANGED_KEY_BYTES && log_index > stored) {
             // An error means that the node has stopped, which the caller notices.

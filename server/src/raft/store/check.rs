@@ -14,9 +14,9 @@ use std::{
     thread,
 };
 
-use redb::{BackendError, Builder, ConcurrencyMode, ReadTransaction, ReadableDatabase, StorageBackend};
+use redb::{BackendError, Builder, ConcurrencyMode, ReadTransaction, StorageBackend};
 
-use super::{Failure, OpenDatabase};
+use super::{Failure, OpenDatabase, ReaderGuard};
 use crate::raft::log::disk::Segment;
 
 /// The size of the largest file that is verified before the start, in bytes.
@@ -31,13 +31,13 @@ pub(super) struct Check {
     file: CheckedFile,
     database: Arc<OpenDatabase>,
     /// Keeps the pages of this version.
-    _pages: ReadTransaction,
+    _pages: (ReadTransaction, ReaderGuard),
 }
 
 impl Check {
     /// Prepares to verify the last committed version. The caller must prevent a commit meanwhile.
     pub fn begin(database: &Arc<OpenDatabase>, segment: Arc<dyn Segment>) -> Result<Self, Failure> {
-        let pages = database.redb.begin_read()?;
+        let pages = database.read()?;
         let mut header = vec![0; HEADER_BYTES];
         segment.read_at(0, &mut header)?;
         Ok(Self { file: CheckedFile { header, segment }, database: database.clone(), _pages: pages })

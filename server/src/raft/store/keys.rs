@@ -19,12 +19,10 @@ use lictor_catalog::{
     model::KeyValue,
     state::{HeldLock, Record, State, StoredKeys, Table},
 };
-use redb::{
-    AccessGuard, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction,
-};
+use redb::{AccessGuard, ReadOnlyTable, ReadTransaction, ReadableTable, TableDefinition, WriteTransaction};
 use uuid::Uuid;
 
-use super::{Failure, OpenDatabase, RAFT, StoreError, catch_damage, definition, encoded, record};
+use super::{Failure, OpenDatabase, RAFT, ReaderGuard, StoreError, catch_damage, definition, encoded, record};
 use crate::raft::SnapshotMeta;
 
 const LOCKS: TableDefinition<'static, &'static [u8], ()> = TableDefinition::new("locks");
@@ -33,6 +31,7 @@ const LOCKS_KEY: &str = "locks";
 /// The keys in one version of the database.
 pub(super) struct KeyTable {
     rows: ReadOnlyTable<&'static [u8], &'static [u8]>,
+    _reader: ReaderGuard,
     /// Declared after the table, which must be dropped first.
     database: Arc<OpenDatabase>,
 }
@@ -46,8 +45,8 @@ impl fmt::Debug for KeyTable {
 impl KeyTable {
     /// The keys in the last commit, which must contain their table.
     pub fn open(database: &Arc<OpenDatabase>) -> Result<Self, Failure> {
-        let rows = database.redb.begin_read()?.open_table(definition(Table::Keys))?;
-        Ok(Self { rows, database: database.clone() })
+        let (transaction, reader) = database.read()?;
+        Ok(Self { rows: transaction.open_table(definition(Table::Keys))?, _reader: reader, database: database.clone() })
     }
 }
 

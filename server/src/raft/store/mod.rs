@@ -19,6 +19,7 @@
 mod check;
 mod file;
 mod keys;
+mod readers;
 mod record;
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,7 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
+    time::{Duration, Instant},
 };
 
 use lictor_catalog::{
@@ -47,6 +49,7 @@ use self::{
     check::Check,
     file::StoreFile,
     keys::{KeyTable, clear, read_locks, write_locks},
+    readers::{ReaderGuard, Readers},
     transfer::Transfers,
 };
 pub(super) use self::{keys::IncomingKeys, transfer::StoredSnapshot};
@@ -191,6 +194,14 @@ struct OpenDatabase {
     /// Ends the server for this reason.
     fail: Box<dyn Fn(String) + Send + Sync>,
     sealed: Arc<AtomicBool>,
+    readers: Readers,
+}
+
+impl OpenDatabase {
+    /// Begins to read the latest commit. The guard must live as long as anything that was opened from the transaction.
+    fn read(&self) -> Result<(ReadTransaction, ReaderGuard), Failure> {
+        Ok((self.redb.begin_read()?, self.readers.add()))
+    }
 }
 
 impl StateStore {
@@ -224,7 +235,7 @@ impl StateStore {
         let size = file::discard_unfinished(&*segment).and_then(|()| segment.size());
         let is_checked = size.map_err(Failure::from).map_err(at_path)? <= max_bytes_checked;
         let redb = catch_damage(|| open(file, is_checked)).map_err(at_path)?;
-        let database = Arc::new(OpenDatabase { redb, path: path.clone(), fail, sealed });
+        let database = Arc::new(OpenDatabase { redb, path: path.clone(), fail, sealed, readers: Readers::default() });
         let (stored, keys) = catch_damage(|| load(&database)).map_err(at_path)?;
         if !is_checked {
             let check = Check::begin(&database, segment).map_err(at_path)?;
@@ -302,6 +313,7 @@ impl StateStore {
         FailPoint::StateWritten.pass();
         transaction.commit()?;
         FailPoint::StateCommitted.pass();
+        database.readers.committed(Instant::now());
         let (keys, index): (Arc<dyn StoredKeys>, _) = (Arc::new(KeyTable::open(database)?), new.state.index());
         new.state.store_keys(&keys, index);
         *stored = new;
@@ -322,15 +334,20 @@ impl StateStore {
         lock(&self.keys).as_ref().map(|(_, index)| *index)
     }
 
+    /// How long the oldest version that is still read had been outdated at the latest commit. Does not block.
+    pub fn oldest_reader(&self) -> Duration {
+        lock(&self.database).as_ref().map_or(Duration::ZERO, |database| database.readers.oldest())
+    }
+
     /// The last committed state, for another server. `None` before the first commit. Does not wait for a commit.
     ///
     /// # Errors
     /// [`StoreError`].
     pub fn snapshot(&self) -> Result<Option<Snapshot>, StoreError> {
         self.with(|database| {
-            let transaction = database.redb.begin_read()?;
+            let (transaction, guard) = database.read()?;
             let Some(meta) = read_meta(&transaction)? else { return Ok(None) };
-            let snapshot = StoredSnapshot::new(transaction, &meta, self.path.clone(), &self.transfers)?;
+            let snapshot = StoredSnapshot::new((transaction, guard), &meta, self.path.clone(), &self.transfers)?;
             Ok(Some(Snapshot { meta, snapshot: SnapshotData::Stored(snapshot) }))
         })
     }

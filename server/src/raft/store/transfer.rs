@@ -17,7 +17,7 @@ use lictor_catalog::state::Table;
 use lictor_proto::frames::FrameWriter;
 use redb::{OwnedRange, ReadTransaction, TableError};
 
-use super::{Failure, definition, lock, record};
+use super::{Failure, ReaderGuard, definition, lock, record};
 use crate::raft::{SnapshotMeta, snapshot};
 
 /// The most bytes written to the database during a transfer.
@@ -76,6 +76,7 @@ type Rows = OwnedRange<&'static [u8], &'static [u8]>;
 /// What a transfer reads. Without it, the database can reuse the space.
 struct Source {
     transaction: ReadTransaction,
+    _reader: ReaderGuard,
     tables: std::slice::Iter<'static, Table>,
     /// The rest of the current table.
     rows: Option<(Table, Rows)>,
@@ -110,12 +111,12 @@ pub(in crate::raft) struct StoredSnapshot {
 
 impl StoredSnapshot {
     pub(super) fn new(
-        transaction: ReadTransaction,
+        (transaction, reader): (ReadTransaction, ReaderGuard),
         meta: &SnapshotMeta,
         path: PathBuf,
         transfers: &Transfers,
     ) -> io::Result<Self> {
-        let source = Source { transaction, tables: Table::ALL.iter(), rows: None };
+        let source = Source { transaction, _reader: reader, tables: Table::ALL.iter(), rows: None };
         let source = Arc::new(Mutex::new(Some(source)));
         transfers.begin(&source);
         Ok(Self { frames: snapshot::begin(Vec::new(), meta)?, path, source })

@@ -124,7 +124,7 @@ async fn replaced_state_is_dropped_on_another_thread() {
             .await
             .unwrap();
         assert_eq!(reader.load().index(), index);
-        assert_eq!(reader.load().key("k").is_some(), index == Index(5));
+        assert_eq!(reader.read_keys(|state| state.key("k")).is_some(), index == Index(5));
     }
     let thread = gone.recv_timeout(Duration::from_secs(10)).unwrap();
     assert_ne!(thread, thread::current().id());

@@ -3,6 +3,9 @@
 //! A server has its keys in a database ([`StoredKeys`]), because there may be millions. Changed rows stay in memory until
 //! the database contains them; [`KeyRows::store`] then replaces them by the new version of the database. A version never
 //! changes, so neither does a state that refers to it. Without a database, all rows are in memory.
+//!
+//! While a version is in use, the database can reuse no space that later writes free. So most readers get a state whose
+//! rows are detached (`view`).
 
 use std::{fmt, iter::Peekable, sync::Arc};
 
@@ -34,6 +37,8 @@ pub(super) struct KeyRows {
     pub changed_bytes: usize,
     /// The index at which all rows were loaded into memory. A database of an earlier state does not match them.
     pub loaded: Index,
+    /// Whether the rows exist, but cannot be read through this state.
+    is_detached: bool,
 }
 
 /// A row that differs from the one on disk.
@@ -52,11 +57,21 @@ impl ChangedKey {
 }
 
 impl KeyRows {
+    /// A replacement that refers to no rows. `None` if there are none anyway.
+    pub fn detached(&self) -> Option<Self> {
+        (self.stored.is_some() || !self.changed.is_empty()).then(|| Self { is_detached: true, ..Self::default() })
+    }
+
+    fn stored(&self) -> Option<&dyn StoredKeys> {
+        assert!(!self.is_detached, "this state has no keys: use Reader::read_keys");
+        self.stored.as_deref()
+    }
+
     /// The row of this key.
     pub fn get(&self, key: &str) -> Option<Arc<KeyValue>> {
         match self.changed.get(key) {
             Some(changed) => changed.row.clone(),
-            None => self.stored.as_ref()?.get(key),
+            None => self.stored()?.get(key),
         }
     }
 
@@ -75,7 +90,7 @@ impl KeyRows {
     /// The rows whose keys start with `prefix`, in byte order.
     pub fn below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = Arc<KeyValue>> + 'a {
         let changed = self.changed_below(prefix);
-        let stored = self.stored.as_ref().map(|stored| stored.from(prefix)).into_iter().flatten();
+        let stored = self.stored().map(|stored| stored.from(prefix)).into_iter().flatten();
         Merged {
             changed: changed.peekable(),
             stored: stored.take_while(move |row| row.key.starts_with(prefix)).peekable(),

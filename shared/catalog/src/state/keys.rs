@@ -117,6 +117,14 @@ impl State {
         self.keys.rows.below(prefix)
     }
 
+    /// This state without its keys, so that it keeps no version of a database in use. Reading a key from it panics.
+    pub(crate) fn without_keys(self: &Arc<Self>) -> Arc<Self> {
+        let Some(rows) = self.keys.rows.detached() else { return self.clone() };
+        let mut state = Self::clone(self);
+        state.keys.rows = rows;
+        Arc::new(state)
+    }
+
     /// Uses the keys in a database that has those of this state at the index `at`, and keeps only later changes in
     /// memory. Returns false, and does nothing, if all keys were replaced after that, or the state is older.
     pub fn store_keys(&mut self, stored: &Arc<dyn StoredKeys>, at: Index) -> bool {

@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use super::*;
 use crate::{
-    command::{QueryCommand, Registration},
-    model::{Key, Node, PreparedQuery, Service, Status},
+    command::{KeyCommand, KeyEntry, QueryCommand, Registration},
+    model::{Key, KeyValue, Node, PreparedQuery, Service, Status},
     state::{Loader, tests::any_command},
 };
 
@@ -21,6 +21,36 @@ pub(super) fn write(writer: &mut Writer, index: u64, service: &str) {
     let command = Command::Register(Box::new(Registration { node, service, ..Registration::default() }));
     let applied = state.apply(Index(index), Time(0), &command);
     writer.publish(state, &applied.touched);
+}
+
+/// A view with the key `k`, and the row of that key.
+fn with_key() -> (Writer, Reader, Arc<KeyValue>) {
+    let ((mut writer, reader), mut state) = (new(), State::default());
+    let entry = KeyEntry { key: "k".into(), value: "v".into(), flags: 0 };
+    state.apply(Index(1), Time(0), &Command::Key(KeyCommand::Set(entry)));
+    writer.replace(state);
+    let row = reader.read_keys(|state| state.key("k")).unwrap();
+    (writer, reader, row)
+}
+
+#[tokio::test]
+async fn snapshots_that_readers_keep_do_not_refer_to_keys() {
+    let (mut writer, reader, row) = with_key();
+    let changed = reader.changed(&Topic::Nodes, Index(0)).await;
+    let mut kept = vec![reader.load_full(), reader.base(), changed, ChangeTracker::new(&reader).take().0];
+    reader.show(vec![Command::UpdateCoordinates(Vec::new())], Time(0));
+    kept.push(reader.load_full());
+    assert_eq!(reader.read_keys(|state| state.key("k")).as_ref(), Some(&row));
+    writer.replace(Loader::default().finish(Index(2)));
+    assert_eq!(Arc::strong_count(&row), 1);
+    assert!(kept.iter().all(|state| state.index() == Index(1)));
+}
+
+#[test]
+#[should_panic(expected = "use Reader::read_keys")]
+fn a_snapshot_without_keys_never_reports_a_key_as_missing() {
+    let (_writer, reader, _) = with_key();
+    drop(reader.load().key("k"));
 }
 
 #[tokio::test]

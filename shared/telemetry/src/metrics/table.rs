@@ -223,6 +223,11 @@ pub static RAFT_APPLIED_INDEX: Gauge =
 /// The last index included in the latest snapshot.
 pub static RAFT_SNAPSHOT_INDEX: Gauge =
     Gauge::new("lictor_raft_snapshot_index", "The index of the last Raft log entry in this server's latest snapshot.");
+/// The age of the oldest version of the database that is still read.
+pub static RAFT_OLDEST_READER: Gauge = Gauge::new(
+    "lictor_raft_oldest_reader_seconds",
+    "How long the oldest version of this server's database that is still read had been outdated at the latest commit.",
+);
 /// Duration of writes on the leader: from the proposal until a majority has it and it is applied.
 pub static RAFT_COMMIT_SECONDS: Histogram = Histogram::new(
     "lictor_raft_commit_seconds",
@@ -457,7 +462,8 @@ impl DnsTally {
 /// The Raft metrics of a server; empty on sidecars.
 fn raft() -> Vec<Series> {
     let gauges =
-        [&RAFT_TERM, &RAFT_LEADS, &RAFT_LAST_INDEX, &RAFT_APPLIED_INDEX, &RAFT_SNAPSHOT_INDEX].map(Gauge::read);
+        [&RAFT_TERM, &RAFT_LEADS, &RAFT_LAST_INDEX, &RAFT_APPLIED_INDEX, &RAFT_SNAPSHOT_INDEX, &RAFT_OLDEST_READER]
+            .map(Gauge::read);
     if matches!(gauges[0].reading, Reading::Gauge(term) if term < 1.0) {
         return Vec::new();
     }

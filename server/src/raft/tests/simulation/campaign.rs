@@ -129,7 +129,7 @@ fn report(servers: usize, faults: usize) -> Report {
         let (wrong, undecided) = world.oracles.linear.check();
         world.oracles.violations.extend(wrong);
         if world.stop {
-            let states: Vec<_> = world.readers.iter().flatten().map(|reader| reader.load_full()).collect();
+            let states: Vec<_> = world.readers.iter().flatten().map(|reader| reader.base_with_keys()).collect();
             let bytes: Vec<_> = states.iter().map(|state| oracles::bytes(state)).collect();
             for server in 0..servers {
                 let verdict = world.oracles.lost.check(server, &states[server]);

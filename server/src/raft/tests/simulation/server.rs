@@ -187,7 +187,7 @@ struct Observer {
 impl ChangeSink for Observer {
     fn applied(&self, changes: Vec<Change>) {
         let indexes: Vec<u64> = changes.iter().map(|change| change.position.index.0).collect();
-        let digest = digest(&self.reader.load());
+        let digest = self.reader.read_keys(digest);
         shared_state::note(|| format!("{} applied {indexes:?} {digest:x}", name(self.server)));
         shared_state::with(|world| {
             let verdict = world.oracles.applied.applied(self.server, &indexes, digest);
@@ -196,7 +196,7 @@ impl ChangeSink for Observer {
     }
 
     fn replaced(&self, index: Index) {
-        let digest = digest(&self.reader.load());
+        let digest = self.reader.read_keys(digest);
         shared_state::note(|| format!("{} took a snapshot at {index} {digest:x}", name(self.server)));
         shared_state::with(|world| {
             let verdict = world.oracles.applied.replaced(self.server, index.0, digest);
@@ -225,8 +225,8 @@ async fn answer(mut stream: TcpStream, node: RaftNode, reader: Reader) -> io::Re
         },
         Ask::Get { key, index } => match timeout(REACH, reader.reach(Index(index))).await {
             Ok(()) => {
-                let state = reader.load();
-                Answer::Value(state.key(&key).map(|row| (row.value.to_vec(), row.modify_index.0)))
+                let row = reader.read_keys(|state| state.key(&key));
+                Answer::Value(row.map(|row| (row.value.to_vec(), row.modify_index.0)))
             }
             Err(_) => Answer::Elsewhere(None),
         },
