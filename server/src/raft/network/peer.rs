@@ -386,8 +386,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         _option: RPCOption,
     ) -> Result<SnapshotAnswer, StreamingError<TypeConfig>> {
         let (id, target) = (self.peers.id, self.target);
-        tokio::select! {
-            closed = cancel => Err(closed.into()),
+        let sent = tokio::select! {
+            closed = cancel => return Err(closed.into()),
             sent = tokio::time::timeout(SNAPSHOT_LIMIT, self.send_snapshot(vote, snapshot)) => match sent {
                 Ok(Ok(answer)) => Ok(answer),
                 Ok(Err(CallError::Failed(status))) => Err(Unreachable::new(&status).into()),
@@ -396,7 +396,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 }
                 Err(_) => Err(NetworkError::from_string("the snapshot took too long").into()),
             },
-        }
+        };
+        self.peers.log.sent_snapshot((target, &self.member), sent.as_ref().err());
+        sent
     }
 
     async fn transfer_leader(

@@ -5,7 +5,10 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use openraft::{errors::RPCError, raft::AppendEntriesResponse};
+use openraft::{
+    errors::{RPCError, StreamingError},
+    raft::AppendEntriesResponse,
+};
 
 use crate::raft::{LogId, TypeConfig, Vote};
 
@@ -16,11 +19,22 @@ pub(super) struct PeerLog(Mutex<(Option<Vote>, HashMap<u64, PeerState>)>);
 #[derive(Default)]
 struct PeerState {
     is_failing: bool,
+    /// Whether the last transfer of a snapshot has failed.
+    is_transfer_failing: bool,
     /// The last entry that the server has confirmed.
     confirmed: Option<LogId>,
 }
 
 impl PeerLog {
+    /// Records the result of sending a snapshot.
+    pub fn sent_snapshot(&self, (id, server): (u64, &str), error: Option<&StreamingError<TypeConfig>>) {
+        let mut log = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let peer = log.1.entry(id).or_default();
+        if let (Some(error), false) = (error, std::mem::replace(&mut peer.is_transfer_failing, error.is_some())) {
+            tracing::warn!(server, %error, "cannot send a snapshot to server; retrying");
+        }
+    }
+
     /// Records the result of a request of `leader` to append entries after `previous`.
     pub fn appended(
         &self,

@@ -7,24 +7,17 @@
 //! Until then, damage to a record is found by the record's own checksum, and damage to the structure may make redb panic
 //! ([`super::catch_damage`]).
 
-use std::{
-    io,
-    ops::Bound,
-    sync::{Arc, atomic::Ordering},
-    thread,
-};
+use std::{io, ops::Bound, sync::Arc, thread};
 
 use redb::{BackendError, Builder, ConcurrencyMode, ReadTransaction, StorageBackend};
 
-use super::{Failure, OpenDatabase, ReaderGuard};
+use super::{Failure, OpenDatabase, ReaderGuard, file::HEADER_BYTES};
 use crate::raft::log::disk::Segment;
 
 /// The size of the largest file that is verified before the start, in bytes.
 pub(super) const MAX_BYTES_AT_START: u64 = 256 << 20;
 /// The memory for pages, in bytes. Each is read once.
 const CACHE_BYTES: usize = 1 << 20;
-/// At least the size of redb's header, which refers to the last committed pages.
-const HEADER_BYTES: usize = 4096;
 
 /// The verification of one version of the database.
 pub(super) struct Check {
@@ -47,10 +40,8 @@ impl Check {
     pub fn spawn(self) -> io::Result<()> {
         let check = move || {
             let database = self.database.clone();
-            if let Err(failure) = self.run()
-                && !database.sealed.load(Ordering::Relaxed)
-            {
-                (database.fail)(failure.at(&database.path).to_string());
+            if let Err(failure) = self.run() {
+                database.fatal(failure);
             }
         };
         thread::Builder::new().name("check-state".into()).spawn(check).map(drop)

@@ -22,7 +22,11 @@ use crate::raft::log::simulated;
 /// The most bytes written since the last sync.
 const PIECE_BYTES: u64 = 2 << 20;
 /// The size of the magic number, which redb writes last when it creates a database.
-const HEAD_BYTES: usize = 9;
+const MAGIC_BYTES: usize = 9;
+/// The size of the page with redb's header, which refers to the last committed pages.
+pub(super) const HEADER_BYTES: usize = 4096;
+/// More than the size of a new database.
+const MAX_NEW_BYTES: usize = 2 << 20;
 
 /// Opens the file, or memory.
 pub(super) fn open(path: Option<&Path>) -> io::Result<Arc<dyn Segment>> {
@@ -39,12 +43,15 @@ pub(super) fn open(path: Option<&Path>) -> io::Result<Arc<dyn Segment>> {
     Ok(Arc::new(file))
 }
 
-/// Empties the file if a crash has interrupted the creation of the database. Nothing was committed to it yet.
+/// Empties the file if a crash has interrupted the creation of the database: it has no magic number, and nothing but a
+/// header. A file with any other content is left alone.
 pub(super) fn discard_unfinished(segment: &dyn Segment) -> io::Result<()> {
-    let mut head = vec![0; HEAD_BYTES.min(usize::try_from(segment.size()?).unwrap_or(HEAD_BYTES))];
-    segment.read_at(0, &mut head)?;
-    let is_unfinished = !head.is_empty() && head.iter().all(|byte| *byte == 0);
-    if is_unfinished { segment.resize(0) } else { Ok(()) }
+    let size = usize::try_from(segment.size()?).ok().filter(|size| (1..=MAX_NEW_BYTES).contains(size));
+    let Some(size) = size else { return Ok(()) };
+    let mut content = vec![0; size];
+    segment.read_at(0, &mut content)?;
+    let mut outside_header = content.iter().take(MAGIC_BYTES).chain(content.iter().skip(HEADER_BYTES));
+    if outside_header.all(|byte| *byte == 0) { segment.resize(0) } else { Ok(()) }
 }
 
 /// The file, for redb.

@@ -9,11 +9,7 @@
 //! tables did not have it. If that version wrote last, the log entry of `locks` differs from that of the other tables, and
 //! the next start reads all keys.
 
-use std::{
-    fmt, iter,
-    path::PathBuf,
-    sync::{Arc, atomic::Ordering},
-};
+use std::{fmt, iter, sync::Arc};
 
 use lictor_catalog::{
     model::KeyValue,
@@ -22,7 +18,7 @@ use lictor_catalog::{
 use redb::{AccessGuard, ReadOnlyTable, ReadTransaction, ReadableTable, TableDefinition, WriteTransaction};
 use uuid::Uuid;
 
-use super::{Failure, OpenDatabase, RAFT, ReaderGuard, StoreError, catch_damage, definition, encoded, record};
+use super::{Failure, OpenDatabase, RAFT, ReaderGuard, StoreError, begin, catch_damage, definition, encoded, record};
 use crate::raft::SnapshotMeta;
 
 const LOCKS: TableDefinition<'static, &'static [u8], ()> = TableDefinition::new("locks");
@@ -53,13 +49,7 @@ impl KeyTable {
 impl OpenDatabase {
     /// Ends the server if a read fails, because the caller must not take a key that cannot be read for a missing one.
     fn expect<T>(&self, read: impl FnOnce() -> Result<T, Failure>) -> T {
-        catch_damage(read).unwrap_or_else(|failure| {
-            let reason = failure.at(&self.path).to_string();
-            if !self.sealed.load(Ordering::Relaxed) {
-                (self.fail)(reason.clone());
-            }
-            panic!("{reason}")
-        })
+        catch_damage(read).unwrap_or_else(|failure| panic!("{}", self.fatal(failure)))
     }
 }
 
@@ -114,22 +104,23 @@ pub(super) fn write_locks(
 pub(in crate::raft) struct IncomingKeys {
     transaction: WriteTransaction,
     locks: Vec<HeldLock>,
-    path: PathBuf,
+    database: Arc<OpenDatabase>,
 }
 
 impl IncomingKeys {
     /// Replaces all keys by those that follow.
-    pub(super) fn begin(transaction: WriteTransaction, path: PathBuf) -> Result<Self, Failure> {
+    pub(super) fn begin(database: &Arc<OpenDatabase>) -> Result<Self, Failure> {
+        let transaction = begin(&database.redb)?;
         clear(&transaction)?;
-        Ok(Self { transaction, locks: Vec::new(), path })
+        Ok(Self { transaction, locks: Vec::new(), database: database.clone() })
     }
 
     /// Writes the next keys.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// [`StoreError`]. The server ends, because the database refuses all I/O after a failed write.
     pub fn write(&mut self, keys: Vec<Arc<KeyValue>>) -> Result<(), StoreError> {
-        self.insert(keys).map_err(|failure| failure.at(&self.path))
+        self.insert(keys).map_err(|failure| self.database.fatal(failure))
     }
 
     fn insert(&mut self, keys: Vec<Arc<KeyValue>>) -> Result<(), Failure> {

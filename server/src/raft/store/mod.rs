@@ -15,8 +15,13 @@
 //!
 //! Other servers receive a snapshot from a read transaction (`transfer`), while commits continue. `file` adapts the
 //! storage. Without a data directory, the database is in memory.
+//!
+//! The start changes the file only after it has been verified (`check`) and loaded (`deferred`), and shrinks a file that
+//! is mostly free (`compaction`).
 
 mod check;
+mod compaction;
+mod deferred;
 mod file;
 mod keys;
 mod readers;
@@ -47,6 +52,7 @@ use serde::Serialize;
 
 use self::{
     check::Check,
+    deferred::DeferredFile,
     file::StoreFile,
     keys::{KeyTable, clear, read_locks, write_locks},
     readers::{ReaderGuard, Readers},
@@ -136,7 +142,7 @@ macro_rules! from_database {
     };
 }
 
-from_database!(DatabaseError TransactionError TableError StorageError CommitError);
+from_database!(DatabaseError TransactionError TableError StorageError CommitError CompactionError);
 
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
@@ -202,11 +208,21 @@ impl OpenDatabase {
     fn read(&self) -> Result<(ReadTransaction, ReaderGuard), Failure> {
         Ok((self.redb.begin_read()?, self.readers.add()))
     }
+
+    /// Ends the server, unless it is stopping already, and refuses all further changes to the file.
+    fn fatal(&self, failure: Failure) -> StoreError {
+        let error = failure.at(&self.path);
+        if !self.sealed.load(Ordering::Relaxed) {
+            (self.fail)(error.to_string());
+            self.sealed.store(true, Ordering::Relaxed);
+        }
+        error
+    }
 }
 
 impl StateStore {
     /// Opens the store in this directory, or an empty one in memory, and returns it with its content. Calls `fail` with
-    /// the reason if a key cannot be read later.
+    /// the reason if a key cannot be read later, or if the file fails while a snapshot is sent or received.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -229,14 +245,28 @@ impl StateStore {
         fail: Box<dyn Fn(String) + Send + Sync>,
         max_bytes_checked: u64,
     ) -> Result<(Self, Stored), StoreError> {
-        let file = StoreFile::new(segment.clone());
+        let deferred = Arc::new(DeferredFile::new(segment.clone()));
+        let file = StoreFile::new(deferred.clone());
         let (transfers, sealed) = (Transfers::new(file.written()), file.sealed());
         let at_path = |failure: Failure| failure.at(&path);
-        let size = file::discard_unfinished(&*segment).and_then(|()| segment.size());
-        let is_checked = size.map_err(Failure::from).map_err(at_path)? <= max_bytes_checked;
-        let redb = catch_damage(|| open(file, is_checked)).map_err(at_path)?;
+        let size = file::discard_unfinished(&*deferred).and_then(|()| deferred.size());
+        let size = size.map_err(Failure::from).map_err(at_path)?;
+        let is_checked = size <= max_bytes_checked;
+        let mut redb = catch_damage(|| open(file, is_checked)).map_err(at_path)?;
+        let release = || deferred.release().map_err(Failure::from).map_err(at_path);
+        if catch_damage(|| compaction::is_needed(&redb, size)).map_err(at_path)? {
+            if !is_checked {
+                // Only a verified file may be compacted. This one has few pages to verify.
+                drop(redb);
+                return Self::on(segment, path, fail, u64::MAX);
+            }
+            tracing::info!(bytes = size, "compacting the database");
+            release()?;
+            compaction::run(&mut redb).map_err(at_path)?;
+        }
         let database = Arc::new(OpenDatabase { redb, path: path.clone(), fail, sealed, readers: Readers::default() });
         let (stored, keys) = catch_damage(|| load(&database)).map_err(at_path)?;
+        release()?;
         if !is_checked {
             let check = Check::begin(&database, segment).map_err(at_path)?;
             check.spawn().map_err(Failure::from).map_err(at_path)?;
@@ -257,7 +287,7 @@ impl StateStore {
     /// [`StoreError`]. The store must not be used for writing again.
     pub fn commit(&self, new: &Stored) -> Result<(), StoreError> {
         self.with(|database| {
-            let transaction = begin(database)?;
+            let transaction = begin(&database.redb)?;
             // Locked after the transaction has begun, which waits while a snapshot is received.
             let mut stored = lock(&self.stored);
             let (last, committed) = (new.meta.last_log_id, stored.meta.last_log_id);
@@ -278,7 +308,7 @@ impl StateStore {
     /// # Errors
     /// [`StoreError`].
     pub fn receive_keys(&self) -> Result<IncomingKeys, StoreError> {
-        self.with(|database| IncomingKeys::begin(begin(database)?, self.path.clone()))
+        self.with(|database| Ok(IncomingKeys::begin(database).map_err(|failure| database.fatal(failure))))?
     }
 
     /// Writes a received state and returns it. Durable on return.
@@ -347,7 +377,7 @@ impl StateStore {
         self.with(|database| {
             let (transaction, guard) = database.read()?;
             let Some(meta) = read_meta(&transaction)? else { return Ok(None) };
-            let snapshot = StoredSnapshot::new((transaction, guard), &meta, self.path.clone(), &self.transfers)?;
+            let snapshot = StoredSnapshot::new((transaction, guard), &meta, database.clone(), &self.transfers)?;
             Ok(Some(Snapshot { meta, snapshot: SnapshotData::Stored(snapshot) }))
         })
     }
@@ -379,8 +409,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn begin(database: &OpenDatabase) -> Result<WriteTransaction, Failure> {
-    let mut transaction = database.redb.begin_write()?;
+fn begin(database: &Database) -> Result<WriteTransaction, Failure> {
+    let mut transaction = database.begin_write()?;
     // Otherwise the next start would have to read the whole file.
     transaction.set_quick_repair(true);
     Ok(transaction)

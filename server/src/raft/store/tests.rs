@@ -1,11 +1,15 @@
 //! Tests of the store: crashes, damage and full disks.
 
-use std::{fs, io::Read, sync::Arc};
+use std::{
+    fs,
+    io::Read,
+    sync::{Arc, mpsc},
+};
 
 use lictor_base::time::Time;
 use lictor_catalog::{
     command::{Command, KeyCommand, KeyEntry, SessionCommand},
-    model::{Index, Session},
+    model::{Index, KeyValue, Session},
 };
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use uuid::Uuid;
@@ -90,12 +94,16 @@ fn a_damaged_file_is_refused_by_name() {
             Err(error) => {
                 let error = error.to_string();
                 assert!(error.contains("state.redb is damaged (") && error.contains("join again"), "{what}: {error}");
+                assert!(fs::read(&path).unwrap() == content, "{what}: the file was changed");
                 true
             }
         }
     };
     for length in [1, 100, 4096, whole.len() / 2, whole.len() - 1] {
         assert!(check(&whole[..length], format!("{length} bytes")));
+    }
+    for length in [9, 4096] {
+        assert!(check(&[&vec![0; length][..], &whole[length..]].concat(), format!("{length} zeros")));
     }
     let mut random = SmallRng::seed_from_u64(5);
     let mut refused = 0;
@@ -155,31 +163,17 @@ fn a_failed_commit_loses_nothing() {
 }
 
 fn with_keys(stored: &Stored, keys: impl Iterator<Item = u64>) -> Stored {
-    let mut new = stored.clone();
-    for key in keys {
-        let index = Index(new.state.index().0 + 1);
-        let entry = KeyEntry { key: format!("key/{key:08}").into(), value: vec![7; 100].into(), flags: 0 };
-        new.state.apply(index, Time(1000), &Command::Key(KeyCommand::Set(entry)));
-        new.meta.last_log_id.as_mut().unwrap().index = index.0;
-    }
-    new
+    let entry = |key| KeyEntry { key: format!("key/{key:08}").into(), value: vec![7; 100].into(), flags: 0 };
+    with_commands(stored, keys.map(|key| Command::Key(KeyCommand::Set(entry(key)))))
 }
 
 /// A state in which a session holds the key `lock`.
 fn locked(session: Uuid) -> Stored {
-    let mut locked = stored(1);
-    let node = locked.state.nodes().next().unwrap().name.clone();
-    let session = Session { id: session, node, ..Session::default() };
+    let registered = stored(1);
+    let node = registered.state.nodes().next().unwrap().name.clone();
+    let create = SessionCommand::Create(Box::new(Session { id: session, node, ..Session::default() }));
     let entry = KeyEntry { key: "lock".into(), value: "held".into(), flags: 0 };
-    for command in [
-        Command::Session(SessionCommand::Create(Box::new(session.clone()))),
-        Command::Key(KeyCommand::Acquire(entry, session.id)),
-    ] {
-        let index = Index(locked.state.index().0 + 1);
-        assert!(locked.state.apply(index, Time(1000), &command).outcome.is_done());
-        locked.meta.last_log_id.as_mut().unwrap().index = index.0;
-    }
-    locked
+    with_commands(&registered, [Command::Session(create), Command::Key(KeyCommand::Acquire(entry, session))])
 }
 
 #[test]
@@ -241,4 +235,66 @@ fn a_transfer_sends_its_state_while_commits_continue_until_it_costs_too_much() {
     store.transfers.end_after(0);
     let error = slow.read_to_end(&mut Vec::new()).unwrap_err();
     assert!(error.to_string().contains("too slowly"), "{error}");
+}
+
+/// A store that reports its fatal errors to the receiver.
+fn reporting(segment: Arc<dyn Segment>) -> (StateStore, mpsc::Receiver<String>) {
+    let (sender, reasons) = mpsc::channel();
+    let fail = Box::new(move |reason: String| sender.send(reason).unwrap());
+    (StateStore::on(segment, FILE.into(), fail, u64::MAX).unwrap().0, reasons)
+}
+
+#[test]
+fn a_failed_write_of_a_received_snapshot_is_fatal() {
+    let disk = PoweredDisk::new(0);
+    let (store, reasons) = reporting(disk.state_file().unwrap());
+    let mut incoming = store.receive_keys().unwrap();
+    disk.cut_after(0);
+    let row = KeyValue { key: "large".into(), value: vec![7; 4 << 20].into(), ..KeyValue::default() };
+    let error = incoming.write(vec![Arc::new(row)]).unwrap_err();
+    assert_eq!(reasons.try_recv(), Ok(error.to_string()));
+}
+
+#[test]
+fn a_damaged_record_in_a_snapshot_to_send_is_fatal() {
+    let (store, reasons) = reporting(Arc::new(Mutex::new(Vec::<u8>::new())));
+    store.commit(&stored(5)).unwrap();
+    let transaction = begin(&lock(&store.database).clone().unwrap().redb).unwrap();
+    transaction.open_table(definition(Table::Keys)).unwrap().insert(&b"key"[..], &b"no record"[..]).unwrap();
+    transaction.commit().unwrap();
+    let SnapshotData::Stored(snapshot) = store.snapshot().unwrap().unwrap().snapshot else { panic!("not stored") };
+    assert!(snapshot.read().read_to_end(&mut Vec::new()).is_err());
+    assert!(reasons.try_recv().unwrap().contains("state.redb is damaged (record \"key\""));
+}
+
+fn with_commands(stored: &Stored, commands: impl IntoIterator<Item = Command>) -> Stored {
+    let mut new = stored.clone();
+    for command in commands {
+        let index = Index(new.state.index().0 + 1);
+        assert!(new.state.apply(index, Time(1000), &command).outcome.is_done());
+        new.meta.last_log_id.as_mut().unwrap().index = index.0;
+    }
+    new
+}
+
+#[test]
+fn a_start_shrinks_only_a_file_that_is_mostly_free() {
+    let set = |key| KeyCommand::Set(KeyEntry { key, value: vec![7; 500_000].into(), flags: 0 });
+    let full = with_commands(&stored(50), (0..40).map(|key| Command::Key(set(format!("large/{key}").into()))));
+    let emptied = with_commands(&full, [Command::Key(KeyCommand::DeleteTree("large/".into()))]);
+    let emptied = with_keys(&emptied, 0..100);
+    for max_bytes_checked in [0, u64::MAX] {
+        let segment: Arc<dyn Segment> = Arc::new(Mutex::new(Vec::<u8>::new()));
+        on(segment.clone()).unwrap().0.commit(&full).unwrap();
+        let full_bytes = segment.size().unwrap();
+        let (store, _) = on(segment.clone()).unwrap();
+        assert_eq!(segment.size().unwrap(), full_bytes);
+        store.commit(&emptied).unwrap();
+        drop(store);
+        assert!(segment.size().unwrap() >= full_bytes);
+        let fail = Box::new(|reason: String| panic!("{reason}"));
+        assert_same(&StateStore::on(segment.clone(), FILE.into(), fail, max_bytes_checked).unwrap().1, &emptied);
+        assert!(segment.size().unwrap() < full_bytes / 8, "{:?} of {full_bytes}", segment.size());
+        assert_same(&on(segment).unwrap().1, &emptied);
+    }
 }

@@ -2,11 +2,10 @@
 //!
 //! While a transfer may still read an old page, the database cannot reuse its space. Therefore a transfer ends with an
 //! error once [`MAX_PINNED_BYTES`] have been written to the database since its beginning. openraft then sends a newer
-//! snapshot.
+//! snapshot. A record that cannot be read ends the server.
 
 use std::{
     io::{self, Read},
-    path::PathBuf,
     sync::{
         Arc, Mutex, Weak,
         atomic::{AtomicU64, Ordering},
@@ -17,7 +16,7 @@ use lictor_catalog::state::Table;
 use lictor_proto::frames::FrameWriter;
 use redb::{OwnedRange, ReadTransaction, TableError};
 
-use super::{Failure, ReaderGuard, definition, lock, record};
+use super::{Failure, OpenDatabase, ReaderGuard, catch_damage, definition, lock, record};
 use crate::raft::{SnapshotMeta, snapshot};
 
 /// The most bytes written to the database during a transfer.
@@ -105,21 +104,22 @@ impl Source {
 /// A committed state, to be sent to another server.
 pub(in crate::raft) struct StoredSnapshot {
     frames: FrameWriter<Vec<u8>>,
-    path: PathBuf,
     source: Arc<Mutex<Option<Source>>>,
+    /// Declared after the source, which must be dropped first.
+    database: Arc<OpenDatabase>,
 }
 
 impl StoredSnapshot {
     pub(super) fn new(
         (transaction, reader): (ReadTransaction, ReaderGuard),
         meta: &SnapshotMeta,
-        path: PathBuf,
+        database: Arc<OpenDatabase>,
         transfers: &Transfers,
     ) -> io::Result<Self> {
         let source = Source { transaction, _reader: reader, tables: Table::ALL.iter(), rows: None };
         let source = Arc::new(Mutex::new(Some(source)));
         transfers.begin(&source);
-        Ok(Self { frames: snapshot::begin(Vec::new(), meta)?, path, source })
+        Ok(Self { frames: snapshot::begin(Vec::new(), meta)?, source, database })
     }
 
     /// Reads the snapshot from the beginning.
@@ -137,14 +137,14 @@ struct SnapshotReader {
 
 impl SnapshotReader {
     fn fill(&mut self) -> io::Result<()> {
-        let StoredSnapshot { frames, path, source } = &mut self.snapshot;
+        let StoredSnapshot { frames, source, database } = &mut self.snapshot;
         frames.output().clear();
         self.position = 0;
         let mut source = lock(source);
         while !self.ended && frames.output().len() < BUFFER_BYTES {
             let rows = source.as_mut().ok_or_else(|| io::Error::other("the snapshot was sent too slowly"))?;
-            let next = rows.next(|record| frames.push(record)).map_err(|failure| failure.at(path));
-            if !next? {
+            let next = catch_damage(|| rows.next(|record| frames.push(record)));
+            if !next.map_err(|failure| database.fatal(failure))? {
                 frames.finish()?;
                 self.ended = true;
                 source.take();
