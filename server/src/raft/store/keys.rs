@@ -9,13 +9,14 @@
 //! tables did not have it. If that version wrote last, the log entry of `locks` differs from that of the other tables, and
 //! the next start reads all keys.
 
-use std::{fmt, iter, sync::Arc};
+use std::{fmt, iter, ops::Bound, sync::Arc};
 
 use lictor_catalog::{
     model::KeyValue,
-    state::{HeldLock, Record, State, StoredKeys, Table},
+    state::{HeldLock, Record, State, StoredKeys, Table, after_prefix},
 };
 use redb::{AccessGuard, ReadOnlyTable, ReadTransaction, ReadableTable, TableDefinition, WriteTransaction};
+use smol_str::SmolStr;
 use uuid::Uuid;
 
 use super::{Failure, OpenDatabase, RAFT, ReaderGuard, StoreError, begin, catch_damage, definition, encoded, record};
@@ -44,6 +45,22 @@ impl KeyTable {
         let (transaction, reader) = database.read()?;
         Ok(Self { rows: transaction.open_table(definition(Table::Keys))?, _reader: reader, database: database.clone() })
     }
+
+    /// Converts the keys from this one on, each with its stored record.
+    fn scan<T: 'static>(
+        &self,
+        key: &str,
+        convert: fn(&[u8], &[u8]) -> Result<T, Failure>,
+    ) -> Box<dyn Iterator<Item = T> + Send> {
+        let mut rows = self.database.expect(|| Ok(self.rows.range_owned(key.as_bytes()..)?));
+        let database = self.database.clone();
+        Box::new(iter::from_fn(move || {
+            database.expect(|| {
+                let Some((key, row)) = rows.next().transpose()? else { return Ok(None) };
+                convert(key.value(), row.value()).map(Some)
+            })
+        }))
+    }
 }
 
 impl OpenDatabase {
@@ -62,14 +79,14 @@ impl StoredKeys for KeyTable {
     }
 
     fn from(&self, key: &str) -> Box<dyn Iterator<Item = Arc<KeyValue>> + Send> {
-        let mut rows = self.database.expect(|| Ok(self.rows.range_owned(key.as_bytes()..)?));
-        let database = self.database.clone();
-        Box::new(iter::from_fn(move || {
-            database.expect(|| {
-                let Some((key, row)) = rows.next().transpose()? else { return Ok(None) };
-                decode(key.value(), row.value()).map(Some)
-            })
-        }))
+        self.scan(key, decode)
+    }
+
+    fn names_from(&self, key: &str) -> Box<dyn Iterator<Item = SmolStr> + Send> {
+        self.scan(key, |key, _| match std::str::from_utf8(key) {
+            Ok(name) => Ok(SmolStr::new(name)),
+            Err(_) => Err(Failure::Damaged(format!("the key {:?} is not UTF-8", String::from_utf8_lossy(key)))),
+        })
     }
 }
 
@@ -78,6 +95,18 @@ fn decode(key: &[u8], stored: &[u8]) -> Result<Arc<KeyValue>, Failure> {
         Record::Key(row) => Ok(row),
         _ => Err(Failure::Damaged(format!("{:?} is not a key", String::from_utf8_lossy(key)))),
     }
+}
+
+/// Removes the rows of the trees that a state has deleted as a whole.
+pub(super) fn remove_trees(transaction: &WriteTransaction, state: &State) -> Result<(), Failure> {
+    // This also creates the table, which a state needs even if it is empty.
+    let mut rows = transaction.open_table(definition(Table::Keys))?;
+    for prefix in state.deleted_trees() {
+        let end = after_prefix(prefix);
+        let end = end.as_ref().map_or(Bound::Unbounded, |end| Bound::Excluded(end.as_bytes()));
+        rows.retain_in((Bound::Included(prefix.as_bytes()), end), |_, _| false)?;
+    }
+    Ok(())
 }
 
 /// Writes the locks that differ between two states.

@@ -54,7 +54,7 @@ use self::{
     check::Check,
     deferred::DeferredFile,
     file::StoreFile,
-    keys::{KeyTable, clear, read_locks, write_locks},
+    keys::{KeyTable, clear, read_locks, remove_trees, write_locks},
     readers::{ReaderGuard, Readers},
     transfer::Transfers,
 };
@@ -430,8 +430,7 @@ fn catch_damage<T>(read: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failu
 
 /// Writes what differs between the `old` state, which the tables contain, and the new one.
 fn write(transaction: &WriteTransaction, new: &Stored, old: &State) -> Result<(), Failure> {
-    // A state needs the table of keys, even if it is empty.
-    transaction.open_table(definition(Table::Keys))?;
+    remove_trees(transaction, &new.state)?;
     let mut edits = new.state.edits(old).peekable();
     while let Some(table) = edits.peek().map(|edit| edit.table) {
         let mut rows = transaction.open_table(definition(table))?;

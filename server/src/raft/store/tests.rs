@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, mpsc},
 };
 
-use lictor_base::time::Time;
+use lictor_base::{cluster::ClusterId, time::Time};
 use lictor_catalog::{
     command::{Command, KeyCommand, KeyEntry, SessionCommand},
     model::{Index, KeyValue, Session},
@@ -297,4 +297,26 @@ fn a_start_shrinks_only_a_file_that_is_mostly_free() {
         assert!(segment.size().unwrap() < full_bytes / 8, "{:?} of {full_bytes}", segment.size());
         assert_same(&on(segment).unwrap().1, &emptied);
     }
+}
+
+#[test]
+fn a_commit_removes_a_deleted_tree_and_keeps_later_keys() {
+    let segment: Arc<dyn Segment> = Arc::new(Mutex::new(Vec::<u8>::new()));
+    let (store, _) = on(segment.clone()).unwrap();
+    let identify = Command::Identify(ClusterId(Uuid::from_u128(1)));
+    let mut before = with_keys(&with_commands(&stored(1), [identify]), 900..2002);
+    store.commit(&before).unwrap();
+    assert!(store.store_keys(&mut before.state));
+    let delete = |prefix: &str| Command::Key(KeyCommand::DeleteTree(prefix.into()));
+    let mut after = with_keys(&with_commands(&before, [delete("key/00001"), delete("key/000009")]), 1500..1501);
+    let names = |state: &State| state.keys_below("").map(|row| row.key.clone()).collect::<Vec<_>>();
+    let expected = ["key/00001500", "key/00002000", "key/00002001"];
+    assert_eq!(names(&after.state), expected);
+    assert_eq!(after.state.deleted_trees().count(), 2);
+    store.commit(&after).unwrap();
+    assert!(store.store_keys(&mut after.state));
+    assert_eq!(names(&after.state), expected);
+    assert_eq!((after.state.deleted_trees().count(), names(&before.state).len()), (0, 1102));
+    drop(store);
+    assert_same(&on(segment).unwrap().1, &after);
 }

@@ -4,17 +4,17 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
-use lictor_base::time::Time;
+use lictor_base::{cluster::ClusterId, time::Time};
 use proptest::prelude::*;
 use smol_str::SmolStr;
 
-use super::{stored::tests::Database, *};
+use super::{keys::MAX_DELETED_ONE_BY_ONE, stored::tests::Database, *};
 use crate::{
     command::{
         CatalogName, CatalogRow, Command, Deregistration, KeyCommand, KeyEntry, Operation, OperationResult, Outcome,
         Refusal, Registration, SessionCommand,
     },
-    model::{Behavior, SERF_HEALTH, Session},
+    model::{Behavior, KeyValue, SERF_HEALTH, Session},
 };
 
 fn entry(key: &str, value: &str) -> KeyEntry {
@@ -27,6 +27,19 @@ fn set(key: &str, value: &str) -> Command {
 
 fn acquire(key: &str, session: Uuid) -> Command {
     Command::Key(KeyCommand::Acquire(entry(key, "held"), session))
+}
+
+fn identify() -> Command {
+    Command::Identify(ClusterId(id(1)))
+}
+
+/// The keys of a tree that is large enough to be deleted as a whole.
+fn large_tree(prefix: &str) -> impl Iterator<Item = String> {
+    (0..=MAX_DELETED_ONE_BY_ONE).map(move |number| format!("{prefix}{number}"))
+}
+
+fn fill(prefix: &str) -> Vec<Operation> {
+    large_tree(prefix).map(|key| Operation::Key(KeyCommand::Set(entry(&key, "many")))).collect()
 }
 
 fn id(number: u128) -> Uuid {
@@ -119,6 +132,23 @@ fn a_deletion_is_a_change_and_its_index_outlives_it() {
     assert_eq!(log.state.keys.gone().count(), 0, "forgotten after a while");
     assert_eq!((log.index_of("a/x"), log.index_of("a/y"), log.index_below("a/")), (15, 16, 16));
     assert_eq!((log.index_of("never"), log.index_below("never")), (15, 15));
+}
+
+#[test]
+fn a_large_tree_leaves_no_tombstones_once_all_servers_can_delete_it_as_a_whole() {
+    for (is_identified, tombstones) in [(false, MAX_DELETED_ONE_BY_ONE + 1), (true, 0)] {
+        let mut log = Log::new();
+        if is_identified {
+            log.apply(&identify());
+        }
+        log.apply(&set("b", "1"));
+        let written = log.index;
+        log.apply(&Command::Transaction(fill("a/")));
+        let applied = log.apply(&Command::Key(KeyCommand::DeleteTree("a/".into())));
+        assert_eq!((log.state.keys.gone().count(), applied.touched.len()), (tombstones, tombstones.max(1)));
+        assert_eq!([log.index_of("a/1"), log.index_below("a/1"), log.index_below("a")], [log.index; 3]);
+        assert_eq!((log.state.keys_below("").count(), log.index_of("b")), (1, written));
+    }
 }
 
 #[test]
@@ -284,6 +314,9 @@ enum Step {
     Cas(String, u8, bool),
     Delete(String),
     DeleteTree(String),
+    Fill(String),
+    /// Fills a tree, deletes it and writes its first key again, in one transaction.
+    Replace(String),
     Acquire(String, u128),
     Release(String, u128),
     Create(u128, u64, bool),
@@ -311,6 +344,17 @@ impl Model {
             Step::DeleteTree(prefix) => {
                 self.keys.retain(|key, _| !key.starts_with(prefix.as_str()));
                 (Command::Key(KeyCommand::DeleteTree(prefix.as_str().into())), true)
+            }
+            Step::Fill(prefix) => {
+                let is_done = large_tree(prefix).all(|key| self.put(&key, "many".into(), None, index));
+                (Command::Transaction(fill(prefix)), is_done)
+            }
+            Step::Replace(prefix) => {
+                self.keys.retain(|key, _| !key.starts_with(prefix.as_str()));
+                let key = format!("{prefix}0");
+                let rest = [KeyCommand::DeleteTree(prefix.as_str().into()), KeyCommand::Set(entry(&key, "new"))];
+                let operations = fill(prefix).into_iter().chain(rest.map(Operation::Key)).collect();
+                (Command::Transaction(operations), self.put(&key, "new".into(), None, index))
             }
             Step::Acquire(key, by) => {
                 let holder = self.keys.get(key).and_then(|row| row.1);
@@ -377,7 +421,8 @@ fn any_step() -> impl Strategy<Value = Step> {
         (key(), 0..3_u8).prop_map(|(key, value)| Step::Set(key, value)),
         (key(), 0..3_u8, any::<bool>()).prop_map(|(key, value, right)| Step::Cas(key, value, right)),
         key().prop_map(Step::Delete),
-        key().prop_map(Step::DeleteTree),
+        prop_oneof![4 => key(), 1 => Just(String::new())].prop_map(Step::DeleteTree),
+        prop_oneof![3 => key().prop_map(Step::Fill), 1 => key().prop_map(Step::Replace)],
         (key(), by.clone()).prop_map(|(key, by)| Step::Acquire(key, by)),
         (key(), by.clone()).prop_map(|(key, by)| Step::Acquire(key, by)),
         (key(), by.clone()).prop_map(|(key, by)| Step::Release(key, by)),
@@ -394,14 +439,36 @@ fn loaded(state: &State) -> State {
     loader.finish(state.index())
 }
 
+/// The keys of a topic, and its index.
+fn observe(state: &State, topic: &Topic) -> (Vec<Arc<KeyValue>>, Index) {
+    let rows = match topic {
+        Topic::Key(key) => state.key(key).into_iter().collect(),
+        Topic::Prefix(prefix) => state.keys_below(prefix).collect(),
+        other => panic!("{other:?} has no keys"),
+    };
+    (rows, state.index_of(topic))
+}
+
+fn woken(topics: &[Topic], touched: &ChangedTopics) -> ChangedTopics {
+    let (waiting, mut woken) = (topics.iter().map(|topic| (topic.clone(), ())).collect(), ChangedTopics::new());
+    for topic in touched {
+        for_each_woken(&waiting, topic, |topic, ()| _ = woken.insert(topic.clone()));
+    }
+    woken
+}
+
 proptest! {
     /// The registry behaves like the model. Replaying the log, or loading a snapshot taken in the middle, gives the
     /// same state. Indexes never decrease, and grow with every change.
     #[test]
-    fn random_steps_do_what_the_model_does(steps in prop::collection::vec(any_step(), 1..80), cut in 0..80_usize) {
+    fn random_steps_do_what_the_model_does(steps in prop::collection::vec(any_step(), 1..80), cut in 0..80_usize, is_identified in prop::bool::weighted(0.8)) {
         let (mut log, mut model, mut database) = (Log::new(), Model::default(), Database::default());
         let mut restored = None;
-        let prefixes = ["", "a", "a/", "é", "x"];
+        if is_identified {
+            log.apply(&identify());
+        }
+        let texts = ["", "a", "a/", "a/b", "a/b1", "a0", "é", "x"].map(SmolStr::new);
+        let topics = [texts.clone().map(Topic::Key), texts.map(Topic::Prefix)].concat();
         for (number, step) in steps.iter().enumerate() {
             if number == cut.min(steps.len() - 1) {
                 restored = Some(Log { state: loaded(&log.state), ..log });
@@ -413,7 +480,7 @@ proptest! {
             if matches!(step, Step::Create(..)) {
                 log.apply(&health(Status::Passing));
             }
-            let before: Vec<_> = prefixes.iter().map(|prefix| log.index_below(prefix)).collect();
+            let before: Vec<_> = topics.iter().map(|topic| observe(&log.state, topic)).collect();
             let (command, done) = model.step(step, log.index + 1, log.now.0 + 1000);
             let applied = log.apply(&command);
             prop_assert_eq!(applied.outcome.is_done(), done, "{:?}", step);
@@ -422,10 +489,16 @@ proptest! {
                 .map(|(key, row)| (key.clone(), Bytes::from(row.0.clone()), row.1.map(Uuid::from_u128))).collect();
             prop_assert_eq!(rows, wanted, "{:?}", step);
             prop_assert!(log.state.sessions().map(|session| session.id.as_u128()).eq(model.sessions.keys().copied()));
-            for (prefix, before) in prefixes.iter().zip(before) {
-                let touches = applied.touched.iter().any(|topic| matches!(topic, Topic::Key(key) if key.starts_with(prefix)));
-                let index = log.index_below(prefix);
-                prop_assert!(if touches { index == log.index } else { index >= before }, "{:?} {}", step, prefix);
+            let held = model.keys.iter().filter_map(|(key, row)| Some((id(row.1?), SmolStr::new(key))));
+            prop_assert_eq!(&log.state.keys.held, &held.collect::<imbl::OrdSet<HeldLock>>(), "{:?}", step);
+            let woken = woken(&topics, &applied.touched);
+            for (topic, before) in topics.iter().zip(before) {
+                let (rows, index) = observe(&log.state, topic);
+                let is_noticed = index == Index(log.index) && woken.contains(topic);
+                prop_assert!(if rows == before.0 { index >= before.1 } else { is_noticed }, "{:?} {:?}", step, topic);
+                if let Topic::Key(key) = topic {
+                    prop_assert_eq!(!rows.is_empty(), model.keys.contains_key(key.as_str()), "{:?} {}", step, key);
+                }
             }
             // The model needs the indexes for its conditions. Copy them where the same value was written again.
             for row in log.state.keys_below("") {
@@ -448,8 +521,27 @@ proptest! {
                 }
                 restored.apply(&command);
                 prop_assert!(restored.state.records().eq(log.state.records()), "{:?}", step);
+                prop_assert_eq!(&restored.state.keys.held, &log.state.keys.held, "{:?}", step);
+                let same = |topic| observe(&restored.state, topic) == observe(&log.state, topic);
+                prop_assert!(topics.iter().all(same), "{:?}", step);
             }
         }
+    }
+
+    /// A deleted tree wakes exactly the readers whose keys it may contain, each once.
+    #[test]
+    fn deleted_tree_wakes_its_readers(texts in prop::collection::btree_set("[aé/]{0,4}", 0..12), tree in "[aé/]{0,3}") {
+        let topics = texts.iter().flat_map(|text| [Topic::Key(text.into()), Topic::Prefix(text.into())]);
+        let waiting: BTreeMap<Topic, ()> = topics.chain([Topic::Nodes, Topic::Sessions]).map(|topic| (topic, ())).collect();
+        let mut woken = Vec::new();
+        for_each_woken(&waiting, &Topic::Prefix(SmolStr::new(&tree)), |topic, ()| woken.push(topic.clone()));
+        woken.sort();
+        let expected = waiting.into_keys().filter(|topic| match topic {
+            Topic::Key(key) => key.starts_with(&tree),
+            Topic::Prefix(prefix) => prefix.starts_with(&tree) || tree.starts_with(prefix.as_str()),
+            _ => false,
+        });
+        prop_assert_eq!(woken, expected.collect::<Vec<_>>());
     }
 
     /// A change of a key wakes exactly the readers of the key and of its prefixes, each once.

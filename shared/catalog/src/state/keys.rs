@@ -5,6 +5,9 @@
 //! So no separate command is needed, and all servers remove the same ones. Every missing key has at least the index of
 //! the latest expired deletion, so an index does not decrease when a deletion expires.
 //!
+//! **A large tree** is deleted as a whole, and its deletion expires at once: nothing is remembered for each key. Its rows
+//! leave the database with the next commit (`key_rows`).
+//!
 //! **Lock delays** (a lock lost with its session cannot be acquired for a while) expire by the same timestamps.
 //!
 //! Keys are never part of a [`super::Change`]: sidecars do not hold them, and servers apply the commands.
@@ -29,6 +32,8 @@ const GONE_FOR: Duration = Duration::from_secs(15 * 60);
 const MAX_REMEMBERED: usize = 1 << 18;
 /// Limit on the expired entries that one command removes, to bound its duration.
 const FORGOTTEN_AT_ONCE: usize = 256;
+/// A tree with more keys is deleted as a whole. All servers must use the same number.
+pub(super) const MAX_DELETED_ONE_BY_ONE: usize = 64;
 
 /// A key that a session has locked.
 pub type HeldLock = (Uuid, SmolStr);
@@ -137,6 +142,12 @@ impl State {
         self.keys.rows.changed_bytes
     }
 
+    /// The prefixes of the trees that were deleted as a whole since the last [`State::store_keys`]. A database must remove
+    /// their rows before it writes the [`State::edits`].
+    pub fn deleted_trees(&self) -> impl Iterator<Item = &SmolStr> {
+        self.keys.rows.deleted_trees.keys()
+    }
+
     /// Adds the locks that sessions hold to a state that was loaded without its keys.
     pub fn load_locks(&mut self, locks: impl IntoIterator<Item = HeldLock>) {
         self.keys.held = locks.into_iter().collect();
@@ -178,10 +189,7 @@ impl State {
                 }
                 self.delete_key(key, changes);
             }
-            KeyCommand::DeleteTree(prefix) => {
-                let keys: Vec<_> = self.keys_below(prefix).map(|row| row.key.clone()).collect();
-                keys.iter().for_each(|key| self.delete_key(key, changes));
-            }
+            KeyCommand::DeleteTree(prefix) => self.delete_tree(prefix, changes),
         }
         Ok(true)
     }
@@ -241,6 +249,22 @@ impl State {
         self.keys.put_gone(key.clone(), self.index, after(changes.time, GONE_FOR));
         self.keys.index = self.index;
         changes.touched.insert(Topic::Key(key.clone()));
+    }
+
+    fn delete_tree(&mut self, prefix: &SmolStr, changes: &mut Changes) {
+        // A cluster without an ID may have servers of an earlier version, which remember each deleted key.
+        let limit = if self.history.cluster.is_some() { MAX_DELETED_ONE_BY_ONE } else { usize::MAX };
+        let keys: Vec<SmolStr> = self.keys.rows.scan(prefix, prefix).take(limit.saturating_add(1)).collect();
+        if keys.len() <= limit {
+            return keys.iter().for_each(|key| self.delete_key(key, changes));
+        }
+        self.keys.rows.remove_tree(prefix, self.index);
+        let locks = self.keys.held.iter().filter(|(_, key)| key.starts_with(prefix.as_str()));
+        for lock in locks.cloned().collect::<Vec<_>>() {
+            self.keys.held.remove(&lock);
+        }
+        (self.keys.index, self.keys.forgotten) = (self.index, self.index);
+        changes.touched.insert(Topic::Prefix(prefix.clone()));
     }
 
     /// Releases or deletes the keys that an ended session has locked.

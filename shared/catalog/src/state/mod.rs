@@ -73,7 +73,7 @@ pub use self::{
     access::AccessRow,
     apply::Applied,
     difference::Difference,
-    key_rows::StoredKeys,
+    key_rows::{StoredKeys, after_prefix},
     keys::HeldLock,
     parts::{CommonPart, NodePart, Part, ServicePart},
     protection::Protection,

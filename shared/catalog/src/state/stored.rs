@@ -128,7 +128,7 @@ pub struct Edit {
 
 impl State {
     /// The edits that turn the stored records of `old` into those of this state, in the order of tables and keys. No
-    /// records are stored for `State::default()`.
+    /// records are stored for `State::default()`. The removal of [`State::deleted_trees`] comes first and is not included.
     pub fn edits<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = Edit> + 'a {
         self.catalog_edits(old)
             .chain(self.access_edits(old))
@@ -248,15 +248,17 @@ where
     })
 }
 
-/// The edits of the keys. Both states must refer to the same stored rows.
+/// The edits of the keys, except for deleted trees. Both states must refer to the same stored rows.
 fn key_edits<'a>(old: &'a KeyRows, new: &'a KeyRows) -> impl Iterator<Item = Edit> + 'a {
     let changed = old.changed.diff(&new.changed);
-    changed.map(|item| {
+    changed.filter_map(move |item| {
         let (key, row) = match item {
-            DiffItem::Add(key, changed) | DiffItem::Update { new: (key, changed), .. } => (key, changed.row.as_ref()),
+            DiffItem::Add(key, changed) | DiffItem::Update { new: (key, changed), .. } => {
+                (!new.is_hidden(key, changed)).then_some((key, changed.row.as_ref()))?
+            }
             DiffItem::Remove(key, _) => (key, None),
         };
-        Edit { table: Table::Keys, key: key.stored(), record: row.map(|row| Record::Key(row.clone())) }
+        Some(Edit { table: Table::Keys, key: key.stored(), record: row.map(|row| Record::Key(row.clone())) })
     })
 }
 
@@ -339,6 +341,10 @@ pub(super) mod tests {
             let rows: Vec<_> = self.0.range(key.to_owned()..).map(|(_, row)| row.clone()).collect();
             Box::new(rows.into_iter())
         }
+
+        fn names_from(&self, key: &str) -> Box<dyn Iterator<Item = SmolStr> + Send> {
+            Box::new(self.from(key).map(|row| row.key.clone()))
+        }
     }
 
     /// A database in memory that follows a state.
@@ -361,6 +367,9 @@ pub(super) mod tests {
             }
             for (lock, is_held) in state.lock_edits(&self.followed) {
                 assert!(if is_held { self.locks.insert(lock.clone()) } else { self.locks.remove(lock) });
+            }
+            for prefix in state.deleted_trees() {
+                self.records.retain(|(table, key), _| *table != Table::Keys || !key.starts_with(prefix.as_bytes()));
             }
             let edits: Vec<Edit> = state.edits(&self.followed).collect();
             let count = edits.len();

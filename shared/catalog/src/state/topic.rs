@@ -32,7 +32,7 @@ pub enum Topic {
     Coordinates,
     /// One key.
     Key(SmolStr),
-    /// All keys with this prefix. This topic is never touched itself, only the topics of its keys.
+    /// All keys with this prefix. A change touches the topics of its keys, or this one if it deletes all of them at once.
     Prefix(SmolStr),
     /// All sessions.
     Sessions,
@@ -93,16 +93,30 @@ pub struct CoordinationIndexes {
     pub ahead: u64,
 }
 
-/// Calls `wake` for all subscribers of a touched topic and, for a key, of its prefixes. The cost depends mainly on the
-/// number of matching prefixes, not on that of all subscriptions.
+/// Calls `wake` for all subscribers of a touched topic and, for a key, of its prefixes. A touched prefix stands for all
+/// keys that begin with it. The cost depends mainly on the number of matching topics, not on that of all subscriptions.
 pub fn for_each_woken<W>(waiting: &BTreeMap<Topic, W>, touched: &Topic, mut wake: impl FnMut(&Topic, &W)) {
     if let Some(waiting) = waiting.get(touched) {
         wake(touched, waiting);
     }
-    let Topic::Key(key) = touched else { return };
+    let (key, mut upper) = match touched {
+        Topic::Key(key) => (key, Bound::Included(Topic::Prefix(key.clone()))),
+        Topic::Prefix(prefix) => {
+            let is_inside = |topic: &Topic| match topic {
+                Topic::Key(text) | Topic::Prefix(text) => text.starts_with(prefix.as_str()),
+                _ => false,
+            };
+            let keys = waiting.range(Topic::Key(prefix.clone())..Topic::Prefix(SmolStr::default()));
+            let prefixes = waiting.range((Bound::Excluded(touched.clone()), Bound::Unbounded));
+            for inside in [keys, prefixes] {
+                inside.take_while(|(topic, _)| is_inside(topic)).for_each(|(topic, waiting)| wake(topic, waiting));
+            }
+            (prefix, Bound::Excluded(touched.clone()))
+        }
+        _ => return,
+    };
     // Search from the key itself downwards. In sorted order, all prefixes of a text come before it, the longer ones
     // later. An entry in between that is not a prefix limits the length of the next candidate.
-    let mut upper = Bound::Included(Topic::Prefix(key.clone()));
     let lower = Topic::Prefix(SmolStr::default());
     while let Some((topic @ Topic::Prefix(text), waiting)) = next_below(waiting, &lower, upper) {
         if key.starts_with(text.as_str()) {
