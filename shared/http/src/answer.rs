@@ -14,7 +14,7 @@ use futures_util::{
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::{BodyExt, Either, Full, Limited, StreamBody};
 use hyper::body::Frame;
-use lictor_backend::ByteStream;
+use lictor_backend::{BackendError, ByteStream, Fetched};
 use serde::{Serialize, Serializer};
 
 use super::{Failure, response_cache::CacheRef, shared_body::SharedBody};
@@ -77,6 +77,11 @@ impl Answer {
         Self::with_body(Content::Stream(pieces.boxed()), kind)
     }
 
+    /// 200 with streamed JSON of exactly this length in bytes.
+    pub(super) fn json_stream(pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'static, length: u64) -> Self {
+        Self::file(pieces, JSON).with_header(header::CONTENT_LENGTH, length)
+    }
+
     /// 200 with encoded JSON.
     #[must_use]
     pub fn json(encoded: Bytes) -> Self {
@@ -133,12 +138,18 @@ impl Answer {
         Some(WeakAnswer { status: self.status, headers: self.headers.clone(), body })
     }
 
-    /// The parts of the response, for sending it to another node; `None` if the body is streamed.
-    pub(super) fn into_parts(self) -> Option<(StatusCode, HeaderMap, Bytes)> {
-        match self.body {
-            Content::Whole(body) => Some((self.status, self.headers, body.into_plain())),
-            Content::Stream(_) => None,
-        }
+    /// The response for another node; `None` if the body is a stream of unknown length.
+    pub(super) fn into_fetched(self) -> Option<Fetched> {
+        let Self { status, mut headers, body, .. } = self;
+        let status = status.as_u16();
+        Some(match body {
+            Content::Whole(body) => Fetched { status, headers, body: body.into_plain(), ..Fetched::default() },
+            Content::Stream(pieces) => {
+                let rest_bytes = headers.remove(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()?;
+                let rest = pieces.map(|piece| piece.map_err(|error| BackendError::Failed(error.to_string())));
+                Fetched { status, headers, body: Bytes::new(), rest: Some(ByteStream::new(rest)), rest_bytes }
+            }
+        })
     }
 
     fn with_body(body: Content, kind: HeaderValue) -> Self {

@@ -12,7 +12,7 @@ use lictor_acl::{Level, Resource, Rights};
 use lictor_catalog::{
     command::{Command, KeyCommand, KeyEntry, Outcome, Refusal},
     model::{Index, KeyValue},
-    state::{State, Topic},
+    state::Topic,
 };
 use smol_str::SmolStr;
 use uuid::Uuid;
@@ -23,7 +23,8 @@ use super::{
     context::datacenter_asked,
     json::kv::KeyRow,
     key_copies::KeyCopies,
-    read::{Question, Rows, read},
+    key_listing::{self, Form},
+    read::{Question, read},
     route::Request,
 };
 
@@ -50,19 +51,18 @@ pub(super) async fn get(context: &Context, request: &Request) -> Result<Answer, 
         if let Err(denied) = require(context, request, below, rows.rights()) {
             return denied.into();
         }
-        if lists_keys {
-            key_list(state, rows, key, separator)
-        } else if recurses {
-            let below = state.keys_below(key).filter(|row| sees(rows, &row.key));
-            let below: Vec<_> = below.collect();
-            let below: Vec<_> = below.iter().map(|row| KeyRow::new(row)).collect();
-            if below.is_empty() { not_found() } else { rows.value(&below).into() }
-        } else {
-            match state.key(key) {
+        if below {
+            let form = if lists_keys { Form::Names { separator: separator.into() } } else { Form::Rows };
+            return match key_listing::answer(state, rows, key, form) {
+                Some(answer) => answer,
+                None if lists_keys && key.is_empty() => rows.value(&[(); 0]).into(),
                 None => not_found(),
-                Some(row) if raw => as_it_is(&row),
-                Some(row) => rows.value(&[KeyRow::new(&row)]).into(),
-            }
+            };
+        }
+        match state.key(key) {
+            None => not_found(),
+            Some(row) if raw => as_it_is(&row),
+            Some(row) => rows.value(&[KeyRow::new(&row)]).into(),
         }
     })
     .await
@@ -79,10 +79,6 @@ fn require(context: &Context, request: &Request, below: bool, rights: &Rights) -
     Ok(rights.require(Resource::Key, level, &request.parameter)?)
 }
 
-fn sees(rows: &Rows, key: &str) -> bool {
-    rows.sees(rows.rights().allow(Resource::Key, Level::Read, key))
-}
-
 fn not_found() -> Answer {
     Answer::empty().with_status(StatusCode::NOT_FOUND)
 }
@@ -92,20 +88,6 @@ fn as_it_is(row: &KeyValue) -> Answer {
     Answer::plain(row.value.clone())
         .with_header(CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"))
         .with_header(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"))
-}
-
-/// The keys with a prefix. With a separator, each key is cut after the first separator that follows the prefix.
-fn key_list(state: &State, rows: &Rows, prefix: &str, separator: &str) -> Answer {
-    let mut keys: Vec<SmolStr> = Vec::new();
-    for row in state.keys_below(prefix).filter(|row| sees(rows, &row.key)) {
-        let rest = &row.key[prefix.len()..];
-        let found = if separator.is_empty() { None } else { rest.find(separator) };
-        let length = found.map_or(row.key.len(), |at| prefix.len() + at + separator.len());
-        if keys.last().is_none_or(|last| *last != row.key[..length]) {
-            keys.push(SmolStr::new(&row.key[..length]));
-        }
-    }
-    if keys.is_empty() && !prefix.is_empty() { not_found() } else { rows.value(&keys).into() }
 }
 
 pub(super) async fn put(context: &Context, request: &Request) -> Result<Answer, Failure> {

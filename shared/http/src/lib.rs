@@ -48,6 +48,7 @@ mod instance_filter;
 mod internal;
 pub mod json;
 mod key_copies;
+mod key_listing;
 mod keyring;
 mod kv;
 mod large_responses;

@@ -114,6 +114,11 @@ impl Question {
         self.topics.iter().any(|topic| scans::is_large(state, topic)) && !(self.uses_index)(rows)
     }
 
+    /// Whether finding the index may read many keys. The indexes of all other topics are at hand.
+    fn is_index_a_scan(&self, state: &State) -> bool {
+        self.topics.iter().any(|topic| matches!(topic, Topic::Prefix(_)) && scans::is_large(state, topic))
+    }
+
     fn index(&self, state: &State) -> Index {
         self.topics.iter().map(|topic| state.index_of(topic)).max().unwrap_or(Index(1))
     }
@@ -128,7 +133,7 @@ pub(super) trait AccessControlled {
 /// Encodes rows in the requested format, restricted to those that the caller may see and that match its filter.
 pub(super) struct Rows {
     filter: Option<Filter>,
-    pretty: bool,
+    pub(super) pretty: bool,
     pub(super) caller: Arc<AuthenticatedCaller>,
     /// Whether a row was omitted because the caller may not see it.
     has_hidden: AtomicBool,
@@ -282,10 +287,10 @@ async fn answer_from_view(
         let answer = question.is_covered(state).then(|| rows.mark_filtered(encode(state, rows)))?;
         Some(answer.with_header(INDEX, question.index(state).0.max(1)))
     };
-    let (reader, is_large_scan) = (&context.reader, question.is_large_scan(&context.reader.load(), rows));
+    let (reader, is_large_scan) =
+        (&context.reader, context.reader.read_keys(|state| question.is_large_scan(state, rows)));
     let Some(besides) = &question.besides else {
-        let encode = || reader.read_keys(encode);
-        return if is_large_scan { scans::run(encode).await } else { encode() };
+        return scans::run_if(is_large_scan, || reader.read_keys(encode)).await;
     };
     let made_of = question.topics.iter().chain(besides).cloned();
     let key = question_key(request, &rows.caller);
@@ -412,7 +417,8 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Questi
         if access.is_some() && (context.reader.is_withheld() || reauthorize(context, request).await.is_err()) {
             return true;
         }
-        let has_changed = context.reader.read_keys(seen);
+        let is_scan = context.reader.read_keys(|state| question.is_index_a_scan(state));
+        let has_changed = scans::run_if(is_scan, || context.reader.read_keys(seen)).await;
         if has_waited {
             WAKE_UPS.count(usize::from(!has_changed));
         }

@@ -245,20 +245,22 @@ impl Interface {
         let is_ours = fetch.datacenter.is_empty() || context.is_own_datacenter(&fetch.datacenter);
         if context.holds_keys() && !is_ours && may_cross_datacenters(&fetch.path_and_query) {
             if fetch.crossed {
-                return fetched(Failure::OtherDatacenter(fetch.datacenter).into());
+                return Answer::from(Failure::OtherDatacenter(fetch.datacenter)).into_fetched();
             }
             return match context.backend.fetch(fetch).await {
                 Ok(fetched) => Some(fetched),
-                Err(error) => fetched(Failure::from(error).into()),
+                Err(error) => Answer::from(Failure::from(error)).into_fetched(),
             };
         }
         if is_ours && !fetch.datacenter.is_empty() && fetch.path_and_query == failover::PATH {
-            return fetched(failover::answer(context, &fetch.body, &fetch.token).await.unwrap_or_else(Answer::from));
+            return failover::answer(context, &fetch.body, &fetch.token)
+                .await
+                .unwrap_or_else(Answer::from)
+                .into_fetched();
         }
         if is_ours && context.holds_keys() && fetch.path_and_query == tokens::PATH {
-            return fetched(
-                foreign_tokens::answer(context, &fetch.body, fetch.crossed).await.unwrap_or_else(Answer::from),
-            );
+            let answer = foreign_tokens::answer(context, &fetch.body, fetch.crossed).await;
+            return answer.unwrap_or_else(Answer::from).into_fetched();
         }
         let is_allowed = |method: &Method| match fetch.datacenter.is_empty() {
             true => is_answered(method, &fetch.path_and_query),
@@ -271,19 +273,14 @@ impl Interface {
             None => Failure::NoEndpoint.into(),
         };
         if !fetch.path_and_query.starts_with(SNAPSHOT) {
-            return fetched(answer);
+            return answer.into_fetched();
         }
         let too_long = |_| {
             let problem = "The snapshot is incomplete, or too large to be saved from another datacenter";
             Answer::from(Failure::Rejected(format!("{problem} ({WHOLE_BYTES} bytes): use an agent in that datacenter")))
         };
-        fetched(answer.map_body(|whole| whole).await.unwrap_or_else(too_long))
+        answer.map_body(|whole| whole).await.unwrap_or_else(too_long).into_fetched()
     }
-}
-
-fn fetched(answer: Answer) -> Option<Fetched> {
-    let (status, headers, body) = answer.into_parts()?;
-    Some(Fetched { status: status.as_u16(), headers, body, ..Fetched::default() })
 }
 
 fn is_answered(method: &Method, path: &str) -> bool {

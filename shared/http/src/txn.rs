@@ -9,7 +9,10 @@ use bytes::Bytes;
 use http::StatusCode;
 use lictor_acl::{Level, Resource, authorize_operation};
 use lictor_backend::BackendError;
-use lictor_catalog::command::{Command, Operation, OperationError, OperationResult, Outcome};
+use lictor_catalog::{
+    command::{Command, Operation, OperationError, OperationResult, Outcome},
+    state::State,
+};
 
 use super::{
     Context, Failure,
@@ -20,6 +23,7 @@ use super::{
     read::{ensure_consistency, with_contact},
     remote,
     route::Request,
+    scans,
 };
 
 /// The error of an operation that the caller's token does not allow.
@@ -77,7 +81,9 @@ pub(super) async fn transact(context: &Context, request: &Request) -> Result<Ans
         return Err(BackendError::NoLeader.into());
     }
     let contact = freshness.contact;
-    let (found, state) = context.reader.read_keys(|state| (state.look(&operations), state.clone()));
+    let is_scan = context.reader.read_keys(|state| operations.iter().any(|operation| is_scan(state, operation)));
+    let look = || context.reader.read_keys(|state| (state.look(&operations), state.clone()));
+    let (found, state) = scans::run_if(is_scan, look).await;
     let found = found.unwrap_or_else(|failed| {
         let placed = |error: OperationError| OperationError { place: places[error.place as usize], ..error };
         errors.extend(failed.into_iter().map(placed));
@@ -92,6 +98,10 @@ pub(super) async fn transact(context: &Context, request: &Request) -> Result<Ans
     let row = TransactionRow::new(&found, &errors, &state, context.datacenter());
     let body = encode(&LookRow::new(row, state.index(), contact), request.query.has("pretty"));
     context.guests.large_responses.count_or_refuse(with_contact(answer(body, &errors), contact))
+}
+
+fn is_scan(state: &State, operation: &Operation) -> bool {
+    matches!(operation, Operation::GetTree(prefix) if scans::is_large_tree(state, prefix))
 }
 
 /// Lets the leader execute the transaction, and waits until later reads at this node see its changes.

@@ -9,25 +9,38 @@
 //! tables did not have it. If that version wrote last, the log entry of `locks` differs from that of the other tables, and
 //! the next start reads all keys.
 
-use std::{fmt, iter, ops::Bound, sync::Arc};
+use std::{
+    collections::HashMap,
+    fmt, iter,
+    ops::Bound,
+    sync::{Arc, Mutex},
+};
 
 use lictor_catalog::{
-    model::KeyValue,
+    model::{Index, KeyValue},
     state::{HeldLock, Record, State, StoredKeys, Table, after_prefix},
 };
 use redb::{AccessGuard, ReadOnlyTable, ReadTransaction, ReadableTable, TableDefinition, WriteTransaction};
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-use super::{Failure, OpenDatabase, RAFT, ReaderGuard, StoreError, begin, catch_damage, definition, encoded, record};
+use super::{
+    Failure, OpenDatabase, RAFT, ReaderGuard, StoreError, begin, catch_damage, definition, encoded, lock, record,
+};
 use crate::raft::SnapshotMeta;
 
 const LOCKS: TableDefinition<'static, &'static [u8], ()> = TableDefinition::new("locks");
 const LOCKS_KEY: &str = "locks";
+/// The index of a prefix with at least this many keys is cached.
+const CACHED_FROM_KEYS: usize = 256;
+/// The most prefixes in that cache.
+const MAX_CACHED_PREFIXES: usize = 4096;
 
 /// The keys in one version of the database.
 pub(super) struct KeyTable {
     rows: ReadOnlyTable<&'static [u8], &'static [u8]>,
+    /// The results of [`StoredKeys::index_below`] that took long to find.
+    prefix_indexes: Mutex<HashMap<SmolStr, Index>>,
     _reader: ReaderGuard,
     /// Declared after the table, which must be dropped first.
     database: Arc<OpenDatabase>,
@@ -43,7 +56,8 @@ impl KeyTable {
     /// The keys in the last commit, which must contain their table.
     pub fn open(database: &Arc<OpenDatabase>) -> Result<Self, Failure> {
         let (transaction, reader) = database.read()?;
-        Ok(Self { rows: transaction.open_table(definition(Table::Keys))?, _reader: reader, database: database.clone() })
+        let rows = transaction.open_table(definition(Table::Keys))?;
+        Ok(Self { rows, prefix_indexes: Mutex::default(), _reader: reader, database: database.clone() })
     }
 
     /// Converts the keys from this one on, each with its stored record.
@@ -87,6 +101,19 @@ impl StoredKeys for KeyTable {
             Ok(name) => Ok(SmolStr::new(name)),
             Err(_) => Err(Failure::Damaged(format!("the key {:?} is not UTF-8", String::from_utf8_lossy(key)))),
         })
+    }
+
+    fn index_below(&self, prefix: &str) -> Index {
+        if let Some(index) = lock(&self.prefix_indexes).get(prefix) {
+            return *index;
+        }
+        let rows = self.from(prefix).take_while(|row| row.key.starts_with(prefix));
+        let (count, index) = rows.fold((0, Index(0)), |(count, index), row| (count + 1, index.max(row.modify_index)));
+        let mut cached = lock(&self.prefix_indexes);
+        if count >= CACHED_FROM_KEYS && cached.len() < MAX_CACHED_PREFIXES {
+            cached.insert(prefix.into(), index);
+        }
+        index
     }
 }
 

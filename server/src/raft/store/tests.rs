@@ -10,6 +10,7 @@ use lictor_base::{cluster::ClusterId, time::Time};
 use lictor_catalog::{
     command::{Command, KeyCommand, KeyEntry, SessionCommand},
     model::{Index, KeyValue, Session},
+    state::Topic,
 };
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use uuid::Uuid;
@@ -319,4 +320,22 @@ fn a_commit_removes_a_deleted_tree_and_keeps_later_keys() {
     assert_eq!((after.state.deleted_trees().count(), names(&before.state).len()), (0, 1102));
     drop(store);
     assert_same(&on(segment).unwrap().1, &after);
+}
+
+#[test]
+fn stored_keys_have_the_names_and_indexes_of_those_in_memory() {
+    let (store, _) = StateStore::open(None, |reason| panic!("{reason}")).unwrap();
+    let mut in_memory = stored(1);
+    for keys in [0..1500, 10..20] {
+        in_memory = with_commands(&in_memory, [Command::Key(KeyCommand::Delete("key/00000015".into()))]);
+        in_memory = with_keys(&in_memory, keys);
+        store.commit(&in_memory).unwrap();
+        let mut on_disk = in_memory.state.clone();
+        assert!(store.store_keys(&mut on_disk));
+        for prefix in ["key/", "key/00000", "key/00001", "key/0000001", "other", "key/", "key/00000"] {
+            let (topic, names) = (Topic::Prefix(prefix.into()), on_disk.key_names_from(prefix, prefix));
+            assert_eq!(on_disk.index_of(&topic), in_memory.state.index_of(&topic), "{prefix}");
+            assert!(names.eq(in_memory.state.keys_below(prefix).map(|row| row.key.clone())), "{prefix}");
+        }
+    }
 }

@@ -34,6 +34,9 @@ pub trait StoredKeys: fmt::Debug + Send + Sync {
 
     /// The keys from this one on, in byte order. Decodes no rows.
     fn names_from(&self, key: &str) -> Box<dyn Iterator<Item = SmolStr> + Send>;
+
+    /// The highest index of a row with this prefix; 0 without one. May read all of these rows.
+    fn index_below(&self, prefix: &str) -> Index;
 }
 
 /// The first text that sorts after all texts with this prefix. `None` if there is none.
@@ -87,6 +90,8 @@ const ROW_BYTES: usize = 256;
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeyRows {
     stored: Option<Arc<dyn StoredKeys>>,
+    /// The index of the state whose rows `stored` has.
+    stored_at: Index,
     pub changed: OrdMap<SmolStr, ChangedKey>,
     /// The estimated memory of all rows that were inserted into `changed`, including those that were replaced there.
     pub changed_bytes: usize,
@@ -184,12 +189,13 @@ impl KeyRows {
         })
     }
 
-    /// The index at which one of the present keys with this prefix was last written.
-    pub fn index_below(&self, prefix: &str) -> Option<Index> {
+    /// The index of the last change of the keys with this prefix. `deleted` is at least the index of their last deletion.
+    pub fn index_below(&self, prefix: &str, deleted: Index) -> Index {
         let changed = self.changed_from(prefix, prefix).filter_map(|(_, changed)| changed.row.as_ref());
-        let latest = changed.map(|row| row.modify_index).max();
-        // Rows that have not changed since have a lower index, so they are read only if there are no others.
-        latest.or_else(|| self.below(prefix).map(|row| row.modify_index).max())
+        let latest = changed.map(|row| row.modify_index).fold(deleted, Index::max);
+        // Stored rows are read only if none of them was replaced or deleted since.
+        let stored = self.stored().filter(|_| latest < self.stored_at);
+        stored.map_or(latest, |stored| stored.index_below(prefix).max(latest))
     }
 
     /// The rows whose keys start with `prefix`, in byte order.
@@ -244,7 +250,7 @@ impl KeyRows {
             self.changed_bytes = self.changed.values().map(ChangedKey::bytes).sum();
             let later = self.deleted_trees.iter().filter(|(_, tree)| tree.at > at);
             self.deleted_trees = later.map(|(prefix, tree)| (prefix.clone(), *tree)).collect();
-            self.stored = Some(stored.clone());
+            (self.stored, self.stored_at) = (Some(stored.clone()), at);
         }
         true
     }

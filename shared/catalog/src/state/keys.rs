@@ -68,8 +68,8 @@ impl Keys {
         if prefix.is_empty() {
             return self.index;
         }
-        let deleted = self.gone.below(prefix).copied().max();
-        self.rows.index_below(prefix).max(deleted).unwrap_or_default().max(self.forgotten)
+        let deleted = self.gone.below(prefix).copied().fold(self.forgotten, Index::max);
+        self.rows.index_below(prefix, deleted)
     }
 
     /// Removes expired entries.
@@ -120,6 +120,16 @@ impl State {
     /// All keys that start with `prefix`, in byte order.
     pub fn keys_below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = Arc<KeyValue>> + 'a {
         self.keys.rows.below(prefix)
+    }
+
+    /// As [`State::keys_below`], from `start` on, which must not sort before the prefix.
+    pub fn keys_from<'a>(&'a self, prefix: &'a str, start: &'a str) -> impl Iterator<Item = Arc<KeyValue>> + 'a {
+        self.keys.rows.scan(prefix, start)
+    }
+
+    /// The names of [`State::keys_from`]. Decodes no values.
+    pub fn key_names_from<'a>(&'a self, prefix: &'a str, start: &'a str) -> impl Iterator<Item = SmolStr> + 'a {
+        self.keys.rows.scan(prefix, start)
     }
 
     /// This state without its keys, so that it keeps no version of a database in use. Reading a key from it panics.
@@ -254,7 +264,7 @@ impl State {
     fn delete_tree(&mut self, prefix: &SmolStr, changes: &mut Changes) {
         // A cluster without an ID may have servers of an earlier version, which remember each deleted key.
         let limit = if self.history.cluster.is_some() { MAX_DELETED_ONE_BY_ONE } else { usize::MAX };
-        let keys: Vec<SmolStr> = self.keys.rows.scan(prefix, prefix).take(limit.saturating_add(1)).collect();
+        let keys: Vec<_> = self.key_names_from(prefix, prefix).take(limit.saturating_add(1)).collect();
         if keys.len() <= limit {
             return keys.iter().for_each(|key| self.delete_key(key, changes));
         }

@@ -345,6 +345,11 @@ pub(super) mod tests {
         fn names_from(&self, key: &str) -> Box<dyn Iterator<Item = SmolStr> + Send> {
             Box::new(self.from(key).map(|row| row.key.clone()))
         }
+
+        fn index_below(&self, prefix: &str) -> Index {
+            let rows = self.from(prefix).take_while(|row| row.key.starts_with(prefix));
+            rows.map(|row| row.modify_index).max().unwrap_or_default()
+        }
     }
 
     /// A database in memory that follows a state.

@@ -74,9 +74,7 @@ impl State {
                 let row = self.key(key).map_or_else(absent, |row| (*row).clone());
                 Ok(vec![OperationResult::Key(row)])
             }
-            Operation::GetTree(prefix) => {
-                Ok(self.keys_below(prefix).map(|row| OperationResult::Key((*row).clone())).collect())
-            }
+            Operation::GetTree(prefix) => Ok(self.get_tree(prefix)),
             Operation::CheckIndex(key, expected) => {
                 let row = self.present(key).map_err(|reason| format!("failed to check index, {reason}"))?;
                 let found = row.modify_index;
@@ -118,6 +116,18 @@ impl State {
                 Ok(Vec::new())
             }
         }
+    }
+
+    /// The keys with a prefix. Ends with the first key beyond the limit of a result, with which the transaction fails.
+    fn get_tree(&self, prefix: &str) -> Vec<OperationResult> {
+        let mut bytes = 0;
+        let found = self.keys_below(prefix).map(|row| OperationResult::Key((*row).clone()));
+        let within_limit = found.take_while(|row| {
+            let has_room = bytes <= MAX_RESULT_BYTES;
+            bytes += weight(row);
+            has_room
+        });
+        within_limit.collect()
     }
 
     fn present(&self, key: &str) -> Result<Arc<KeyValue>, String> {

@@ -103,6 +103,24 @@ async fn a_blocked_list_of_events_ends_with_its_token() {
 }
 
 #[tokio::test]
+async fn a_folder_is_listed_only_if_it_has_a_visible_key() {
+    let server = server().await;
+    for key in ["a/hidden", "b/hidden", "b/seen", "c/d/seen", "c/d/unseen", "e/f/seen"] {
+        put(&server, &format!("/v1/kv/{key}"), &json!(1)).await;
+    }
+    let rules = ["b/seen", "c/d/seen", "e/f/seen"].map(|key| format!("key {key:?} {{ policy = \"read\" }}\n"));
+    let (_, secret) = token(&server, &rules.concat()).await;
+    for (prefix, folders, filtered) in [
+        ("", json!(["b/", "c/", "e/"]), Some("true")),
+        ("c/", json!(["c/d/"]), Some("true")),
+        ("e/", json!(["e/f/"]), None),
+    ] {
+        let reply = get_with(&server, &format!("/v1/kv/{prefix}?keys&separator=/"), &secret).await;
+        assert_eq!((reply.json(), reply.header(FILTERED)), (folders, filtered), "{prefix}");
+    }
+}
+
+#[tokio::test]
 async fn members_and_events_report_that_they_are_filtered() {
     let server = server().await;
     let (_, secret) = token(&server, "").await;

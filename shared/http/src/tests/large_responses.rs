@@ -46,9 +46,9 @@ async fn a_response_is_shared_while_it_is_being_sent() {
     let server = server().await;
     let interface = HttpInterface::new(server.context.clone(), server.tasks.stopping());
     let ask = || interface.answer(Origin::Here, Method::GET, ALL_CHECKS, Bytes::new(), Credential::none());
-    let first = ask().await.into_parts().unwrap().2;
+    let first = ask().await.into_fetched().unwrap().body;
     let _others = reach_limit(&server);
-    let second = ask().await.into_parts().unwrap().2;
+    let second = ask().await.into_fetched().unwrap().body;
     assert_eq!((second.as_ptr(), second.len()), (first.as_ptr(), first.len()));
     drop((first, second));
     assert_eq!(ask().await.status(), StatusCode::SERVICE_UNAVAILABLE);

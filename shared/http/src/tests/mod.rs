@@ -11,6 +11,7 @@ mod guards;
 mod health;
 mod issuers;
 mod key_copies;
+mod key_listing;
 mod kv;
 mod large_responses;
 mod login;

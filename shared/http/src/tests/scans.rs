@@ -49,7 +49,7 @@ async fn share_a_scan(padding: usize) {
         callers.push(caller);
     }
     drop(paused);
-    let body = |answered: Option<(Answer, _)>| answered.unwrap().0.into_parts().unwrap().2.slice(..2);
+    let body = |answered: Option<(Answer, _)>| answered.unwrap().0.into_fetched().unwrap().body.slice(..2);
     assert!(join_all(callers).await.into_iter().all(|answered| body(answered) == "10"));
     assert_eq!(scans.load(Relaxed), 1);
     assert_eq!(body(ask().await), "11", "a later caller sees the change");
