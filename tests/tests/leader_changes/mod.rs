@@ -28,7 +28,13 @@ fn on_separate_hosts(module: &str, name: &str, test: impl FnOnce(&mut Cluster, &
     match enter_test(module, name) {
         Entered::Inside => {
             let network = Network::of(u8::try_from(SERVERS + 1).unwrap());
-            test(&mut Cluster::start_on(&network.hosts, SERVERS, 1, |agent| agent), &network);
+            let mut cluster = Cluster::start_on(&network.hosts, SERVERS, 1, |agent| agent);
+            // Writes have IDs from then on.
+            let file = cluster.sidecars[0].data_directory().join("cluster-id");
+            wait::until("the sidecar knows the cluster's ID", HEAL_LIMIT, || {
+                std::fs::metadata(&file).map_err(|error| error.to_string())
+            });
+            test(&mut cluster, &network);
         }
         Entered::Ran(status) => assert!(status.success(), "inside namespaces: {status}"),
         Entered::Impossible(reason) => eprintln!("nothing was tried: {reason}"),

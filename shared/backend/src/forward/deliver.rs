@@ -126,9 +126,11 @@ impl<S: Servers> Route<S> {
     }
 }
 
-/// The error of a write whose outcome stays unknown, with the time that it has waited, in whole seconds.
+/// The error of a write whose outcome stays unknown, with the time that it has waited.
 fn timed_out(started: Instant) -> BackendError {
-    BackendError::TimedOut(Duration::from_secs((started.elapsed() + Duration::from_millis(500)).as_secs()))
+    BackendError::TimedOut(Duration::from_millis(
+        u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX).max(1),
+    ))
 }
 
 /// Waits before the next attempt. Returns `None` if the deadline leaves no time for one.
