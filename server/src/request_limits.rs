@@ -1,14 +1,15 @@
 //! Sheds load at a server (`limits.request_limits`): writes at the leader, and the reads that other nodes send.
 //!
 //! What keeps the registry true, and what an operator needs in an emergency, is never shed: the registrations and checks of
-//! agents, removals, the renewal and end of sessions, and access control.
+//! agents, deletions, the renewal and end of sessions, the release of locks, and access control. Nor are blocking queries: the
+//! holder of a lock watches it with one, and gives it up after an error.
 
 use std::{sync::Arc, time::Instant};
 
 use arc_swap::ArcSwap;
 use lictor_backend::Fetch;
 use lictor_catalog::{
-    command::{CatalogRow, Command, Operation, SessionCommand},
+    command::{CatalogRow, Command, KeyCommand, Operation, SessionCommand},
     model::Origin,
 };
 use lictor_config::RequestLimits;
@@ -45,7 +46,10 @@ impl RequestLimiter {
     pub fn sheds_read(&self, fetch: &Fetch) -> bool {
         let (limiters, target) = (self.0.load(), &fetch.path_and_query);
         let is_vital = ["/v1/acl/", "/v1/operator/", "/v1/status/"].iter().any(|path| target.starts_with(path));
-        fetch.method == "GET" && !is_vital && limiters.sheds(limiters.reads.as_ref(), Refusal::ServerReads)
+        fetch.method == "GET"
+            && !is_vital
+            && !fetch.is_blocking()
+            && limiters.sheds(limiters.reads.as_ref(), Refusal::ServerReads)
     }
 }
 
@@ -68,7 +72,8 @@ fn may_shed(command: &Command) -> bool {
         Command::Transaction(operations) => {
             !operations.iter().all(|operation| matches!(operation, Operation::Put(CatalogRow::Check(_), _)))
         }
-        Command::Key(_) | Command::Query(_) | Command::Session(SessionCommand::Create(_)) => true,
+        Command::Key(write) => matches!(write, KeyCommand::Set(_) | KeyCommand::Cas(..) | KeyCommand::Acquire(..)),
+        Command::Query(_) | Command::Session(SessionCommand::Create(_)) => true,
         Command::Session(SessionCommand::Destroy(_))
         | Command::Deregister(_)
         | Command::UpdateCoordinates(_)

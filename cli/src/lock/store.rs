@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::{
-    client::Agent,
+    client::{Agent, ClientError},
     kv::{entry::Entry, path},
     query::Query,
     target::HttpFlags,
@@ -87,6 +87,8 @@ pub async fn watch(
         match look(index).await {
             Ok(Ok(next)) => (index, failures) = (next, 0),
             Ok(Err(reason)) => return reason.into(),
+            // The servers shed load, which says nothing about the lock. The session's renewal notices an outage.
+            Err(error) if is_shed(&error) => tokio::time::sleep(RETRY_PAUSE).await,
             Err(error) if failures >= retries => return format!("{error:#}"),
             Err(_) => {
                 failures += 1;
@@ -94,4 +96,8 @@ pub async fn watch(
             }
         }
     }
+}
+
+fn is_shed(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(ClientError::Status { status, .. }) if status.as_u16() == 429)
 }

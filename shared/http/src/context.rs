@@ -71,6 +71,8 @@ pub struct Settings {
     /// How long after the last contact with a leader catalog and health queries are still
     /// answered. Zero: never without a leader.
     pub discovery_max_stale: Duration,
+    /// How long a read that needs a leader waits for one (`rpc_hold_timeout`).
+    pub leader_wait: Duration,
     /// When the instances of vanished nodes are served nevertheless; `None`: never.
     pub protection: Option<Protection>,
     /// The default port for joining the LAN pool.
@@ -184,7 +186,7 @@ impl Context {
     pub(super) async fn propose(&self, request: &Request, command: Command) -> Result<Written, Failure> {
         command.check_sizes()?;
         let node = &self.settings.identity.node_name;
-        if command.needs_node(node) && !is_alive(&self.reader, node) {
+        if command.needs_node(node) && !self.reader.is_withheld() && !is_alive(&self.reader, node) {
             self.wait_for_registration().await;
         }
         let written_keys = match command {

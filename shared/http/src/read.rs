@@ -24,7 +24,7 @@ use bytes::Bytes;
 use futures_util::future::{Either, FutureExt, OptionFuture, select_all};
 use http::{HeaderName, HeaderValue};
 use lictor_acl::{AuthenticatedCaller, Rights};
-use lictor_backend::BackendError;
+use lictor_backend::{BackendError, forward::RETRY_PAUSE};
 use lictor_catalog::{
     model::Index,
     state::{State, Topic},
@@ -250,10 +250,10 @@ async fn answer(
         if let Some(answer) = partial_view::answer(context, request, question, options).await? {
             return Ok(answer);
         }
-        let mut freshness = ensure_consistency(context, options.mode).await?;
-        if question.insists && !freshness.meets_consistency(options.mode) {
-            return Err(BackendError::NoLeader.into());
-        }
+        let mut freshness = match question.insists || options.mode == Mode::Consistent {
+            true => require_consistency(context, options.mode).await?,
+            false => ensure_consistency(context, options.mode).await?,
+        };
         if wait_for_change(context, request, question, options).await {
             if context.reader.is_withheld() {
                 return relay(context, request).await;
@@ -346,8 +346,25 @@ pub(super) struct Freshness {
 
 impl Freshness {
     /// False if the servers had to be asked but did not answer.
-    pub fn meets_consistency(&self, mode: Mode) -> bool {
+    fn meets_consistency(&self, mode: Mode) -> bool {
         self.level != "stale" || matches!(mode, Mode::Stale(_) | Mode::Cached)
+    }
+}
+
+/// Ensures the requested consistency or fails. Waits for an election, but not for servers that have long been without a leader.
+pub(super) async fn require_consistency(context: &Context, mode: Mode) -> Result<Freshness, Failure> {
+    let (started, limit) = (tokio::time::Instant::now(), context.settings.leader_wait);
+    loop {
+        let failure = match ensure_consistency(context, mode).await {
+            Ok(freshness) if freshness.meets_consistency(mode) => return Ok(freshness),
+            Ok(_) => BackendError::NoLeader.into(),
+            Err(failure) => failure,
+        };
+        let may_end = failure == BackendError::NoLeader.into() && context.backend.contact().last < limit;
+        if !may_end || started.elapsed() >= limit {
+            return Err(failure);
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 

@@ -90,7 +90,9 @@ const CROSSING: [&str; 14] = [
 ];
 
 /// The paths among those that need no view, and depend on the agent that receives them.
-const NOT_RELAYED: [&str; 3] = ["/v1/session/create", "/v1/event/fire/", SNAPSHOT];
+const NOT_RELAYED: [&str; 2] = ["/v1/event/fire/", SNAPSHOT];
+/// The paths whose writes need no view. As commands they have an ID, and can be repeated.
+const COMMANDS: [&str; 4] = ["/v1/kv/", "/v1/catalog/", "/v1/session/", "/v1/txn"];
 
 /// Lets a server of this datacenter execute the request. Fails if the request is for another datacenter.
 pub(super) async fn fetch(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -120,6 +122,7 @@ pub(super) fn is_relayed(context: &Context, request: &Request) -> bool {
     context.reader.is_withheld()
         && may_cross_datacenters(&request.target)
         && !NOT_RELAYED.iter().any(|prefix| request.target.starts_with(prefix))
+        && (request.method == Method::GET || !COMMANDS.iter().any(|prefix| request.target.starts_with(prefix)))
         && (datacenter().is_empty() || context.is_own_datacenter(datacenter()))
 }
 

@@ -20,7 +20,7 @@ use super::{
     context::datacenter_asked,
     json::txn::{LookRow, TransactionRow, operations},
     params::{Mode, Options},
-    read::{ensure_consistency, with_contact},
+    read::{ensure_consistency, require_consistency, with_contact},
     remote,
     route::Request,
     scans,
@@ -76,11 +76,7 @@ pub(super) async fn transact(context: &Context, request: &Request) -> Result<Ans
         return remote::fetch(context, request).await;
     }
     let mode = Options::parse(&request.query)?.mode;
-    let freshness = ensure_consistency(context, mode).await?;
-    if !freshness.meets_consistency(mode) {
-        return Err(BackendError::NoLeader.into());
-    }
-    let contact = freshness.contact;
+    let contact = require_consistency(context, mode).await?.contact;
     let is_scan = context.reader.read_keys(|state| operations.iter().any(|operation| is_scan(state, operation)));
     let look = || context.reader.read_keys(|state| (state.look(&operations), state.clone()));
     let (found, state) = scans::run_if(is_scan, look).await;

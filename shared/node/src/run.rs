@@ -436,6 +436,7 @@ fn http_settings(config: &Config, node_id: Uuid) -> lictor_http::Settings {
         },
         versions: lictor_http::Versions { api_level: tags::API_LEVEL.into(), own: env!("CARGO_PKG_VERSION").into() },
         discovery_max_stale: config.values.discovery_max_stale,
+        leader_wait: config.rpc_timeouts.hold,
         protection: config.protection,
         serf_lan_port: config.listen.serf_lan,
         serf_wan_port: config.listen.serf_wan,

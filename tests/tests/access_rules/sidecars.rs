@@ -53,6 +53,14 @@ fn a_sidecar_without_a_token_lets_the_servers_answer_until_it_gets_one() {
     assert_eq!(sidecar.dns().ports("payments.service.consul").unwrap(), [80]);
     put(&sidecar, "/v1/kv/a", &json!(1));
     answers(&sidecar, Some(MANAGEMENT), "/v1/kv/a?raw", (200, "1")).unwrap();
+    let (set, get) =
+        (json!([{"KV": {"Verb": "set", "Key": "b", "Value": "Mg=="}}]), json!([{"KV": {"Verb": "get", "Key": "b"}}]));
+    assert_eq!(
+        sidecar.http().showing(Some(reader)).send("PUT", "/v1/txn", &[], set.to_string().as_bytes()).unwrap().status,
+        409
+    );
+    put(&sidecar, "/v1/txn", &set);
+    assert_eq!(put(&sidecar, "/v1/txn", &get)["Results"][0]["KV"]["Value"], "Mg==");
     assert_eq!(put(&sidecar, "/v1/session/create", &json!({}))["ID"].as_str().map(str::len), Some(36));
     put(&sidecar, "/v1/agent/service/register", &json!({"Name": "web"}));
     wait_for_metric(&sidecar, "lictor_unsent_services 1");

@@ -3,9 +3,12 @@
 //! The first choice is the router's target, then the leader that the role reports, then the other servers in turn. A
 //! `NotLeader` response with a hint is followed immediately.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
 };
 
 use lictor_acl::Credential;
@@ -18,6 +21,9 @@ use super::{
     write_ids::Writers,
 };
 use crate::{BackendError, Delivery, Request, Response};
+
+/// How long a request that cannot be repeated still waits for a server that has been replaced.
+const LAST_CHANCE: Duration = Duration::from_secs(1);
 
 pub(super) struct Route<S> {
     pub(super) servers: S,
@@ -67,7 +73,7 @@ impl<S: Servers> Route<S> {
         Self { servers, timeouts, router: Arc::default(), writers: Writers::default(), turn: AtomicUsize::new(0) }
     }
 
-    /// Sends a request to `server`. A repeatable one ends with an unknown outcome when it has a better server.
+    /// Sends a request to `server`. It ends with an unknown outcome when there is a better one.
     pub(super) async fn attempt(
         &self,
         server: &String,
@@ -77,6 +83,12 @@ impl<S: Servers> Route<S> {
         let delivery = request.delivery();
         let may_take_long = matches!(request, Request::Fetch(fetch) if fetch.is_blocking() || !fetch.datacenter.is_empty())
             || matches!(delivery, Delivery::Once { .. });
+        let give_up = async {
+            self.superseded(server, delivery).await;
+            if !delivery.is_repeatable() {
+                sleep(LAST_CHANCE).await;
+            }
+        };
         let doubt = async {
             loop {
                 sleep(STALL).await;
@@ -86,7 +98,7 @@ impl<S: Servers> Route<S> {
         tokio::select! {
             biased;
             sent = self.servers.send_to(server, request, by) => sent,
-            () = self.superseded(server, delivery), if delivery.is_repeatable() => {
+            () = give_up, if !matches!(delivery, Delivery::Once { .. }) => {
                 Err(AskError::Unknown("no response before the leader has changed or become unreachable".into()))
             }
             never = doubt, if !may_take_long => never,
@@ -96,16 +108,17 @@ impl<S: Servers> Route<S> {
     /// Returns when there is news that a request in flight should not wait for `server`.
     async fn superseded(&self, server: &String, delivery: Delivery) {
         let (mut target, mut findings) = (self.router.target.subscribe(), self.router.findings.subscribe());
+        let was_target = target.borrow().as_ref() == Some(server);
         loop {
             let has_failed = tokio::select! {
                 _ = target.changed() => false,
                 _ = findings.changed() => {
                     let findings = findings.borrow_and_update();
                     let needs_leader = !matches!(delivery, Delivery::Http { .. }) && !delivery.is_for_any_server();
-                    findings.has_better_than(server) || (needs_leader && findings.leaderless.contains(server))
+                    findings.has_better_than(server) || (needs_leader && findings.is_wanting(server))
                 }
             };
-            let has_moved = target.borrow_and_update().as_ref().is_some_and(|target| target != server);
+            let has_moved = target.borrow_and_update().as_ref() != Some(server) && was_target;
             if has_failed || (has_moved && !delivery.is_for_any_server()) {
                 return;
             }
@@ -140,7 +153,8 @@ impl<S: Servers> Route<S> {
     /// Selects the server for the next attempt.
     fn next(&self, tried: &FailedAttempts) -> Option<String> {
         let known = self.router.target.borrow().clone().or_else(|| self.servers.leader());
-        if let Some(leader) = known.clone().filter(|leader| !tried.avoids(leader)) {
+        let is_silent = |server: &String| self.router.findings.borrow().silent.contains(server);
+        if let Some(leader) = known.as_ref().filter(|leader| !tried.avoids(leader) && !is_silent(leader)).cloned() {
             return Some(leader);
         }
         let all = self.candidates();

@@ -29,15 +29,20 @@ pub(super) struct Findings {
     /// The servers that know a leader.
     working: Vec<String>,
     /// Those that know none.
-    pub leaderless: Vec<String>,
+    leaderless: Vec<String>,
     /// Those that did not answer, while others did.
     pub silent: Vec<String>,
 }
 
 impl Findings {
+    /// Whether the server is silent or knows no leader.
+    pub fn is_wanting(&self, server: &String) -> bool {
+        self.silent.contains(server) || self.leaderless.contains(server)
+    }
+
     /// Whether other servers work, and this one does not.
     pub fn has_better_than(&self, server: &String) -> bool {
-        !self.working.is_empty() && (self.silent.contains(server) || self.leaderless.contains(server))
+        !self.working.is_empty() && self.is_wanting(server)
     }
 }
 
@@ -69,6 +74,11 @@ impl Router {
     }
 
     pub(super) fn set_target(&self, server: String) {
+        // This is later news than the last probe, and no reason to end a request.
+        self.findings.send_if_modified(|findings| {
+            findings.silent.retain(|silent| *silent != server);
+            false
+        });
         self.target.send_if_modified(|target| target.replace(server.clone()) != Some(server));
     }
 

@@ -446,7 +446,8 @@ settings! {
         /// The number of requests allowed in a burst after a pause, if `rpc_rate` is set. 0: the default.
         rpc_max_burst: Option<u32>, "limits.rpc_max_burst", limit(), RESTART,
             of(|_| code(with("limits { rpc_rate = 1 }").rpc_rate.map_or(0, |rate| rate.burst)));
-        /// How long a request to the servers waits while they have no leader, or none can be reached.
+        /// How long a request to the servers waits while they have no leader, or none can be reached. A lookup waits for
+        /// two seconds at most, and then uses the agent's copy.
         rpc_hold_timeout: Option<Duration>, "performance.rpc_hold_timeout", TIME, RESTART,
             of(|config| time(config.rpc_timeouts.hold));
         /// How long a write waits for its response in total. After that its outcome is unknown. `0s`: the default.
@@ -456,11 +457,11 @@ settings! {
         /// `permissive`: it only counts them in `lictor_refused_total`.
         request_limits_mode: Option<SmolStr>, "limits.request_limits.mode",
             TEXT.shown("`disabled`, `permissive` or `enforcing`", "\"enforcing\""), RELOAD, words("`disabled`");
-        /// The reads that other nodes send to this server, such as those of keys, with a burst of two seconds. 0 or less: no
-        /// limit.
+        /// The reads that other nodes send to this server, with a burst of two seconds: of keys, and the lookups that a
+        /// sidecar cannot answer from its copy. Blocking queries and transactions do not count. 0 or less: no limit.
         request_limits_read_rate: Option<f64>, "limits.request_limits.read_rate", RATE, RELOAD, words("no limit");
-        /// The same for the writes at the leader. The registrations and checks of agents, removals, the renewal and end of
-        /// sessions, and access control are never refused.
+        /// The same for the writes at the leader. The registrations and checks of agents, deletions, the renewal and end of
+        /// sessions, the release of locks, and access control are never refused.
         request_limits_write_rate: Option<f64>, "limits.request_limits.write_rate", RATE, RELOAD, words("no limit");
     }
 

@@ -168,6 +168,7 @@ impl TestServer {
             },
             protection: None,
             discovery_max_stale: Duration::from_secs(72 * 3600),
+            leader_wait: Duration::ZERO,
             serf_lan_port: 8301,
             serf_wan_port: 8302,
             versions: Versions { api_level: "1.10.12".into(), own: "0.1.0".into() },
