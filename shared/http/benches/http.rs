@@ -103,6 +103,7 @@ fn http_settings() -> Settings {
         identity,
         versions: Versions { api_level: "1.10.12".into(), own: "0".into() },
         discovery_max_stale: Duration::from_secs(3600),
+        leader_wait: Duration::ZERO,
         protection: None,
         serf_lan_port: 8301,
         serf_wan_port: 8302,
