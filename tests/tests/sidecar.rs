@@ -129,3 +129,21 @@ fn a_sidecar_that_is_told_to_end_leaves() {
     cluster.sidecars[1].start();
     cluster.wait_until_complete();
 }
+
+#[test]
+fn a_sidecar_can_leave_directly_after_it_has_joined() {
+    let cluster = Cluster::start(1, 0);
+    let (server, mut sidecar) = (&cluster.servers[0], Agent::sidecar("hasty"));
+    sidecar.start();
+    wait::until("it listens", Duration::from_secs(30), || sidecar.http().get("/v1/status/leader"));
+    let join = format!("/v1/agent/join/{}", server.address(server.ports.serf_lan));
+    for path in [&join, "/v1/agent/leave"] {
+        sidecar.http().put(path, &json!({})).unwrap();
+    }
+    wait::until("it has left", Duration::from_secs(30), || {
+        let members = server.http().json("/v1/agent/members")?;
+        let has_left =
+            members.as_array().unwrap().iter().any(|member| member["Name"] == "hasty" && member["Status"] == 3);
+        wait::ensure(has_left, || members.to_string())
+    });
+}

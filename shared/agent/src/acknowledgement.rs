@@ -29,7 +29,6 @@ use super::{
     journal::{Entry, Journal, JournaledGroup},
     local_table::CommitOutcome,
 };
-use crate::host_file::Registered;
 
 /// How long a change waits for the servers before it is written to the journal.
 const COMMIT_WAIT: Duration = Duration::from_secs(1);
@@ -218,8 +217,7 @@ impl Agent {
     /// registry would lose the only copy. Call it after the agent's tasks have ended.
     pub async fn keep_for_return(&self) -> bool {
         let Some(durable) = self.inner.durable.get() else { return true };
-        let is_new = matches!(self.inner.host_file.get(), Some((_, Registered::Until(index))) if index.0 == 0);
-        if !*self.inner.adopted.borrow() && !is_new {
+        if !*self.inner.adopted.borrow() {
             tracing::warn!("not leaving the pool: registrations not loaded from the registry yet");
             return false;
         }

@@ -14,7 +14,7 @@ use lictor_catalog::{
     view::{self, Reader},
 };
 use lictor_config::{AgentFlags, Config, Join, needs_restart};
-use lictor_gossip::{KeyringError, Pool, PoolConfig, Timing, tags};
+use lictor_gossip::{KeyringError, MemberStatus, Pool, PoolConfig, Timing, tags};
 use lictor_http::{
     audit::Audit,
     control::{self, Control, Request},
@@ -43,6 +43,8 @@ use super::{
 
 /// Time limit for tasks to end.
 const DRAIN: Duration = Duration::from_secs(5);
+/// How long a node that leaves waits to read its registrations from the servers.
+const ADOPTION_LIMIT: Duration = Duration::from_secs(2);
 /// Interval between full comparisons of the agent's services with the registry, if there is no other reason for one.
 const SYNC_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -527,6 +529,11 @@ impl<R: Role> Running<R> {
 
     async fn stop(mut self, ended: Ended, requests: mpsc::Receiver<Request>) -> Result<(), RoleError> {
         drop(requests);
+        let has_server = || self.pool.members().iter().any(|m| m.status == MemberStatus::Alive && tags::is_server(m));
+        if matches!(ended, Ended::Told { leave: true, .. }) && has_server() {
+            // A node leaves only with its registrations, which one that has just joined is about to read.
+            let _ = tokio::time::timeout(ADOPTION_LIMIT, self.agent.adopted()).await;
+        }
         // Stop the agent first, so that it does not restore the registrations that leaving removes.
         self.agent_tasks.shutdown(DRAIN).await;
         let mut left = false;
