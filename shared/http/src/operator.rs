@@ -61,6 +61,11 @@ pub(super) async fn rotate_secret(context: &Context, request: &Request) -> Resul
     if !context.holds_keys() {
         return remote::fetch_once(context, request).await;
     }
+    if !context.authority.is_enabled() && context.reader.load().servers_secret().is_none() {
+        let problem =
+            "The servers have no secret: they create one for access control or for the certificates of sidecars";
+        return Err(Failure::BadRequest(problem.into()));
+    }
     // A server of an earlier version would keep the former secret. The cluster gets its ID when there is none.
     if context.reader.load().history().cluster.is_none() {
         let problem = "the cluster has no ID yet, so a server may run an earlier version: upgrade all servers first";
