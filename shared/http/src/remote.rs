@@ -39,6 +39,8 @@ use super::{
 
 /// Timeout of a response, in addition to the duration of a blocking query.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+/// The same for keys of this datacenter. A large listing waits for its turn among the scans, and a silent server is left sooner.
+const KEYS_LIMIT: Duration = Duration::from_secs(60);
 /// Timeout for saving or restoring a snapshot.
 const SNAPSHOT_LIMIT: Duration = Duration::from_secs(120);
 /// Size limit in bytes of a snapshot to restore in another datacenter. It must fit into one message between servers.
@@ -184,7 +186,13 @@ async fn cross(context: &Context, request: &Request, datacenter: &str) -> Result
 async fn ask(context: &Context, request: &Request, fetch: Fetch) -> Result<Answer, Failure> {
     let options = Options::parse(&request.query)?;
     let wait = if options.index.0 > 0 { with_jitter(options.wait) } else { Duration::ZERO };
-    let limit = if request.target.starts_with(SNAPSHOT) { SNAPSHOT_LIMIT } else { ANSWER_LIMIT };
+    let limit = if request.target.starts_with(SNAPSHOT) {
+        SNAPSHOT_LIMIT
+    } else if request.target.starts_with("/v1/kv/") && fetch.datacenter.is_empty() {
+        KEYS_LIMIT
+    } else {
+        ANSWER_LIMIT
+    };
     let (body, _place) = whole_body(request).await?;
     let target = if fetch.path_and_query.is_empty() { request.target.to_string() } else { fetch.path_and_query };
     let fetch = Fetch {
