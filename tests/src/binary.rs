@@ -8,6 +8,7 @@
 
 use std::{
     env,
+    fs::{self, File},
     path::{Path, PathBuf},
     process::Command,
     sync::OnceLock,
@@ -29,6 +30,18 @@ pub fn directory() -> PathBuf {
     // A test runs from target/PROFILE/deps, a binary of this package from target/PROFILE.
     let directory = test.parent().unwrap_or(Path::new("."));
     if directory.ends_with("deps") { directory.parent().unwrap_or(directory).into() } else { directory.into() }
+}
+
+/// The target directory.
+pub(crate) fn target() -> PathBuf {
+    directory().parent().map(Path::to_owned).unwrap_or_default()
+}
+
+/// Waits until no other thread or process prepares `directory`. The lock ends when the file is dropped.
+pub(crate) fn lock(directory: &Path) -> Result<File, String> {
+    let path = directory.with_extension("lock");
+    let file = fs::create_dir_all(path.parent().unwrap_or(&path)).and_then(|()| File::create(&path));
+    file.and_then(|file| file.lock().map(|()| file)).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// The path of `name` (`lictor`, `lictor-sidecar`, `hello`, `hello-client`), built first if necessary.
@@ -63,8 +76,19 @@ fn built(once: &OnceLock<Result<(), String>>, directory: &Path, binaries: &[&str
     path
 }
 
-fn build(directory: &Path, binaries: &[&str]) -> Result<(), String> {
+/// The `cargo` command, without the variables that would make it rebuild dependencies.
+pub(crate) fn cargo() -> Command {
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    for (variable, _) in env::vars_os() {
+        if VARIABLES_OF_THE_TEST.iter().any(|prefix| variable.to_string_lossy().starts_with(prefix)) {
+            cargo.env_remove(variable);
+        }
+    }
+    cargo
+}
+
+fn build(directory: &Path, binaries: &[&str]) -> Result<(), String> {
+    let mut cargo = cargo();
     cargo.current_dir(env!("CARGO_MANIFEST_DIR")).args(["build", "--quiet"]);
     for binary in binaries {
         cargo.args(["--package", binary, "--bin", binary]);
@@ -77,11 +101,6 @@ fn build(directory: &Path, binaries: &[&str]) -> Result<(), String> {
         cargo.args(["--package", env!("CARGO_PKG_NAME")]);
     }
     cargo.args(["--profile", profile]).arg("--target-dir").arg(directory.parent().unwrap_or(directory));
-    for (variable, _) in env::vars_os() {
-        if VARIABLES_OF_THE_TEST.iter().any(|prefix| variable.to_string_lossy().starts_with(prefix)) {
-            cargo.env_remove(variable);
-        }
-    }
     let output = cargo.output().map_err(|error| error.to_string())?;
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
 }

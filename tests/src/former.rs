@@ -1,0 +1,85 @@
+//! The `lictor` program of the previous release, for tests of upgrades. It is built once from the Git history, into
+//! `target/tmp`. `LICTOR_FORMER` names another program instead.
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use crate::{binary, containers::attempt, skips::skip};
+
+/// The commit of the previous release. `.ci/allowed-skips` reads this line.
+pub const COMMIT: &str = "60a817adba58d0de0c863895509fe6716668b091";
+/// Environment variable with the path of a program to use instead.
+const OVERRIDE: &str = "LICTOR_FORMER";
+
+/// The program's path, or `None` after a skip named `history` if the repository does not have [`COMMIT`].
+///
+/// # Panics
+/// The build fails, or the skip is not allowed.
+#[must_use]
+pub fn find() -> Option<PathBuf> {
+    match program() {
+        Ok(program) => Some(program),
+        Err(reason) if check_history().is_err() => {
+            skip("history", &reason);
+            None
+        }
+        Err(error) => panic!("the previous release: {error}"),
+    }
+}
+
+/// The program's path. The first call builds it, which takes minutes and may need the network, so call it before
+/// entering namespaces. Concurrent callers wait for one build.
+///
+/// # Errors
+/// The repository does not have [`COMMIT`], or the build fails.
+pub fn program() -> Result<PathBuf, String> {
+    if let Some(program) = env::var_os(OVERRIDE) {
+        return Ok(program.into());
+    }
+    let directory = binary::target().join(format!("tmp/former-{COMMIT}"));
+    let _lock = binary::lock(&directory)?;
+    let program = directory.join("lictor");
+    if !program.is_file() {
+        check_history()?;
+        // Left over from an interrupted build.
+        let _ = fs::remove_dir_all(&directory);
+        let (source, output) = (directory.join("source"), directory.join("output"));
+        extract(&source)?;
+        build(&source, &output)?;
+        let finished = fs::remove_dir_all(&source).and_then(|()| fs::rename(output.join("debug/lictor"), &program));
+        finished.map_err(|error| format!("{}: {error}", directory.display()))?;
+    }
+    Ok(program)
+}
+
+fn git() -> Command {
+    let mut git = Command::new("git");
+    git.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
+    git
+}
+
+fn check_history() -> Result<(), String> {
+    let found = attempt(git().args(["cat-file", "-e", COMMIT]));
+    found.map(drop).map_err(|_| format!("Git does not find {COMMIT} (run `git fetch --unshallow`, or set {OVERRIDE})"))
+}
+
+fn extract(source: &Path) -> Result<(), String> {
+    fs::create_dir_all(source).map_err(|error| format!("{}: {error}", source.display()))?;
+    let archive = source.join("source.tar");
+    attempt(git().args(["archive", COMMIT, "--output"]).arg(&archive))?;
+    attempt(Command::new("tar").current_dir(source).arg("-xf").arg(&archive)).map(drop)
+}
+
+/// Compiles only the release's own crates: it shares the intermediate files of the current build.
+fn build(source: &Path, output: &Path) -> Result<(), String> {
+    let mut cargo = binary::cargo();
+    cargo.current_dir(source).args(["build", "--quiet", "--locked", "--bin=lictor", "--target-dir"]).arg(output);
+    // The whole workspace selects the features that the current build has given the dependencies.
+    cargo.arg("--workspace").env("CARGO_BUILD_BUILD_DIR", binary::target()).env("CARGO_INCREMENTAL", "0");
+    // A wrapper changes the file names of a workspace's own crates. Without one, they would replace the current ones.
+    cargo.env("RUSTC_WORKSPACE_WRAPPER", "env");
+    attempt(&mut cargo).map(drop)
+}
