@@ -2,7 +2,7 @@
 //!
 //! `debootstrap` creates its root file system once, in `target/tmp` (two minutes, 300 MB). Tests write to an in-memory
 //! overlay that is discarded afterwards. The container has only a loopback network. It needs Linux and root for
-//! `systemd-nspawn`; elsewhere a test prints the reason and skips itself.
+//! `systemd-nspawn`; elsewhere a test is skipped.
 
 use std::{
     fs,
@@ -14,7 +14,7 @@ use std::{
 use rustix::process::{Signal, geteuid};
 use tempfile::TempDir;
 
-use crate::{binary, containers::attempt, installed, process::Process, wait};
+use crate::{binary, containers::attempt, installed, process::Process, skips::skip, wait};
 
 /// The Debian release under test.
 const SUITE: &str = "bookworm";
@@ -45,19 +45,20 @@ pub struct Debian {
 }
 
 impl Debian {
-    /// Starts a container with `shared` mounted at [`SHARED`]. Returns
-    /// `None`, and prints the reason, if this machine cannot run it.
+    /// Starts a container with `shared` mounted at [`SHARED`]. Returns `None`, after a [`skip`], if this machine
+    /// cannot run it.
     ///
     /// # Panics
-    /// A program is missing and tests may not be skipped ([`installed`]).
+    /// The skip is not allowed.
     #[must_use]
     pub fn started(shared: &Path) -> Option<Self> {
         if !geteuid().is_root() {
-            eprintln!("not tested: only root can start a container with systemd in it");
+            skip("systemd", "only root can start a container with systemd in it");
             return None;
         }
         let nspawn = installed::find("systemd-nspawn", "systemd-container")?;
-        let files = files().inspect_err(|error| eprintln!("not tested: no Debian to be had: {error}")).ok()?;
+        let files = files(&installed::find("debootstrap", "debootstrap")?);
+        let files = files.inspect_err(|error| skip("debian-mirror", &format!("debootstrap failed: {error}"))).ok()?;
         let directory = TempDir::new().unwrap_or_else(|error| panic!("a temporary directory: {error}"));
         let mut command = Command::new(nspawn);
         command.args(["--quiet", "--register=no", "--keep-unit", "--boot", "--volatile=overlay", "--private-network"]);
@@ -71,7 +72,7 @@ impl Debian {
         match init.unwrap_or_else(Err) {
             Ok(init) => Some(Self { container, init, _directory: directory }),
             Err(error) => {
-                eprintln!("not tested: systemd does not start in a container here: {error}");
+                skip("systemd", &format!("systemd does not start in a container here: {error}"));
                 None
             }
         }
@@ -125,16 +126,15 @@ fn inside(init: u32, script: &str) -> Command {
 }
 
 /// The path of the root file system, created if it does not exist yet.
-fn files() -> Result<PathBuf, String> {
-    let target = binary::directory().parent().map(Path::to_owned).unwrap_or_default();
+fn files(debootstrap: &Path) -> Result<PathBuf, String> {
+    let target = binary::target();
     let (made, unfinished) = (target.join(FILES), target.join(format!("{FILES}.unfinished")));
+    let _lock = binary::lock(&made)?;
     if made.is_dir() {
         return Ok(made);
     }
-    let debootstrap = installed::find("debootstrap", "debootstrap").ok_or("debootstrap is not installed")?;
     // Left over from a killed test.
     let _ = fs::remove_dir_all(&unfinished);
-    fs::create_dir_all(target.join("tmp")).map_err(|error| error.to_string())?;
     let mut command = Command::new("timeout");
     command.args(["--kill-after=5", MAKING_LIMIT]).arg(debootstrap).args(["--variant=minbase", PACKAGES, SUITE]);
     attempt(command.arg(&unfinished).arg(MIRROR))?;

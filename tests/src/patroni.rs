@@ -46,8 +46,8 @@ impl Programs {
     #[must_use]
     pub fn find() -> Option<Self> {
         let patroni = installed::find("patroni", "patroni python3-consul postgresql")?;
-        let newest =
-            fs::read_dir(VERSIONS).ok()?.filter_map(Result::ok).map(|version| version.path().join("bin")).max();
+        let versions = fs::read_dir(VERSIONS).into_iter().flatten().filter_map(Result::ok);
+        let newest = versions.map(|version| version.path().join("bin")).max();
         let postgresql = newest.unwrap_or_else(|| panic!("there is nothing in {VERSIONS}"));
         let directory = tempfile::Builder::new().prefix("lictor-test-").tempdir();
         let directory = directory.unwrap_or_else(|error| panic!("a temporary directory: {error}"));

@@ -6,6 +6,8 @@ use std::{
     process::Command,
 };
 
+use crate::binary;
+
 /// Installs the packages in `requirements` and returns the directory for `PYTHONPATH`. Reinstalls when the file
 /// changes. A lock ensures that concurrent callers install once.
 ///
@@ -15,10 +17,7 @@ use std::{
 pub fn packages(requirements: &Path, directory: PathBuf) -> PathBuf {
     let installed = directory.join("installed.txt");
     let wanted = fs::read_to_string(requirements).unwrap_or_else(|error| panic!("{}: {error}", requirements.display()));
-    let lock = directory.with_extension("lock");
-    let locked = fs::create_dir_all(lock.parent().unwrap_or(&lock)).and_then(|()| fs::File::create(&lock));
-    let lock = locked.unwrap_or_else(|error| panic!("{}: {error}", lock.display()));
-    lock.lock().unwrap_or_else(|error| panic!("the lock of {}: {error}", directory.display()));
+    let _lock = binary::lock(&directory).unwrap_or_else(|error| panic!("{error}"));
     if fs::read_to_string(&installed).is_ok_and(|text| text == wanted) {
         return directory;
     }

@@ -8,7 +8,7 @@ use std::{
     process::{self, Command},
 };
 
-use lictor_tests::{containers, installed};
+use lictor_tests::{containers, installed, skips::skip};
 use tempfile::TempDir;
 
 /// Time limit for the whole tour, in seconds.
@@ -28,7 +28,7 @@ impl Project {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize().unwrap();
         let project = Self { root, image: format!("lictor-tour-{}", process::id()) };
         if let Err(error) = containers::attempt(project.compose().arg("version")) {
-            eprintln!("not tested: no Docker Compose: {error}");
+            skip("docker-compose", &format!("no Docker Compose: {error}"));
             return None;
         }
         containers::image_context(directory, &["lictor", "hello", "hello-client"]);
@@ -46,9 +46,9 @@ impl Project {
         let tried =
             tried.iter().try_for_each(|command| containers::attempt(containers::docker().args(*command)).map(drop));
         if let Err(error) = tried {
-            eprintln!("not tested: the Docker Engine here starts no containers with networks: {error}");
             // The network exists only if a later step failed.
             let _ = containers::attempt(containers::docker().args(["network", "rm", image]));
+            skip("docker-networks", &format!("the Docker Engine here starts no containers with networks: {error}"));
             return None;
         }
         Some(project)

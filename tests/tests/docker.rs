@@ -13,6 +13,7 @@ use std::{
 use lictor_tests::{
     agent::Agent,
     containers::{attempt, docker, succeeded},
+    skips::skip,
     wait,
 };
 use serde_json::{Value, json};
@@ -54,7 +55,7 @@ impl Docker {
         match attempt(docker().args(["version", "--format", "{{.Server.Version}}"])) {
             Ok(version) => eprintln!("Docker Engine {version}"),
             Err(error) => {
-                eprintln!("not tested: no Docker Engine answers: {error}");
+                skip("docker", &format!("no Docker Engine answers: {error}"));
                 return None;
             }
         }
@@ -69,7 +70,7 @@ impl Docker {
         let tried = attempt(docker().arg("import").arg(image).arg(&made.name))
             .and_then(|_| attempt(docker().args(["run", "--rm", "--network=none", &made.name, "/program", "0"])));
         if let Err(error) = tried {
-            eprintln!("not tested: the Docker Engine here starts no container: {error}");
+            skip("docker", &format!("the Docker Engine here starts no container: {error}"));
             return None;
         }
         Some(made)

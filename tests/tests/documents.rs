@@ -2,7 +2,7 @@
 //! in the book (`docs/`) resolve, and every log message is explained.
 //!
 //! A page runs from top to bottom in one shell, in separate namespaces (prepared by `documents/page.sh`). This needs
-//! root; elsewhere the test prints a message and skips itself. Markup in a page:
+//! root; elsewhere the test is skipped. Markup in a page:
 //!
 //! - `<!-- test: KIND -->` selects what runs before the first block: `none`, `agent`
 //!   (a `lictor agent -dev`), `cluster` (three servers, and the sidecar `host-a` at
@@ -34,7 +34,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use lictor_tests::installed;
+use lictor_tests::{installed, skips::skip};
 use page::{NAMESPACES, Page, root};
 use regex::Regex;
 
@@ -51,7 +51,7 @@ const PROGRAMS: [(&str, &str); 8] = [
 ];
 /// The first lines of the blocks that are not run. The page gives the reason.
 const NOT_RUN: [(&str, &str); 7] = [
-    ("README.md", "cargo test --workspace                             # all tests except the longest scenarios"),
+    ("README.md", "tests/run                                  # all tests except the longest scenarios"),
     ("docs/src/cookbooks/kubernetes.md", "kubectl apply -f servers.yaml -f sidecar.yaml -f dns.yaml"),
     ("docs/src/first-five-minutes.md", "docker compose up -d && examples/multi-dc/tour.sh"),
     (
@@ -102,8 +102,8 @@ fn documented_commands_work() {
         return;
     }
     if let Err(error) = Page::default().run() {
-        eprintln!("not tested: no namespaces can be made here (as root: `unshare {}`): {error}", NAMESPACES.join(" "));
-        return;
+        let flags = NAMESPACES.join(" ");
+        return skip("namespaces", &format!("no namespaces can be made here (as root: `unshare {flags}`): {error}"));
     }
     let only = env::var(ONLY).unwrap_or_default();
     let pages = documents().filter(|page| page.name.contains(&only) && !page.is_for_reading());

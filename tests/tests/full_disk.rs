@@ -2,7 +2,7 @@
 //! it has everything that it acknowledged. The other servers continue without it.
 //!
 //! The data directory is a small in-memory file system in a mount namespace. This needs root, or a kernel that allows
-//! unprivileged user namespaces; elsewhere the test prints a message and skips itself.
+//! unprivileged user namespaces; elsewhere the test is skipped.
 
 use std::{
     fs,
@@ -15,6 +15,7 @@ use lictor_tests::{
     agent::Agent,
     cluster::Cluster,
     namespaces::{Entered, enter_test},
+    skips::skip,
     wait,
 };
 
@@ -34,7 +35,7 @@ fn inside(test: &str) -> bool {
             false
         }
         Entered::Impossible(reason) => {
-            eprintln!("not tested: {reason}");
+            skip("namespaces", &reason);
             false
         }
     }

@@ -1,5 +1,5 @@
 //! The container image works with the command lines of Consul's image: the usual tutorial with three servers and a
-//! client. Needs a Docker Engine that starts containers; without one the test prints a message and ends.
+//! client. Needs a Docker Engine that starts containers; without one the test is skipped.
 //!
 //! The image is built from the binaries under test without a download. The test removes its containers, network and
 //! image.
@@ -8,7 +8,9 @@ use std::{fs, net::SocketAddr, path::Path, process, time::Duration};
 
 use lictor_tests::{
     containers::{attempt, docker, image_context, succeeded},
-    dns, http, wait,
+    dns, http,
+    skips::skip,
+    wait,
 };
 use tempfile::TempDir;
 
@@ -28,7 +30,7 @@ impl Engine {
     /// Builds the image and creates the network. `None` if the engine cannot run the test.
     fn prepared(test: &str, directory: &Path) -> Option<Self> {
         if let Err(error) = attempt(docker().args(["version", "--format", "{{.Server.Version}}"])) {
-            eprintln!("not tested: no Docker Engine answers: {error}");
+            skip("docker", &format!("no Docker Engine answers: {error}"));
             return None;
         }
         image_context(directory, &["lictor"]);
@@ -41,7 +43,7 @@ impl Engine {
         match tried {
             Ok(said) => assert!(said.contains("Consul"), "{said}"),
             Err(error) => {
-                eprintln!("not tested: the Docker Engine here starts no containers with networks: {error}");
+                skip("docker-networks", &format!("the Docker Engine here starts no containers with networks: {error}"));
                 return None;
             }
         }

@@ -2,8 +2,8 @@
 //! unmodified programs resolve services and external names through it.
 //!
 //! This runs in separate network and mount namespaces, which need root or a kernel that allows unprivileged user
-//! namespaces; elsewhere the test prints a message and skips itself. The test program starts itself again inside them:
-//! [`inside`] is the part that runs there, and does nothing otherwise.
+//! namespaces; elsewhere the test is skipped. The test program starts itself again inside them:
+//! [`inside`] is the part that runs there.
 
 use std::{
     env, fs,
@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use lictor_tests::{agent::Agent, public_dns::Upstream, wait, web::Web};
+use lictor_tests::{agent::Agent, installed, public_dns::Upstream, skips::skip, wait, web::Web};
 use serde_json::json;
 
 /// Environment variable of the test program inside the namespaces:
@@ -31,14 +31,12 @@ fn programs_find_services_by_the_resolver_of_the_host() {
         let script = "ip link set lo up && mount --bind /etc/hostname /etc/resolv.conf";
         Command::new("unshare").args(**way).args(["sh", "-c", script]).output().is_ok_and(|made| made.status.success())
     };
-    let missing = |name: &&&str| Command::new(**name).arg("--version").output().is_err();
-    if let Some(missing) = ["ip", "dig", "curl", "getent"].iter().find(missing) {
-        eprintln!("not tested: there is no `{missing}` here (Debian: iproute2, bind9-dnsutils, curl, libc-bin)");
+    let programs = [("ip", "iproute2"), ("dig", "bind9-dnsutils"), ("curl", "curl"), ("getent", "libc-bin")];
+    if programs.iter().any(|(program, package)| installed::find(program, package).is_none()) {
         return;
     }
     let Some(way) = WAYS.iter().find(possible) else {
-        eprintln!("not tested: no network namespace can be made here (as root: `unshare --net --mount`)");
-        return;
+        return skip("namespaces", "no network namespace can be made here (as root: `unshare --net --mount`)");
     };
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().display();
@@ -47,7 +45,7 @@ fn programs_find_services_by_the_resolver_of_the_host() {
     // glibc requests IPv4 addresses only if the host has an address other than loopback.
     let script = format!(
         "set -e; ip link set lo up; ip address add 198.18.0.1/32 dev lo; for file in resolv nsswitch; do mount --bind {path}/$file.conf /etc/$file.conf; done; \
-         exec \"$0\" --exact resolver::inside --nocapture"
+         exec \"$0\" --exact resolver::inside --ignored --nocapture"
     );
     let test = env::current_exe().unwrap();
     let ran = Command::new("unshare").args(*way).args(["sh", "-c", &script]).arg(test).env(INSIDE, "yes").output();
@@ -57,10 +55,9 @@ fn programs_find_services_by_the_resolver_of_the_host() {
 }
 
 #[test]
+#[ignore = "programs_find_services_by_the_resolver_of_the_host runs it, inside namespaces"]
 fn inside() {
-    if env::var_os(INSIDE).is_none() {
-        return;
-    }
+    assert!(env::var_os(INSIDE).is_some(), "this test runs inside namespaces only");
     let upstream = Upstream::start();
     let agent = Agent::dev("node-a").with_dns_port(53).argument(format!("-recursor={}", upstream.address));
     let agent = agent.with_config_directory();

@@ -2,23 +2,22 @@
 
 use std::{fs, process::Command};
 
-use lictor_tests::binary;
+use lictor_tests::{binary, installed};
 
 /// The maximum exposure level, on systemd's scale to 10. The rest is due to network access.
 const MOST_EXPOSURE: f64 = 2.0;
 
 #[test]
 fn systemd_accepts_and_rates_the_unit() {
+    let Some(analyzer) = installed::find("systemd-analyze", "systemd") else { return };
     let unit = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/deploy/lictor.service")).unwrap();
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("lictor.service");
     // The binary need not be installed on the test machine.
     let program = binary::path("lictor").display().to_string();
     fs::write(&path, unit.replace("/usr/bin/lictor", &program)).unwrap();
-    let analyze = |arguments: &[&str]| Command::new("systemd-analyze").args(arguments).arg(&path).output();
-    let Ok(verified) = analyze(&["verify", "--man=no"]) else {
-        return eprintln!("not looked at: systemd-analyze is not installed");
-    };
+    let analyze = |arguments: &[&str]| Command::new(&analyzer).args(arguments).arg(&path).output();
+    let verified = analyze(&["verify", "--man=no"]).unwrap();
     let said = String::from_utf8_lossy(&verified.stderr);
     let about_it: Vec<&str> = said.lines().filter(|line| line.contains("lictor.service")).collect();
     assert!(verified.status.success() && about_it.is_empty(), "{said}");

@@ -1,22 +1,18 @@
 //! A cluster is upgraded node by node, and all nodes give the right answers after every step.
 //!
-//! The cluster starts with the program that `LICTOR_FORMER` names, such as the last release:
-//! `LICTOR_FORMER=/usr/bin/lictor cargo test -p lictor-tests upgrade`. Without it, this tests restarts only.
+//! The cluster starts with the previous release, built from the Git history. To start with another program:
+//! `LICTOR_FORMER=/usr/bin/lictor cargo test -p lictor-tests upgrade`.
 
-use std::{env, path::PathBuf, process::Command, thread, time::Duration};
+use std::{process::Command, thread, time::Duration};
 
 use hickory_proto::rr::RecordType;
-use lictor_tests::{agent::Agent, binary, cluster::Cluster, dns::Transport, rolling, wait};
+use lictor_tests::{agent::Agent, cluster::Cluster, dns::Transport, former, rolling, wait};
 use serde_json::json;
 
 const LIMIT: Duration = Duration::from_secs(30);
 /// This sidecar has the current program before any server has.
 const EARLY_SIDECAR: &str = "sidecar-2";
 const USED_MODE: &str = r#"catalog_copy { mode = "used" }"#;
-
-pub(crate) fn former_program() -> PathBuf {
-    env::var_os("LICTOR_FORMER").map_or_else(|| binary::path("lictor"), PathBuf::from)
-}
 
 pub(crate) fn upgrade(agent: &mut Agent) {
     assert!(agent.terminate().success(), "{}", agent.name);
@@ -26,7 +22,7 @@ pub(crate) fn upgrade(agent: &mut Agent) {
 
 #[test]
 fn an_upgrade_under_load_fails_no_lookup_loses_no_write_and_gives_the_cluster_an_id() {
-    let former = former_program();
+    let Some(former) = former::find() else { return };
     let configure = |agent: Agent| agent.argument("-hcl=leave_on_terminate = false").of_program(&former);
     let mut cluster = Cluster::start_with(3, 1, configure);
     let ports = cluster.servers.iter().map(|server| &server.ports);
@@ -60,8 +56,9 @@ fn an_upgrade_under_load_fails_no_lookup_loses_no_write_and_gives_the_cluster_an
 
 #[test]
 fn a_single_server_of_the_former_program_does_not_take_over() {
+    let Some(former) = former::find() else { return };
     let cluster = Cluster::start(3, 1);
-    let (sidecar, mut stranger) = (&cluster.sidecars[0], Agent::server("stranger", 1).of_program(&former_program()));
+    let (sidecar, mut stranger) = (&cluster.sidecars[0], Agent::server("stranger", 1).of_program(&former));
     // Each start is an election, and the higher term would win.
     for _ in 0..4 {
         stranger.kill();
@@ -85,7 +82,7 @@ fn a_single_server_of_the_former_program_does_not_take_over() {
 
 #[test]
 fn former_and_current_nodes_work_together() {
-    let former = former_program();
+    let Some(former) = former::find() else { return };
     let mut cluster = Cluster::start_with(3, 3, |agent| {
         let agent = agent.with_config_directory();
         let is_current = agent.name == EARLY_SIDECAR;

@@ -84,7 +84,7 @@ fn vault_never_has_two_active_servers() {
     if !installed::runs_long_scenario("the move of Vault's storage") {
         return;
     }
-    let Some(program) = installed::find_optional("vault", ADVICE) else { return };
+    let Some(program) = installed::find_or("vault", ADVICE) else { return };
     let mut mirrored = Mirrored::start();
     let mut hosts = [mirrored.host("host-1"), mirrored.host("host-2")];
     let mut first = Vault::start(&program, "vault-1", &hosts[0]);

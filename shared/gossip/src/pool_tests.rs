@@ -1,5 +1,8 @@
 //! Tests with real sockets on the loopback interface.
 
+#[path = "../../../tests/src/skips.rs"]
+mod skips;
+
 use lictor_ports::ReservedPort;
 use lictor_telemetry::metrics::{
     Reading,
@@ -202,7 +205,7 @@ async fn a_node_id_belongs_to_one_member() {
 async fn a_pool_of_ipv6_addresses() {
     let loopback = SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, 0));
     if std::net::UdpSocket::bind(loopback).is_err() {
-        return eprintln!("there is no IPv6 here");
+        return skips::skip("ipv6", "no socket can be bound to ::1 here");
     }
     let (one, _tasks) = start("one", loopback).await;
     let (two, tasks) = start("two", loopback).await;

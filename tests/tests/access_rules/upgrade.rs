@@ -1,15 +1,16 @@
-//! Tokens, revocations and registered checks work while nodes of the program in `LICTOR_FORMER` are upgraded.
+//! Tokens, revocations and registered checks work while nodes of the previous release are upgraded.
 
-use lictor_tests::web::Web;
+use lictor_tests::{former, web::Web};
 
 use super::*;
-use crate::upgrade::{former_program, upgrade};
+use crate::upgrade::upgrade;
 
 const PAYMENTS: &str = "/v1/catalog/service/payments";
 
 #[test]
 fn access_rules_hold_whether_servers_or_sidecars_are_upgraded_first() {
-    let (former, target) = (former_program(), Web::start("reached"));
+    let Some(former) = former::find() else { return };
+    let target = Web::start("reached");
     let server = unstarted_server("server").of_program(&former).started();
     register(&server, "vault", "payments");
     token(&server, "reader", r#"service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#);

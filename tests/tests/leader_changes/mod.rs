@@ -13,6 +13,7 @@ use std::time::Duration;
 use lictor_tests::{
     cluster::Cluster,
     namespaces::{Entered, Network, enter_test},
+    skips::skip,
     wait,
 };
 
@@ -37,7 +38,7 @@ fn on_separate_hosts(module: &str, name: &str, test: impl FnOnce(&mut Cluster, &
             test(&mut cluster, &network);
         }
         Entered::Ran(status) => assert!(status.success(), "inside namespaces: {status}"),
-        Entered::Impossible(reason) => eprintln!("nothing was tried: {reason}"),
+        Entered::Impossible(reason) => skip("namespaces", &reason),
     }
 }
 

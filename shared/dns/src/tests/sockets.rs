@@ -1,5 +1,8 @@
 //! Tests with real sockets on the loopback interface.
 
+#[path = "../../../../tests/src/skips.rs"]
+mod skips;
+
 use std::sync::Arc;
 
 use hickory_proto::op::ResponseCode;
@@ -78,7 +81,9 @@ fn outside() -> Option<std::net::IpAddr> {
 
 #[tokio::test]
 async fn foreign_network_is_rate_limited_and_gets_no_recursion() {
-    let Some(outside) = outside() else { return };
+    let Some(outside) = outside() else {
+        return skips::skip("network-interface", "this host has no IPv4 address other than loopback");
+    };
     let (mut writer, reader) = view::new();
     writer.replace(many(2));
     let bound = bind("0.0.0.0:0".parse().unwrap()).await.unwrap();
