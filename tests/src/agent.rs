@@ -13,21 +13,18 @@ use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{binary, dns, http, namespaces::Host, ports::Ports, process::Process, wait};
+use crate::{
+    binary, dns, http,
+    namespaces::Host,
+    ports::Ports,
+    process::{Memory, Process},
+    wait,
+};
 
 /// Longest time that a graceful shutdown may take.
 const END_LIMIT: Duration = Duration::from_secs(15);
 /// Longest time from an agent's start until its HTTP API responds.
 const START_LIMIT: Duration = Duration::from_secs(20);
-
-/// Memory of a process, in bytes.
-#[derive(Clone, Copy, Debug)]
-pub struct Memory {
-    /// Current resident memory.
-    pub resident: u64,
-    /// Peak resident memory.
-    pub peak: u64,
-}
 
 /// An agent that can be started, stopped, and started again with the same command line, ports and data directory.
 #[derive(Debug)]
@@ -340,8 +337,7 @@ impl Agent {
     /// The agent is not running.
     #[must_use]
     pub fn pid(&self) -> u32 {
-        let Some(process) = self.process.as_ref() else { panic!("{} is not running", self.name) };
-        process.id()
+        self.running().id()
     }
 
     /// Sends a signal without waiting for its effect.
@@ -353,16 +349,13 @@ impl Agent {
         process.signal(signal);
     }
 
-    /// The process's memory, or zeros if `/proc` has no entry for it.
+    /// The process's memory.
+    ///
+    /// # Panics
+    /// The agent is not running.
     #[must_use]
     pub fn memory(&self) -> Memory {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap_or_default();
-        let field = |name: &str| {
-            let line = status.lines().find_map(|line| line.strip_prefix(name));
-            let kib = line.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
-            kib.unwrap_or(0) << 10
-        };
-        Memory { resident: field("VmRSS:"), peak: field("VmHWM:") }
+        self.running().memory()
     }
 
     /// The number of open file descriptors.
@@ -371,8 +364,11 @@ impl Agent {
     /// The agent is not running.
     #[must_use]
     pub fn descriptors(&self) -> usize {
-        let path = format!("/proc/{}/fd", self.pid());
-        fs::read_dir(&path).unwrap_or_else(|error| panic!("{path}: {error}")).count()
+        self.running().descriptors()
+    }
+
+    fn running(&self) -> &Process {
+        self.process.as_ref().unwrap_or_else(|| panic!("{} is not running", self.name))
     }
 
     /// Pauses the process (SIGSTOP) until SIGCONT. Its sockets stay open but it sends nothing.

@@ -5,11 +5,11 @@
 //! - [`public_dns`] is the recursive DNS server of an agent, [`web`] a service, [`installed`] finds programs of the
 //!   operating system, and [`debian`] is a container to install packages in;
 //! - [`namespaces`] gives every agent its own host with a network that can be cut, if the kernel allows it;
-//! - [`linear`] and [`crash`] inject faults and check consistency and durability; [`large`] tests with many keys;
+//! - [`large`] tests with many keys, and [`former`] builds the previous release;
 //! - [`abuse`] attacks an agent while a normal client uses it;
 //! - [`mirror`] connects two registries with `lictor mirror`;
 //! - [`patroni`] runs PostgreSQL servers that elect their leader through an agent, [`lock`] competes for a lock;
-//! - [`membership`] disconnects and reconnects hosts, [`rolling`] restarts servers under load;
+//! - [`skips`] is the only way for a test not to run;
 //! - [`http`] and [`dns`] are clients, [`wait`] waits for a condition with a deadline, [`stop`] ends threads;
 //! - [`conformance`] replays recorded requests and compares the responses; [`bodies`] varies the fields of requests.
 //!
@@ -28,16 +28,13 @@ pub mod bodies;
 pub mod cluster;
 pub mod conformance;
 pub mod containers;
-pub mod crash;
 pub mod debian;
 pub mod dns;
 pub mod former;
 pub mod http;
 pub mod installed;
 pub mod large;
-pub mod linear;
 pub mod lock;
-pub mod membership;
 pub mod mirror;
 pub mod namespaces;
 pub mod patroni;
@@ -45,7 +42,6 @@ pub mod ports;
 pub mod process;
 pub mod public_dns;
 pub mod python;
-pub mod rolling;
 pub mod skips;
 pub mod stop;
 pub mod wait;

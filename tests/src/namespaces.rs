@@ -52,33 +52,43 @@ pub enum Entered {
 /// Runs this program again inside namespaces with these arguments, unless it is already there.
 ///
 /// # Panics
-/// The binaries under test cannot be built.
+/// The program cannot be started.
 #[must_use]
 pub fn enter(arguments: impl IntoIterator<Item = OsString>) -> Entered {
     if env::var_os(INSIDE).is_some() {
         return Entered::Inside;
     }
-    if let Some(missing) = ["ip", "nsenter", "unshare"].iter().find(|name| !runs(name)) {
-        return Entered::Impossible(format!("there is no `{missing}` here (Debian: iproute2, util-linux)"));
-    }
-    let unshare = |way: &[&str], script: &str| {
-        let mut command = Command::new("unshare");
-        command.args(way).args(["sh", "-c", script]);
-        command
+    let way = match working_way() {
+        Ok(way) => way,
+        Err(reason) => return Entered::Impossible(reason),
     };
-    let possible = |way: &&&[&str]| {
-        let script = format!("{PREPARE} && ip netns add try && echo 1 >/proc/sys/net/ipv4/ip_forward");
-        unshare(way, &script).output().is_ok_and(|made| made.status.success())
-    };
-    let Some(way) = WAYS.iter().find(possible) else {
-        return Entered::Impossible("no network namespaces can be made here (as root they can)".into());
-    };
-    // Builds before entering, because cargo may need the network.
-    let _built = binary::path("lictor");
     let program = env::current_exe().unwrap_or_else(|error| panic!("the path of this program: {error}"));
     let mut command = unshare(way, &format!("{PREPARE} && exec \"$0\" \"$@\""));
     command.arg(program).args(arguments).env(INSIDE, "yes");
     Entered::Ran(command.status().unwrap_or_else(|error| panic!("{command:?}: {error}")))
+}
+
+/// Checks that [`enter`] can create namespaces here.
+///
+/// # Errors
+/// The reason why it cannot.
+pub fn possible() -> Result<(), String> {
+    working_way().map(drop)
+}
+
+fn working_way() -> Result<&'static [&'static str], String> {
+    if let Some(missing) = ["ip", "nsenter", "unshare"].iter().find(|name| !runs(name)) {
+        return Err(format!("there is no `{missing}` here (Debian: iproute2, util-linux)"));
+    }
+    let script = format!("{PREPARE} && ip netns add try && echo 1 >/proc/sys/net/ipv4/ip_forward");
+    let works = |way: &&[&str]| unshare(way, &script).output().is_ok_and(|made| made.status.success());
+    WAYS.into_iter().find(works).ok_or_else(|| "no network namespaces can be made here (as root they can)".into())
+}
+
+fn unshare(way: &[&str], script: &str) -> Command {
+    let mut command = Command::new("unshare");
+    command.args(way).args(["sh", "-c", script]);
+    command
 }
 
 /// Runs a test of this program again inside namespaces, unless it is already there. `module` is the `module_path!()` of
@@ -97,6 +107,10 @@ pub fn enter_test(module: &str, name: &str) -> Entered {
     let listed = listed.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
     // A program that finds no test succeeds, too.
     assert!(listed.is_ok_and(|tests| tests.contains(&path)), "there is no test {path}");
+    if env::var_os(INSIDE).is_none() {
+        // Builds before entering, because cargo may need the network.
+        let _built = binary::path("lictor");
+    }
     enter(["--exact", &path, "--nocapture"].map(Into::into))
 }
 
@@ -187,7 +201,7 @@ impl Network {
     ///
     /// # Panics
     /// The rule cannot be added.
-    pub fn cut(&self, from: usize, to: usize) {
+    fn cut(&self, from: usize, to: usize) {
         self.block(from, to, None, Packets::Dropped);
     }
 
@@ -204,14 +218,17 @@ impl Network {
         };
         let rule = format!("priority {PRIORITY} iif {} to {} {port} {action}", from.interface, to.address);
         let rule: Vec<String> = rule.split_whitespace().map(str::to_owned).collect();
-        ip(&[&["rule", "add"], &words(&rule)[..]].concat());
-        self.locked().push(rule);
+        let mut cuts = self.locked();
+        if !cuts.contains(&rule) {
+            ip(&[&["rule", "add"], &words(&rule)[..]].concat());
+            cuts.push(rule);
+        }
     }
 
     /// Cuts a host off from all others, in both directions.
     ///
     /// # Panics
-    /// As [`Network::cut`].
+    /// As [`Network::block`].
     pub fn cut_off(&self, host: usize) {
         for other in (0..self.hosts.len()).filter(|&other| other != host) {
             self.cut(host, other);
@@ -234,12 +251,13 @@ impl Network {
     /// may lack `tc netem`, which could drop single packets. These bursts are harder on TCP.
     ///
     /// # Panics
-    /// As [`Network::cut`].
+    /// As [`Network::block`].
     pub fn lose(&self, from: usize, lost: Duration, period: Duration, end: Instant) {
+        let rule = ["priority", PRIORITY, "iif", &self.hosts[from].interface, "type", "blackhole"];
         while Instant::now() < end {
-            (0..self.hosts.len()).filter(|&other| other != from).for_each(|other| self.cut(from, other));
+            ip(&[&["rule", "add"], &rule[..]].concat());
             thread::sleep(lost);
-            self.heal();
+            ip(&[&["rule", "del"], &rule[..]].concat());
             thread::sleep(period.saturating_sub(lost));
         }
     }

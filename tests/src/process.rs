@@ -17,6 +17,15 @@ use crate::wait;
 /// Lines of each process's output and log that a failed test prints.
 const TAIL_LINES: usize = 60;
 
+/// Memory of a process, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Memory {
+    /// Current resident memory.
+    pub resident: u64,
+    /// Peak resident memory.
+    pub peak: u64,
+}
+
 /// A child process, running or exited.
 #[derive(Debug)]
 pub struct Process {
@@ -44,6 +53,28 @@ impl Process {
     #[must_use]
     pub fn id(&self) -> u32 {
         self.child.id()
+    }
+
+    /// The process's memory, or zeros if `/proc` has no entry for it.
+    #[must_use]
+    pub fn memory(&self) -> Memory {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.id())).unwrap_or_default();
+        let field = |name: &str| {
+            let line = status.lines().find_map(|line| line.strip_prefix(name));
+            let kib = line.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
+            kib.unwrap_or(0) << 10
+        };
+        Memory { resident: field("VmRSS:"), peak: field("VmHWM:") }
+    }
+
+    /// The number of open file descriptors.
+    ///
+    /// # Panics
+    /// The process has exited.
+    #[must_use]
+    pub fn descriptors(&self) -> usize {
+        let path = format!("/proc/{}/fd", self.id());
+        fs::read_dir(&path).unwrap_or_else(|error| panic!("{path}: {error}")).count()
     }
 
     /// The process's stdout so far.

@@ -84,7 +84,8 @@ fn crates_depend_on_lower_layers_only() {
         ("lictor-client", vec!["lictor-proto", "lictor-grpc"]),
         ("lictor-linear", vec![]),
         ("lictor-ports", vec![]),
-        ("lictor-tests", vec!["lictor-linear", "lictor-proto"]),
+        ("lictor-tests", vec!["lictor-proto"]),
+        ("lictor-campaign", vec!["lictor-proto", "lictor-tests"]),
         ("lictor-bench", vec!["lictor-sys", "lictor-proto", "lictor-tests"]),
         // The fuzz targets use all crates. Nothing depends on them.
         ("lictor-subjects", vec!["lictor-proto", "lictor-server", "lictor-sidecar"]),

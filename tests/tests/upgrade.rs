@@ -6,7 +6,7 @@
 use std::{process::Command, thread, time::Duration};
 
 use hickory_proto::rr::RecordType;
-use lictor_tests::{agent::Agent, cluster::Cluster, dns::Transport, former, rolling, wait};
+use lictor_tests::{agent::Agent, cluster::Cluster, dns::Transport, former, wait};
 use serde_json::json;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -18,40 +18,6 @@ pub(crate) fn upgrade(agent: &mut Agent) {
     assert!(agent.terminate().success(), "{}", agent.name);
     agent.upgrade();
     agent.start();
-}
-
-#[test]
-fn an_upgrade_under_load_fails_no_lookup_loses_no_write_and_gives_the_cluster_an_id() {
-    let Some(former) = former::find() else { return };
-    let configure = |agent: Agent| agent.argument("-hcl=leave_on_terminate = false").of_program(&former);
-    let mut cluster = Cluster::start_with(3, 1, configure);
-    let ports = cluster.servers.iter().map(|server| &server.ports);
-    cluster.sidecars.push(configure(Agent::sidecar("sidecar-2").joining(ports)).started());
-    let ([first, second], servers) = (&mut cluster.sidecars[..], &mut cluster.servers) else { unreachable!() };
-    rolling::register(first);
-    let ((), before) = rolling::under_load(second, || {
-        for server in servers {
-            upgrade(server);
-            wait::until("all servers are healthy", LIMIT, || {
-                let health = server.http().json("/v1/operator/autopilot/health")?;
-                wait::ensure(health["Healthy"] == true && health["FailureTolerance"] == 1, || health.to_string())
-            });
-        }
-        upgrade(first);
-        wait::until("it has a cluster", LIMIT, || first.cluster_id());
-    });
-    let ((), after) = rolling::under_load(first, || {
-        upgrade(second);
-        wait::until("it has a cluster", LIMIT, || second.cluster_id());
-    });
-    for report in [before, after] {
-        assert!(report.wrong.is_empty() && report.lookups > 0 && report.writes > 0, "{report}");
-    }
-    let id = cluster.sidecars[0].cluster_id();
-    for agent in cluster.agents() {
-        assert_eq!(agent.cluster_id(), id, "{}", agent.name);
-        assert!(!agent.log().contains("another cluster") && !agent.log().contains("switched to"), "{}", agent.log());
-    }
 }
 
 #[test]

@@ -215,7 +215,9 @@ async fn writes_go_to_the_leader_and_are_seen_at_once() {
     }
     log.lead(Some(&other));
     let index = host.backend.write(register("last", "web", Status::Passing), &Credential::none()).await.unwrap().index;
-    assert_eq!(index, Index(21));
+    // A heartbeat that still names the former leader may make the sidecar send the registration again.
+    assert!(index >= Index(21) && host.reader.load().node("last").is_some(), "{index:?}");
+    assert_eq!(leader.store.reader.load().index(), Index(20));
     until("heartbeats tell the leader", || host.backend.leader() == Some(other.address.to_string())).await;
     let mut peers = [leader.address.to_string(), other.address.to_string()];
     peers.sort();

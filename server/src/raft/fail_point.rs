@@ -3,7 +3,7 @@
 //! The variable `LICTOR_FAIL_POINT` names a point and how many passes to skip: `state-written:3` aborts
 //! at the fourth pass. Only builds with debug assertions read it; in other builds a point does nothing.
 
-/// The fail points. `tests/src/crash` uses the same names.
+/// The fail points. `tests/campaign` uses the same names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FailPoint {
     /// Log entries are durable, but the callers have not been notified.

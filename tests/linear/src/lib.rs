@@ -3,7 +3,7 @@
 //! - [`history`]: operations, their times and their results;
 //! - [`checker`]: checks the history of one key.
 //!
-//! Two tests produce histories: `tests/src/linear` with real processes and network faults, and the simulation in
+//! Two tests produce histories: `tests/campaign` with real processes and network faults, and the simulation in
 //! `server/src/raft/tests/simulation` with simulated time.
 
 pub mod checker;

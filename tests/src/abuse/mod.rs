@@ -20,10 +20,7 @@ use std::{
 use rustix::process::Signal;
 
 use self::normal_client::Witness;
-use crate::{
-    agent::{Agent, Memory},
-    wait,
-};
+use crate::{agent::Agent, process::Memory, wait};
 
 /// The size of a run.
 #[derive(Clone, Copy, Debug)]

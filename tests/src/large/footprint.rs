@@ -12,7 +12,7 @@ use std::{
 };
 
 use super::pauses::Span;
-use crate::agent::{Agent, Memory};
+use crate::{agent::Agent, process::Memory};
 
 /// Interval between two looks at a directory.
 const LOOK_EVERY: Duration = Duration::from_millis(2);

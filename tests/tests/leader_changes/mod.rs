@@ -5,7 +5,6 @@ mod closed_port;
 mod partitions;
 mod request_limits;
 mod reset_connections;
-mod rounds;
 mod timeouts;
 
 use std::time::Duration;

@@ -1,0 +1,124 @@
+//! Backups, restores, and large changes of keys.
+
+use lictor_tests::{base64, wait};
+use serde_json::{Value, json};
+
+use super::{Outcome, Performed, disks, heal, settle};
+use crate::{
+    installation::{Installation, LIMIT},
+    oracles::{Oracle, Violation},
+    schedule::Feature,
+    timeline::{Rollback, Span, Time, Trouble, now},
+};
+
+/// A key that is set just before a restore, so that no backup has it.
+const AFTER_BACKUP: &str = "/v1/kv/after-backup";
+/// The tree that is deleted has this many transactions of this many keys.
+const TREE: (usize, usize) = (160, 64);
+/// This many keys of this many bytes are written this many times.
+const OVERWRITTEN: (usize, usize, usize) = (40, 100_000, 20);
+
+pub fn backup(installation: &mut Installation, datacenter: usize) -> Performed {
+    settle(installation, datacenter)?;
+    let start = now();
+    let server = installation.nodes[installation.servers(datacenter)[0]].http().with_time_out(LIMIT);
+    let snapshot = installation.retry(|_| {
+        let answer = server.get("/v1/snapshot")?;
+        wait::ensure(answer.status == 200, || format!("a backup: {} {}", answer.status, answer.text()))?;
+        Ok(answer.body)
+    })?;
+    installation.backups.insert(datacenter, (snapshot, start));
+    Ok(Outcome::Done)
+}
+
+/// Runs an operation that may discard the writes since `from`, and waits for healthy servers.
+pub fn roll_back(
+    installation: &mut Installation,
+    datacenter: usize,
+    from: Time,
+    operate: impl FnOnce(&mut Installation) -> Result<(), Violation>,
+) -> Performed {
+    let start = now();
+    operate(installation)?;
+    settle(installation, datacenter)?;
+    super::secrets::expect_new_certificates(installation, datacenter);
+    // Other datacenters get their tokens from the primary one.
+    let concerns_all = datacenter == 0 && installation.schedule.has(Feature::AccessControl);
+    let mut timeline = installation.timeline();
+    for affected in installation.datacenters().filter(|&other| concerns_all || other == datacenter) {
+        timeline.record(Trouble::Procedure(affected), start);
+    }
+    timeline.rollbacks.push(Rollback { datacenter, discarded: Span::since(from), operation: Span::since(start) });
+    Ok(Outcome::Done)
+}
+
+fn send_backup(installation: &mut Installation, datacenter: usize) -> Result<(), Violation> {
+    installation.put(datacenter, AFTER_BACKUP, &json!(true))?;
+    let server = installation.nodes[installation.servers(datacenter)[0]].http().with_time_out(LIMIT);
+    installation.retry(|installation| {
+        let answer = server.send("PUT", "/v1/snapshot", &[], &installation.backups[&datacenter].0)?;
+        Ok(wait::ensure(answer.status == 200, || format!("a restore: {} {}", answer.status, answer.text()))?)
+    })?;
+    // A mirror copies the key back.
+    if datacenter == 0 && installation.mirror.is_some() {
+        return Ok(());
+    }
+    let is_gone = || wait::ensure(server.get(AFTER_BACKUP)?.status == 404, || "a newer key survived a restore".into());
+    installation.retry(|_| Ok(is_gone()?))
+}
+
+pub fn restore(installation: &mut Installation, datacenter: usize) -> Performed {
+    settle(installation, datacenter)?;
+    let saved = installation.backups[&datacenter].1;
+    roll_back(installation, datacenter, saved, |installation| send_backup(installation, datacenter))
+}
+
+pub fn rebuild(installation: &mut Installation, datacenter: usize) -> Performed {
+    let (servers, saved) = (installation.servers(datacenter), installation.backups[&datacenter].1);
+    heal(installation, |at| servers.contains(&at))?;
+    installation.images.remove(&datacenter);
+    roll_back(installation, datacenter, saved, |installation| {
+        installation.kill(&servers);
+        for &at in &servers {
+            disks::replace(installation, at, None)?;
+            installation.nodes[at].bootstrap_expect = Some(servers.len());
+        }
+        servers.iter().try_for_each(|&at| installation.start(at))?;
+        settle(installation, datacenter)?;
+        send_backup(installation, datacenter)
+    })
+}
+
+pub fn delete_tree(installation: &mut Installation, datacenter: usize) -> Performed {
+    settle(installation, datacenter)?;
+    let (transactions, keys) = TREE;
+    for transaction in 0..transactions {
+        let value = base64::encode(&[b'x'; 100]);
+        let set = |key| json!({"KV": {"Verb": "set", "Key": format!("tree/{transaction}/{key}"), "Value": value}});
+        installation.put(datacenter, "/v1/txn", &(0..keys).map(set).collect::<Value>())?;
+    }
+    let server = installation.nodes[installation.servers(datacenter)[0]].http().with_time_out(LIMIT);
+    let (deleted, left) = (server.send("DELETE", "/v1/kv/tree/?recurse", &[], b"")?, server.get("/v1/kv/tree/?keys")?);
+    if deleted.status != 200 {
+        return Err(Oracle::Availability.violated(format!("a large deletion: {} {}", deleted.status, deleted.text())));
+    }
+    if left.status == 200 && installation.mirror.is_none() {
+        return Err(Oracle::Durability.violated("keys are left after the deletion of their tree"));
+    }
+    Ok(Outcome::Done)
+}
+
+pub fn overwrite(installation: &mut Installation, datacenter: usize) -> Performed {
+    settle(installation, datacenter)?;
+    let (keys, bytes, times) = OVERWRITTEN;
+    let leader = installation.leader(datacenter).unwrap_or(installation.servers(datacenter)[0]);
+    let server = installation.nodes[leader].http();
+    for (time, key) in (0..times).flat_map(|time| (0..keys).map(move |key| (time, key))) {
+        let value = format!("{time:10}").repeat(bytes / 10);
+        installation.retry(|_| {
+            let answer = server.send("PUT", &format!("/v1/kv/large/{key}"), &[], value.as_bytes())?;
+            Ok(wait::ensure(answer.status == 200, || format!("a large key: {} {}", answer.status, answer.text()))?)
+        })?;
+    }
+    Ok(Outcome::Done)
+}

@@ -1,0 +1,163 @@
+//! Actions on processes: signals, restarts, upgrades and clocks.
+
+use std::time::Duration;
+
+use lictor_tests::wait;
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::{Outcome, Performed, for_intact_targets, heal, intact_targets, one_server, settle};
+use crate::{
+    installation::{Fault, Installation, Node, RPC_PORT, node},
+    oracles::{Oracle, Violation},
+    schedule::{Action, Feature, Step},
+    timeline::{Span, Trouble, now},
+};
+
+/// The points of `server/src/raft/fail_point.rs`, each with the most times that a server passes it before it aborts.
+const CRASH_POINTS: [(&str, u128); 3] = [("log-appended", 100), ("state-written", 3), ("state-committed", 3)];
+const CLOCK_JUMPS: [&str; 3] = ["+10m", "-2h", "+4d"];
+/// Longest time from a leader's exit until the others have its successor. An election after a timeout takes longer.
+const HANDOVER_LIMIT: Duration = Duration::from_millis(700);
+
+pub fn kill(installation: &mut Installation, step: Step) -> Performed {
+    let targets = intact_targets(installation, step);
+    installation.kill(&targets);
+    targets.iter().for_each(|&at| installation.nodes[at].fault = Some(Fault::Killed));
+    Ok(Outcome::Done)
+}
+
+pub fn kill_and_start(installation: &mut Installation, at: usize) -> Result<(), String> {
+    installation.kill(&[at]);
+    installation.start(at)
+}
+
+pub fn freeze(installation: &mut Installation, step: Step) -> Performed {
+    for_intact_targets(installation, step, |installation, at| {
+        installation.timeline().begin(Trouble::Frozen(at));
+        installation.nodes[at].signal(Signal::STOP);
+        installation.nodes[at].fault = Some(Fault::Frozen);
+        Ok(())
+    })
+}
+
+pub fn thaw(installation: &mut Installation, at: usize) {
+    installation.nodes[at].signal(Signal::CONT);
+    installation.timeline().end(|trouble| trouble == Trouble::Frozen(at));
+}
+
+/// One of several variants of an action. The pause selects it, so that a kept schedule repeats it.
+fn variant<T: Copy>(step: Step, variants: &[T]) -> T {
+    variants[step.pause.subsec_millis() as usize / 100 % variants.len()]
+}
+
+pub fn crash_point(installation: &mut Installation, step: Step) -> Performed {
+    let at = one_server(installation, step);
+    if installation.nodes[at].fault.is_some() {
+        return Ok(Outcome::Skipped("the target has a fault already"));
+    }
+    // Without frequent snapshots, a server does not reach the other points.
+    let reached = if installation.schedule.has(Feature::FrequentSnapshots) { CRASH_POINTS.len() } else { 1 };
+    let (point, most) = variant(step, &CRASH_POINTS[..reached]);
+    installation.timeline().begin(Trouble::Impaired(at));
+    installation.kill(&[at]);
+    installation.nodes[at].fault = Some(Fault::CrashPoint);
+    installation
+        .start_with(at, vec![("LICTOR_FAIL_POINT", format!("{point}:{}", step.pause.as_millis() / 70 % most))])?;
+    Ok(Outcome::Done)
+}
+
+pub fn jump_clock(installation: &mut Installation, step: Step) -> Performed {
+    for_intact_targets(installation, step, |installation, at| {
+        Ok(set_clock(&installation.nodes[at], variant(step, &CLOCK_JUMPS))?)
+    })
+}
+
+pub fn set_clock(node: &Node, offset: &str) -> Result<(), String> {
+    // The agent must never read an empty file.
+    let (next, file) = (node.directory.join("clock.next"), node.directory.join("clock"));
+    node::write(&next, offset)?;
+    std::fs::rename(&next, &file).map_err(|error| format!("{}: {error}", file.display()))
+}
+
+pub fn reload(installation: &mut Installation, step: Step) -> Performed {
+    for_intact_targets(installation, step, |installation, at| {
+        wait_for_http(installation, at)?;
+        let node = &installation.nodes[at];
+        node.write_settings(&installation.settings(node))?;
+        installation.nodes[at].signal(Signal::HUP);
+        Ok(())
+    })
+}
+
+/// An agent handles signals from the time when it answers.
+fn wait_for_http(installation: &mut Installation, at: usize) -> Result<(), Violation> {
+    installation.retry(|installation| Ok(installation.nodes[at].http().get("/v1/agent/version").map(drop)?))
+}
+
+pub fn restart(installation: &mut Installation, step: Step) -> Performed {
+    for_intact_targets(installation, step, |installation, at| {
+        restart_one(installation, at, step.action == Action::Upgrade)
+    })
+}
+
+/// Upgrades the agents that still run the previous release.
+pub fn finish_upgrade(installation: &mut Installation) -> Result<(), Violation> {
+    let remaining = installation.select(|node| node.runs_previous_release);
+    if !remaining.is_empty() {
+        heal(installation, |_| true)?;
+    }
+    remaining.into_iter().try_for_each(|at| restart_one(installation, at, true))
+}
+
+fn restart_one(installation: &mut Installation, at: usize, upgrades: bool) -> Result<(), Violation> {
+    let Node { datacenter, is_server, .. } = installation.nodes[at];
+    let has_previous_servers = |installation: &Installation| {
+        !installation.select(|node| node.is_server && node.runs_previous_release).is_empty()
+    };
+    if upgrades && !is_server && has_previous_servers(installation) {
+        // The manual says: servers first.
+        let servers = installation.select(|node| node.is_server && node.runs_previous_release);
+        settle(installation, datacenter)?;
+        servers.into_iter().try_for_each(|server| restart_one(installation, server, true))?;
+    }
+    if is_server {
+        settle(installation, datacenter)?;
+    }
+    wait_for_http(installation, at)?;
+    let hands_over = installation.servers(datacenter).len() > 2 && installation.leader(datacenter) == Some(at);
+    let start = now();
+    installation.timeline().begin(Trouble::Down(at));
+    installation.nodes[at].signal(Signal::TERM);
+    installation.wait_for_exit(at)?;
+    if hands_over {
+        check_handover(installation, at, Span::since(start))?;
+    }
+    if !is_server && !installation.schedule.has(Feature::StayOnTerminate) {
+        installation.timeline().record(Trouble::Impaired(at), start);
+    }
+    let had_previous_servers = has_previous_servers(installation);
+    installation.nodes[at].runs_previous_release &= !upgrades;
+    installation.start(at)?;
+    if upgrades {
+        installation.images.remove(&datacenter);
+    }
+    if had_previous_servers && !has_previous_servers(installation) {
+        installation.timeline().end(|trouble| matches!(trouble, Trouble::Procedure(_)));
+    }
+    wait_for_http(installation, at)
+}
+
+/// Checks that a leader has transferred its leadership before its exit.
+fn check_handover(installation: &Installation, former: usize, stop: Span) -> Result<(), Violation> {
+    let node = &installation.nodes[former];
+    let former = Value::from(format!("{}:{RPC_PORT}", node.address()));
+    let others =
+        installation.select(|other| other.is_server && other.datacenter == node.datacenter && other.process.is_some());
+    let has_successor = || {
+        let mut named = others.iter().filter_map(|&at| installation.nodes[at].http().json("/v1/status/leader").ok());
+        wait::ensure(named.any(|leader| leader != former && leader != ""), String::new)
+    };
+    wait::attempt(HANDOVER_LIMIT, has_successor)
+        .map_err(|_| Oracle::Availability.violated(format!("{} stopped ({stop}) and left no successor", node.name)))
+}

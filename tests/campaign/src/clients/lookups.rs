@@ -1,0 +1,67 @@
+//! Lookups never fail: an agent that keeps running finds the unchanging service `web` by HTTP and DNS, whatever happens to
+//! servers and networks.
+
+use std::sync::Mutex;
+
+use lictor_tests::dns;
+use rand::Rng;
+
+use super::{Workload, caller::Caller, locked, taken};
+use crate::{
+    installation::{DNS_PORT, Installation, setup::WEB_PORT, tokens},
+    oracles::{Oracle, Violation},
+    schedule::Feature,
+    timeline::{Span, Timeline, Trouble, now},
+};
+
+#[derive(Default)]
+pub struct Lookups {
+    /// The agent, the time, and what was wrong.
+    made: Mutex<Vec<(usize, Span, Option<String>)>>,
+}
+
+impl Workload for Lookups {
+    fn read(&self, caller: &mut Caller) {
+        let start = now();
+        let wrong = if caller.random.random_bool(0.5) {
+            caller.sent += 1;
+            let found = dns::Client::at((caller.address, DNS_PORT).into()).ports("web.service.consul");
+            (found != Ok(vec![WEB_PORT])).then(|| format!("DNS: {found:?}"))
+        } else {
+            let mode = if caller.random.random_bool(0.5) { "&stale" } else { "" };
+            let reply = caller.send(Some(tokens::READER), "GET", &format!("/v1/health/service/web?passing{mode}"), "");
+            let is_found = reply.json().is_some_and(|rows| rows[0]["Service"]["Port"] == WEB_PORT);
+            (!is_found).then(|| format!("HTTP{mode}: {}", reply.describe()))
+        };
+        locked(&self.made).push((caller.agent, Span::since(start), wrong));
+    }
+
+    fn judge(&self, installation: &Installation, timeline: &Timeline) -> Result<usize, Violation> {
+        let mut made = taken(&self.made);
+        made.retain(|(agent, span, _)| is_promised(timeline, *agent, *span));
+        // Slow lines lose queries, too.
+        let is_excused =
+            |wrong: &&String| installation.schedule.has(Feature::SlowLines) && wrong.starts_with("DNS: Err");
+        match made
+            .iter()
+            .find_map(|(agent, span, wrong)| Some((agent, span, wrong.as_ref().filter(|wrong| !is_excused(wrong))?)))
+        {
+            Some((agent, span, wrong)) => {
+                Err(Oracle::Lookups.violated(format!("{} at {span}: {wrong}", timeline.members[*agent].name)))
+            }
+            None => Ok(made.len()),
+        }
+    }
+}
+
+/// Whether the agent has run since the last calm period, and the registry has had the service all the time.
+fn is_promised(timeline: &Timeline, agent: usize, lookup: Span) -> bool {
+    let so_far = Span { to: lookup.to, ..Span::ALWAYS };
+    let is_rolled_back = timeline.rollbacks.iter().any(|rollback| rollback.operation.overlaps(so_far));
+    let has_stopped = timeline.during(so_far).any(|(trouble, span)| match trouble {
+        Trouble::Down(other) | Trouble::Impaired(other) => other == agent,
+        Trouble::Frozen(other) | Trouble::Lossy(other) => other == agent && span.overlaps(lookup),
+        _ => false,
+    });
+    !is_rolled_back && !has_stopped && timeline.has_tokens(agent, so_far)
+}

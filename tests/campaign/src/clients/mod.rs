@@ -1,0 +1,223 @@
+//! The clients of a run. Every agent has one thread that reads and one that writes, so that a write that waits for a
+//! leader delays no read. Each thread takes turns among the schedule's workloads.
+//!
+//! A request is sent once. Workloads record what happened, and judge it in the next calm period.
+
+mod caller;
+mod health;
+mod keys;
+mod locks;
+mod lookups;
+mod mirrored;
+mod observers;
+mod registrations;
+mod secrecy;
+mod transactions;
+
+use std::{
+    sync::{
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst},
+    },
+    thread,
+    time::Duration,
+};
+
+use clap::ValueEnum;
+use lictor_tests::{http, wait};
+use rand::seq::IndexedRandom;
+
+use self::caller::{Caller, Demands};
+use crate::{
+    installation::{Installation, LIMIT},
+    oracles::Violation,
+    schedule::{Feature, Schedule},
+    timeline::Timeline,
+};
+
+/// Requests per second in the whole installation. Debug builds of several installations share a small machine.
+const READS_PER_SECOND: f64 = 80.0;
+const WRITES_PER_SECOND: f64 = 25.0;
+const BUSY_WRITES_PER_SECOND: f64 = 400.0;
+
+/// A kind of client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Kind {
+    /// Reads, writes and compare-and-set of a few keys, in every consistency mode
+    Keys,
+    /// Transactions with new keys, also for other datacenters
+    Transactions,
+    /// Sessions that compete for a lock
+    Locks,
+    /// Services and TTL checks at every agent
+    Registrations,
+    /// Lookups by HTTP and DNS
+    Lookups,
+    /// Reads of what agents report about each other
+    Health,
+    /// Reads and writes with tokens that have few rights (needs access-control)
+    Secrecy,
+    /// Blocking reads of a changing, an idle and a private service
+    BlockingReads,
+    /// The same with `lictor.v1`
+    GrpcWatches,
+    /// The same with xDS
+    XdsStreams,
+    /// Keys in the other registry of a mirror (needs mirror)
+    Mirrored,
+}
+
+impl Kind {
+    pub fn fits(self, schedule: &Schedule) -> bool {
+        match self {
+            Self::Secrecy => schedule.has(Feature::AccessControl),
+            Self::Mirrored => schedule.has(Feature::Mirror),
+            _ => true,
+        }
+    }
+
+    fn workload(self) -> Box<dyn Workload> {
+        match self {
+            Self::Keys => Box::<keys::Keys>::default(),
+            Self::Transactions => Box::<transactions::Transactions>::default(),
+            Self::Locks => Box::<locks::Locks>::default(),
+            Self::Registrations => Box::<registrations::Registrations>::default(),
+            Self::Lookups => Box::<lookups::Lookups>::default(),
+            Self::Health => Box::<health::Health>::default(),
+            Self::Secrecy => Box::<secrecy::Secrecy>::default(),
+            Self::BlockingReads => Box::new(observers::Observers::of(observers::Interface::Http)),
+            Self::GrpcWatches => Box::new(observers::Observers::of(observers::Interface::Grpc)),
+            Self::XdsStreams => Box::new(observers::Observers::of(observers::Interface::Xds)),
+            Self::Mirrored => Box::<mirrored::Mirrored>::default(),
+        }
+    }
+}
+
+/// What one kind of client does, and its oracle.
+trait Workload: Send + Sync {
+    /// Starts what runs at an agent for the rest of the run.
+    fn attach(&self, _shared: &Arc<Shared>, _agent: usize) {}
+
+    fn read(&self, _caller: &mut Caller) {}
+
+    fn write(&self, _caller: &mut Caller) {}
+
+    /// Checks what must hold once the installation is calm. It is repeated until it succeeds or the time is up.
+    fn converged(&self, _installation: &Installation) -> Result<(), Violation> {
+        Ok(())
+    }
+
+    /// Judges the records since the last calm period, and forgets them. Returns how many there were.
+    fn judge(&self, _installation: &Installation, _timeline: &Timeline) -> Result<usize, Violation> {
+        Ok(0)
+    }
+}
+
+/// What the clients' threads share with the thread that performs the steps.
+pub struct Shared {
+    timeline: Mutex<Timeline>,
+    workloads: Vec<(Kind, Box<dyn Workload>)>,
+    demands: Demands,
+    seed: u64,
+    datacenters: usize,
+    /// The pauses of a thread that reads and of one that writes.
+    pauses: [Duration; 2],
+    mirrored: OnceLock<http::Client>,
+    is_paused: AtomicBool,
+    busy_threads: AtomicUsize,
+    attached_agents: AtomicUsize,
+    next_number: AtomicU64,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn taken<T: Default>(mutex: &Mutex<T>) -> T {
+    std::mem::take(&mut *locked(mutex))
+}
+
+impl Shared {
+    /// The clients are paused at first.
+    pub fn new(schedule: &Schedule) -> Self {
+        let agents: usize = schedule.datacenters.iter().map(|size| size.servers + size.sidecars).sum();
+        let writes = if schedule.has(Feature::BusyClients) { BUSY_WRITES_PER_SECOND } else { WRITES_PER_SECOND };
+        Self {
+            timeline: Mutex::new(Timeline::new(schedule.depends_on_primary())),
+            workloads: schedule.clients.iter().map(|kind| (*kind, kind.workload())).collect(),
+            demands: Demands::default(),
+            seed: schedule.seed,
+            datacenters: schedule.datacenters.len(),
+            pauses: [READS_PER_SECOND, writes].map(|rate| Duration::from_secs_f64(agents as f64 / rate)),
+            mirrored: OnceLock::new(),
+            is_paused: AtomicBool::new(true),
+            busy_threads: AtomicUsize::new(0),
+            attached_agents: AtomicUsize::new(0),
+            next_number: AtomicU64::new(1),
+        }
+    }
+
+    pub fn timeline(&self) -> MutexGuard<'_, Timeline> {
+        locked(&self.timeline)
+    }
+
+    pub fn set_mirrored(&self, registry: http::Client) {
+        self.mirrored.get_or_init(|| registry);
+    }
+
+    /// Lets the clients run, and starts those of new agents. Their threads end with the process.
+    pub fn resume(self: &Arc<Self>) {
+        self.is_paused.store(false, SeqCst);
+        let agents = self.timeline().members.len();
+        for agent in self.attached_agents.swap(agents, SeqCst)..agents {
+            self.workloads.iter().for_each(|(_, workload)| workload.attach(self, agent));
+            for writes in [false, true] {
+                let caller = Caller::new(self.clone(), agent, writes);
+                thread::spawn(move || take_turns(caller, writes));
+            }
+        }
+    }
+
+    /// Waits for the requests that are on their way. Observers stay connected.
+    pub fn pause(&self) {
+        self.is_paused.store(true, SeqCst);
+        wait::until("the clients pause", LIMIT, || wait::ensure(self.busy_threads.load(SeqCst) == 0, String::new));
+    }
+
+    pub fn converged(&self, installation: &Installation) -> impl Iterator<Item = Violation> {
+        self.workloads.iter().filter_map(|(_, workload)| workload.converged(installation).err())
+    }
+
+    /// Judges the records of all workloads. Returns the violations, and a line about the amount of records.
+    pub fn judge(&self, installation: &Installation) -> (Vec<Violation>, String) {
+        let timeline = self.timeline().clone();
+        let (mut summary, violation) = self.demands.judge(&timeline);
+        let mut violations = Vec::from_iter(violation);
+        for (kind, workload) in &self.workloads {
+            match workload.judge(installation, &timeline) {
+                Ok(0) => {}
+                Ok(records) => summary += &format!(", {} {records}", crate::schedule::name(kind)),
+                Err(violation) => violations.push(violation),
+            }
+        }
+        (violations, summary)
+    }
+}
+
+fn take_turns(mut caller: Caller, writes: bool) {
+    let shared = caller.shared.clone();
+    while let Some((_, workload)) = shared.workloads.choose(&mut caller.random) {
+        let sent = caller.sent;
+        shared.busy_threads.fetch_add(1, SeqCst);
+        let is_active = !shared.is_paused.load(SeqCst) && caller.find_agent();
+        match (is_active, writes) {
+            (false, _) => {}
+            (true, false) => workload.read(&mut caller),
+            (true, true) => workload.write(&mut caller),
+        }
+        shared.busy_threads.fetch_sub(1, SeqCst);
+        // Many workloads only read or only write. Their turn takes little time.
+        let pause = shared.pauses[usize::from(writes)];
+        thread::sleep(if is_active && caller.sent == sent { pause / 8 } else { pause });
+    }
+}

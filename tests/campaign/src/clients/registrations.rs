@@ -1,0 +1,113 @@
+//! Durability of registrations: each agent registers, updates and deregisters instances of `app`. In a calm period, the
+//! agent and the catalog must have the same ones, with the last acknowledged change of each.
+
+use std::{collections::BTreeMap, sync::Mutex};
+
+use rand::Rng;
+use serde_json::json;
+
+use super::{Workload, caller::Caller, locked};
+use crate::{
+    installation::{Installation, tokens},
+    oracles::{Oracle, Violation, read_at_leader},
+    timeline::{Timeline, Trouble},
+};
+
+const INSTANCES_PER_AGENT: usize = 4;
+
+/// An instance's port, which only one registration uses, or `None` if it is not registered.
+type Port = Option<u64>;
+
+#[derive(Default)]
+pub struct Registrations {
+    /// By agent and ID.
+    known: Mutex<BTreeMap<(usize, String), Known>>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Known {
+    acknowledged: Port,
+    /// The acknowledged status of its check, if nothing can have changed it since.
+    status: Option<&'static str>,
+    /// Changes without an answer. They may have been applied at any later time.
+    uncertain: Vec<Port>,
+    changes: usize,
+}
+
+impl Workload for Registrations {
+    fn write(&self, caller: &mut Caller) {
+        let id = format!("app-{}", caller.random.random_range(0..INSTANCES_PER_AGENT));
+        let mut known = locked(&self.known).get(&(caller.agent, id.clone())).cloned().unwrap_or_default();
+        let (path, body, port, status) = match (caller.random.random_range(0..4), known.acknowledged) {
+            (0, Some(_)) => (format!("service/deregister/{id}"), String::new(), None, None),
+            (1, Some(_)) => (format!("check/pass/service:{id}"), String::new(), known.acknowledged, Some("passing")),
+            (2, Some(_)) => (format!("check/fail/service:{id}"), String::new(), known.acknowledged, Some("critical")),
+            _ => {
+                let port = 1000 + caller.unique() % 60_000;
+                let body = json!({"ID": id, "Name": "app", "Port": port, "Check": {"TTL": "1h", "Status": "passing"}});
+                ("service/register".into(), body.to_string(), Some(port), None)
+            }
+        };
+        // The instance may be gone after a rollback. The agent then knows neither it nor its check.
+        let reply = if body.is_empty() {
+            caller.send(Some(tokens::WRITER), "PUT", &format!("/v1/agent/{path}"), "")
+        } else {
+            caller.demand("PUT", &format!("/v1/agent/{path}"), &body, &[200])
+        };
+        match reply.with_status(200) {
+            Some(_) => (known.acknowledged, known.status, known.changes) = (port, status, known.changes + 1),
+            None if reply.is_unsent() => {}
+            None => known.uncertain.push(port),
+        }
+        locked(&self.known).insert((caller.agent, id), known);
+    }
+
+    fn converged(&self, installation: &Installation) -> Result<(), Violation> {
+        for at in installation.select(|_| true) {
+            let (node, in_catalog) = (&installation.nodes[at], in_catalog(installation, at)?);
+            let own = node.http().json("/v1/agent/services")?;
+            let own = own.as_object().into_iter().flatten().filter(|(_, service)| service["Service"] == "app");
+            let own: Vec<_> = own.map(|(id, service)| (id, service["Port"].as_u64())).collect();
+            if !in_catalog.iter().map(|(id, (port, _))| (id, *port)).eq(own.iter().copied()) {
+                return Err(
+                    Oracle::Agreement.violated(format!("{} has {own:?}, the catalog has {in_catalog:?}", node.name))
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn judge(&self, installation: &Installation, timeline: &Timeline) -> Result<usize, Violation> {
+        let (mut all, mut judged) = (locked(&self.known), 0);
+        for at in installation.select(|_| true) {
+            let (node, in_catalog) = (&installation.nodes[at], in_catalog(installation, at)?);
+            // After a commit, only the registry and the agent's memory have a registration.
+            let may_be_lost = timeline.has_had(Trouble::Replaced(at))
+                || timeline.has_had(Trouble::Down(at)) && timeline.rollbacks_in(node.datacenter).next().is_some()
+                || timeline.has_had(Trouble::Impaired(at)) && timeline.has_had(Trouble::Down(at));
+            for ((_, id), known) in all.iter_mut().filter(|((agent, _), _)| *agent == at) {
+                let (port, status) = in_catalog.get(id).cloned().unwrap_or_default();
+                let has_status = known.status.is_none_or(|known| known == status) || !known.uncertain.is_empty();
+                if !(may_be_lost || port == known.acknowledged && has_status || known.uncertain.contains(&port)) {
+                    let found = format!("{id} of {} has the port {port:?} and the status {status:?}", node.name);
+                    return Err(Oracle::Durability.violated(format!("{found}, against {known:?}")));
+                }
+                judged += if may_be_lost { 0 } else { known.changes };
+                *known = Known { acknowledged: port, ..Known::default() };
+            }
+        }
+        Ok(judged)
+    }
+}
+
+/// The port and the status of each instance of an agent, by ID.
+fn in_catalog(installation: &Installation, agent: usize) -> Result<BTreeMap<String, (Port, String)>, Violation> {
+    let node = &installation.nodes[agent];
+    let rows = read_at_leader(installation, node.datacenter, "/v1/health/service/app")?;
+    let rows = rows.iter().filter(|row| row["Node"]["Node"] == node.name).map(|row| {
+        let check = row["Checks"].as_array().into_iter().flatten().find(|check| check["ServiceID"] != "");
+        let status = check.and_then(|check| check["Status"].as_str()).unwrap_or_default().to_owned();
+        (row["Service"]["ID"].as_str().unwrap_or_default().to_owned(), (row["Service"]["Port"].as_u64(), status))
+    });
+    Ok(rows.collect())
+}

@@ -1,0 +1,225 @@
+//! The running agents of a schedule, each on its own host. Every start and stop is recorded in the timeline.
+
+mod mirror;
+pub mod node;
+pub mod settings;
+pub mod setup;
+pub mod tokens;
+
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    sync::{Arc, MutexGuard},
+    time::Duration,
+};
+
+use lictor_tests::{namespaces::Network, wait};
+use rustix::process::Signal;
+
+pub use self::node::{Fault, Node};
+use crate::{
+    clients::Shared,
+    oracles::{Oracle, Violation},
+    programs::Programs,
+    schedule::{Feature, Schedule, Target},
+    timeline::{Member, Time, Timeline, Trouble},
+};
+
+pub const HTTP_PORT: u16 = 8500;
+pub const GRPC_PORT: u16 = 8502;
+pub const RPC_PORT: u16 = 8300;
+pub const DNS_PORT: u16 = 8600;
+/// Longest time for an operation, and for the recovery from all faults. Members retry a failed member about every 30 s.
+pub const LIMIT: Duration = Duration::from_secs(75);
+const RETRY_PAUSE: Duration = Duration::from_millis(400);
+/// Timeout of a request to an agent that may be frozen.
+const PROBE_LIMIT: Duration = Duration::from_secs(1);
+
+pub struct Installation {
+    pub schedule: Schedule,
+    pub programs: Programs,
+    pub directory: PathBuf,
+    pub network: Network,
+    /// In the order of the timeline's members.
+    pub nodes: Vec<Node>,
+    /// The only server of another cluster with the same name and keys, from the first step that needs it.
+    pub stranger: Option<Node>,
+    pub mirror: Option<mirror::Mirror>,
+    pub shared: Arc<Shared>,
+    pub gossip_key: String,
+    /// The last snapshot of each datacenter, and when it was requested.
+    pub backups: BTreeMap<usize, (Vec<u8>, Time)>,
+    /// When the data directories of a datacenter's servers were copied, if the copies can still be used.
+    pub images: BTreeMap<usize, Time>,
+    /// The end of the last calm period. Every server has the writes before it.
+    pub calm_since: Time,
+}
+
+pub fn datacenter_name(datacenter: usize) -> String {
+    format!("dc{}", datacenter + 1)
+}
+
+impl Installation {
+    pub fn timeline(&self) -> MutexGuard<'_, Timeline> {
+        self.shared.timeline()
+    }
+
+    pub fn datacenters(&self) -> std::ops::Range<usize> {
+        0..self.schedule.datacenters.len()
+    }
+
+    /// The numbers of the agents that have not left and for which `selected` is true.
+    pub fn select(&self, selected: impl Fn(&Node) -> bool) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|&at| !self.nodes[at].has_left && selected(&self.nodes[at])).collect()
+    }
+
+    pub fn agents(&self, datacenter: usize) -> Vec<usize> {
+        self.select(|node| node.datacenter == datacenter)
+    }
+
+    pub fn servers(&self, datacenter: usize) -> Vec<usize> {
+        self.select(|node| node.datacenter == datacenter && node.is_server)
+    }
+
+    /// The leader that most servers without a fault name.
+    pub fn leader(&self, datacenter: usize) -> Option<usize> {
+        let servers = self.servers(datacenter);
+        let asked = servers.iter().map(|&at| &self.nodes[at]).filter(|server| server.fault.is_none());
+        let named: Vec<_> = asked
+            .filter_map(|server| server.http().with_time_out(PROBE_LIMIT).json("/v1/status/leader").ok())
+            .collect();
+        let votes = |at: &usize| {
+            let address = format!("{}:{RPC_PORT}", self.nodes[*at].address());
+            named.iter().filter(|leader| **leader == address).count()
+        };
+        servers.into_iter().filter(|at| votes(at) > 0).max_by_key(votes)
+    }
+
+    /// The agents of a target, in the order of an upgrade: the leader is the last of the servers.
+    pub fn resolve(&self, datacenter: usize, target: Target) -> Vec<usize> {
+        let mut servers = self.servers(datacenter);
+        let sidecars = self.select(|node| node.datacenter == datacenter && !node.is_server);
+        let nth = |agents: &[usize], number| {
+            agents.iter().copied().cycle().skip(number % agents.len().max(1)).take(1).collect()
+        };
+        match target {
+            Target::Server(number) => return nth(&servers, number),
+            Target::Sidecar(number) => return nth(&sidecars, number),
+            _ => {}
+        }
+        let leader = self.leader(datacenter);
+        servers.sort_by_key(|&server| Some(server) == leader);
+        match target {
+            Target::Leader => servers.split_off(servers.len() - 1),
+            Target::Servers => servers,
+            Target::Agents => [servers, sidecars].concat(),
+            _ => nth(&servers, 0),
+        }
+    }
+
+    /// Whether the server's data directory has all writes before the last calm period.
+    pub fn has_data_of_last_calm(&self, server: usize) -> bool {
+        let timeline = self.timeline();
+        timeline.members[server].is_established && !timeline.has_had(Trouble::Replaced(server))
+    }
+
+    /// A host on which nothing runs.
+    pub fn free_place(&self) -> Option<usize> {
+        let others = self.stranger.iter().chain(self.mirror.iter().map(|mirror| &mirror.registry));
+        let used: Vec<usize> =
+            self.nodes.iter().filter(|node| !node.has_left).chain(others).map(|node| node.place).collect();
+        (0..self.network.hosts.len()).find(|place| !used.contains(place))
+    }
+
+    /// Prepares an agent on a free host. It is not a part of the installation yet.
+    pub fn new_node(&self, name: String, datacenter: usize, number: usize, is_server: bool) -> Result<Node, String> {
+        let place = self.free_place().ok_or("no host is free")?;
+        let node = Node {
+            directory: self.directory.join(&name),
+            name,
+            datacenter,
+            number,
+            is_server,
+            place,
+            host: self.network.hosts[place].clone(),
+            bootstrap_expect: None,
+            runs_previous_release: false,
+            has_run_previous_release: false,
+            has_left: false,
+            fault: None,
+            process: None,
+        };
+        node.mount_disk()?;
+        node::write(&node.directory.join("clock"), "+0")?;
+        Ok(node)
+    }
+
+    /// Adds an agent that does not run yet, and returns its number.
+    pub fn add(&mut self, datacenter: usize, is_server: bool) -> Result<usize, String> {
+        let number =
+            self.nodes.iter().filter(|node| (node.datacenter, node.is_server) == (datacenter, is_server)).count();
+        let name =
+            format!("{}-{}-{}", datacenter_name(datacenter), if is_server { "server" } else { "sidecar" }, number + 1);
+        let at = self.nodes.len();
+        self.nodes.push(self.new_node(name.clone(), datacenter, number, is_server)?);
+        self.timeline().members.push(Member {
+            name,
+            datacenter,
+            is_server,
+            address: None,
+            is_retired: false,
+            is_established: false,
+        });
+        self.timeline().begin(Trouble::Down(at));
+        Ok(at)
+    }
+
+    pub fn start(&mut self, at: usize) -> Result<(), String> {
+        self.start_with(at, Vec::new())
+    }
+
+    /// Starts an agent with further environment variables. It does not wait for the agent.
+    pub fn start_with(&mut self, at: usize, mut environment: Vec<(&str, String)>) -> Result<(), String> {
+        let node = &self.nodes[at];
+        node.write_settings(&self.settings(node))?;
+        if self.schedule.has(Feature::FakeClocks) {
+            environment.extend(Programs::fake_clock(&node.directory.join("clock"))?);
+        }
+        let command = self.programs.agent(node)?;
+        self.timeline().members[at].address = (node.fault != Some(Fault::ForeignDisk)).then(|| node.address());
+        self.nodes[at].start(&command, &environment);
+        self.timeline().end(|trouble| [Trouble::Down(at), Trouble::Frozen(at)].contains(&trouble));
+        Ok(())
+    }
+
+    /// Kills the agents at the same time.
+    pub fn kill(&mut self, agents: &[usize]) {
+        for &at in agents {
+            self.timeline().begin(Trouble::Down(at));
+            self.nodes[at].signal(Signal::KILL);
+        }
+        agents.iter().for_each(|&at| self.nodes[at].process = None);
+    }
+
+    /// Waits for the end of an agent that has been asked to stop.
+    pub fn wait_for_exit(&mut self, at: usize) -> Result<(), Violation> {
+        let node = &mut self.nodes[at];
+        match wait::attempt(LIMIT, || node.exit_status().ok_or("it still runs".to_owned())) {
+            Ok(status) if status.success() => node.process = None,
+            Ok(status) => return Err(Oracle::Processes.violated(format!("{} stopped with {status}", node.name))),
+            Err(error) => {
+                return Err(Oracle::Processes.violated(format!("{} was asked to stop, but {error}", node.name)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Repeats `attempt` until it succeeds, at most for [`LIMIT`]. It gives up at once if an agent ends without a reason.
+    pub fn retry<T>(&mut self, mut attempt: impl FnMut(&Self) -> Result<T, Violation>) -> Result<T, Violation> {
+        let result = wait::attempt(LIMIT, || match crate::oracles::resources::processes(self) {
+            Ok(()) => attempt(self).map(Ok).inspect_err(|_| std::thread::sleep(RETRY_PAUSE)),
+            Err(ended) => Ok(Err(ended)),
+        });
+        result?
+    }
+}

@@ -1,0 +1,139 @@
+//! One agent: its process and its data directory, which is a file system of its own so that it can be full.
+
+use std::{
+    fs,
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
+    process::{Command, ExitStatus},
+};
+
+use lictor_tests::{dns, http, namespaces::Host, process::Process};
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::{DNS_PORT, HTTP_PORT, tokens};
+
+/// Size of a data directory's file system while it is not full.
+const DISK_BYTES: u64 = 1 << 30;
+
+#[derive(Debug)]
+pub struct Node {
+    pub name: String,
+    pub datacenter: usize,
+    /// Its number among the servers or the sidecars of its datacenter, from 0.
+    pub number: usize,
+    pub is_server: bool,
+    /// Its place in the network, and that host.
+    pub place: usize,
+    pub host: Host,
+    pub bootstrap_expect: Option<usize>,
+    pub runs_previous_release: bool,
+    pub has_run_previous_release: bool,
+    /// It has left the cluster for good.
+    pub has_left: bool,
+    /// The fault that its process or disk has now.
+    pub fault: Option<Fault>,
+    pub process: Option<Process>,
+    /// For its configuration, its log and its data directory.
+    pub directory: PathBuf,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    Killed,
+    Frozen,
+    CrashPoint,
+    FullDisk,
+    ForeignDisk,
+}
+
+impl Node {
+    pub fn address(&self) -> Ipv4Addr {
+        self.host.address
+    }
+
+    /// A client with the management token.
+    pub fn http(&self) -> http::Client {
+        http::Client::at((self.address(), HTTP_PORT).into()).showing(Some(tokens::MANAGEMENT))
+    }
+
+    pub fn dns(&self) -> dns::Client {
+        dns::Client::at((self.address(), DNS_PORT).into())
+    }
+
+    pub fn data_directory(&self) -> PathBuf {
+        self.directory.join("data")
+    }
+
+    pub fn log(&self) -> String {
+        let read = |end: &str| fs::read(self.directory.join(format!("{}.{end}", self.name))).unwrap_or_default();
+        String::from_utf8_lossy(&[read("out"), read("log")].concat()).into_owned()
+    }
+
+    pub fn mount_disk(&self) -> Result<(), String> {
+        fs::create_dir_all(self.data_directory()).map_err(|error| format!("{}: {error}", self.directory.display()))?;
+        let options = format!("size={DISK_BYTES},mode=700");
+        run(Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(self.data_directory()))
+    }
+
+    pub fn used_disk_bytes(&self) -> Result<u64, String> {
+        let disk = rustix::fs::statvfs(self.data_directory()).map_err(|error| format!("{}: {error}", self.name))?;
+        Ok((disk.f_blocks - disk.f_bfree) * disk.f_frsize)
+    }
+
+    /// Shrinks the file system to what it holds now, or gives it its normal size.
+    pub fn set_disk_full(&self, is_full: bool) -> Result<(), String> {
+        // The size 0 would mean "no limit".
+        let size = if is_full { self.used_disk_bytes()?.max(1) } else { DISK_BYTES };
+        run(Command::new("mount").args(["-o", &format!("remount,size={size}")]).arg(self.data_directory()))
+    }
+
+    /// Empties the data directory, and fills it with a copy of `source`, if any.
+    pub fn replace_disk(&self, source: Option<&Path>) -> Result<(), String> {
+        run(Command::new("find").arg(self.data_directory()).args(["-mindepth", "1", "-delete"]))?;
+        source.map_or(Ok(()), |source| copy_directory(source, &self.data_directory()))
+    }
+
+    pub fn write_settings(&self, settings: &Value) -> Result<(), String> {
+        write(&self.directory.join("settings.json"), format!("{settings:#}"))
+    }
+
+    /// Starts `command`, which is the program and its first arguments, with the settings that were written last.
+    pub fn start(&mut self, command: &[PathBuf], environment: &[(&str, String)]) {
+        let mut inside = Command::new("nsenter");
+        inside.arg(format!("--net={}", self.host.namespace)).args(["--", "env"]);
+        inside.args(environment.iter().map(|(name, value)| format!("{name}={value}")));
+        inside.args(command).arg("-config-file").arg(self.directory.join("settings.json"));
+        self.process = Some(Process::start(&self.name, &self.directory, &mut inside));
+    }
+
+    pub fn signal(&mut self, signal: Signal) {
+        if let Some(process) = &mut self.process {
+            process.signal(signal);
+        }
+    }
+
+    /// The exit status of a process that has ended by itself.
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
+        self.process.as_mut()?.exit_status()
+    }
+}
+
+pub fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<(), String> {
+    fs::write(path, content).map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// Copies the content of a directory.
+pub fn copy_directory(from: &Path, to: &Path) -> Result<(), String> {
+    run(Command::new("cp").args(["--archive", "--no-target-directory"]).arg(from).arg(to))
+}
+
+/// Runs a command that must succeed.
+pub fn run(command: &mut Command) -> Result<(), String> {
+    let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr)))
+    }
+}

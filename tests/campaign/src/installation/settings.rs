@@ -1,0 +1,112 @@
+//! The configuration of an agent: the one place where features become settings.
+
+use serde_json::{Value, json};
+
+use super::{GRPC_PORT, HTTP_PORT, Installation, Node, datacenter_name, tokens};
+use crate::schedule::Feature;
+
+/// The start of the credential that each agent's check sends. The agent's name follows.
+pub const CHECK_CREDENTIAL: &str = "check-credential-of-";
+
+impl Installation {
+    pub fn settings(&self, node: &Node) -> Value {
+        let servers = || self.nodes.iter().filter(|other| other.is_server && !other.has_left);
+        let addresses = |is_local: bool| -> Vec<String> {
+            let servers = servers().filter(|other| (other.datacenter == node.datacenter) == is_local);
+            servers.map(|server| server.address().to_string()).collect()
+        };
+        let check = json!({
+            "http": format!("http://{}:{HTTP_PORT}/v1/event/list", node.address()),
+            "header": {"X-Credential": [format!("{CHECK_CREDENTIAL}{}", node.name)]},
+            "interval": "2s",
+        });
+        let mut settings = json!({
+            "node_name": node.name, "datacenter": datacenter_name(node.datacenter), "primary_datacenter": "dc1",
+            "data_dir": node.data_directory(), "bind_addr": node.address(), "client_addr": node.address(),
+            "server": node.is_server, "ports": {"grpc": GRPC_PORT}, "log_level": "info",
+            "retry_join": addresses(true), "retry_interval": "1s",
+            "services": [{"name": "host", "port": 22, "check": check}],
+        });
+        if node.is_server {
+            merge(&mut settings, json!({"retry_join_wan": addresses(false), "retry_interval_wan": "1s"}));
+        }
+        if let Some(servers) = node.bootstrap_expect {
+            settings["bootstrap_expect"] = servers.into();
+        }
+        for feature in &self.schedule.features {
+            merge(&mut settings, self.feature_settings(*feature, node));
+        }
+        settings
+    }
+
+    fn feature_settings(&self, feature: Feature, node: &Node) -> Value {
+        let is_sidecar = !node.is_server;
+        match feature {
+            Feature::AccessControl => self.access_control(node),
+            Feature::TokenReplication => json!({"acl": {"enable_token_replication": true}}),
+            Feature::GossipKey => json!({"encrypt": self.gossip_key}),
+            Feature::Tls => self.tls(node),
+            Feature::AutoEncrypt if node.is_server => json!({"auto_encrypt": {"allow_tls": true}}),
+            Feature::AutoEncrypt => json!({"auto_encrypt": {"tls": true}}),
+            Feature::UsedCopies if is_sidecar && node.number.is_multiple_of(2) => {
+                json!({"catalog_copy": {"mode": "used"}})
+            }
+            Feature::RemoteCopies if is_sidecar => {
+                let others = (0..self.schedule.datacenters.len()).filter(|other| *other != node.datacenter);
+                let copies: Vec<String> = others.map(|other| format!("{}:app", datacenter_name(other))).collect();
+                json!({"cache": {"remote": copies}})
+            }
+            Feature::Protection => json!({"discovery_protection": {"threshold": 0.5, "window": "10s"}}),
+            Feature::FrequentSnapshots if node.is_server => {
+                json!({"raft_snapshot_threshold": 40, "raft_trailing_logs": 0})
+            }
+            Feature::StayOnTerminate => json!({"leave_on_terminate": false}),
+            Feature::UsedCopies | Feature::RemoteCopies | Feature::FrequentSnapshots => json!({}),
+            // These are not settings.
+            Feature::LaxSidecar
+            | Feature::Mirror
+            | Feature::PreviousRelease
+            | Feature::FakeClocks
+            | Feature::SlowLines
+            | Feature::BusyClients => json!({}),
+        }
+    }
+
+    fn access_control(&self, node: &Node) -> Value {
+        let own =
+            json!({"agent": tokens::AGENT, "config_file_service_registration": tokens::AGENT, "dns": tokens::DNS});
+        let mut acl = json!({"enabled": true, "tokens": own});
+        if node.is_server {
+            let kind = if node.datacenter == 0 { "initial_management" } else { "replication" };
+            acl["tokens"][kind] = tokens::MANAGEMENT.into();
+        }
+        if node.is_server || node.number > 0 || !self.schedule.has(Feature::LaxSidecar) {
+            acl["default_policy"] = "deny".into();
+        }
+        json!({"acl": acl})
+    }
+
+    fn tls(&self, node: &Node) -> Value {
+        let file = |name: &str| self.directory.join("tls").join(name);
+        let mut tls =
+            json!({"ca_file": file("consul-agent-ca.pem"), "verify_outgoing": true, "verify_server_hostname": true});
+        if node.is_server || !self.schedule.has(Feature::AutoEncrypt) {
+            let role = if node.is_server { "server" } else { "client" };
+            let own = |end: &str| file(&format!("{}-{role}-consul-0{end}", datacenter_name(node.datacenter)));
+            merge(
+                &mut tls,
+                json!({"cert_file": own(".pem"), "key_file": own("-key.pem"), "verify_incoming_rpc": true}),
+            );
+        }
+        tls
+    }
+}
+
+fn merge(settings: &mut Value, more: Value) {
+    match (settings, more) {
+        (Value::Object(settings), Value::Object(more)) => {
+            more.into_iter().for_each(|(key, value)| merge(settings.entry(key).or_insert(Value::Null), value));
+        }
+        (setting, value) => *setting = value,
+    }
+}

@@ -1,0 +1,116 @@
+//! Builds an installation as the manual describes, and gives it the data that every schedule starts with.
+
+use std::{collections::BTreeMap, fs, path::Path, sync::Arc, time::Duration};
+
+use lictor_tests::{
+    base64,
+    namespaces::{Line, Network},
+};
+use serde_json::{Value, json};
+
+use super::{Installation, datacenter_name, mirror::Mirror, node::run, tokens};
+use crate::{
+    clients::Shared,
+    oracles::Violation,
+    programs::Programs,
+    schedule::{Feature, Schedule},
+    timeline::{Trouble, now},
+};
+
+/// Hosts for new servers, new addresses, and other clusters.
+const SPARE_HOSTS: usize = 5;
+/// A packet between two hosts crosses two lines.
+const SLOW_LINE: Line = Line { delay: Duration::from_millis(20), loss: 0.005 };
+/// The port of the only instance of `web`, which never changes.
+pub const WEB_PORT: u16 = 80;
+
+impl Installation {
+    /// Creates the hosts. Nothing runs on them yet.
+    pub fn new(schedule: Schedule, programs: Programs, directory: &Path) -> Self {
+        let agents: usize = schedule.datacenters.iter().map(|size| size.servers + size.sidecars).sum();
+        let mut network = Network::of(u8::try_from(agents + SPARE_HOSTS).unwrap_or(u8::MAX));
+        if schedule.has(Feature::SlowLines) {
+            network.slow_down(SLOW_LINE);
+        }
+        Self {
+            shared: Arc::new(Shared::new(&schedule)),
+            schedule,
+            programs,
+            directory: directory.to_owned(),
+            network,
+            nodes: Vec::new(),
+            stranger: None,
+            mirror: None,
+            gossip_key: base64::encode(&rand::random::<[u8; 32]>()),
+            backups: BTreeMap::new(),
+            images: BTreeMap::new(),
+            calm_since: now(),
+        }
+    }
+
+    pub fn set_up(&mut self) -> Result<(), Violation> {
+        if self.schedule.has(Feature::Tls) {
+            self.create_certificates()?;
+        }
+        let is_previous = self.schedule.has(Feature::PreviousRelease);
+        for (datacenter, size) in self.schedule.datacenters.clone().into_iter().enumerate() {
+            for number in 0..size.servers + size.sidecars {
+                let at = self.add(datacenter, number < size.servers)?;
+                self.nodes[at].bootstrap_expect = (number < size.servers).then_some(size.servers);
+                self.nodes[at].runs_previous_release = is_previous;
+                self.nodes[at].has_run_previous_release = is_previous;
+            }
+            if is_previous {
+                self.timeline().begin(Trouble::Procedure(datacenter));
+            }
+        }
+        self.servers(0).into_iter().try_for_each(|server| self.start(server))?;
+        if self.schedule.has(Feature::AccessControl) {
+            self.create_tokens()?;
+        }
+        self.select(|node| node.process.is_none()).into_iter().try_for_each(|at| self.start(at))?;
+        self.datacenters().try_for_each(|datacenter| self.create_data(datacenter))?;
+        if self.schedule.has(Feature::Mirror) {
+            self.mirror = Some(Mirror::start(self)?);
+        }
+        Ok(())
+    }
+
+    /// Repeats a request with PUT at a server of the datacenter until it succeeds.
+    pub fn put(&mut self, datacenter: usize, path: &str, body: &Value) -> Result<(), Violation> {
+        let server = self.nodes[self.servers(datacenter)[0]].http();
+        self.retry(|_| Ok(server.put(path, body).map(drop)?))
+    }
+
+    fn create_certificates(&self) -> Result<(), String> {
+        let directory = self.directory.join("tls");
+        fs::create_dir(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+        let tls = |arguments: &[&str]| run(self.programs.command().current_dir(&directory).arg("tls").args(arguments));
+        tls(&["ca", "create"])?;
+        self.datacenters().try_for_each(|datacenter| {
+            let name = format!("-dc={}", datacenter_name(datacenter));
+            ["-server", "-client"].iter().try_for_each(|role| tls(&["cert", "create", role, &name]))
+        })
+    }
+
+    fn create_tokens(&mut self) -> Result<(), Violation> {
+        for (name, rules) in tokens::POLICIES {
+            self.put(0, "/v1/acl/policy", &json!({"Name": name, "Rules": rules}))?;
+        }
+        let mut bodies = tokens::TOKENS.iter().map(|(secret, policy)| tokens::creation(secret, policy));
+        bodies.try_for_each(|body| self.put(0, "/v1/acl/token", &body))
+    }
+
+    fn create_data(&mut self, datacenter: usize) -> Result<(), Violation> {
+        for service in [
+            json!({"Service": "web", "Port": WEB_PORT}),
+            json!({"Service": "app", "Port": 81}),
+            json!({"Service": "private", "Port": 82, "Tags": [tokens::PRIVATE_MARK]}),
+        ] {
+            let instance = json!({"Node": "external", "Address": "192.0.2.1", "Service": service});
+            self.put(datacenter, "/v1/catalog/register", &instance)?;
+        }
+        let keys = ["public/0", tokens::PRIVATE_MARK];
+        keys.iter().try_for_each(|key| self.put(datacenter, &format!("/v1/kv/shared/{key}"), &json!(0)))
+    }
+}

@@ -1,0 +1,86 @@
+//! Without faults, the reports say that everything is healthy, and name exactly the agents that run.
+
+use std::collections::BTreeSet;
+
+use lictor_tests::agent::texts;
+use serde_json::Value;
+
+use super::{Oracle, Violation, leader};
+use crate::installation::{Installation, Node};
+
+/// The status of a member that is alive, in `/v1/agent/members`.
+const ALIVE: u64 = 1;
+
+fn names(installation: &Installation, selected: impl Fn(&Node) -> bool) -> Vec<String> {
+    let names = installation.select(selected).into_iter().map(|at| installation.nodes[at].name.clone());
+    names.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+fn report(node: &Node, path: &str) -> Result<Value, Violation> {
+    node.http().json(path).map_err(|error| Oracle::Health.violated(format!("{}: {error:.1200}", node.name)))
+}
+
+fn ensure(holds: bool, node: &Node, wrong: impl FnOnce() -> String) -> Result<(), Violation> {
+    if holds { Ok(()) } else { Err(Oracle::Health.violated(format!("{} {}", node.name, wrong()))) }
+}
+
+/// All servers are healthy voters, and each has what the leader had when this check began.
+pub fn servers(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
+    let (leader, servers) = (leader(installation, datacenter)?, installation.servers(datacenter));
+    let written = crate::timeline::now().as_micros().to_string();
+    let key = "/v1/kv/probe";
+    leader.http().put(key, &written.as_str().into()).map_err(|error| Oracle::Availability.violated(error))?;
+    let health = report(leader, "/v1/operator/autopilot/health")?;
+    let expected = names(installation, |node| node.datacenter == datacenter && node.is_server);
+    let are_voters = health["Servers"].as_array().into_iter().flatten().all(|server| server["Voter"] == true);
+    let is_right =
+        texts(&health["Servers"], "/Name") == expected && health["FailureTolerance"] == (servers.len() - 1) / 2;
+    ensure(health["Healthy"] == true && are_voters && is_right, leader, || {
+        format!("reports {health} for {expected:?}")
+    })?;
+    servers.into_iter().map(|at| &installation.nodes[at]).try_for_each(|server| {
+        let has_it = || {
+            server
+                .http()
+                .json(&format!("{key}?raw&stale"))
+                .and_then(|found| lictor_tests::wait::ensure(found == written, || found.to_string()))
+        };
+        let caught_up = lictor_tests::wait::attempt(std::time::Duration::from_secs(1), has_it);
+        ensure(caught_up.is_ok(), server, || format!("is reported as healthy, but lacks a write: {caught_up:?}"))
+    })
+}
+
+/// Every agent sees all others of its datacenter as alive, every server sees all servers, and the catalog agrees.
+pub fn members(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
+    let expected = names(installation, |node| node.datacenter == datacenter);
+    let alive = |node: &Node, path: &str| -> Result<Vec<String>, Violation> {
+        let members = report(node, path)?;
+        let alive: Value =
+            members.as_array().into_iter().flatten().filter(|member| member["Status"] == ALIVE).cloned().collect();
+        Ok(texts(&alive, "/Name"))
+    };
+    let mut clusters = BTreeSet::new();
+    for node in installation.agents(datacenter).into_iter().map(|at| &installation.nodes[at]) {
+        let found = alive(node, "/v1/agent/members")?;
+        ensure(found == expected, node, || format!("sees the members {found:?} instead of {expected:?}"))?;
+        if node.is_server {
+            let found = alive(node, "/v1/agent/members?wan=1")?;
+            ensure(found.len() == installation.select(|node| node.is_server).len(), node, || {
+                format!("sees the servers {found:?}")
+            })?;
+        }
+        // The previous release has no cluster IDs.
+        if let Ok(cluster) = node.http().json("/v1/status/cluster") {
+            clusters.insert(cluster["ClusterID"].as_str().map(str::to_owned));
+        }
+    }
+    let leader = leader(installation, datacenter)?;
+    let may_lack_id = !installation.select(|node| node.runs_previous_release).is_empty();
+    clusters.retain(|id| id.is_some() || !may_lack_id);
+    ensure(clusters.len() <= 1 && !clusters.contains(&None), leader, || {
+        format!("leads agents of the clusters {clusters:?}")
+    })?;
+    let mut passing = texts(&report(leader, "/v1/health/service/host?passing")?, "/Node/Node");
+    passing.dedup();
+    ensure(passing == expected, leader, || format!("has passing checks for {passing:?} instead of {expected:?}"))
+}

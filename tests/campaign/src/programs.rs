@@ -1,0 +1,52 @@
+//! The programs that a run starts: the one under test, its slim sidecar, and the previous release.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use serde::{Deserialize, Serialize};
+
+use crate::installation::Node;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Programs {
+    pub tested: PathBuf,
+    /// `None` if no schedule needs it.
+    pub previous: Option<PathBuf>,
+}
+
+impl Programs {
+    pub fn command(&self) -> Command {
+        Command::new(&self.tested)
+    }
+
+    /// The start of an agent's command line. Every second sidecar runs `lictor-sidecar`, if it is beside the program.
+    pub fn agent(&self, node: &Node) -> Result<Vec<PathBuf>, String> {
+        if node.runs_previous_release {
+            return Ok(vec![self.previous.clone().ok_or("the previous release is missing")?, "agent".into()]);
+        }
+        let slim = self.tested.with_file_name("lictor-sidecar");
+        let is_slim = !node.is_server && node.number % 2 == 1 && slim.is_file();
+        Ok(if is_slim { vec![slim] } else { vec![self.tested.clone(), "agent".into()] })
+    }
+
+    /// The environment in which a program's wall clock differs by the offset in `file`, such as `+10m`.
+    pub fn fake_clock(file: &Path) -> Result<[(&'static str, String); 4], String> {
+        Ok([
+            ("LD_PRELOAD", fake_time_library()?.display().to_string()),
+            ("FAKETIME_TIMESTAMP_FILE", file.display().to_string()),
+            ("FAKETIME_CACHE_DURATION", "1".into()),
+            ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
+        ])
+    }
+}
+
+pub fn fake_time_library() -> Result<PathBuf, String> {
+    let architectures = fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
+    let directories = architectures.chain(["/usr/lib".into(), "/usr/lib64".into()]);
+    let library =
+        directories.map(|directory| directory.join("faketime/libfaketimeMT.so.1")).find(|path| path.is_file());
+    library.ok_or_else(|| "libfaketime is missing (Debian: apt-get install faketime)".into())
+}

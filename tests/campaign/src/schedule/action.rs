@@ -1,0 +1,111 @@
+//! The actions that a step can have, and their conditions. `actions/` performs them.
+
+use clap::ValueEnum;
+
+use super::{Feature, Schedule};
+
+/// Faults last until `heal` or `calm`. An operation on the servers first ends the faults of servers and of the network.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Action {
+    /// End all faults
+    Heal,
+    /// End all faults, pause the clients, and consult the oracles
+    Calm,
+
+    /// SIGKILL
+    Kill,
+    /// SIGSTOP
+    Freeze,
+    /// Restart a server, which then aborts at a critical point of its storage (debug builds only)
+    CrashPoint,
+    /// Leave no free space in the data directory
+    FillDisk,
+    /// Set the clock minutes or days forward or back (needs fake-clocks)
+    JumpClock,
+
+    /// Drop all packets of the target
+    Isolate,
+    /// Drop the packets between the target and the servers
+    CutFromServers,
+    /// Drop the packets between the target and the leader, or another server
+    CutPair,
+    /// The same in one direction only
+    CutOneWay,
+    /// Separate the target and every second other agent from the rest
+    Split,
+    /// Reset and refuse the connections between the target and the servers
+    Reset,
+    /// Refuse connections to a server's RPC port
+    ClosePort,
+    /// Drop half of the packets that the target sends, in bursts, during the pause
+    LosePackets,
+    /// Drop the packets between this datacenter and the others (needs a second datacenter)
+    CutDatacenter,
+
+    /// Copy the servers' data directories, for older-disk and older-disks
+    Image,
+    /// Restart one server with its copy
+    OlderDisk,
+    /// Restart all servers with their copies
+    OlderDisks,
+    /// Restart the target with an empty data directory
+    EmptyDisk,
+    /// Restart a server with the data directory of another cluster
+    ForeignDisk,
+    /// Tell the target to join another cluster that has the same name and keys
+    ForeignJoin,
+    /// Restart the target at another address
+    ChangeAddress,
+
+    /// SIGTERM and start, one target after the other
+    Restart,
+    /// The same with the program under test (needs previous-release)
+    Upgrade,
+    /// Reload the configuration
+    Reload,
+    /// Add a server
+    AddServer,
+    /// Let a server leave
+    RemoveServer,
+    /// Save a snapshot, for restore and rebuild
+    Backup,
+    /// Restore the snapshot
+    Restore,
+    /// Lose all servers, and restore the snapshot into new ones
+    Rebuild,
+    /// Lose all servers but one, and recover it with peers.json
+    Recover,
+    /// Give a token another policy, or take it back (needs access-control)
+    ChangePolicy,
+    /// Delete a token, or create it again (needs access-control)
+    DeleteToken,
+    /// Replace the gossip key (needs gossip-key)
+    RotateGossipKey,
+    /// Replace the servers' secret (needs access-control)
+    RotateSecret,
+    /// Write 10,000 keys, and delete them at once
+    DeleteTree,
+    /// Overwrite 4 MB of keys twenty times (needs frequent-snapshots)
+    Overwrite,
+}
+
+impl Action {
+    /// Whether the installation has what the action needs.
+    pub(super) fn fits(self, schedule: &Schedule) -> bool {
+        match self {
+            Self::JumpClock => schedule.has(Feature::FakeClocks),
+            Self::CutDatacenter => schedule.datacenters.len() > 1,
+            Self::Upgrade => schedule.has(Feature::PreviousRelease),
+            Self::ChangePolicy | Self::DeleteToken | Self::RotateSecret => schedule.has(Feature::AccessControl),
+            Self::RotateGossipKey => schedule.has(Feature::GossipKey),
+            Self::Overwrite => schedule.has(Feature::FrequentSnapshots),
+            _ => true,
+        }
+    }
+
+    /// Whether the previous release is expected to survive the action. Before any other, the upgrade is completed.
+    pub fn suits_previous_release(self) -> bool {
+        use Action::{Backup, Calm, Freeze, Heal, Isolate, Kill, Reload, Restart, Upgrade};
+        matches!(self, Heal | Calm | Kill | Freeze | Isolate | Restart | Upgrade | Reload | Backup)
+    }
+}

@@ -1,0 +1,94 @@
+//! Derives a schedule from a seed. Each schedule has only some of the features, clients and actions, so that rare
+//! combinations are not hidden by frequent ones (swarm testing).
+
+use std::time::Duration;
+
+use clap::ValueEnum;
+use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+
+use super::{Action, Feature, Schedule, Size, Step, Target};
+use crate::clients::Kind;
+
+/// Number of calm periods, and of steps before each.
+const ROUNDS: usize = 2;
+const STEPS: std::ops::RangeInclusive<usize> = 3..=6;
+/// Number of different actions in a schedule.
+const ACTIONS: usize = 6;
+
+impl Schedule {
+    pub fn generate(seed: u64) -> Self {
+        let random = &mut SmallRng::seed_from_u64(seed);
+        let mut datacenters = vec![Size { servers: pick(random, &[1, 3, 3, 3, 3, 5]), sidecars: 2 }];
+        for _ in 0..pick(random, &[0, 0, 0, 1, 1, 2]) {
+            datacenters.push(Size { servers: pick(random, &[1, 1, 1, 3]), sidecars: 1 });
+        }
+        let features = Feature::value_variants().iter().copied();
+        let features = features.filter(|feature| random.random_bool(probability(*feature))).collect();
+        let clients = Kind::value_variants().iter().copied().filter(|_| random.random_bool(0.7)).collect();
+        let mut schedule = Self { seed, datacenters, features, clients, steps: Vec::new() }.without_misfits();
+
+        let possible = Action::value_variants().iter().copied();
+        let possible: Vec<_> = possible.filter(|action| *action != Action::Calm && action.fits(&schedule)).collect();
+        let mut actions: Vec<Action> = possible.choose_multiple(random, ACTIONS).copied().collect();
+        // These actions belong to features that few schedules have.
+        actions.extend([Action::Upgrade, Action::JumpClock].into_iter().filter(|action| action.fits(&schedule)));
+        actions.push(Action::Heal);
+        for _ in 0..ROUNDS {
+            for _ in 0..random.random_range(STEPS) {
+                let action = pick(random, &actions);
+                schedule.steps.push(step(random, action, schedule.datacenters.len()));
+            }
+            schedule.steps.push(Step::of(Action::Calm));
+        }
+        schedule
+    }
+}
+
+fn probability(feature: Feature) -> f64 {
+    match feature {
+        Feature::AccessControl | Feature::TokenReplication => 0.65,
+        Feature::Mirror | Feature::FakeClocks => 0.3,
+        Feature::LaxSidecar | Feature::PreviousRelease => 0.15,
+        Feature::BusyClients => 0.1,
+        Feature::SlowLines => 0.04,
+        _ => 0.5,
+    }
+}
+
+fn step(random: &mut SmallRng, action: Action, datacenters: usize) -> Step {
+    use Target::{Agents, Follower, Leader, Server, Servers, Sidecar};
+    let number = random.random_range(0..5);
+    let targets = [Leader, Leader, Leader, Follower, Follower, Server(number), Sidecar(0), Sidecar(1), Servers, Agents];
+    // Most pauses are near the time of an election. Long ones let gossip declare a member failed.
+    let pause = if random.random_bool(0.2) { 6_000..20_000 } else { 100..3_000 };
+    Step {
+        action,
+        datacenter: if random.random_bool(0.5) { 0 } else { random.random_range(0..datacenters) },
+        target: pick(random, &targets),
+        pause: Duration::from_millis(random.random_range(pause) / 100 * 100),
+    }
+}
+
+fn pick<T: Copy>(random: &mut SmallRng, values: &[T]) -> T {
+    values[random.random_range(0..values.len())]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_feature_client_and_action_occurs() {
+        let schedules: Vec<Schedule> = (0..300).map(Schedule::generate).collect();
+        for feature in Feature::value_variants() {
+            assert!(schedules.iter().any(|schedule| schedule.has(*feature)), "{feature:?}");
+        }
+        for kind in Kind::value_variants() {
+            assert!(schedules.iter().any(|schedule| schedule.clients.contains(kind)), "{kind:?}");
+        }
+        for action in Action::value_variants() {
+            let mut steps = schedules.iter().flat_map(|schedule| &schedule.steps);
+            assert!(steps.any(|step| step.action == *action), "{action:?}");
+        }
+    }
+}
