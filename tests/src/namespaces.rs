@@ -32,6 +32,8 @@ const WAYS: [&[&str]; 2] = [&["--net", "--mount"], &["--net", "--mount", "--map-
 const PREPARE: &str = "ip link set lo up && mount -t tmpfs tmpfs /run && mkdir /run/netns";
 /// Priority of the router's rules, ahead of the kernel's main table.
 const PRIORITY: &str = "100";
+/// At the same priority, the kernel takes a rule for all destinations as a duplicate of a rule for one.
+const LOSS_PRIORITY: &str = "99";
 /// The address prefixes of the lines to hosts and to twins. Both are reserved for benchmarks (RFC 2544).
 const HOSTS: [u8; 2] = [198, 18];
 const TWINS: [u8; 2] = [198, 19];
@@ -253,7 +255,7 @@ impl Network {
     /// # Panics
     /// As [`Network::block`].
     pub fn lose(&self, from: usize, lost: Duration, period: Duration, end: Instant) {
-        let rule = ["priority", PRIORITY, "iif", &self.hosts[from].interface, "type", "blackhole"];
+        let rule = ["priority", LOSS_PRIORITY, "iif", &self.hosts[from].interface, "type", "blackhole"];
         while Instant::now() < end {
             ip(&[&["rule", "add"], &rule[..]].concat());
             thread::sleep(lost);

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use lictor_net::tls;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
@@ -51,6 +52,7 @@ pub struct CertificateRequest {
 pub struct CertificateAuthority {
     issuer: Issuer<'static, KeyPair>,
     certificate: CertificateDer<'static>,
+    fingerprint: Bytes,
     /// The part of a client's name after the node: `client.dc1.consul`.
     client_name: String,
     domain: String,
@@ -83,13 +85,26 @@ impl CertificateAuthority {
         (parameters.not_before, parameters.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(2100, 1, 1));
         let certificate = parameters.self_signed(&key)?.der().clone();
         let client_name = format!("client.{}.{}", names.datacenter, names.domain);
-        Ok(Self { issuer: Issuer::new(parameters, key), certificate, client_name, domain: names.domain.clone() })
+        let fingerprint = tls::fingerprint(&certificate).to_vec().into();
+        Ok(Self {
+            issuer: Issuer::new(parameters, key),
+            certificate,
+            fingerprint,
+            client_name,
+            domain: names.domain.clone(),
+        })
     }
 
     /// The CA's own certificate.
     #[must_use]
     pub fn certificate(&self) -> &CertificateDer<'static> {
         &self.certificate
+    }
+
+    /// The fingerprint of that certificate, which every heartbeat to a sidecar carries.
+    #[must_use]
+    pub fn fingerprint(&self) -> Bytes {
+        self.fingerprint.clone()
     }
 
     /// Issues a certificate that is valid from now on. Returns it with the time when it expires, in seconds since 1970.

@@ -25,7 +25,7 @@ use lictor_catalog::{
 use lictor_config::Config;
 use lictor_gossip::{MemberStatus, Pool, tags};
 use lictor_http::IntroductionVerifier;
-use lictor_net::tls::{Issued, Tls, fingerprint};
+use lictor_net::tls::{Issued, Tls};
 use lictor_proto::internal::{EnrollRequest, Enrolled, NodeSettings};
 use smol_str::format_smolstr;
 use tokio::{
@@ -102,21 +102,24 @@ impl EnrollmentService {
 
     async fn follow_secret(&self) -> Result<(), String> {
         let mut trusted = TrustedAuthorities::default();
+        let (mut known_secret, mut authority) = (None, None);
         loop {
             let (secret, index) = {
                 let state = self.reader.load();
                 (state.servers_secret().cloned(), state.index_of(&Topic::Access))
             };
-            let derived = secret.as_ref().and_then(Secret::text);
-            let derived = derived.map(|text| CertificateAuthority::derive(text, &self.config.tls)).transpose();
-            let authority = derived.map_err(|error| error.to_string())?;
-            if trusted.update(authority.as_ref().map(CertificateAuthority::certificate), Instant::now()) {
+            if secret != known_secret {
+                let text = secret.as_ref().and_then(Secret::text);
+                let derived = text.map(|text| CertificateAuthority::derive(text, &self.config.tls)).transpose();
+                (authority, known_secret) = (derived.map_err(|error| error.to_string())?.map(Arc::new), secret);
+            }
+            if trusted.update(authority.as_deref().map(CertificateAuthority::certificate), Instant::now()) {
                 let issued = Issued { client_authorities: trusted.certificates(), ..Issued::default() };
                 while let Err(error) = self.tls.set_issued(issued.clone()) {
                     tracing::error!(%error, "sidecars cannot get certificates while the TLS files are invalid; retrying");
                     tokio::time::sleep(RETRY).await;
                 }
-                authority.into_iter().for_each(|authority| _ = self.current.send_replace(Some(Arc::new(authority))));
+                authority.iter().for_each(|authority| _ = self.current.send_replace(Some(authority.clone())));
             }
             let expiry = trusted.next_expiry();
             tokio::select! {
@@ -130,7 +133,7 @@ impl EnrollmentService {
     #[must_use]
     pub fn fingerprint(&self) -> Bytes {
         let current = self.current.borrow();
-        current.as_ref().map(|authority| fingerprint(authority.certificate()).to_vec().into()).unwrap_or_default()
+        current.as_ref().map(|authority| authority.fingerprint()).unwrap_or_default()
     }
 
     /// Issues a certificate, and settings if there is an introduction.

@@ -65,7 +65,7 @@ fn describe(verdict: &Verdict, directory: &Path) -> String {
         text += &format!("  {}: \"{}\"\n    {detail}\n", name(&oracle), oracle.sentence());
     }
     text + &format!(
-        "  after {} steps; {SCHEDULE_FILE}, {LOG_FILE} and the agents' logs are in {}",
+        "  the first after {} steps; {SCHEDULE_FILE}, {LOG_FILE} and the agents' logs are in {}",
         verdict.steps,
         directory.display()
     )

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     actions,
     installation::Installation,
-    oracles::{self, Oracle, Violation, resources},
+    oracles::{self, Violation, resources},
     programs::Programs,
     schedule::{Action, Schedule, Step},
     timeline::{Time, clock, now},
@@ -22,7 +22,7 @@ const UNDISTURBED: Duration = Duration::from_millis(1500);
 pub struct Verdict {
     /// Empty if the run has passed.
     pub violations: Vec<Violation>,
-    /// The number of steps that were begun.
+    /// The number of steps up to the first violation.
     pub steps: usize,
     /// What the oracles have judged in the last calm period.
     pub summary: String,
@@ -36,63 +36,75 @@ pub fn run(schedule: &Schedule, programs: Programs, directory: &Path) -> Verdict
     let mut run = Run {
         installation: Installation::new(schedule.clone(), programs, directory),
         start: now(),
+        steps: 0,
         verdict: Verdict::default(),
     };
-    if let Err(violation) = run.all_steps(&schedule.steps) {
-        run.verdict.violations.push(violation);
+    if let Err(violations) = run.all_steps(&schedule.steps) {
+        run.record(violations);
     }
-    run.verdict.violations.iter().for_each(log);
     run.verdict
 }
 
 struct Run {
     installation: Installation,
     start: Time,
+    /// The number of steps that were begun.
+    steps: usize,
     verdict: Verdict,
 }
 
 impl Run {
-    fn all_steps(&mut self, steps: &[Step]) -> Result<(), Violation> {
+    /// An error ends the run: the installation does not work. After other violations it goes on, so that they hide nothing.
+    fn all_steps(&mut self, steps: &[Step]) -> Result<(), Vec<Violation>> {
         log("setting up");
         self.installation.set_up()?;
-        self.calm();
-        if self.verdict.violations.is_empty() {
-            actions::prepare(&mut self.installation)?;
-            self.installation.shared.resume();
-            thread::sleep(UNDISTURBED);
-        }
+        self.calm()?;
+        actions::prepare(&mut self.installation)?;
+        self.installation.shared.resume();
+        thread::sleep(UNDISTURBED);
         let last = steps.last().is_none_or(|step| step.action != Action::Calm).then_some(Step::of(Action::Calm));
         for step in steps.iter().copied().chain(last) {
-            if !self.verdict.violations.is_empty() {
-                break;
-            }
-            self.verdict.steps += 1;
+            self.steps += 1;
             self.installation.shared.resume();
             log(step);
             log(format_args!("  {}", actions::perform(&mut self.installation, step)?));
             resources::processes(&mut self.installation)?;
             if step.action == Action::Calm {
                 thread::sleep(UNDISTURBED);
-                self.calm();
+                self.calm()?;
             }
         }
         Ok(())
     }
 
     /// Pauses the clients, and consults all oracles.
-    fn calm(&mut self) {
+    fn calm(&mut self) -> Result<(), Vec<Violation>> {
         let installation = &mut self.installation;
         installation.shared.pause();
-        let mut violations = oracles::wait_for_convergence(installation);
-        let has_converged = violations.is_empty();
-        let (judged, summary) = installation.shared.judge(installation);
-        // What an installation holds is final only if it has converged.
-        violations
-            .extend(judged.into_iter().filter(|violation| has_converged || violation.oracle != Oracle::Procedures));
+        let unconverged = oracles::wait_for_convergence(installation);
+        let (mut violations, summary) = installation.shared.judge(installation);
         violations.extend(resources::judge(installation, now() - self.start));
         log(format_args!("  judged {summary}"));
         installation.timeline().forget();
-        installation.calm_since = now();
-        (self.verdict.violations, self.verdict.summary) = (violations, summary);
+        (installation.calm_since, self.verdict.summary) = (now(), summary);
+        if !unconverged.is_empty() {
+            return Err([unconverged, violations].concat());
+        }
+        self.record(violations);
+        Ok(())
+    }
+
+    /// Keeps the violations that are not repetitions of earlier ones with other numbers.
+    fn record(&mut self, violations: Vec<Violation>) {
+        let words = |violation: &Violation| violation.detail.replace(|letter: char| letter.is_ascii_digit(), "");
+        for violation in violations {
+            log(&violation);
+            if self.verdict.violations.is_empty() {
+                self.verdict.steps = self.steps;
+            }
+            if self.verdict.violations.iter().all(|earlier| words(earlier) != words(&violation)) {
+                self.verdict.violations.push(violation);
+            }
+        }
     }
 }

@@ -150,10 +150,11 @@ impl Timeline {
     /// Forgets what is over, because the installation has been seen to work.
     pub fn forget(&mut self) {
         self.rollbacks.clear();
-        self.troubles.retain(|(_, span)| span.to == Time::MAX);
         for member in &mut self.members {
             (member.is_retired, member.is_established) = (member.address.is_none(), true);
         }
+        let is_retired = |agent: usize| self.members[agent].is_retired;
+        self.troubles.retain(|(trouble, span)| span.to == Time::MAX && !trouble.agent().is_some_and(is_retired));
     }
 
     pub fn during(&self, span: Span) -> impl Iterator<Item = (Trouble, Span)> + '_ {

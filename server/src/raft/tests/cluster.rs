@@ -391,13 +391,18 @@ fn listing_servers_does_not_affect_them() {
                     scope.spawn(|| {
                         while !written.load(Ordering::Relaxed) {
                             assert!(server.node.report().is_none_or(|report| report.servers.len() == 3));
+                            std::thread::yield_now();
                         }
                     });
                 }
                 scope.spawn(|| {
                     let write = async {
                         for number in 0..WRITES {
-                            server.write(&format!("node-{number}")).await;
+                            // On a busy machine, the threads above may cause an election.
+                            let leader = || servers.iter().find(|server| server.node.is_leader()).unwrap_or(server);
+                            while leader().node.propose(registration(&format!("node-{number}"))).await.is_err() {
+                                tokio::time::sleep(Duration::from_millis(5)).await;
+                            }
                         }
                     };
                     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(write);

@@ -24,7 +24,7 @@ pub fn fill(installation: &mut Installation, step: Step) -> Performed {
         let node = &mut installation.nodes[at];
         node.fault = Some(Fault::FullDisk);
         // The kernel refuses a size below the space in use.
-        while_stopped(node, |node| node.set_disk_full(true))?;
+        while_stopped([node], |node| node.set_disk_full(true))?;
         Ok(())
     })
 }
@@ -42,11 +42,16 @@ pub fn free(installation: &mut Installation, at: usize) -> Result<(), String> {
     if has_ended { super::processes::kill_and_start(installation, at) } else { Ok(()) }
 }
 
-fn while_stopped(node: &mut Node, act: impl FnOnce(&Node) -> Result<(), String>) -> Result<(), String> {
-    node.signal(Signal::STOP);
+/// Stops all the agents, and calls `act` for each before any of them continues.
+fn while_stopped<'a>(
+    nodes: impl IntoIterator<Item = &'a mut Node>,
+    act: impl Fn(&Node) -> Result<(), String>,
+) -> Result<(), String> {
+    let mut nodes = Vec::from_iter(nodes);
+    nodes.iter_mut().for_each(|node| node.signal(Signal::STOP));
     thread::sleep(STOP_TIME);
-    let result = act(node);
-    node.signal(Signal::CONT);
+    let result = nodes.iter().try_for_each(|node| act(node));
+    nodes.iter_mut().for_each(|node| node.signal(Signal::CONT));
     result
 }
 
@@ -54,15 +59,18 @@ fn image_path(node: &Node) -> PathBuf {
     node.directory.join("image")
 }
 
+fn save_image(node: &Node) -> Result<(), String> {
+    // There may be no image yet.
+    let _ = fs::remove_dir_all(image_path(node));
+    copy_directory(&node.data_directory(), &image_path(node))
+}
+
 pub fn image(installation: &mut Installation, datacenter: usize) -> Performed {
     settle(installation, datacenter)?;
     let start = now();
-    for at in installation.servers(datacenter) {
-        let node = &mut installation.nodes[at];
-        // There may be no image yet.
-        let _ = fs::remove_dir_all(image_path(node));
-        while_stopped(node, |node| copy_directory(&node.data_directory(), &image_path(node)))?;
-    }
+    // Images of different moments may end with a refused server, which `quorum-loss.md` tells the operator to empty.
+    let is_selected = |node: &&mut Node| node.datacenter == datacenter && node.is_server && !node.has_left;
+    while_stopped(installation.nodes.iter_mut().filter(is_selected), save_image)?;
     // A write that was acknowledged just before may not have reached every server.
     installation.images.insert(datacenter, start.saturating_sub(IMAGE_AGE));
     Ok(Outcome::Done)
@@ -147,8 +155,7 @@ pub fn foreign_disk(installation: &mut Installation, step: Step) -> Performed {
     let at = one_server(installation, step);
     let stranger = servers::stranger(installation, step.datacenter)?;
     let image = image_path(stranger);
-    let _ = fs::remove_dir_all(&image);
-    while_stopped(stranger, |stranger| copy_directory(&stranger.data_directory(), &image))?;
+    while_stopped([stranger], save_image)?;
     installation.timeline().begin(Trouble::Impaired(at));
     replace(installation, at, Some(image))?;
     installation.nodes[at].fault = Some(Fault::ForeignDisk);

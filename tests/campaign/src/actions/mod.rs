@@ -99,8 +99,8 @@ pub fn prepare(installation: &mut Installation) -> Result<(), Violation> {
 
 /// Ends all faults of the network, and those of the selected agents.
 fn heal(installation: &mut Installation, selected: impl Fn(usize) -> bool) -> Result<(), Violation> {
-    installation.network.heal();
     installation.timeline().end(|trouble| matches!(trouble, Trouble::Cut(..) | Trouble::Isolated(_)));
+    installation.network.heal();
     for at in installation.select(|_| true).into_iter().filter(|&at| selected(at)) {
         processes::set_clock(&installation.nodes[at], "+0")?;
         match installation.nodes[at].fault.take() {

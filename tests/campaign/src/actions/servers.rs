@@ -41,7 +41,6 @@ pub fn remove(installation: &mut Installation, step: Step) -> Performed {
     installation.timeline().members[at].address = None;
     installation.nodes[at].http().with_time_out(LIMIT).put("/v1/agent/leave", &Value::Null)?;
     installation.wait_for_exit(at)?;
-    installation.timeline().end(|trouble| trouble == Trouble::Down(at));
     installation.nodes[at].has_left = true;
     installation.images.remove(&step.datacenter);
     Ok(Outcome::Done)
@@ -91,8 +90,11 @@ pub fn recover(installation: &mut Installation, step: Step) -> Performed {
 }
 
 fn write_peers(server: &Node) -> Result<(), String> {
-    let file = server.data_directory().join("node-id");
-    let id = fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+    let read = |name: &str| fs::read_to_string(server.data_directory().join(name));
+    // The previous release has the ID only in `server.json`.
+    let stored =
+        || Some(serde_json::from_str::<Value>(&read("server.json").ok()?).ok()?["node_id"].as_str()?.to_owned());
+    let id = read("node-id").ok().or_else(stored).ok_or_else(|| format!("{} has no file node-id", server.name))?;
     let peers = json!([{"id": id.trim(), "address": format!("{}:{RPC_PORT}", server.address())}]);
     node::write(&server.data_directory().join("raft/peers.json"), peers.to_string())
 }

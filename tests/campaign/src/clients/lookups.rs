@@ -1,7 +1,7 @@
 //! Lookups never fail: an agent that keeps running finds the unchanging service `web` by HTTP and DNS, whatever happens to
-//! servers and networks.
+//! servers and networks. The index of a changing service never decreases.
 
-use std::sync::Mutex;
+use std::{collections::HashMap, sync::Mutex};
 
 use lictor_tests::dns;
 use rand::Rng;
@@ -18,12 +18,25 @@ use crate::{
 pub struct Lookups {
     /// The agent, the time, and what was wrong.
     made: Mutex<Vec<(usize, Span, Option<String>)>>,
+    /// The index of `app` in each agent's last answer.
+    indexes: Mutex<HashMap<usize, u64>>,
+}
+
+impl Lookups {
+    fn check_index(&self, caller: &mut Caller) -> Option<String> {
+        let reply = caller.send(Some(tokens::READER), "GET", "/v1/health/service/app?stale", "");
+        let index: u64 = reply.with_status(200)?.header("x-consul-index")?.parse().ok()?;
+        let before = locked(&self.indexes).insert(caller.agent, index)?;
+        (index < before).then(|| format!("the index of app has gone back from {before} to {index}"))
+    }
 }
 
 impl Workload for Lookups {
     fn read(&self, caller: &mut Caller) {
         let start = now();
-        let wrong = if caller.random.random_bool(0.5) {
+        let wrong = if caller.random.random_bool(0.3) {
+            self.check_index(caller)
+        } else if caller.random.random_bool(0.5) {
             caller.sent += 1;
             let found = dns::Client::at((caller.address, DNS_PORT).into()).ports("web.service.consul");
             (found != Ok(vec![WEB_PORT])).then(|| format!("DNS: {found:?}"))
@@ -37,6 +50,7 @@ impl Workload for Lookups {
     }
 
     fn judge(&self, installation: &Installation, timeline: &Timeline) -> Result<usize, Violation> {
+        locked(&self.indexes).clear();
         let mut made = taken(&self.made);
         made.retain(|(agent, span, _)| is_promised(timeline, *agent, *span));
         // Slow lines lose queries, too.

@@ -4,13 +4,13 @@
 use std::{collections::BTreeMap, sync::Mutex};
 
 use rand::Rng;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::{Workload, caller::Caller, locked};
+use super::{Workload, caller::Caller, locked, taken};
 use crate::{
     installation::{Installation, tokens},
     oracles::{Oracle, Violation, read_at_leader},
-    timeline::{Timeline, Trouble},
+    timeline::{Span, Time, Timeline, Trouble},
 };
 
 const INSTANCES_PER_AGENT: usize = 4;
@@ -22,6 +22,8 @@ type Port = Option<u64>;
 pub struct Registrations {
     /// By agent and ID.
     known: Mutex<BTreeMap<(usize, String), Known>>,
+    /// Acknowledged changes that the agent's next answer did not have.
+    unseen: Mutex<Vec<(usize, Span, String)>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -32,6 +34,21 @@ struct Known {
     /// Changes without an answer. They may have been applied at any later time.
     uncertain: Vec<Port>,
     changes: usize,
+}
+
+impl Registrations {
+    /// A client sees its own change at its agent, in every mode.
+    fn read_back(&self, caller: &mut Caller, id: &str, port: Port, changed: Time) {
+        let reply = caller.send(Some(tokens::WRITER), "GET", "/v1/catalog/service/app?stale", "");
+        let Some(Value::Array(rows)) = reply.json() else { return };
+        let name = caller.shared.timeline().members[caller.agent].name.clone();
+        let row = rows.iter().find(|row| row["Node"] == name && row["ServiceID"] == id);
+        let found = row.and_then(|row| row["ServicePort"].as_u64());
+        if found != port {
+            let wrong = format!("{name} has acknowledged the port {port:?} for {id}, and then answers {found:?}");
+            locked(&self.unseen).push((caller.agent, Span::since(changed), wrong));
+        }
+    }
 }
 
 impl Workload for Registrations {
@@ -59,6 +76,9 @@ impl Workload for Registrations {
             None if reply.is_unsent() => {}
             None => known.uncertain.push(port),
         }
+        if reply.with_status(200).is_some() && known.uncertain.is_empty() {
+            self.read_back(caller, &id, port, reply.span.from);
+        }
         locked(&self.known).insert((caller.agent, id), known);
     }
 
@@ -78,6 +98,17 @@ impl Workload for Registrations {
     }
 
     fn judge(&self, installation: &Installation, timeline: &Timeline) -> Result<usize, Violation> {
+        for (agent, span, wrong) in taken(&self.unseen) {
+            let so_far = Span { to: span.to, ..Span::ALWAYS };
+            let is_replaced = timeline.during(so_far).any(|(trouble, _)| trouble == Trouble::Replaced(agent));
+            let has_restarted = timeline.during(span).any(|(trouble, _)| trouble == Trouble::Down(agent));
+            if !is_replaced
+                && !has_restarted
+                && timeline.rollbacks.iter().all(|rollback| !rollback.operation.overlaps(so_far))
+            {
+                return Err(Oracle::Agreement.violated(format!("at {span}, {wrong}")));
+            }
+        }
         let (mut all, mut judged) = (locked(&self.known), 0);
         for at in installation.select(|_| true) {
             let (node, in_catalog) = (&installation.nodes[at], in_catalog(installation, at)?);

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fs, path::Path, sync::Arc, time::Duration};
 use lictor_tests::{
     base64,
     namespaces::{Line, Network},
+    wait,
 };
 use serde_json::{Value, json};
 
@@ -110,6 +111,12 @@ impl Installation {
             let instance = json!({"Node": "external", "Address": "192.0.2.1", "Service": service});
             self.put(datacenter, "/v1/catalog/register", &instance)?;
         }
+        let query = json!({"Name": "app", "Service": {"Service": "app", "OnlyPassing": true}}).to_string();
+        let server = self.nodes[self.servers(datacenter)[0]].http();
+        self.retry(|_| {
+            let answer = server.send("POST", "/v1/query", &[], query.as_bytes())?;
+            Ok(wait::ensure(answer.status == 200, || format!("a prepared query: {}", answer.text()))?)
+        })?;
         let keys = ["public/0", tokens::PRIVATE_MARK];
         keys.iter().try_for_each(|key| self.put(datacenter, &format!("/v1/kv/shared/{key}"), &json!(0)))
     }

@@ -98,7 +98,7 @@ pub fn reads(installation: &Installation, datacenter: usize) -> Result<(), Viola
         Some(MANAGEMENT),
         ALL_KEYS,
     )?;
-    compare_dns(&agents, leader, "app.service.consul")
+    ["app.service.consul", "app.query.consul"].iter().try_for_each(|name| compare_dns(&agents, leader, name))
 }
 
 /// The agents of other datacenters see this one as its leader does, and accept the tokens that the primary one accepts.

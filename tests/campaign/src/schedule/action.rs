@@ -103,6 +103,31 @@ impl Action {
         }
     }
 
+    /// Whether the effect lasts until `heal`, or for the pause.
+    pub(super) fn is_fault(self) -> bool {
+        use Action::{
+            ClosePort, CrashPoint, CutDatacenter, CutFromServers, CutOneWay, CutPair, FillDisk, ForeignDisk, Freeze,
+            Isolate, JumpClock, Kill, LosePackets, Reset, Split,
+        };
+        matches!(
+            self,
+            Kill | Freeze
+                | CrashPoint
+                | FillDisk
+                | JumpClock
+                | ForeignDisk
+                | Isolate
+                | CutFromServers
+                | CutPair
+                | CutOneWay
+                | Split
+                | Reset
+                | ClosePort
+                | LosePackets
+                | CutDatacenter
+        )
+    }
+
     /// Whether the previous release is expected to survive the action. Before any other, the upgrade is completed.
     pub fn suits_previous_release(self) -> bool {
         use Action::{Backup, Calm, Freeze, Heal, Isolate, Kill, Reload, Restart, Upgrade};

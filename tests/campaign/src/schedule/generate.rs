@@ -11,9 +11,9 @@ use crate::clients::Kind;
 
 /// Number of calm periods, and of steps before each.
 const ROUNDS: usize = 2;
-const STEPS: std::ops::RangeInclusive<usize> = 3..=6;
+const STEPS: std::ops::RangeInclusive<usize> = 3..=7;
 /// Number of different actions in a schedule.
-const ACTIONS: usize = 6;
+const ACTIONS: usize = 7;
 
 impl Schedule {
     pub fn generate(seed: u64) -> Self {
@@ -28,15 +28,19 @@ impl Schedule {
         let mut schedule = Self { seed, datacenters, features, clients, steps: Vec::new() }.without_misfits();
 
         let possible = Action::value_variants().iter().copied();
-        let possible: Vec<_> = possible.filter(|action| *action != Action::Calm && action.fits(&schedule)).collect();
+        let possible: Vec<_> = possible
+            .filter(|action| ![Action::Heal, Action::Calm].contains(action) && action.fits(&schedule))
+            .collect();
         let mut actions: Vec<Action> = possible.choose_multiple(random, ACTIONS).copied().collect();
         // These actions belong to features that few schedules have.
         actions.extend([Action::Upgrade, Action::JumpClock].into_iter().filter(|action| action.fits(&schedule)));
-        actions.push(Action::Heal);
         for _ in 0..ROUNDS {
             for _ in 0..random.random_range(STEPS) {
                 let action = pick(random, &actions);
                 schedule.steps.push(step(random, action, schedule.datacenters.len()));
+                if action.is_fault() && random.random_bool(0.3) {
+                    schedule.steps.push(step(random, Action::Heal, 1));
+                }
             }
             schedule.steps.push(Step::of(Action::Calm));
         }
@@ -60,7 +64,7 @@ fn step(random: &mut SmallRng, action: Action, datacenters: usize) -> Step {
     let number = random.random_range(0..5);
     let targets = [Leader, Leader, Leader, Follower, Follower, Server(number), Sidecar(0), Sidecar(1), Servers, Agents];
     // Most pauses are near the time of an election. Long ones let gossip declare a member failed.
-    let pause = if random.random_bool(0.2) { 6_000..20_000 } else { 100..3_000 };
+    let pause = if action.is_fault() && random.random_bool(0.3) { 6_000..20_000 } else { 100..3_000 };
     Step {
         action,
         datacenter: if random.random_bool(0.5) { 0 } else { random.random_range(0..datacenters) },
