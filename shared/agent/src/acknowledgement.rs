@@ -24,7 +24,7 @@ use lictor_catalog::{
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
-    Agent, AgentError, Inner,
+    Agent, AgentError, Inner, LOAD_LIMIT,
     host_file::{self, HostFile},
     journal::{Entry, Journal, JournaledGroup},
     local_table::CommitOutcome,
@@ -179,8 +179,10 @@ impl Agent {
     /// Waits until this node's view shows the change, so that a lookup after the acknowledgement includes it.
     async fn shown(&self, group: &Key) {
         let inner = &self.inner;
-        if inner.reader.base().index() == Index(0) {
-            // The view is empty until the first data from the servers arrives.
+        inner.overdue().insert(group.clone());
+        inner.changed.notify_one();
+        // An empty view shows nothing. An agent that has just started soon has the servers' state or its stored one.
+        if inner.reader.base().index() == Index(0) && inner.started.elapsed() >= LOAD_LIMIT {
             return;
         }
         let changes = inner.reader.wait_for(&Topic::Node(inner.node.name.key()));
@@ -188,7 +190,7 @@ impl Agent {
             loop {
                 let next = changes.next();
                 let state = inner.reader.load_full();
-                if inner.local().commands(group, &state, Instant::now()).is_empty() {
+                if state.index() > Index(0) && inner.local().commands(group, &state, Instant::now()).is_empty() {
                     return;
                 }
                 next.await;

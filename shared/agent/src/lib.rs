@@ -30,6 +30,7 @@ mod sync;
 mod tests;
 
 use std::{
+    collections::BTreeSet,
     ops::RangeInclusive,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError,
@@ -177,6 +178,8 @@ struct Inner {
     without_servers: OfflineRegistrations,
     /// The number of groups with changes that could not be sent to the servers.
     unsent: AtomicUsize,
+    /// The groups with a change that is acknowledged before its commit. `sync` takes them, and shows them in the view.
+    overdue: Mutex<BTreeSet<Key>>,
     reader: Reader,
     backend: Arc<dyn Backend>,
     authority: Arc<Authority>,
@@ -199,6 +202,10 @@ struct Inner {
 }
 
 impl Inner {
+    fn overdue(&self) -> MutexGuard<'_, BTreeSet<Key>> {
+        self.overdue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn local(&self) -> MutexGuard<'_, Local> {
         // Every update under this lock is complete, so a poisoned lock still guards consistent data.
         self.local.lock().unwrap_or_else(PoisonError::into_inner)
@@ -236,6 +243,7 @@ impl Agent {
                 sync_interval: settings.sync_interval,
                 without_servers: settings.without_servers,
                 unsent: AtomicUsize::new(0),
+                overdue: Mutex::default(),
                 reader,
                 backend,
                 authority,

@@ -160,3 +160,34 @@ async fn host_that_has_not_read_its_registrations_does_not_leave() {
     assert!(tasks.shutdown(Duration::from_secs(5)).await);
     assert!(!agent.keep_for_return().await);
 }
+
+fn shown_port(registry: &Registry, id: &str) -> Option<u16> {
+    registry.reader.load().node_service("here", id).map(|service| service.port)
+}
+
+#[tokio::test(start_paused = true)]
+async fn change_is_visible_when_acknowledged_although_the_leader_is_slow() {
+    let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
+    let (agent, _tasks) = process(&registry, data_dir.path());
+    register(&agent, &json!({"Name": "web", "Port": 1})).await;
+    registry.is_slow.store(true, Ordering::SeqCst);
+    register(&agent, &json!({"Name": "web", "Port": 2})).await;
+    assert_eq!(shown_port(&registry, "web"), Some(2));
+    agent.deregister_service(&"web".into()).await.unwrap();
+    assert_eq!(shown_port(&registry, "web"), None);
+    assert_eq!(registry.reader.base().node_service("here", "web").map(|service| service.port), Some(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn change_is_visible_when_acknowledged_although_the_first_state_is_late() {
+    let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
+    registry.leads.store(false, Ordering::SeqCst);
+    let (agent, _tasks) = process(&registry, data_dir.path());
+    let late = registry.clone();
+    tokio::spawn(async move {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        late.apply(&Command::UpdateCoordinates(Vec::new()));
+    });
+    register(&agent, &json!({"Name": "web", "Port": 1})).await;
+    assert_eq!(shown_port(&registry, "web"), Some(1));
+}

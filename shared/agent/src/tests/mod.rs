@@ -32,6 +32,8 @@ struct Registry {
     leads: AtomicBool,
     /// Writes fail although there is a leader.
     stuck: AtomicBool,
+    /// Writes take five seconds.
+    is_slow: AtomicBool,
 }
 
 impl Registry {
@@ -42,6 +44,7 @@ impl Registry {
             reader,
             leads: AtomicBool::new(true),
             stuck: AtomicBool::new(false),
+            is_slow: AtomicBool::new(false),
         })
     }
 
@@ -96,6 +99,9 @@ impl Backend for Registry {
         match request {
             Request::Write(command) => {
                 tokio::task::yield_now().await;
+                if self.is_slow.load(Ordering::SeqCst) {
+                    tokio::time::sleep(Duration::from_secs(5)).await;
+                }
                 let takes = self.leads.load(Ordering::SeqCst) && !self.stuck.load(Ordering::SeqCst);
                 if takes { Ok(Response::Written(self.apply(&command))) } else { Err(BackendError::NoLeader) }
             }
