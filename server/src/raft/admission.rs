@@ -9,6 +9,7 @@
 //! | one side has no cluster ID, and the sender is no known voter | the same, with an earlier version |
 //! | the epochs have diverged | the others were recovered without this server, or returned from older disks |
 //! | the leader's entries contradict a committed one | the same, before the leader has applied anything |
+//! | `peers.json` has just left the sender out | an excluded server still runs |
 //!
 //! **Lost entries.** A server from an older disk lacks entries that it has acknowledged, and cannot know that. So servers
 //! tell each other what is committed. Nobody votes for a candidate that lacks such an entry, not even for itself.
@@ -28,7 +29,7 @@ use lictor_catalog::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{LogId, StoredMembership, Vote, environment, log::LogReader};
+use super::{LogId, StoredMembership, Vote, environment, log::LogReader, recovery::Recovered};
 
 /// The file in `raft/` with the cluster's ID. The gossip pool needs the ID before the log is replayed.
 pub(super) const CLUSTER_FILE: &str = "cluster-id";
@@ -75,6 +76,11 @@ pub(super) enum Refusal {
          majority does not follow (snapshot save -stale), and empty its data directory"
     )]
     Diverged { address: String, position: Position },
+    #[error(
+        "the server at {0} was recovered by peers.json without the other one; stop the excluded server, and empty its \
+         data directory"
+    )]
+    Excluded(String),
 }
 
 /// The cluster and the history of this server.
@@ -90,6 +96,7 @@ pub(super) struct Admission {
     log: LogReader,
     /// Whether this process has started without a log.
     began_empty: bool,
+    recovered: Option<Recovered>,
     /// The last entry that another member has reported as committed. A restart forgets it, so that servers can continue
     /// from older disks if that member is lost.
     reported: Mutex<Option<LogId>>,
@@ -103,10 +110,11 @@ impl Admission {
         directory: Option<&Path>,
         reader: Reader,
         log: LogReader,
+        recovered: Option<Recovered>,
     ) -> Self {
         let file = directory.map(|directory| directory.join(CLUSTER_FILE));
         let (storing, began_empty, reported) = (Default::default(), log.last().is_none(), Mutex::default());
-        Self { id, address, cluster, file, storing, reader, log, began_empty, reported }
+        Self { id, address, cluster, file, storing, reader, log, began_empty, recovered, reported }
     }
 
     /// Describes this server.
@@ -145,6 +153,9 @@ impl Admission {
             || committed.is_some_and(|committed| entries.any(|entry| contradicts(entry, committed)))
         {
             return Err(Refusal::Diverged { address: self.address.clone(), position: history.position() });
+        }
+        if self.recovered.as_ref().is_some_and(|recovered| recovered.excludes(id, members)) {
+            return Err(Refusal::Excluded(self.address.clone()));
         }
         if is_member {
             self.note_committed(sender.and_then(|sender| sender.committed));

@@ -8,7 +8,8 @@
 //! others follow it. The servers keep the Raft IDs that the log knows; old data never gets a new ID.
 //!
 //! The file is renamed to `peers.json.done` once the entry is durable. A server left out should never start again with
-//! its old data: its vote still counts in the old membership. If its log has diverged, the others refuse it (`admission`).
+//! its old data: its vote still counts in the old membership. The others refuse it during the recovery, and later if its
+//! log has diverged (`admission`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +22,7 @@ use openraft::{Membership, entry::RaftEntry, vote::RaftLeaderIdExt};
 use serde::Deserialize;
 use uuid::Uuid;
 
-use super::{Entry, LogId, ServerAddress, SnapshotMeta, TypeConfig, Vote, log::LogStore};
+use super::{Entry, LogId, ServerAddress, SnapshotMeta, StoredMembership, TypeConfig, Vote, log::LogStore};
 
 const FILE: &str = "peers.json";
 const DONE: &str = "peers.json.done";
@@ -51,6 +52,23 @@ struct Peer {
     non_voter: bool,
 }
 
+/// A recovery at the start of this process.
+#[derive(Debug)]
+pub(super) struct Recovered {
+    /// The entry with the forced membership.
+    entry: LogId,
+    /// The Raft IDs of the former members that it leaves out.
+    excluded: BTreeSet<u64>,
+}
+
+impl Recovered {
+    /// Whether the server with this Raft ID must stay outside, given the effective membership. Until the forced entry
+    /// is committed, such a server could win this server's vote and overwrite the entry.
+    pub fn excludes(&self, id: u64, members: &StoredMembership) -> bool {
+        self.excluded.contains(&id) && members.log_id().is_none_or(|effective| effective <= self.entry)
+    }
+}
+
 /// Appends the forced membership for the server `raft_id`, if its Raft directory contains `peers.json`.
 ///
 /// # Errors
@@ -60,10 +78,10 @@ pub(super) async fn recover(
     raft_id: u64,
     log: &LogStore,
     stored: &SnapshotMeta,
-) -> Result<(), RecoveryError> {
+) -> Result<Option<Recovered>, RecoveryError> {
     let path = dir.join(FILE);
     let failed = |reason: String| RecoveryError { path: path.clone(), reason };
-    let Some(text) = read(&path).map_err(|error| failed(error.to_string()))? else { return Ok(()) };
+    let Some(text) = read(&path).map_err(|error| failed(error.to_string()))? else { return Ok(None) };
     let peers = parse(&text).map_err(failed)?;
     let (last, present) = known(log, stored).await.map_err(|error| failed(error.to_string()))?;
     let (Some(last), Some(present)) = (last, present) else {
@@ -74,7 +92,9 @@ pub(super) async fn recover(
     // Raft compares logs by the leader of their last entry first. The next leader in that order keeps the ranks of the
     // remaining servers, whereas their own IDs or votes could let a short log win.
     let leader = LeaderId::new_committed(last.leader_id.term, last.leader_id.node_id.saturating_add(1));
-    let entry = Entry::new_membership(LogId::new(leader, last.index + 1), members);
+    let excluded = present.nodes().map(|(id, _)| *id).filter(|id| members.get_node(id).is_none()).collect();
+    let recovered = Recovered { entry: LogId::new(leader, last.index + 1), excluded };
+    let entry = Entry::new_membership(recovered.entry, members);
     let vote = Vote::new(voted.max(last.leader_id.term) + 1, raft_id);
     log.force(last, vote, entry).await.map_err(|error| failed(error.to_string()))?;
     durable_files::rename(&path, &dir.join(DONE)).map_err(|error| {
@@ -85,7 +105,7 @@ pub(super) async fn recover(
         servers = names.join(", "),
         "set of servers replaced by peers.json; never start excluded servers with their old data"
     );
-    Ok(())
+    Ok(Some(recovered))
 }
 
 fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
@@ -168,7 +188,7 @@ mod tests {
         let mut log = LogStore::open(None, |reason| panic!("{reason}")).unwrap();
         let first = Entry::new_membership(LogId::new(LeaderId::new_committed(1, 1), 0), present());
         runtime.block_on(log.blocking_append([first])).unwrap();
-        let recover = || runtime.block_on(recover(dir.path(), 1, &log, &SnapshotMeta::default())).unwrap();
+        let recover = || drop(runtime.block_on(recover(dir.path(), 1, &log, &SnapshotMeta::default())).unwrap());
         let expected = [Operation::Rename(asked, done), Operation::SyncDirectory(dir.path().into())];
         assert_eq!(recorder::operations(recover), expected);
     }

@@ -152,6 +152,24 @@ fn a_sidecar_leaves_an_excluded_server_that_still_runs() {
 }
 
 #[test]
+fn an_excluded_server_gets_no_vote_while_the_recovery_waits_for_a_survivor() {
+    let mut cluster = Cluster::start(3, 0);
+    for server in &cluster.servers {
+        wait::until("it has the cluster's ID", LIMIT, || server.cluster_id());
+    }
+    cluster.servers[..2].iter_mut().for_each(Agent::kill);
+    let (survivors, [excluded]) = cluster.servers.split_at_mut(2) else { unreachable!() };
+    write_peers(survivors);
+    survivors[0].start();
+    wait::until("the excluded server is refused", LIMIT, || {
+        wait::ensure(survivors[0].log().contains("recovered by peers.json without"), || excluded.log())
+    });
+    survivors[1].start();
+    excluded.kill();
+    fill(&survivors[0], "new", 1);
+}
+
+#[test]
 fn the_longest_log_of_several_survivors_wins() {
     let mut cluster = Cluster::start(3, 0);
     // The server with the shorter log gets the higher Raft ID, which must not decide.

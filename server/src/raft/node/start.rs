@@ -50,15 +50,22 @@ impl RaftNode {
         let open = move || open(data_dir.as_deref(), for_failures);
         let opened = environment::blocking(open).await.map_err(|error| StartError::Storage(error.to_string()))?;
         let (log, store, stored) = opened?;
-        if let Some(dir) = &settings.data_dir {
-            recovery::recover(&dir.join(RAFT_DIR), settings.raft_id, &log, &stored.meta).await?;
-        }
+        let recovered = match &settings.data_dir {
+            Some(dir) => recovery::recover(&dir.join(RAFT_DIR), settings.raft_id, &log, &stored.meta).await?,
+            None => None,
+        };
         let (log_reader, reader) = (log.reader(), writer.reader());
         let machine = Machine::new(writer, sink, store.clone(), stored);
         let (own, directory) =
             ((settings.raft_id, settings.server.rpc.clone()), settings.data_dir.as_ref().map(|dir| dir.join(RAFT_DIR)));
-        let admission =
-            Admission::new(own, settings.cluster.clone(), directory.as_deref(), reader.clone(), log.reader());
+        let admission = Admission::new(
+            own,
+            settings.cluster.clone(),
+            directory.as_deref(),
+            reader.clone(),
+            log.reader(),
+            recovered,
+        );
         let admission = Arc::new(admission);
         let peers = Peers::new(&settings, admission.clone());
         let raft = Raft::new(settings.raft_id, Arc::new(config), peers.clone(), log, machine);
