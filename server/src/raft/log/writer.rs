@@ -107,6 +107,8 @@ fn durable(log: &Log, batch: &Batch) -> u64 {
 /// Fails the batch and everything queued, and closes the store.
 pub(super) fn failed(shared: &Shared, batch: Batch, error: &io::Error, fail: &Fail) {
     let reason = format!("cannot write the Raft log: {error}");
+    // The first failure is the process's last message. openraft would report the same one in its own words.
+    fail(reason.clone());
     let mut log = shared.lock();
     log.failure = Some(reason.clone());
     let queued = std::mem::take(&mut log.queue);
@@ -114,5 +116,4 @@ pub(super) fn failed(shared: &Shared, batch: Batch, error: &io::Error, fail: &Fa
     for job in batch.jobs.into_iter().chain(queued) {
         job.done.tell(Err(io::Error::other(reason.clone())));
     }
-    fail(reason);
 }
