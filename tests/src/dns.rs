@@ -32,6 +32,8 @@ pub enum Transport {
 #[derive(Clone, Copy, Debug)]
 pub struct Client {
     address: SocketAddr,
+    /// For [`Client::addresses`] and [`Client::ports`].
+    transport: Transport,
 }
 
 impl Client {
@@ -44,7 +46,13 @@ impl Client {
     /// A client of the DNS server at this address.
     #[must_use]
     pub fn at(address: SocketAddr) -> Self {
-        Self { address }
+        Self { address, transport: Transport::Udp }
+    }
+
+    /// Looks up addresses and ports over TCP, for answers that may not fit into a datagram.
+    #[must_use]
+    pub fn over_tcp(self) -> Self {
+        Self { transport: Transport::Tcp, ..self }
     }
 
     /// Queries the records of `kind` for `name`, which is taken as absolute.
@@ -134,7 +142,7 @@ impl Client {
     }
 
     fn found(&self, name: &str, kind: RecordType) -> Result<Vec<RData>, String> {
-        let answer = self.ask(Transport::Udp, name, kind)?;
+        let answer = self.ask(self.transport, name, kind)?;
         match answer.metadata.response_code {
             ResponseCode::NoError => Ok(answer.answers.into_iter().map(|record| record.data).collect()),
             ResponseCode::NXDomain => Ok(Vec::new()),

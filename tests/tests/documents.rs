@@ -50,7 +50,9 @@ const PROGRAMS: [(&str, &str); 8] = [
     ("unshare", "util-linux"),
 ];
 /// The first lines of the blocks that are not run. The page gives the reason.
-const NOT_RUN: [(&str, &str); 7] = [
+const NOT_RUN: [(&str, &str); 9] = [
+    ("CONTRIBUTING.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 30 --jobs 4"),
+    ("docs/src/guarantees.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 60"),
     ("README.md", "tests/run                                  # all tests except the longest scenarios"),
     ("docs/src/cookbooks/kubernetes.md", "kubectl apply -f servers.yaml -f sidecar.yaml -f dns.yaml"),
     ("docs/src/first-five-minutes.md", "docker compose up -d && examples/multi-dc/tour.sh"),

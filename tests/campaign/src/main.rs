@@ -3,7 +3,7 @@
 //!
 //! - [`schedule`]: what a run consists of, as a file or derived from a seed;
 //! - [`installation`], [`actions`], [`clients`]: the agents, what happens to them, and who uses them;
-//! - [`timeline`]: what was broken when, so that [`oracles`] know what could be expected;
+//! - [`timeline`]: the times of all faults, which tell [`oracles`] when a request had to succeed;
 //! - [`run`]: one run; [`runner`]: its process; [`report`] and [`shrink`]: many runs, and their failures.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it is a command")]
@@ -41,7 +41,7 @@ use crate::{
 /// Finds faults between Lictor's features: runs real agents under random faults and operations, and judges them
 ///
 /// Needs root, or a kernel that allows user namespaces. The exit code is 0 if every run passed, 1 if one failed, and 2 if
-/// none could start.
+/// the campaign itself could not run.
 #[derive(Parser)]
 #[command(name = "campaign")]
 enum Command {
@@ -52,10 +52,10 @@ enum Command {
         seed: Option<u64>,
         /// Number of runs [default: 1, or as many as --minutes allows]
         #[arg(long)]
-        runs: Option<usize>,
+        runs: Option<NonZero<usize>>,
         /// Start runs for this long
         #[arg(long)]
-        minutes: Option<u32>,
+        minutes: Option<NonZero<u32>>,
         #[command(flatten)]
         options: Options,
     },
@@ -111,21 +111,21 @@ fn dispatch(command: Command) -> Result<bool, String> {
     match command {
         Command::Run { seed, runs, minutes, options } => {
             let first = seed.unwrap_or_else(|| rand::random::<u32>().into());
-            let count = runs.unwrap_or(if minutes.is_some() { usize::MAX } else { 1 });
+            let count = runs.map_or(if minutes.is_some() { usize::MAX } else { 1 }, NonZero::get);
             let schedules =
                 (first..=u64::MAX).take(count).map(|seed| (format!("seed-{seed}"), Schedule::generate(seed)));
             // Some seeds have each feature, so the search ends soon.
             let runner = options.runner(|feature| schedules.clone().any(|(_, schedule)| schedule.has(feature)))?;
-            let deadline = minutes.map(|minutes| Instant::now() + in_minutes(minutes));
+            let deadline = minutes.map(|minutes| Instant::now() + in_minutes(minutes.get()));
             let schedules = schedules.take_while(|_| deadline.is_none_or(|deadline| Instant::now() < deadline));
-            return Ok(report::run_all(&runner, schedules, in_minutes(options.shrink)));
+            return report::run_all(&runner, schedules, in_minutes(options.shrink));
         }
         Command::Replay { files, times, options } => {
             let schedules = read_schedules(&files)?;
             let runner = options.runner(|feature| schedules.iter().any(|(_, schedule)| schedule.has(feature)))?;
             let numbered =
                 |time| schedules.iter().map(move |(name, schedule)| (format!("{name}-{time}"), schedule.clone()));
-            return Ok(report::run_all(&runner, (1..=times.get()).flat_map(numbered), in_minutes(options.shrink)));
+            return report::run_all(&runner, (1..=times.get()).flat_map(numbered), in_minutes(options.shrink));
         }
         Command::Show { seed } => print!("{}", Schedule::generate(seed)),
         Command::List => {
@@ -165,7 +165,9 @@ impl Options {
             None => is_used(Feature::PreviousRelease).then(former::program).transpose()?,
         };
         fs::create_dir_all(&self.output).map_err(|error| format!("{}: {error}", self.output.display()))?;
-        Ok(Runner { programs: Programs { tested, previous }, output: existing(&self.output)?, jobs: self.jobs.get() })
+        // Other campaigns may have results there, or run at the same time.
+        let output = existing(&self.output)?.join(format!("{}-{}", timeline::now().as_secs(), std::process::id()));
+        Ok(Runner { programs: Programs { tested, previous }, output, jobs: self.jobs.get() })
     }
 }
 

@@ -22,7 +22,7 @@ impl Programs {
         Command::new(&self.tested)
     }
 
-    /// The start of an agent's command line. Every second sidecar runs `lictor-sidecar`, if it is beside the program.
+    /// The start of an agent's command line. Every second sidecar runs `lictor-sidecar`, if it is next to the program.
     pub fn agent(&self, node: &Node) -> Result<Vec<PathBuf>, String> {
         if node.runs_previous_release {
             return Ok(vec![self.previous.clone().ok_or("the previous release is missing")?, "agent".into()]);

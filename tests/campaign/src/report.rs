@@ -1,4 +1,4 @@
-//! Runs many schedules, and tells the user about each: one line if it passes, and everything needed to mend it if not.
+//! Runs many schedules, and tells the user about each: one line if it passes, and everything needed to fix it if not.
 
 use std::{
     path::Path,
@@ -18,12 +18,13 @@ use crate::{
 /// The file in a failed run's directory that has the smallest failing schedule.
 const SMALLEST_FILE: &str = "smallest.schedule";
 
-/// Runs the named schedules, and then shrinks each failed one for at most `shrink_time`. Returns whether all passed.
+/// Runs the named schedules, and then shrinks each failed one for at most `shrink_time`. Returns whether all passed,
+/// or an error if a run had no verdict.
 pub fn run_all(
     runner: &Runner,
     schedules: impl Iterator<Item = (String, Schedule)> + Send,
     shrink_time: Duration,
-) -> bool {
+) -> Result<bool, String> {
     let (start, runs, broken) = (Instant::now(), AtomicUsize::new(0), AtomicUsize::new(0));
     let (failures, failed) = std::sync::mpsc::channel();
     runner.in_parallel(schedules, |(name, schedule)| {
@@ -55,7 +56,9 @@ pub fn run_all(
             .map_or_else(|error| error, |()| format!("campaign replay {}", file.display()));
         println!("\n{smallest}\n{saved}\n");
     }
-    failed.is_empty() && broken == 0
+    // This succeeds only if no run has left its logs.
+    let _ = std::fs::remove_dir(&runner.output);
+    if broken == 0 { Ok(failed.is_empty()) } else { Err(format!("{broken} runs had no verdict")) }
 }
 
 fn describe(verdict: &Verdict, directory: &Path) -> String {

@@ -54,7 +54,7 @@ struct Run {
 }
 
 impl Run {
-    /// An error ends the run: the installation does not work. After other violations it goes on, so that they hide nothing.
+    /// An error ends the run: the installation does not work. After other violations it continues, so that they hide nothing.
     fn all_steps(&mut self, steps: &[Step]) -> Result<(), Vec<Violation>> {
         log("setting up");
         self.installation.set_up()?;

@@ -1,4 +1,4 @@
-//! Runs a schedule in a child process with namespaces of its own, so that several runs can share a machine and none
+//! Runs a schedule in a child process with separate namespaces, so that several runs can share a machine and none
 //! leaves a process or a mount behind.
 
 use std::{
@@ -41,8 +41,6 @@ impl Runner {
     /// Runs a schedule in `directory`, which is removed again if the run passes. An error is a fault of the campaign.
     pub fn run(&self, schedule: &Schedule, directory: &Path) -> Result<Verdict, String> {
         let failed = |error: io::Error| format!("{}: {error}", directory.display());
-        // It may remain from an earlier run of this schedule.
-        let _ = fs::remove_dir_all(directory);
         fs::create_dir_all(directory).map_err(failed)?;
         write(&directory.join(SCHEDULE_FILE), schedule.to_string())?;
         write(

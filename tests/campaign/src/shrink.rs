@@ -28,7 +28,7 @@ pub fn shrink(
     has_time: impl Fn() -> bool,
 ) -> Schedule {
     let mut passed: Vec<Schedule> = Vec::new();
-    // A cut that has passed once probably passes again, so the search goes on with the next ones, and then starts anew.
+    // A cut that has passed once probably passes again, so the search continues with the next ones before it starts again.
     let mut position = 0;
     while has_time() {
         let cuts = cuts(&smallest);

@@ -9,6 +9,8 @@ use std::{
 
 /// How long after the end of a fault its agents need not work yet.
 const RECOVERY: Duration = Duration::from_secs(15);
+/// Gossip does not declare a server failed that is away for less, so sidecars can use it as soon as it is healthy.
+const RESTART: Duration = Duration::from_secs(3);
 
 /// A moment, as the time since 1970 on a clock that does not jump.
 pub type Time = Duration;
@@ -115,6 +117,8 @@ pub struct Timeline {
     pub members: Vec<Member>,
     pub rollbacks: Vec<Rollback>,
     troubles: Vec<(Trouble, Span)>,
+    /// When a server was seen to be healthy. That ends its time for recovery.
+    healthy: Vec<(usize, Time)>,
     /// Whether other datacenters need the primary one for their tokens.
     depends_on_primary: bool,
 }
@@ -147,9 +151,14 @@ impl Timeline {
         self.troubles.push((trouble, Span { from, to: now() + remaining }));
     }
 
-    /// Forgets what is over, because the installation has been seen to work.
+    pub fn confirm_health(&mut self, servers: &[usize]) {
+        self.healthy.extend(servers.iter().map(|server| (*server, now())));
+    }
+
+    /// Forgets the troubles that are over, because the installation has been seen to work.
     pub fn forget(&mut self) {
         self.rollbacks.clear();
+        self.healthy.clear();
         for member in &mut self.members {
             (member.is_retired, member.is_established) = (member.address.is_none(), true);
         }
@@ -161,8 +170,9 @@ impl Timeline {
         self.troubles.iter().copied().filter(move |(_, lasted)| lasted.overlaps(span))
     }
 
-    pub fn has_had(&self, trouble: Trouble) -> bool {
-        self.during(Span::ALWAYS).any(|(other, _)| other == trouble)
+    /// How often the trouble has begun.
+    pub fn times(&self, trouble: Trouble) -> usize {
+        self.troubles.iter().filter(|(other, _)| *other == trouble).count()
     }
 
     pub fn is_lasting(&self, trouble: Trouble) -> bool {
@@ -175,9 +185,16 @@ impl Timeline {
 
     /// Whether the agent reached a majority of servers that reached each other, from [`RECOVERY`] before `span` to its end.
     pub fn has_majority(&self, agent: usize, span: Span) -> bool {
+        let has_recovered = |(trouble, lasted): &(Trouble, Span)| {
+            let confirms = |&(server, time): &(usize, Time)| {
+                *trouble == Trouble::Down(server) && (lasted.to..span.from).contains(&time)
+            };
+            lasted.length() < RESTART && self.healthy.iter().any(confirms)
+        };
         let span = span.starting_earlier(RECOVERY);
         let datacenter = self.members[agent].datacenter;
-        let troubles: Vec<Trouble> = self.during(span).map(|(trouble, _)| trouble).collect();
+        let troubles: Vec<Trouble> =
+            self.during(span).filter(|trouble| !has_recovered(trouble)).map(|(trouble, _)| trouble).collect();
         let connected = |a: usize, b: usize| {
             let separates = |trouble: &Trouble| {
                 [Trouble::Cut(a, b), Trouble::Cut(b, a), Trouble::Procedure(datacenter)].contains(trouble)
@@ -252,5 +269,7 @@ mod tests {
         let after = |time| Span { from: now() + time, to: now() + time };
         assert!(!timeline.has_majority(3, after(RECOVERY / 2)));
         assert!(timeline.has_majority(3, after(RECOVERY * 2)));
+        timeline.confirm_health(&[3]);
+        assert!(timeline.has_majority(3, after(RECOVERY / 2)));
     }
 }

@@ -121,7 +121,9 @@ fn heal(installation: &mut Installation, selected: impl Fn(usize) -> bool) -> Re
 fn settle(installation: &mut Installation, datacenter: usize) -> Result<(), Violation> {
     let servers = installation.select(|node| node.is_server);
     heal(installation, |at| servers.contains(&at))?;
-    installation.retry(|installation| health::servers(installation, datacenter))
+    installation.retry(|installation| health::servers(installation, datacenter))?;
+    installation.timeline().confirm_health(&installation.servers(datacenter));
+    Ok(())
 }
 
 /// The agents of a step's target that have no fault yet.

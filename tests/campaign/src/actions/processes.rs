@@ -16,6 +16,8 @@ use crate::{
 
 /// The points of `server/src/raft/fail_point.rs`, each with the most times that a server passes it before it aborts.
 const CRASH_POINTS: [(&str, u128); 3] = [("log-appended", 100), ("state-written", 3), ("state-committed", 3)];
+/// How long a step waits for the abort.
+const CRASH_LIMIT: Duration = Duration::from_secs(5);
 const CLOCK_JUMPS: [&str; 3] = ["+10m", "-2h", "+4d"];
 /// Longest time from a leader's exit until the others have its successor. An election after a timeout takes longer.
 const HANDOVER_LIMIT: Duration = Duration::from_millis(700);
@@ -64,7 +66,9 @@ pub fn crash_point(installation: &mut Installation, step: Step) -> Performed {
     installation.nodes[at].fault = Some(Fault::CrashPoint);
     installation
         .start_with(at, vec![("LICTOR_FAIL_POINT", format!("{point}:{}", step.pause.as_millis() / 70 % most))])?;
-    Ok(Outcome::Done)
+    let node = &mut installation.nodes[at];
+    let has_aborted = wait::attempt(CRASH_LIMIT, || node.exit_status().ok_or(())).is_ok();
+    Ok(if has_aborted { Outcome::Done } else { Outcome::Skipped("the server has not reached the point yet") })
 }
 
 pub fn jump_clock(installation: &mut Installation, step: Step) -> Performed {
@@ -125,7 +129,9 @@ fn restart_one(installation: &mut Installation, at: usize, upgrades: bool) -> Re
         settle(installation, datacenter)?;
     }
     wait_for_http(installation, at)?;
-    let hands_over = installation.servers(datacenter).len() > 2 && installation.leader(datacenter) == Some(at);
+    let hands_over = !has_previous_servers(installation)
+        && installation.servers(datacenter).len() > 2
+        && installation.leader(datacenter) == Some(at);
     let start = now();
     installation.timeline().begin(Trouble::Down(at));
     installation.nodes[at].signal(Signal::TERM);
@@ -137,7 +143,9 @@ fn restart_one(installation: &mut Installation, at: usize, upgrades: bool) -> Re
         installation.timeline().record(Trouble::Impaired(at), start);
     }
     let had_previous_servers = has_previous_servers(installation);
-    installation.nodes[at].runs_previous_release &= !upgrades;
+    if upgrades && installation.nodes[at].runs_previous_release {
+        installation.nodes[at].upgrade()?;
+    }
     installation.start(at)?;
     if upgrades {
         installation.images.remove(&datacenter);

@@ -18,6 +18,11 @@ const MOST_SERVERS: usize = 5;
 const RESERVED_HOSTS: usize = 3;
 /// A key that only the other cluster has.
 pub const FOREIGN_KEY: &str = "/v1/kv/foreign";
+const SERVES_MIRROR: Outcome = Outcome::Skipped("the mirror needs this address");
+
+fn serves_mirror(installation: &Installation, agent: usize) -> bool {
+    installation.mirror.as_ref().is_some_and(|mirror| mirror.agent == agent)
+}
 
 pub fn add(installation: &mut Installation, datacenter: usize) -> Performed {
     let is_full = installation.select(|_| true).len() + RESERVED_HOSTS >= installation.network.hosts.len();
@@ -37,6 +42,9 @@ pub fn remove(installation: &mut Installation, step: Step) -> Performed {
     }
     settle(installation, step.datacenter)?;
     let at = one_server(installation, step);
+    if serves_mirror(installation, at) {
+        return Ok(SERVES_MIRROR);
+    }
     installation.timeline().begin(Trouble::Down(at));
     installation.timeline().members[at].address = None;
     installation.nodes[at].http().with_time_out(LIMIT).put("/v1/agent/leave", &Value::Null)?;
@@ -48,6 +56,9 @@ pub fn remove(installation: &mut Installation, step: Step) -> Performed {
 
 pub fn change_address(installation: &mut Installation, step: Step) -> Performed {
     let at = one_target(installation, step);
+    if serves_mirror(installation, at) {
+        return Ok(SERVES_MIRROR);
+    }
     heal(installation, |other| other == at)?;
     let Some(place) = installation.free_place() else { return Ok(Outcome::Skipped("no host is free")) };
     let start = now();
@@ -99,7 +110,7 @@ fn write_peers(server: &Node) -> Result<(), String> {
     node::write(&server.data_directory().join("raft/peers.json"), peers.to_string())
 }
 
-/// The server of another cluster with the name of this datacenter, the same keys, and a key of its own.
+/// The server of another cluster with the name of this datacenter, the same keys, and [`FOREIGN_KEY`].
 pub fn stranger(installation: &mut Installation, datacenter: usize) -> Result<&mut Node, Violation> {
     let kept = installation.stranger.take().filter(|stranger| stranger.datacenter == datacenter);
     if let Some(stranger) = kept {

@@ -23,22 +23,29 @@ pub struct Health {
     reports: Mutex<Vec<Report>>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    /// About the servers only.
+    Autopilot,
+    SerfHealth,
+    /// A lookup of the service that every host has.
+    Service,
+}
+
 struct Report {
     agent: usize,
     span: Span,
-    /// Whether it is autopilot's report about the servers, or else that of `serfHealth` about all agents.
-    is_autopilot: bool,
+    source: Source,
     healthy: Vec<String>,
     claims_leader: bool,
 }
 
 impl Workload for Health {
     fn read(&self, caller: &mut Caller) {
-        let is_autopilot = caller.random.random_bool(0.2);
-        let path = if is_autopilot {
-            "/v1/operator/autopilot/health"
-        } else {
-            "/v1/health/state/passing?stale&filter=CheckID==serfHealth"
+        let (source, path, name) = match caller.random.random_range(0..5) {
+            0 => (Source::Autopilot, "/v1/operator/autopilot/health", "/Name"),
+            1 | 2 => (Source::SerfHealth, "/v1/health/state/passing?stale&filter=CheckID==serfHealth", "/Node"),
+            _ => (Source::Service, "/v1/health/service/host?passing&stale", "/Node/Node"),
         };
         let reply = caller.send(Some(tokens::MANAGEMENT), "GET", path, "");
         let Some(answer) = reply.with_status(200).or(reply.with_status(429)) else { return };
@@ -46,18 +53,12 @@ impl Workload for Health {
         let healthy = match body.get_mut("Servers").and_then(|servers| servers.as_array_mut()) {
             Some(servers) => {
                 servers.retain(|server| server["Healthy"] == true);
-                texts(&body["Servers"], "/Name")
+                texts(&body["Servers"], name)
             }
-            None => texts(&body, "/Node"),
+            None => texts(&body, name),
         };
         let claims_leader = answer.header("x-consul-knownleader") == Some("true");
-        locked(&self.reports).push(Report {
-            agent: caller.agent,
-            span: reply.span,
-            is_autopilot,
-            healthy,
-            claims_leader,
-        });
+        locked(&self.reports).push(Report { agent: caller.agent, span: reply.span, source, healthy, claims_leader });
     }
 
     fn judge(&self, _: &Installation, timeline: &Timeline) -> Result<usize, Violation> {
@@ -65,7 +66,9 @@ impl Workload for Health {
         for report in &reports {
             if let Some(wrong) = report.check(timeline) {
                 let name = &timeline.members[report.agent].name;
-                return Err(Oracle::Health.violated(format!("{name} at {} {wrong}", report.span)));
+                return Err(
+                    Oracle::Health.violated(format!("{:?} at {name} at {} {wrong}", report.source, report.span))
+                );
             }
         }
         Ok(reports.len())
@@ -91,26 +94,30 @@ impl Report {
         if !timeline.has_majority(self.agent, self.span) {
             return None;
         }
-        // With several troubles at once, reports are held back, or come from a leader that does not reach everybody.
+        // With several troubles at the same time, reports are held back, or come from a leader that does not reach every agent.
         let troubles: Vec<_> = timeline.during(Span { to: self.span.to, ..Span::ALWAYS }).collect();
-        neighbours().filter(|(_, member)| member.is_server || !self.is_autopilot).find_map(|(at, member)| {
-            let is_healthy = self.healthy.contains(&member.name);
-            let is_only_one = troubles.iter().all(|(trouble, _)| trouble.agent() == Some(at));
-            let is_gone = [Trouble::Down(at), Trouble::Frozen(at), Trouble::Isolated(at)].into_iter().any(lasts);
-            let is_there = match troubles[..] {
-                [] | [(Trouble::Lossy(_), _)] => is_only_one,
-                [(Trouble::Down(_), span)] => is_only_one && span.length() < UNNOTICED && member.is_established,
-                _ => troubles.iter().all(|(trouble, _)| {
-                    trouble.agent().is_some_and(|other| other != at && !timeline.members[other].is_server)
-                }),
-            };
-            match is_healthy {
-                true if is_gone && is_only_one => Some(format!("reports {} as healthy, which is gone", member.name)),
-                false if is_there && member.is_established && !self.is_autopilot => {
-                    Some(format!("reports {} as failed", member.name))
+        neighbours().filter(|(_, member)| member.is_server || self.source != Source::Autopilot).find_map(
+            |(at, member)| {
+                let is_healthy = self.healthy.contains(&member.name);
+                let is_only_one = troubles.iter().all(|(trouble, _)| trouble.agent() == Some(at));
+                let is_gone = [Trouble::Down(at), Trouble::Frozen(at), Trouble::Isolated(at)].into_iter().any(lasts);
+                let is_there = match troubles[..] {
+                    [] | [(Trouble::Lossy(_), _)] => is_only_one,
+                    [(Trouble::Down(_), span)] => is_only_one && span.length() < UNNOTICED && member.is_established,
+                    _ => troubles.iter().all(|(trouble, _)| {
+                        trouble.agent().is_some_and(|other| other != at && !timeline.members[other].is_server)
+                    }),
+                };
+                match is_healthy {
+                    true if is_gone && is_only_one => {
+                        Some(format!("reports {} as healthy, which is gone", member.name))
+                    }
+                    false if is_there && member.is_established && self.source == Source::SerfHealth => {
+                        Some(format!("reports {} as failed", member.name))
+                    }
+                    _ => None,
                 }
-                _ => None,
-            }
-        })
+            },
+        )
     }
 }

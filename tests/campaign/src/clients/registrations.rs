@@ -10,10 +10,13 @@ use super::{Workload, caller::Caller, locked, taken};
 use crate::{
     installation::{Installation, tokens},
     oracles::{Oracle, Violation, read_at_leader},
+    schedule::Feature,
     timeline::{Span, Time, Timeline, Trouble},
 };
 
-const INSTANCES_PER_AGENT: usize = 4;
+/// After each stop of their agent, clients use the next set of IDs. Otherwise they would overwrite a lost registration.
+const SETS_OF_IDS: usize = 5;
+const IDS_PER_SET: usize = 3;
 
 /// An instance's port, which only one registration uses, or `None` if it is not registered.
 type Port = Option<u64>;
@@ -53,7 +56,8 @@ impl Registrations {
 
 impl Workload for Registrations {
     fn write(&self, caller: &mut Caller) {
-        let id = format!("app-{}", caller.random.random_range(0..INSTANCES_PER_AGENT));
+        let stops = caller.shared.timeline().times(Trouble::Down(caller.agent));
+        let id = format!("app-{}-{}", stops % SETS_OF_IDS, caller.random.random_range(0..IDS_PER_SET));
         let mut known = locked(&self.known).get(&(caller.agent, id.clone())).cloned().unwrap_or_default();
         let (path, body, port, status) = match (caller.random.random_range(0..4), known.acknowledged) {
             (0, Some(_)) => (format!("service/deregister/{id}"), String::new(), None, None),
@@ -113,9 +117,13 @@ impl Workload for Registrations {
         for at in installation.select(|_| true) {
             let (node, in_catalog) = (&installation.nodes[at], in_catalog(installation, at)?);
             // After a commit, only the registry and the agent's memory have a registration.
-            let may_be_lost = timeline.has_had(Trouble::Replaced(at))
-                || timeline.has_had(Trouble::Down(at)) && timeline.rollbacks_in(node.datacenter).next().is_some()
-                || timeline.has_had(Trouble::Impaired(at)) && timeline.has_had(Trouble::Down(at));
+            let stops = timeline.times(Trouble::Down(at));
+            // An agent that has crashed does not have the tokens that it needs to leave and return with its registrations.
+            let may_lack_tokens =
+                installation.schedule.has(Feature::AccessControl) && timeline.times(Trouble::Impaired(at)) > 0;
+            let may_be_lost = timeline.times(Trouble::Replaced(at)) > 0
+                || stops > 0
+                    && (may_lack_tokens && !node.is_server || timeline.rollbacks_in(node.datacenter).next().is_some());
             for ((_, id), known) in all.iter_mut().filter(|((agent, _), _)| *agent == at) {
                 let (port, status) = in_catalog.get(id).cloned().unwrap_or_default();
                 let has_status = known.status.is_none_or(|known| known == status) || !known.uncertain.is_empty();

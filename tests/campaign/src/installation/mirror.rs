@@ -10,6 +10,8 @@ pub struct Mirror {
     /// Plays Consul. No fault affects it.
     pub registry: Node,
     pub process: Process,
+    /// The agent that it uses in the primary datacenter.
+    pub agent: usize,
 }
 
 impl Mirror {
@@ -24,11 +26,11 @@ impl Mirror {
         installation.retry(|_| Ok(registry.http().put("/v1/kv/started", &json!(true))?))?;
         installation.shared.set_mirrored(registry.http());
 
-        let own = &installation.nodes[installation.agents(0).pop().unwrap_or_default()];
+        let agent = installation.agents(0).pop().unwrap_or_default();
         let mut command = installation.programs.command();
         command.args(["mirror", "-both"]).arg(format!("-from={}:{HTTP_PORT}", registry.address()));
-        command.arg(format!("-http-addr={}:{HTTP_PORT}", own.address()));
+        command.arg(format!("-http-addr={}:{HTTP_PORT}", installation.nodes[agent].address()));
         command.arg("-state-dir").arg(registry.directory.join("state"));
-        Ok(Self { process: Process::start("mirror", &registry.directory, &mut command), registry })
+        Ok(Self { process: Process::start("mirror", &registry.directory, &mut command), registry, agent })
     }
 }

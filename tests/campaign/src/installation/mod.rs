@@ -120,7 +120,7 @@ impl Installation {
     /// Whether the server's data directory has all writes before the last calm period.
     pub fn has_data_of_last_calm(&self, server: usize) -> bool {
         let timeline = self.timeline();
-        timeline.members[server].is_established && !timeline.has_had(Trouble::Replaced(server))
+        timeline.members[server].is_established && timeline.times(Trouble::Replaced(server)) == 0
     }
 
     /// A host on which nothing runs.
@@ -144,7 +144,6 @@ impl Installation {
             host: self.network.hosts[place].clone(),
             bootstrap_expect: None,
             runs_previous_release: false,
-            has_run_previous_release: false,
             has_left: false,
             fault: None,
             process: None,

@@ -1,4 +1,4 @@
-//! One agent: its process and its data directory, which is a file system of its own so that it can be full.
+//! One agent: its process and its data directory, which is a separate file system so that it can be full.
 
 use std::{
     fs,
@@ -28,7 +28,6 @@ pub struct Node {
     pub host: Host,
     pub bootstrap_expect: Option<usize>,
     pub runs_previous_release: bool,
-    pub has_run_previous_release: bool,
     /// It has left the cluster for good.
     pub has_left: bool,
     /// The fault that its process or disk has now.
@@ -68,6 +67,16 @@ impl Node {
     pub fn log(&self) -> String {
         let read = |end: &str| fs::read(self.directory.join(format!("{}.{end}", self.name))).unwrap_or_default();
         String::from_utf8_lossy(&[read("out"), read("log")].concat()).into_owned()
+    }
+
+    /// Runs the program under test from the next start on, with new log files.
+    pub fn upgrade(&mut self) -> Result<(), String> {
+        self.runs_previous_release = false;
+        ["out", "log"].into_iter().try_for_each(|end| {
+            let file = self.directory.join(format!("{}.{end}", self.name));
+            fs::rename(&file, self.directory.join(format!("previous.{end}")))
+                .map_err(|error| format!("{}: {error}", file.display()))
+        })
     }
 
     pub fn mount_disk(&self) -> Result<(), String> {

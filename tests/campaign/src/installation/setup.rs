@@ -59,7 +59,6 @@ impl Installation {
                 let at = self.add(datacenter, number < size.servers)?;
                 self.nodes[at].bootstrap_expect = (number < size.servers).then_some(size.servers);
                 self.nodes[at].runs_previous_release = is_previous;
-                self.nodes[at].has_run_previous_release = is_previous;
             }
             if is_previous {
                 self.timeline().begin(Trouble::Procedure(datacenter));

@@ -15,19 +15,21 @@ use crate::{
 };
 
 /// Reads that agents answer from their own copies, and one that they ask the leader about.
-const READS: [&str; 9] = [
+const READS: [&str; 10] = [
     "/v1/health/service/app?stale",
     "/v1/health/service/app",
+    "/v1/health/service/web?stale",
     "/v1/health/service/private?stale",
     "/v1/catalog/service/host?cached",
     "/v1/catalog/services?stale",
     "/v1/catalog/nodes?stale",
-    "/v1/health/state/critical?stale",
+    "/v1/health/state/any?stale",
     "/v1/kv/shared/?recurse&stale",
     "/v1/session/list?stale",
 ];
 /// What servers must have alike besides that.
 const ALL_KEYS: &str = "/v1/kv/?recurse&stale";
+const HEADERS: [&str; 2] = ["x-consul-index", "x-consul-results-filtered-by-acls"];
 
 fn callers(installation: &Installation) -> &'static [Option<&'static str>] {
     const ALL: [Option<&str>; 5] = [Some(MANAGEMENT), Some(PROMOTED), Some(READER), Some(GUEST), None];
@@ -46,6 +48,15 @@ fn compare(agents: &[&Node], leader: &Node, token: Option<&'static str>, path: &
     let expected = ask(leader, token, path)?;
     for agent in agents.iter().filter(|agent| agent.name != leader.name) {
         let found = ask(agent, token, path)?;
+        let is_comparable =
+            agent.datacenter == leader.datacenter && agent.runs_previous_release == leader.runs_previous_release;
+        let [own, leaders] = [&found, &expected].map(|answer| HEADERS.map(|name| answer.header(name)));
+        if is_comparable && found.body == expected.body && own != leaders {
+            let answers = format!("{} has {own:?}, {} has {leaders:?}", agent.name, leader.name);
+            return Err(
+                Oracle::Agreement.violated(format!("{HEADERS:?} of {path} with {}: {answers}", tokens::name(token)))
+            );
+        }
         if (found.status, &found.body) != (expected.status, &expected.body) {
             let same = found.body.iter().zip(&expected.body).take_while(|(one, other)| one == other).count();
             let excerpt = |answer: &Answer| {
@@ -61,7 +72,8 @@ fn compare(agents: &[&Node], leader: &Node, token: Option<&'static str>, path: &
 fn compare_dns(agents: &[&Node], leader: &Node, name: &str) -> Result<(), Violation> {
     let expected = ports(&leader.http().json("/v1/health/service/app?passing")?);
     for agent in agents {
-        let found = agent.dns().ports(name).map(|found| found.into_iter().map(u32::from).collect::<BTreeSet<_>>());
+        let found =
+            agent.dns().over_tcp().ports(name).map(|found| found.into_iter().map(u32::from).collect::<BTreeSet<_>>());
         if found.as_ref() != Ok(&expected) {
             let answers = format!("{} has {found:?}, {} has {expected:?}", agent.name, leader.name);
             return Err(Oracle::Agreement.violated(format!("{name}: {answers}")));

@@ -70,7 +70,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Waits until an installation without faults and writes has converged. Returns what has not, if the time is up.
+/// Waits until an installation without faults and writes has converged. Returns the violations that remain when the time is up.
 pub fn wait_for_convergence(installation: &mut Installation) -> Vec<Violation> {
     let Err(first) = installation.retry(|installation| unconverged(installation).next().map_or(Ok(()), Err)) else {
         return Vec::new();

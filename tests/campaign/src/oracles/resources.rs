@@ -24,6 +24,7 @@ pub fn processes(installation: &mut Installation) -> Result<(), Violation> {
         |node: &&mut Node| matches!(node.fault, Some(Fault::CrashPoint | Fault::FullDisk | Fault::ForeignDisk));
     for node in installation.nodes.iter_mut().filter(|node| !may_end(node)) {
         if let Some(status) = node.exit_status() {
+            node.process = None;
             let log = node.log();
             let last = log.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default();
             return Err(Oracle::Processes.violated(format!("{} ended with {status}: {last}", node.name)));
@@ -61,15 +62,17 @@ fn bounds(node: &Node) -> Result<(), Violation> {
 }
 
 fn log(node: &Node, elapsed: Duration) -> Result<(), Violation> {
+    if node.runs_previous_release {
+        return Ok(());
+    }
     let log = node.log();
     for (text, oracle) in [("panicked at", Oracle::Processes), (tokens::SECRET_PREFIX, Oracle::Secrecy)] {
-        if let Some(line) = log.lines().find(|line| line.contains(text)).filter(|_| !node.has_run_previous_release) {
+        if let Some(line) = log.lines().find(|line| line.contains(text)) {
             return Err(oracle.violated(format!("the log of {} has: {line}", node.name)));
         }
     }
-    let bound = if node.has_run_previous_release { u64::MAX } else { LOG_LINES.0 + LOG_LINES.1 * elapsed.as_secs() };
     let lines = log.lines().filter(|line| !PER_REQUEST.iter().any(|text| line.contains(text)));
-    at_most(node, "lines in its log", lines.count() as u64, bound)
+    at_most(node, "lines in its log", lines.count() as u64, LOG_LINES.0 + LOG_LINES.1 * elapsed.as_secs())
 }
 
 /// A sidecar stores neither the credentials of other hosts' checks nor the tokens of clients.
