@@ -11,7 +11,7 @@
 use std::{
     collections::BTreeSet,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, atomic::Ordering},
     time::Duration,
 };
 
@@ -149,7 +149,9 @@ impl Agent {
             }
             _ => {}
         }
-        if fate.is_none() {
+        // After a commit, the view may still show an earlier change of the group on top of it.
+        let may_be_hidden = fate == Some(CommitOutcome::Committed) && self.inner.unsent.load(Ordering::Relaxed) > 0;
+        if fate.is_none() || may_be_hidden {
             self.shown(group).await;
         }
         Ok(())

@@ -74,6 +74,14 @@ impl Local {
         commands
     }
 
+    /// The commands that give a service's group its wanted state, whatever state it has.
+    pub(super) fn whole_commands(&self, group: &Key, now: Instant) -> Vec<Command> {
+        if self.services.contains_key(group) {
+            return self.commands(group, &State::default(), now);
+        }
+        vec![Command::Deregister(Deregistration::Service(self.node.name.clone(), group.as_str().into()))]
+    }
+
     fn node_differs(&self, state: &State) -> bool {
         let Some(found) = state.node(&self.node.name) else { return true };
         let Node { name, id, address, tagged_addresses, meta, sent_empty: _, create_index: _, modify_index: _ } =

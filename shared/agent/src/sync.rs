@@ -373,7 +373,7 @@ impl Sync {
         let unsent = unsent.chain(self.shown.keys()).chain(&overdue);
         let refused = |group: &Key| self.held.get(group).is_some_and(|hold| hold.failures > 0);
         let unsent = unsent.filter(|group| !refused(group)).collect_by_insertion::<BTreeSet<_>>().into_iter();
-        let unsent = unsent.map(|group| (group.clone(), local.commands(group, base, now)));
+        let unsent = unsent.map(|group| (group.clone(), self.commands_to_show(group, local, base, now)));
         let unsent: BTreeMap<Key, Vec<Command>> =
             unsent.filter(|(_, commands)| !commands.is_empty()).collect_by_insertion();
         self.agent.inner.unsent.store(unsent.len(), Ordering::Relaxed);
@@ -381,6 +381,13 @@ impl Sync {
             self.agent.inner.reader.show(unsent.values().flatten().cloned().collect(), Time::now());
             self.shown = unsent;
         }
+    }
+
+    fn commands_to_show(&self, group: &Key, local: &Local, base: &State, now: Instant) -> Vec<Command> {
+        let commands = local.commands(group, base, now);
+        // A change may undo one whose write is on its way. That write must not appear in the view when it arrives.
+        let undoes_write = commands.is_empty() && self.flying.get(group) == Some(&true) && !group.as_str().is_empty();
+        if undoes_write { local.whole_commands(group, now) } else { commands }
     }
 
     fn may_write(&self, group: &Key, now: Instant) -> bool {

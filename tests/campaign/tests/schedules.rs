@@ -1,5 +1,7 @@
 //! The kept schedules and a few fixed seeds pass.
 
+#![allow(clippy::unwrap_used, reason = "tests, also where they are not in test functions")]
+
 use std::process::Command;
 
 use lictor_tests::{binary, former, installed, namespaces, skips::skip};

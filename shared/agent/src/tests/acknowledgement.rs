@@ -191,3 +191,31 @@ async fn change_is_visible_when_acknowledged_although_the_first_state_is_late() 
     register(&agent, &json!({"Name": "web", "Port": 1})).await;
     assert_eq!(shown_port(&registry, "web"), Some(1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn slow_registration_does_not_appear_after_its_deregistration() {
+    let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
+    let (agent, _tasks) = process(&registry, data_dir.path());
+    register(&agent, &json!({"Name": "first"})).await;
+    registry.is_slow.store(true, Ordering::SeqCst);
+    register(&agent, &json!({"Name": "web", "Port": 1})).await;
+    agent.deregister_service(&"web".into()).await.unwrap();
+    let end = tokio::time::Instant::now() + Duration::from_secs(10);
+    while registry.reader.base().node_service("here", "web").is_none() {
+        assert!(tokio::time::Instant::now() < end, "the registration has not arrived");
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    assert_eq!(shown_port(&registry, "web"), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn committed_change_is_not_hidden_by_one_from_an_outage() {
+    let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
+    let (agent, _tasks) = process(&registry, data_dir.path());
+    register(&agent, &json!({"Name": "first"})).await;
+    for port in 1..20 {
+        registry.leads.store(port % 2 == 0, Ordering::SeqCst);
+        register(&agent, &json!({"Name": "web", "Port": port})).await;
+        assert_eq!(shown_port(&registry, "web"), Some(port));
+    }
+}
