@@ -3,22 +3,18 @@
 //! `lictor_backend::forward` finds the leader, holds requests and retries. This module provides
 //! the list of servers and answers requests to the server itself without a network connection.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 use lictor_acl::Credential;
 use lictor_backend::{
-    Fetch, Fetched, Request, Response,
-    datacenters::{Datacenters, RemoteServers},
+    Request, Response,
+    datacenters::Datacenters,
     forward::{AskError, Forward, Servers, Timeouts},
 };
 use lictor_base::tasks::Tasks;
 use lictor_catalog::view::{Contact, Reader};
-use lictor_net::tls::Tls;
 use lictor_proto::client::Client;
 use tokio::time::Instant;
 
@@ -49,44 +45,6 @@ pub fn server_backend(own: LocalServer, client: Client, reader: Reader, tasks: &
         reader,
         tasks,
     )
-}
-
-/// A client for servers of other datacenters, with separate connections.
-pub struct RemoteDatacenterClient {
-    tls: Arc<Tls>,
-    /// One client per datacenter, by lower-case name. The WAN pool limits their number.
-    clients: Mutex<HashMap<String, Arc<Client>>>,
-}
-
-impl RemoteDatacenterClient {
-    /// Creates the client. It uses TLS if this node is configured for it.
-    #[must_use]
-    pub fn new(tls: Arc<Tls>) -> Self {
-        Self { tls, clients: Mutex::default() }
-    }
-
-    /// The client for a datacenter, which expects certificates with the datacenter's server name.
-    fn client(&self, datacenter: &str) -> Arc<Client> {
-        let name = datacenter.to_lowercase();
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
-        let made = |name: &String| Arc::new(Client::secured(self.tls.clone(), name));
-        clients.entry(name).or_insert_with_key(made).clone()
-    }
-}
-
-#[async_trait]
-impl RemoteServers for RemoteDatacenterClient {
-    async fn fetch(&self, server: &str, fetch: &Fetch) -> Result<Fetched, AskError> {
-        self.client(&fetch.datacenter).fetch(server, fetch).await
-    }
-
-    async fn is_there(&self, server: &str, datacenter: &str) -> bool {
-        // Any response proves that the server is reachable, whether or not it is the leader.
-        match self.client(datacenter).servers(server, false, &Credential::none()).await {
-            Ok(_) | Err(AskError::NotLeader { .. } | AskError::Rejected(_) | AskError::Denied(_)) => true,
-            Err(AskError::Unsent(_) | AskError::Unknown(_)) => false,
-        }
-    }
 }
 
 /// The servers of the cluster, as seen by this server.

@@ -9,6 +9,7 @@ pub mod fanout;
 pub mod grpc;
 pub mod leader;
 pub mod raft;
+pub mod remote_client;
 mod request_limits;
 mod role;
 

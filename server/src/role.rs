@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use crate::{
     archive::ArchiveService,
-    backend::{LocalServer, RemoteDatacenterClient, server_backend},
+    backend::{LocalServer, server_backend},
     consensus::Consensus,
     enrollment::EnrollmentService,
     execute::Executor,
@@ -31,6 +31,7 @@ use crate::{
         RaftNode, RaftSettings, ServerAddress,
         data_dir::{DataDir, Owner, new_raft_id},
     },
+    remote_client::RemoteDatacenterClient,
 };
 
 /// How long a leaving server waits for another server to become the leader.
@@ -120,7 +121,7 @@ impl Role for ServerRole {
         self.executor = Some(executor.clone());
         let enrollment = EnrollmentService::new(&config, &pool, &reader, &tls, &authority, &executor.consensus);
         enrollment.iter().for_each(|enrollment| enrollment.start(&tasks));
-        let datacenters = Datacenters::new(wan, RemoteDatacenterClient::new(tls.clone()), &tasks);
+        let datacenters = Datacenters::new(wan.clone(), RemoteDatacenterClient::new(tls.clone(), wan), &tasks);
         let own = LocalServer { executor: executor.clone(), address: rpc, datacenters, timeouts: config.rpc_timeouts };
         let backend = Arc::new(server_backend(own, own_client(), reader.clone(), &tasks));
         let issues_certificates = enrollment.is_some();

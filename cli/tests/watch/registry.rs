@@ -30,12 +30,13 @@ use lictor_ports::ReservedPort;
 use lictor_proto::client::Client;
 use lictor_server::{
     archive::ArchiveService,
-    backend::{LocalServer, RemoteDatacenterClient, server_backend},
+    backend::{LocalServer, server_backend},
     consensus::Consensus,
     execute::Executor,
     fanout::Fanout,
     grpc::{self, RegistryService, ServerParts, Watchers},
     leader::sessions::SessionTimers,
+    remote_client::RemoteDatacenterClient,
 };
 use tokio::{net::TcpListener, sync::Semaphore};
 
@@ -120,7 +121,7 @@ impl Store {
             tasks,
         );
         let (reader, fanout) = (self.reader.clone(), self.fanout.clone());
-        let datacenters = Datacenters::new(None, RemoteDatacenterClient::new(Arc::default()), tasks);
+        let datacenters = Datacenters::new(None, RemoteDatacenterClient::new(Arc::default(), None), tasks);
         let own = LocalServer {
             executor: executor.clone(),
             address: self.port.address.to_string(),

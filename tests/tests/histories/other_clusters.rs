@@ -180,3 +180,27 @@ fn a_datacenter_has_one_cluster_in_the_wan_pool() {
     first.kill();
     wait::until("a rebuilt datacenter is accepted", 2 * LIMIT, || join(&second));
 }
+
+#[test]
+fn another_cluster_at_the_address_of_a_remote_server_does_not_answer_for_its_datacenter() {
+    let in_dc2 = |server: Agent| {
+        let server = server.argument("-datacenter=dc2").started();
+        wait::until("it has an ID", LIMIT, || {
+            wait::ensure(server.log().contains("cluster ID stored"), || server.log())
+        });
+        server
+    };
+    let mut far = in_dc2(Agent::server("far", 1));
+    fill(&far, "production", 1);
+    let near =
+        Agent::server("near", 1).argument(format!("-retry-join-wan={}", far.address(far.ports.serf_wan))).started();
+    let folders = || near.http().json("/v1/kv/?keys&separator=/&dc=dc2");
+    assert_eq!(wait::until("dc2 answers", LIMIT, folders), json!(["production/"]));
+    far.kill();
+    let test = in_dc2(Agent::server("test", 1).with_server_port(far.ports.server));
+    fill(&test, "test", 1);
+    wait::until("the request is refused", LIMIT, || {
+        assert!(folders().is_err(), "the other cluster has answered");
+        has_refusal(&near, "rpc")
+    });
+}
