@@ -132,6 +132,12 @@ impl Timeline {
         self.troubles.push((trouble, Span { from: now(), to: Time::MAX }));
     }
 
+    /// Adds an agent that has not run so far.
+    pub fn add(&mut self, member: Member) {
+        self.troubles.push((Trouble::Down(self.members.len()), Span::ALWAYS));
+        self.members.push(member);
+    }
+
     /// Ends the lasting troubles for which `selected` is true.
     pub fn end(&mut self, selected: impl Fn(Trouble) -> bool) {
         for (trouble, span) in &mut self.troubles {

@@ -38,6 +38,8 @@ const READ_PAUSE: Duration = Duration::from_millis(250);
 /// A service and a token.
 type Subject = (&'static str, &'static str);
 type Ports = BTreeSet<u32>;
+/// What the observer of each agent and subject has, and why its last connection ended.
+type Seen = BTreeMap<(usize, Subject), (Ports, String)>;
 type Ended = Result<(), Box<dyn Error>>;
 
 #[derive(Clone, Copy, Debug)]
@@ -49,8 +51,7 @@ pub enum Interface {
 
 pub struct Observers {
     interface: Interface,
-    /// What the observer of each agent and subject has, and why its last connection ended.
-    seen: Arc<Mutex<BTreeMap<(usize, Subject), (Ports, String)>>>,
+    seen: Arc<Mutex<Seen>>,
 }
 
 impl Observers {

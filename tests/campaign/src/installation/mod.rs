@@ -161,7 +161,7 @@ impl Installation {
             format!("{}-{}-{}", datacenter_name(datacenter), if is_server { "server" } else { "sidecar" }, number + 1);
         let at = self.nodes.len();
         self.nodes.push(self.new_node(name.clone(), datacenter, number, is_server)?);
-        self.timeline().members.push(Member {
+        self.timeline().add(Member {
             name,
             datacenter,
             is_server,
@@ -169,7 +169,6 @@ impl Installation {
             is_retired: false,
             is_established: false,
         });
-        self.timeline().begin(Trouble::Down(at));
         Ok(at)
     }
 

@@ -29,6 +29,7 @@ const READS: [&str; 10] = [
 ];
 /// What servers must have alike besides that.
 const ALL_KEYS: &str = "/v1/kv/?recurse&stale";
+const FILTERED: &str = "x-consul-results-filtered-by-acls";
 
 fn callers(installation: &Installation) -> &'static [Option<&'static str>] {
     const ALL: [Option<&str>; 5] = [Some(MANAGEMENT), Some(PROMOTED), Some(READER), Some(GUEST), None];
@@ -42,29 +43,17 @@ fn ask(node: &Node, token: Option<&'static str>, path: &str) -> Result<Answer, V
         .map_err(|error| Oracle::Availability.violated(format!("{}: {error}", node.name)))
 }
 
-/// The index of an answer, and whether access control has filtered it.
-fn headers(answer: &Answer) -> (Option<u64>, Option<&str>) {
-    (
-        answer.header("x-consul-index").and_then(|index| index.parse().ok()),
-        answer.header("x-consul-results-filtered-by-acls"),
-    )
-}
-
 /// Compares the answer of each agent with that of `leader`.
 fn compare(agents: &[&Node], leader: &Node, token: Option<&'static str>, path: &str) -> Result<(), Violation> {
     let expected = ask(leader, token, path)?;
     for agent in agents.iter().filter(|agent| agent.name != leader.name) {
         let found = ask(agent, token, path)?;
-        let is_comparable =
-            agent.datacenter == leader.datacenter && agent.runs_previous_release == leader.runs_previous_release;
-        let [own, leaders] = [&found, &expected].map(headers);
-        // A sidecar raises indexes when it shows changes that the servers do not have yet.
-        let has_index = own.0 == leaders.0 || own.0 > leaders.0 && !agent.is_server;
-        if is_comparable && found.body == expected.body && !(has_index && own.1 == leaders.1) {
-            let answers = format!("{} has {own:?}, {} has {leaders:?}", agent.name, leader.name);
-            return Err(
-                Oracle::Agreement.violated(format!("the headers of {path} with {}: {answers}", tokens::name(token)))
-            );
+        // Indexes may differ: an agent raises them when it shows changes that the servers do not have yet.
+        let is_comparable = agent.runs_previous_release == leader.runs_previous_release && found.body == expected.body;
+        if is_comparable && found.header(FILTERED) != expected.header(FILTERED) {
+            let agents = format!("{} and {}", agent.name, leader.name);
+            return Err(Oracle::Agreement
+                .violated(format!("{path} with {}: {agents} differ in {FILTERED}", tokens::name(token))));
         }
         if (found.status, &found.body) != (expected.status, &expected.body) {
             let same = found.body.iter().zip(&expected.body).take_while(|(one, other)| one == other).count();

@@ -38,9 +38,13 @@ pub fn processes(installation: &mut Installation) -> Result<(), Violation> {
 
 /// Checks every agent in a calm period. `elapsed` is the time since the start of the run.
 pub fn judge(installation: &Installation, elapsed: Duration) -> Vec<Violation> {
-    let checks: [&dyn Fn(&Node) -> Result<(), Violation>; 3] =
-        [&bounds, &|node| log(node, elapsed), &|node| stored_secrets(installation, node)];
-    checks.iter().filter_map(|check| installation.nodes.iter().try_for_each(check).err()).collect()
+    let nodes = || installation.nodes.iter();
+    let results = [
+        nodes().try_for_each(bounds),
+        nodes().try_for_each(|node| log(node, elapsed)),
+        nodes().try_for_each(|node| stored_secrets(installation, node)),
+    ];
+    results.into_iter().filter_map(Result::err).collect()
 }
 
 fn at_most(node: &Node, what: &str, found: u64, bound: u64) -> Result<(), Violation> {
