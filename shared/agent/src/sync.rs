@@ -13,10 +13,9 @@
 //!
 //! **While the servers cannot be reached**, the agent tries to write one group at a time. This node's view shows the
 //! pending writes of all groups as if they were committed ([`Reader::show`](lictor_catalog::view::Reader::show)), so
-//! that lookups on this node include the results of its checks. So it does for a change that is acknowledged because the
-//! servers are slow. A group's pending writes are removed from the view when
-//! the servers have sent the same state. If a node starts without servers but has a stored state, it restores its
-//! registrations from that until a leader responds.
+//! that lookups on this node include the results of its checks. The view also shows a change that is acknowledged while
+//! the servers are slow. A group's pending writes are removed from the view when the servers have sent the same state.
+//! If a node starts without servers but has a stored state, it restores its registrations from that until a leader responds.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -102,8 +101,6 @@ struct Sync {
     led: bool,
     /// The pending commands in this node's view.
     shown: BTreeMap<Key, Vec<Command>>,
-    /// Groups to add to them, even if the servers can be reached.
-    overdue: BTreeSet<Key>,
     next_show: Instant,
     /// Whether the pending commands may have changed.
     show_due: bool,
@@ -152,7 +149,6 @@ impl Sync {
             adopted: false,
             led: true,
             shown: BTreeMap::new(),
-            overdue: BTreeSet::new(),
             next_show: Instant::now(),
             show_due: true,
             settle_at: None,
@@ -227,8 +223,7 @@ impl Sync {
         self.show_due |= base.index() != self.seen;
         self.seen = base.index();
         self.look_for_leader(now);
-        self.overdue.append(&mut inner.overdue());
-        self.show_due |= !self.overdue.is_empty();
+        self.show_due |= !inner.overdue().is_empty();
         let mut local = inner.local();
         let token = local.prover.token();
         if std::mem::replace(&mut self.token, token) != self.token {
@@ -306,7 +301,7 @@ impl Sync {
 
     fn committed(&mut self, local: &mut Local, group: &Key) {
         self.rejected.remove(group);
-        self.overdue.remove(group);
+        self.agent.inner.overdue().remove(group);
         local.committed(group);
         self.agent.forget_journaled(group);
     }
@@ -358,7 +353,7 @@ impl Sync {
     /// Updates the pending commands in this node's view: adds those that the servers do not have, removes the others.
     fn show_unsent(&mut self, local: &Local, base: &State, now: Instant) {
         let cut_off = self.is_cut_off();
-        if !cut_off && self.shown.is_empty() && self.overdue.is_empty() {
+        if !cut_off && self.shown.is_empty() && self.agent.inner.overdue().is_empty() {
             self.agent.inner.unsent.store(0, Ordering::Relaxed);
             return;
         }
@@ -368,7 +363,7 @@ impl Sync {
         }
         self.show_due = false;
         self.next_show = now + SHOW_SPACING;
-        let overdue = std::mem::take(&mut self.overdue);
+        let overdue = std::mem::take(&mut *self.agent.inner.overdue());
         let unsent = self.pending.iter().chain(self.flying.keys()).filter(|_| cut_off);
         let unsent = unsent.chain(self.shown.keys()).chain(&overdue);
         let refused = |group: &Key| self.held.get(group).is_some_and(|hold| hold.failures > 0);
@@ -454,7 +449,7 @@ impl Sync {
 
     fn wake_at(&self, behind: bool) -> Instant {
         let now = Instant::now();
-        if self.is_cut_off() || !self.shown.is_empty() || !self.overdue.is_empty() {
+        if self.is_cut_off() || !self.shown.is_empty() || !self.agent.inner.overdue().is_empty() {
             let soon = Some(self.next_show).filter(|next| self.show_due && *next > now);
             let look = soon.unwrap_or(now + LEADER_LOOK);
             return self.outage.map(|outage| outage.until).filter(|until| *until > now).map_or(look, |u| u.min(look));
