@@ -153,10 +153,18 @@ impl Client {
     /// As [`Client::send`], and any other status.
     pub fn put(&self, path: &str, body: &Value) -> Result<Answer, String> {
         let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
-        let answer = self.send("PUT", path, &[], &body)?;
+        self.require("PUT", path, &body)
+    }
+
+    /// Sends a request. The status must be 200.
+    ///
+    /// # Errors
+    /// As [`Client::send`], and any other status.
+    pub fn require(&self, method: &str, path: &str, body: &[u8]) -> Result<Answer, String> {
+        let answer = self.send(method, path, &[], body)?;
         match answer.status {
             200 => Ok(answer),
-            status => Err(format!("PUT http://{}{path}: {status} {}", self.address, answer.text())),
+            status => Err(format!("{method} http://{}{path}: {status} {}", self.address, answer.text())),
         }
     }
 }

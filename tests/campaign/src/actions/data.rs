@@ -21,12 +21,8 @@ const OVERWRITTEN: (usize, usize, usize) = (40, 100_000, 20);
 pub fn backup(installation: &mut Installation, datacenter: usize) -> Performed {
     settle(installation, datacenter)?;
     let start = now();
-    let server = installation.nodes[installation.servers(datacenter)[0]].http().with_time_out(LIMIT);
-    let snapshot = installation.retry(|_| {
-        let answer = server.get("/v1/snapshot")?;
-        wait::ensure(answer.status == 200, || format!("a backup: {} {}", answer.status, answer.text()))?;
-        Ok(answer.body)
-    })?;
+    let server = installation.operator(datacenter).with_time_out(LIMIT);
+    let snapshot = installation.retry(|_| Ok(server.require("GET", "/v1/snapshot", b"")?))?.body;
     installation.backups.insert(datacenter, (snapshot, start));
     Ok(Outcome::Done)
 }
@@ -54,11 +50,9 @@ pub fn roll_back(
 
 fn send_backup(installation: &mut Installation, datacenter: usize) -> Result<(), Violation> {
     installation.put(datacenter, AFTER_BACKUP, &json!(true))?;
-    let server = installation.nodes[installation.servers(datacenter)[0]].http().with_time_out(LIMIT);
-    installation.retry(|installation| {
-        let answer = server.send("PUT", "/v1/snapshot", &[], &installation.backups[&datacenter].0)?;
-        Ok(wait::ensure(answer.status == 200, || format!("a restore: {} {}", answer.status, answer.text()))?)
-    })?;
+    let server = installation.operator(datacenter).with_time_out(LIMIT);
+    installation
+        .retry(|installation| Ok(server.require("PUT", "/v1/snapshot", &installation.backups[&datacenter].0)?))?;
     // A mirror copies the key back.
     if datacenter == 0 && installation.mirror.is_some() {
         return Ok(());
@@ -97,7 +91,7 @@ pub fn delete_tree(installation: &mut Installation, datacenter: usize) -> Perfor
         let set = |key| json!({"KV": {"Verb": "set", "Key": format!("tree/{transaction}/{key}"), "Value": value}});
         installation.put(datacenter, "/v1/txn", &(0..keys).map(set).collect::<Value>())?;
     }
-    let server = installation.nodes[installation.servers(datacenter)[0]].http().with_time_out(LIMIT);
+    let server = installation.operator(datacenter).with_time_out(LIMIT);
     let (deleted, left) = (server.send("DELETE", "/v1/kv/tree/?recurse", &[], b"")?, server.get("/v1/kv/tree/?keys")?);
     if deleted.status != 200 {
         return Err(Oracle::Availability.violated(format!("a large deletion: {} {}", deleted.status, deleted.text())));
@@ -115,10 +109,7 @@ pub fn overwrite(installation: &mut Installation, datacenter: usize) -> Performe
     let server = installation.nodes[leader].http();
     for (time, key) in (0..times).flat_map(|time| (0..keys).map(move |key| (time, key))) {
         let value = format!("{time:10}").repeat(bytes / 10);
-        installation.retry(|_| {
-            let answer = server.send("PUT", &format!("/v1/kv/large/{key}"), &[], value.as_bytes())?;
-            Ok(wait::ensure(answer.status == 200, || format!("a large key: {} {}", answer.status, answer.text()))?)
-        })?;
+        installation.retry(|_| Ok(server.require("PUT", &format!("/v1/kv/large/{key}"), value.as_bytes())?))?;
     }
     Ok(Outcome::Done)
 }

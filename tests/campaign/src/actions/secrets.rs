@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use lictor_tests::{base64, http, wait};
-use serde_json::{Value, json};
+use lictor_tests::{base64, http};
+use serde_json::json;
 
 use super::{Outcome, Performed, heal, settle};
 use crate::{
@@ -37,7 +37,7 @@ pub fn delete_token(installation: &Installation) -> Performed {
     let change = |leader: http::Client| {
         let path = tokens::path(tokens::GUEST);
         match leader.json(&path) {
-            Ok(_) => leader.send("DELETE", &path, &[], b"").ok().filter(|answer| answer.status == 200),
+            Ok(_) => leader.require("DELETE", &path, b"").ok(),
             Err(_) => leader.put("/v1/acl/token", &tokens::creation(tokens::GUEST, "public")).ok(),
         }
     };
@@ -46,8 +46,8 @@ pub fn delete_token(installation: &Installation) -> Performed {
 
 pub fn rotate_secret(installation: &mut Installation, datacenter: usize) -> Performed {
     settle(installation, datacenter)?;
-    let server = installation.nodes[installation.servers(datacenter)[0]].http();
-    installation.retry(|_| Ok(send(server, "POST", "/v1/operator/rotate-secret", &Value::Null)?))?;
+    let server = installation.operator(datacenter);
+    installation.retry(|_| Ok(server.require("POST", "/v1/operator/rotate-secret", b"")?))?;
     expect_new_certificates(installation, datacenter);
     Ok(Outcome::Done)
 }
@@ -66,18 +66,13 @@ pub fn rotate_gossip_key(installation: &mut Installation) -> Performed {
         installation.retry(|installation| health::members(installation, datacenter))?;
     }
     let (old, new) = (installation.gossip_key.clone(), base64::encode(&rand::random::<[u8; 32]>()));
-    let server = installation.nodes[installation.servers(0)[0]].http();
+    let server = installation.operator(0);
     for (method, key) in [("POST", &new), ("PUT", &new), ("DELETE", &old)] {
-        installation.retry(|_| Ok(send(server, method, "/v1/operator/keyring", &json!({"Key": key}))?))?;
+        let body = json!({"Key": key}).to_string();
+        installation.retry(|_| Ok(server.require(method, "/v1/operator/keyring", body.as_bytes())?))?;
     }
     installation.gossip_key = new;
     installation.images.clear();
     installation.stranger = None;
     Ok(Outcome::Done)
-}
-
-fn send(agent: http::Client, method: &str, path: &str, body: &Value) -> Result<(), String> {
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    let answer = agent.send(method, path, &[], body.as_bytes())?;
-    wait::ensure(answer.status == 200, || format!("{method} {path}: {} {}", answer.status, answer.text()))
 }

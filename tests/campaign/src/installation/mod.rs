@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use lictor_tests::{namespaces::Network, wait};
+use lictor_tests::{http, namespaces::Network, wait};
 use rustix::process::Signal;
 
 pub use self::node::{Fault, Node};
@@ -79,6 +79,11 @@ impl Installation {
 
     pub fn servers(&self, datacenter: usize) -> Vec<usize> {
         self.select(|node| node.datacenter == datacenter && node.is_server)
+    }
+
+    /// A client of the datacenter's first server, with the management token.
+    pub fn operator(&self, datacenter: usize) -> http::Client {
+        self.nodes[self.servers(datacenter)[0]].http()
     }
 
     /// The leader that most servers without a fault name.

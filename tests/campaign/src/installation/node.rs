@@ -7,7 +7,7 @@ use std::{
     process::{Command, ExitStatus},
 };
 
-use lictor_tests::{dns, http, namespaces::Host, process::Process};
+use lictor_tests::{containers::attempt, dns, http, namespaces::Host, process::Process};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -82,7 +82,8 @@ impl Node {
     pub fn mount_disk(&self) -> Result<(), String> {
         fs::create_dir_all(self.data_directory()).map_err(|error| format!("{}: {error}", self.directory.display()))?;
         let options = format!("size={DISK_BYTES},mode=700");
-        run(Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(self.data_directory()))
+        attempt(Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(self.data_directory()))
+            .map(drop)
     }
 
     pub fn used_disk_bytes(&self) -> Result<u64, String> {
@@ -94,12 +95,13 @@ impl Node {
     pub fn set_disk_full(&self, is_full: bool) -> Result<(), String> {
         // The size 0 would mean "no limit".
         let size = if is_full { self.used_disk_bytes()?.max(1) } else { DISK_BYTES };
-        run(Command::new("mount").args(["-o", &format!("remount,size={size}")]).arg(self.data_directory()))
+        attempt(Command::new("mount").args(["-o", &format!("remount,size={size}")]).arg(self.data_directory()))
+            .map(drop)
     }
 
     /// Empties the data directory, and fills it with a copy of `source`, if any.
     pub fn replace_disk(&self, source: Option<&Path>) -> Result<(), String> {
-        run(Command::new("find").arg(self.data_directory()).args(["-mindepth", "1", "-delete"]))?;
+        attempt(Command::new("find").arg(self.data_directory()).args(["-mindepth", "1", "-delete"]))?;
         source.map_or(Ok(()), |source| copy_directory(source, &self.data_directory()))
     }
 
@@ -134,15 +136,5 @@ pub fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<(), String> {
 
 /// Copies the content of a directory.
 pub fn copy_directory(from: &Path, to: &Path) -> Result<(), String> {
-    run(Command::new("cp").args(["--archive", "--no-target-directory"]).arg(from).arg(to))
-}
-
-/// Runs a command that must succeed.
-pub fn run(command: &mut Command) -> Result<(), String> {
-    let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
-    if output.status.success() {
-        Ok(())
-    } else {
-        Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr)))
-    }
+    attempt(Command::new("cp").args(["--archive", "--no-target-directory"]).arg(from).arg(to)).map(drop)
 }

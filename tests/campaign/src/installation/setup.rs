@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, fs, path::Path, sync::Arc, time::Duration};
 
 use lictor_tests::{
     base64,
+    containers::attempt,
     namespaces::{Line, Network},
-    wait,
 };
 use serde_json::{Value, json};
 
-use super::{Installation, datacenter_name, mirror::Mirror, node::run, tokens};
+use super::{Installation, datacenter_name, mirror::Mirror, tokens};
 use crate::{
     clients::Shared,
     oracles::Violation,
@@ -78,14 +78,16 @@ impl Installation {
 
     /// Repeats a request with PUT at a server of the datacenter until it succeeds.
     pub fn put(&mut self, datacenter: usize, path: &str, body: &Value) -> Result<(), Violation> {
-        let server = self.nodes[self.servers(datacenter)[0]].http();
+        let server = self.operator(datacenter);
         self.retry(|_| Ok(server.put(path, body).map(drop)?))
     }
 
     fn create_certificates(&self) -> Result<(), String> {
         let directory = self.directory.join("tls");
         fs::create_dir(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
-        let tls = |arguments: &[&str]| run(self.programs.command().current_dir(&directory).arg("tls").args(arguments));
+        let tls = |arguments: &[&str]| {
+            attempt(self.programs.command().current_dir(&directory).arg("tls").args(arguments)).map(drop)
+        };
         tls(&["ca", "create"])?;
         self.datacenters().try_for_each(|datacenter| {
             let name = format!("-dc={}", datacenter_name(datacenter));
@@ -111,11 +113,8 @@ impl Installation {
             self.put(datacenter, "/v1/catalog/register", &instance)?;
         }
         let query = json!({"Name": "app", "Service": {"Service": "app", "OnlyPassing": true}}).to_string();
-        let server = self.nodes[self.servers(datacenter)[0]].http();
-        self.retry(|_| {
-            let answer = server.send("POST", "/v1/query", &[], query.as_bytes())?;
-            Ok(wait::ensure(answer.status == 200, || format!("a prepared query: {}", answer.text()))?)
-        })?;
+        let server = self.operator(datacenter);
+        self.retry(|_| Ok(server.require("POST", "/v1/query", query.as_bytes())?))?;
         let keys = ["public/0", tokens::PRIVATE_MARK];
         keys.iter().try_for_each(|key| self.put(datacenter, &format!("/v1/kv/shared/{key}"), &json!(0)))
     }
