@@ -72,6 +72,9 @@ fn former_and_current_nodes_work_together() {
         cluster.wait_until_complete();
         change_and_ask(&cluster, step);
     }
+    for agent in cluster.agents() {
+        assert!(!agent.log().contains("another cluster") && !agent.log().contains("switched to"), "{}", agent.log());
+    }
 }
 
 /// Writes through every sidecar while all of them watch. Then asks every node for the writes of this and earlier steps.
