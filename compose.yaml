@@ -13,11 +13,13 @@ x-server: &server
   image: ${LICTOR_IMAGE:-lictor}
   build: {context: ., dockerfile: examples/deploy/Dockerfile, target: lictor}
   healthcheck: &healthcheck {test: [CMD, /lictor, info], interval: 5s, timeout: 3s, start_period: 10s}
+  environment: &environment {CONSUL_LOCAL_CONFIG: '{"consul_version": "1.21"}'}
 
 x-sidecar: &sidecar
   image: ${LICTOR_IMAGE:-lictor}
   build: {context: ., dockerfile: examples/deploy/Dockerfile, target: lictor}
   healthcheck: *healthcheck
+  environment: *environment
 
 x-hello: &hello
   image: ${HELLO_IMAGE:-hello}

@@ -11,41 +11,41 @@ use std::{
     process::ExitCode,
 };
 
-use anyhow::bail;
-use clap::{ArgAction::Set, Args, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
-use lictor_base::duration;
-use lictor_config::AgentFlags;
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
+use lictor_api_client::target::HttpFlags;
+use lictor_config::{AgentFlags, with_go_booleans};
+use lictor_demo::DemoFlags;
+use lictor_mirror::MirrorCommand;
 
 use crate::{
-    acl::{AclCommand, LoginFlags, LogoutFlags},
-    bootstrap::{EnvoyCommand, GrpcCommand},
-    catalog::CatalogCommand,
-    completion::CompletionFlags,
-    consul_syntax,
-    debug::DebugFlags,
-    event::EventFlags,
-    help,
-    info::InfoFlags,
-    keyring::KeyringFlags,
-    kv::KvCommand,
-    lock::LockFlags,
-    maint::MaintFlags,
-    man::ManFlags,
-    members::MembersFlags,
-    membership::{ForceLeaveFlags, JoinFlags},
-    mirror::MirrorCommand,
-    monitor::MonitorFlags,
-    operator::OperatorCommand,
-    rtt::RttFlags,
-    services::ServicesCommand,
-    snapshot::SnapshotCommand,
-    target::HttpFlags,
-    tls::TlsCommand,
-    validate::ValidateFlags,
-    version::VersionFlags,
-    watch::WatchFlags,
+    commands::{
+        acl::{AclCommand, LoginFlags, LogoutFlags},
+        bootstrap::{EnvoyCommand, GrpcCommand},
+        catalog::CatalogCommand,
+        completion::CompletionFlags,
+        debug::DebugFlags,
+        event::EventFlags,
+        info::InfoFlags,
+        keyring::KeyringFlags,
+        kv::KvCommand,
+        lock::LockFlags,
+        maint::MaintFlags,
+        man::ManFlags,
+        members::MembersFlags,
+        membership::{ForceLeaveFlags, JoinFlags},
+        monitor::MonitorFlags,
+        operator::OperatorCommand,
+        rtt::RttFlags,
+        services::ServicesCommand,
+        snapshot::SnapshotCommand,
+        tls::TlsCommand,
+        troubleshoot::TroubleshootCommand,
+        validate::ValidateFlags,
+        version::VersionFlags,
+        watch::WatchFlags,
+    },
+    consul_syntax, help,
 };
-pub use lictor_config::go_bool;
 
 /// Lengths of the parts of a UUID (RFC 9562).
 const ID_PARTS: [usize; 5] = [8, 4, 4, 4, 12];
@@ -73,6 +73,13 @@ pub enum Command {
     Catalog(CatalogCommand),
     /// Print a completion script for a shell
     Completion(CompletionFlags),
+    /// Not supported: the service mesh
+    #[command(hide = true, alias = "intention", disable_help_flag = true)]
+    Connect {
+        /// Ignored
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        words: Vec<OsString>,
+    },
     /// Capture an agent's log, metrics and state over some time in an archive
     Debug(Box<DebugFlags>),
     /// Let Envoy follow services at an agent
@@ -131,6 +138,9 @@ pub enum Command {
     /// Create a certificate authority, and certificates for servers, sidecars and clients
     #[command(subcommand)]
     Tls(TlsCommand),
+    /// Find out why an agent cannot be reached
+    #[command(subcommand)]
+    Troubleshoot(TroubleshootCommand),
     /// Validate configuration files without starting an agent
     Validate(ValidateFlags),
     /// Print the version
@@ -144,15 +154,6 @@ pub enum Command {
     Hello(hello::Options),
 }
 
-/// Flags of `demo`.
-#[derive(Args, Debug)]
-pub struct DemoFlags {
-    /// Keep the cluster running until Ctrl-C, and print its addresses
-    #[arg(long, value_parser = go_bool, action = Set, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-          default_missing_value = "true", default_value = "false", hide_default_value = true)]
-    pub keep: bool,
-}
-
 /// Parses `KEY=VALUE`, split at the first `=`. The value may be empty.
 ///
 /// # Errors
@@ -164,20 +165,9 @@ pub fn pair(text: &str) -> Result<(String, String), &'static str> {
     }
 }
 
-/// Validates a duration that is sent as written.
-///
-/// # Errors
-/// The duration is invalid. The message names the flag.
-pub fn duration(flag: &str, text: Option<&str>) -> anyhow::Result<()> {
-    match text.map(duration::parse) {
-        Some(Err(problem)) => bail!("-{flag}: {}", problem.explain()),
-        _ => Ok(()),
-    }
-}
-
 /// Why no command runs.
 #[derive(Debug)]
-pub enum Refusal {
+pub enum UsageError {
     /// The user requested help.
     Help(String),
     /// No command was named: prints the help as an error.
@@ -196,7 +186,7 @@ pub enum Refusal {
     },
 }
 
-impl Refusal {
+impl UsageError {
     /// Prints the message to the right stream and returns the exit code.
     pub fn print(self) -> ExitCode {
         // Ignored: there is no other place to report an error.
@@ -213,25 +203,25 @@ impl Refusal {
 ///
 /// # Errors
 /// No command can run: help was requested, or the command line is invalid.
-pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Command, Refusal> {
+pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Command, UsageError> {
     let mut line = command_line();
     let words = consul_syntax::translated(words, &line);
     let (called, no_such_command) = called(&words, &line);
     let matches = line.try_get_matches_from_mut(words);
     let read = matches.and_then(|matches| CommandLine::from_arg_matches(&matches));
     read.map(|line| line.command).map_err(|error| match error.kind() {
-        ErrorKind::DisplayHelp => Refusal::Help(error.render().to_string()),
+        ErrorKind::DisplayHelp => UsageError::Help(error.render().to_string()),
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            Refusal::NoCommand { help: error.render().to_string(), code: no_such_command }
+            UsageError::NoCommand { help: error.render().to_string(), code: no_such_command }
         }
-        ErrorKind::InvalidSubcommand => Refusal::Wrong { line: one_line(&error, &called), code: no_such_command },
-        _ => Refusal::Wrong { line: one_line(&error, &called), code: 1 },
+        ErrorKind::InvalidSubcommand => UsageError::Wrong { line: one_line(&error, &called), code: no_such_command },
+        _ => UsageError::Wrong { line: one_line(&error, &called), code: 1 },
     })
 }
 
 /// The definition of the whole command line, for completion and manual pages.
 pub fn command_line() -> clap::Command {
-    help::grouped(CommandLine::command())
+    help::grouped(with_go_booleans(CommandLine::command()))
 }
 
 /// The first paragraph of clap's message as one line, with a reference to the command's
@@ -322,19 +312,21 @@ mod tests {
             ("lictor services register -meta=x", 1, "not KEY=VALUE (see lictor services register --help)"),
             ("lictor memmbers", NO_SUCH_COMMAND, "unrecognized subcommand 'memmbers' (see lictor --help)"),
         ] {
-            let Err(Refusal::Wrong { line: said, code: given }) = parse(words(line)) else { panic!("{line}") };
-            assert_eq!((given, said.lines().count()), (code, 1), "{said}");
-            assert!(said.contains(part), "{said}");
+            let Err(UsageError::Wrong { line: message, code: given }) = parse(words(line)) else { panic!("{line}") };
+            assert_eq!((given, message.lines().count()), (code, 1), "{message}");
+            assert!(message.contains(part), "{message}");
         }
         assert!(
-            matches!(parse(words("lictor")), Err(Refusal::NoCommand { help, code: NO_SUCH_COMMAND }) if help.contains("force-leave"))
+            matches!(parse(words("lictor")), Err(UsageError::NoCommand { help, code: NO_SUCH_COMMAND }) if help.contains("force-leave"))
         );
-        assert!(matches!(parse(words("lictor catalog")), Err(Refusal::NoCommand { code: 1, .. })));
+        assert!(matches!(parse(words("lictor catalog")), Err(UsageError::NoCommand { code: 1, .. })));
         assert!(
-            matches!(parse(words("lictor help catalog nodes")), Err(Refusal::Help(help)) if help.contains("--near"))
+            matches!(parse(words("lictor help catalog nodes")), Err(UsageError::Help(help)) if help.contains("--near"))
         );
-        assert!(matches!(parse(words("lictor members -help")), Err(Refusal::Help(help)) if help.contains("--status")));
-        assert!(matches!(parse(words("lictor -h")), Err(Refusal::Help(help)) if !help.contains("hello")));
+        assert!(
+            matches!(parse(words("lictor members -help")), Err(UsageError::Help(help)) if help.contains("--status"))
+        );
+        assert!(matches!(parse(words("lictor -h")), Err(UsageError::Help(help)) if !help.contains("hello")));
     }
 
     #[test]
@@ -346,8 +338,8 @@ mod tests {
             format!("lictor kv get -tokn={secret} a"),
             format!("lictor {secret}"),
         ] {
-            let Err(Refusal::Wrong { line: said, .. }) = parse(words(&line)) else { panic!("{line}") };
-            assert!(!said.contains("5ec2e700"), "{said}");
+            let Err(UsageError::Wrong { line: message, .. }) = parse(words(&line)) else { panic!("{line}") };
+            assert!(!message.contains("5ec2e700"), "{message}");
         }
         for (text, expected) in [
             (secret, "<ID>"),
@@ -360,6 +352,6 @@ mod tests {
 
     #[test]
     fn the_flags_are_well_formed() {
-        CommandLine::command().debug_assert();
+        command_line().debug_assert();
     }
 }

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::warning::warn;
+use lictor_terminal::warning::warn;
 
 /// The files in a directory. Subdirectories are ignored.
 #[derive(Debug, Default, PartialEq)]

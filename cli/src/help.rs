@@ -1,12 +1,11 @@
 //! `lictor help`: lists the commands in groups.
 
 use clap::Command;
-
-use crate::table;
+use lictor_terminal::table;
 
 /// The groups and their commands, in the order of the help. Commands without a group are listed last.
 const GROUPS: [(&str, &[&str]); 6] = [
-    ("Run an agent", &["agent", "validate", "reload", "leave", "maint", "info", "monitor", "debug"]),
+    ("Run an agent", &["agent", "validate", "reload", "leave", "maint", "info", "monitor", "debug", "troubleshoot"]),
     (
         "Manage the cluster",
         &[

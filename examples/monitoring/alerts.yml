@@ -407,7 +407,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanize1024 }}B of memory."
           description: >-
-            A sidecar normally uses about 30 MB plus 1.5 kB for each instance; a server also stores every key. Check
+            A sidecar normally uses about 30 MB plus 1.5 kB for each instance; a server keeps its keys on disk. Check
             the number of blocking reads and streams (lictor_http_blocked_readers, lictor_application_streams), and on
             servers the number of keys.
           runbook: docs/src/monitoring.md#lictormemoryhigh

@@ -75,10 +75,10 @@ pub struct ConnectInfo {
 pub fn accept(
     listener: TcpListener,
     tls: Option<(Arc<Tls>, Port)>,
-    door: Arc<Acceptor>,
+    acceptor: Arc<Acceptor>,
 ) -> impl Stream<Item = io::Result<Connection>> {
-    stream::unfold((listener, tls, door), |(listener, tls, door)| async {
-        let (stream, connection_permit) = door.next(&listener).await;
+    stream::unfold((listener, tls, acceptor), |(listener, tls, acceptor)| async {
+        let (stream, connection_permit) = acceptor.next(&listener).await;
         // Fails if the peer has already disconnected, which the connection will notice.
         let _ = stream.set_nodelay(true);
         let remote = stream.peer_addr().ok();
@@ -86,12 +86,12 @@ pub fn accept(
             None => Either::Left(stream),
             Some((tls, port)) => Either::Right(Box::new(IncomingConnection::new(stream, tls.clone(), *port))),
         };
-        let awaited = Some((PREFACE_BYTES, Box::pin(sleep(door.first_words()))));
+        let awaited = Some((PREFACE_BYTES, Box::pin(sleep(acceptor.first_words()))));
         let closed = CancellationToken::new();
         let _closes = closed.clone().drop_guard();
         Some((
             Ok(Connection { stream, remote, ahead: None, awaited, closed, _closes, _seat: connection_permit }),
-            (listener, tls, door),
+            (listener, tls, acceptor),
         ))
     })
 }

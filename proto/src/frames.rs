@@ -17,7 +17,7 @@ use std::io::{self, Read, Write};
 
 use bytes::{Buf, Bytes, BytesMut};
 use crc32fast::Hasher;
-use lictor_catalog::state::Record;
+use lictor_registry::state::Record;
 
 use crate::{decode_record, encode_record};
 
@@ -35,7 +35,6 @@ const PIECE_BYTES: usize = 64 << 10;
 /// The kind of file, as stated by its first bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Format {
-    /// The magic.
     pub magic: [u8; 8],
     /// The version that this build reads and writes.
     pub version: u32,
@@ -130,7 +129,6 @@ impl<W: Write> FrameWriter<W> {
         self.output.flush()
     }
 
-    /// The output.
     pub fn output(&mut self) -> &mut W {
         &mut self.output
     }
@@ -149,9 +147,6 @@ pub struct Frames<R> {
 
 impl<R: Read> Frames<R> {
     /// Reads the magic, the version and the header.
-    ///
-    /// # Errors
-    /// [`FrameError`].
     pub fn open(input: R, format: Format) -> Result<Self, FrameError> {
         let mut frames = Self { input, decoder: FrameDecoder::new(format) };
         while frames.decoder.header()?.is_none() {
@@ -168,17 +163,11 @@ impl<R: Read> Frames<R> {
 
     /// The next record and the length of its frame in bytes. `None` after the last one, when
     /// the checksum has been verified.
-    ///
-    /// # Errors
-    /// [`FrameError`].
     pub fn next_sized(&mut self) -> Result<Option<(Record, usize)>, FrameError> {
         self.next_frame()?.map(|frame| sized_record(&frame)).transpose()
     }
 
     /// The bytes of the next record, as [`Frames::next_sized`].
-    ///
-    /// # Errors
-    /// [`FrameError`].
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
         loop {
             if let Some(frame) = self.decoder.next_frame()? {
@@ -195,9 +184,6 @@ impl<R: Read> Frames<R> {
     }
 
     /// The next record.
-    ///
-    /// # Errors
-    /// [`FrameError`].
     pub fn next_record(&mut self) -> Result<Option<Record>, FrameError> {
         Ok(self.next_sized()?.map(|(record, _)| record))
     }
@@ -250,9 +236,6 @@ impl FrameDecoder {
     }
 
     /// The header; `None` if more pieces are needed.
-    ///
-    /// # Errors
-    /// [`FrameError`].
     pub fn header(&mut self) -> Result<Option<&[u8]>, FrameError> {
         if self.position == Position::Beginning {
             let Some(head) = self.take(BEGINNING_BYTES) else { return Ok(None) };
@@ -277,9 +260,6 @@ impl FrameDecoder {
     }
 
     /// The next record and the length of its frame in bytes. `None` if more pieces are needed, or after the last one.
-    ///
-    /// # Errors
-    /// [`FrameError`].
     pub fn next_sized(&mut self) -> Result<Option<(Record, usize)>, FrameError> {
         self.next_frame()?.map(|frame| sized_record(&frame)).transpose()
     }

@@ -23,27 +23,36 @@ pub mod trace_spans;
 
 #[cfg(feature = "node")]
 pub use convert::{
-    DecodeError, decode_change, decode_cluster, decode_command, decode_epoch, decode_history, decode_part,
-    decode_record, encode_change, encode_cluster, encode_command, encode_epoch, encode_history, encode_part,
-    encode_record,
+    DecodeError, decode_change, decode_cluster, decode_command, decode_epoch, decode_history, decode_known_record,
+    decode_part, decode_record, encode_change, encode_cluster, encode_command, encode_epoch, encode_history,
+    encode_part, encode_record,
 };
 
 /// `lictor.internal.v1`: the protocol between servers and sidecars. Not stable for other clients.
 #[cfg(feature = "node")]
-#[allow(missing_docs, clippy::all, clippy::pedantic, rustdoc::all)]
+#[allow(clippy::all, clippy::pedantic, rustdoc::all)]
 pub mod internal {
     include!("generated/lictor.internal.v1.rs");
 }
 
 /// The part of Envoy's discovery API that agents serve.
 #[cfg(feature = "node")]
-#[allow(missing_docs, clippy::all, clippy::pedantic, rustdoc::all)]
+#[allow(clippy::all, clippy::pedantic, rustdoc::all)]
 pub mod discovery {
     include!("generated/envoy.service.discovery.v3.rs");
 }
 
+/// The part of Consul's gRPC API that servers serve.
+#[cfg(feature = "node")]
+#[allow(clippy::all, clippy::pedantic, rustdoc::all)]
+pub mod consul {
+    include!("generated/hashicorp.consul.acl.rs");
+    include!("generated/hashicorp.consul.dataplane.rs");
+    include!("generated/hashicorp.consul.serverdiscovery.rs");
+}
+
 /// `lictor.v1`: the API of an agent for applications on its host.
-#[allow(missing_docs, clippy::all, clippy::pedantic, rustdoc::all)]
+#[allow(clippy::all, clippy::pedantic, rustdoc::all)]
 pub mod v1 {
     include!("generated/lictor.v1.rs");
 }

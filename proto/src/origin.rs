@@ -7,7 +7,7 @@ use std::{
 };
 
 use lictor_base::cluster::{ClusterId, OwnCluster};
-use lictor_catalog::{history::Position, model::Index, view::Reader};
+use lictor_registry::{history::Position, model::Index, view::Reader};
 use lictor_telemetry::refusals::{self, Protocol};
 use tonic::{
     Code, Status,
@@ -50,7 +50,6 @@ pub fn position(headers: &HeaderMap) -> Option<Position> {
 /// A node that sends requests.
 #[derive(Clone)]
 pub struct Origin {
-    /// Its cluster.
     pub cluster: OwnCluster,
     /// Its view. `None` for the streams that bring the view to a server's history.
     pub view: Option<Reader>,

@@ -8,7 +8,10 @@ use std::{fs, path::Path};
 use prost::Message;
 
 /// The file of each package that imports all its others, and the generated code.
-const PACKAGES: [(&str, &str); 3] = [
+const PACKAGES: [(&str, &str); 6] = [
+    ("consul/acl.proto", "hashicorp.consul.acl.rs"),
+    ("consul/dataplane.proto", "hashicorp.consul.dataplane.rs"),
+    ("consul/serverdiscovery.proto", "hashicorp.consul.serverdiscovery.rs"),
     ("envoy/discovery.proto", "envoy.service.discovery.v3.rs"),
     ("lictor/internal/v1/registry.proto", "lictor.internal.v1.rs"),
     ("lictor/v1/registry.proto", PUBLIC),

@@ -14,13 +14,12 @@ use lictor_backend::{
     forward::{AskError, Forward, Servers, Timeouts},
 };
 use lictor_base::tasks::Tasks;
-use lictor_catalog::view::{Contact, Reader};
 use lictor_proto::client::Client;
+use lictor_registry::view::{Contact, Reader};
 use tokio::time::Instant;
 
 use crate::execute::Executor;
 
-/// The backend of a server.
 pub type ServerBackend = Forward<ClusterServers>;
 
 /// The local parts of a server.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use lictor_backend::{ServersChange, ServersReport, forward::AskError};
-use lictor_catalog::{
+use lictor_registry::{
     command::{Command, Written},
     model::Index,
 };

@@ -5,18 +5,18 @@ use std::{mem, sync::Arc};
 use lictor_acl::{Authority, Credential, Level, Resource};
 use lictor_backend::{
     Request, Response,
-    coalesce::{Coalesce, Question},
+    coalesce::{Coalesce, SharedRequest},
     forward::{AskError, SHED},
     write_batches::{Recipient, WriteBatches, WriteResult},
 };
 use lictor_base::tasks::Tasks;
-use lictor_catalog::{
+use lictor_registry::{
     command::{Command, KeyCommand, Operation, SessionCommand},
     model::Index,
 };
 
 use crate::{
-    archive::ArchiveService, consensus::Consensus, leader::sessions::SessionTimers, request_limits::RequestLimiter,
+    backups::ArchiveService, consensus::Consensus, leader::sessions::SessionTimers, request_limits::RequestLimiter,
 };
 
 /// The parts of a server that execute requests.
@@ -40,11 +40,11 @@ pub struct Executor {
 /// Asks a quorum whether this server leads.
 struct Confirmation(Arc<dyn Consensus>);
 
-impl Question for Confirmation {
-    type Answer = Result<Index, AskError>;
+impl SharedRequest for Confirmation {
+    type Output = Result<Index, AskError>;
     const NAME: &'static str = "raft.confirm";
 
-    async fn ask(&self) -> Self::Answer {
+    async fn ask(&self) -> Self::Output {
         self.0.read_index().await
     }
 }
@@ -161,7 +161,7 @@ impl Executor {
 
 #[cfg(test)]
 mod tests {
-    use lictor_catalog::command::KeyEntry;
+    use lictor_registry::command::KeyEntry;
 
     use super::*;
 

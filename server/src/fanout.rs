@@ -9,17 +9,15 @@
 //!
 //! This module does not interpret changes. `raft::machine` appends them, `grpc::watch` sends them.
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use lictor_catalog::{
+use lictor_proto::encode_change;
+use lictor_registry::{
     model::{Index, Key},
     state::Change,
 };
-use lictor_proto::encode_change;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::raft::ChangeSink;
@@ -154,8 +152,7 @@ impl Fanout {
     }
 
     fn ring(&self) -> MutexGuard<'_, Ring> {
-        // No code panics between two related changes, so a poisoned lock still protects a consistent ring.
-        self.ring.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ring.lock()
     }
 }
 
@@ -217,7 +214,7 @@ impl Ring {
 
 #[cfg(test)]
 mod tests {
-    use lictor_catalog::{history::Position, state::Row};
+    use lictor_registry::{history::Position, state::Row};
 
     use super::*;
 

@@ -1,12 +1,13 @@
 //! The server tier: Raft consensus, the watch fan-out, the leader's tasks, and archives of the registry.
 
-pub mod archive;
 pub mod backend;
+pub mod backups;
 pub mod consensus;
 mod enrollment;
 pub mod execute;
 pub mod fanout;
 pub mod grpc;
+mod last_seen;
 pub mod leader;
 pub mod raft;
 pub mod remote_client;

@@ -3,10 +3,7 @@
 //! Each request names the cluster that the WAN pool knows at the server's address. If another cluster has taken that address, it
 //! refuses the request, so that its tokens and services are never taken for those of the datacenter.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use async_trait::async_trait;
 use lictor_acl::Credential;
@@ -15,6 +12,7 @@ use lictor_base::cluster::{ClusterId, OwnCluster};
 use lictor_gossip::{Member, MemberStatus, Pool, tags};
 use lictor_net::tls::Tls;
 use lictor_proto::{client::Client, origin::Origin};
+use parking_lot::Mutex;
 
 /// A datacenter's name in lower case, and its cluster. Earlier versions have no cluster ID.
 type Destination = (String, Option<ClusterId>);
@@ -38,7 +36,7 @@ impl RemoteDatacenterClient {
     fn client(&self, server: &str, datacenter: &str) -> Arc<Client> {
         let members = self.wan.as_ref().map(Pool::members).unwrap_or_default();
         let destination = (datacenter.to_lowercase(), cluster_at(&members, server, datacenter));
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         if !clients.contains_key(&destination) {
             let is_known = |cluster: ClusterId| members.iter().any(|member| tags::cluster(member) == Some(cluster));
             clients.retain(|(_, cluster), _| cluster.is_none_or(is_known));

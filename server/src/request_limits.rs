@@ -8,13 +8,13 @@ use std::{sync::Arc, time::Instant};
 
 use arc_swap::ArcSwap;
 use lictor_backend::Fetch;
-use lictor_catalog::{
+use lictor_config::RequestLimits;
+use lictor_net::limits::RateLimiter;
+use lictor_registry::{
     command::{CatalogRow, Command, KeyCommand, Operation, SessionCommand},
     model::Origin,
 };
-use lictor_config::RequestLimits;
-use lictor_net::limits::RateLimiter;
-use lictor_telemetry::metrics::Refusal;
+use lictor_telemetry::metrics::ExceededLimit;
 
 /// The limits in effect.
 #[derive(Default)]
@@ -39,7 +39,7 @@ impl RequestLimiter {
     /// Counts a write. Returns whether it must be refused.
     pub fn sheds_write(&self, command: &Command) -> bool {
         let limiters = self.0.load();
-        may_shed(command) && limiters.sheds(limiters.writes.as_ref(), Refusal::ServerWrites)
+        may_shed(command) && limiters.sheds(limiters.writes.as_ref(), ExceededLimit::ServerWrites)
     }
 
     /// Counts an HTTP request of another node. Returns whether it must be refused. Writes count when they are proposed.
@@ -49,12 +49,12 @@ impl RequestLimiter {
         fetch.method == "GET"
             && !is_vital
             && !fetch.is_blocking()
-            && limiters.sheds(limiters.reads.as_ref(), Refusal::ServerReads)
+            && limiters.sheds(limiters.reads.as_ref(), ExceededLimit::ServerReads)
     }
 }
 
 impl Limiters {
-    fn sheds(&self, limiter: Option<&RateLimiter>, refusal: Refusal) -> bool {
+    fn sheds(&self, limiter: Option<&RateLimiter>, refusal: ExceededLimit) -> bool {
         let is_excess = limiter.is_some_and(|limiter| limiter.take(Instant::now()).is_err());
         if is_excess {
             refusal.count();

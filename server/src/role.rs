@@ -5,7 +5,7 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use lictor_acl::Authority;
 use lictor_backend::{Backend, datacenters::Datacenters};
-use lictor_base::{cluster::OwnCluster, tasks::Tasks};
+use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
 use lictor_config::{Config, RoleConfig};
 use lictor_net::tls::Tls;
 use lictor_node::{NodeContext, Role, RoleError};
@@ -14,13 +14,14 @@ use tokio::net::TcpListener;
 use uuid::Uuid;
 
 use crate::{
-    archive::ArchiveService,
     backend::{LocalServer, server_backend},
+    backups::ArchiveService,
     consensus::Consensus,
     enrollment::EnrollmentService,
     execute::Executor,
     fanout::Fanout,
     grpc::{self, DirectRaft, PeerAuthorization, RegistryService, ServerParts},
+    last_seen,
     leader::{
         Duties, leaving, reachability,
         replication::Replicator,
@@ -83,6 +84,7 @@ impl Role for ServerRole {
                     datacenter: config.datacenter.as_str().into(),
                 };
                 let data_dir = DataDir::open(path, &owner)?;
+                last_seen::check(path, config.rejoin_age_max, Time::now())?;
                 let ids = (data_dir.identity().raft_id, data_dir.identity().node_id);
                 data_dir.cluster()?.into_iter().for_each(|id| cluster.set(id));
                 self.data_dir = Some(data_dir);
@@ -93,9 +95,9 @@ impl Role for ServerRole {
         Ok(node_id)
     }
 
-    async fn start(&mut self, ground: NodeContext) -> Result<Arc<dyn Backend>, RoleError> {
+    async fn start(&mut self, node: NodeContext) -> Result<Arc<dyn Backend>, RoleError> {
         let prepared = self.prepared.take().ok_or("the server role was not prepared exactly once")?;
-        let NodeContext { config, cluster, pool, wan, tags, writer, reader, tls, interface, authority, tasks } = ground;
+        let NodeContext { config, cluster, pool, wan, tags, writer, reader, tls, interface, authority, tasks } = node;
         let RoleConfig::Server { expect, .. } = config.role else {
             return Err("not a server configuration".into());
         };
@@ -136,8 +138,14 @@ impl Role for ServerRole {
             pool: Some(pool.clone()),
         };
         let registry = RegistryService::new(parts, &config.datacenter, &tasks);
-        let witness = WatchStreamMonitor::new(registry.watchers(), own_client());
+        let stream_monitor = WatchStreamMonitor::new(registry.watchers(), own_client());
         serve(prepared.listener, &config, registry, &raft, &tls, &tasks);
+        config
+            .data_dir
+            .clone()
+            .zip(config.rejoin_age_max)
+            .into_iter()
+            .for_each(|(dir, age)| last_seen::start(dir, age, &tasks));
         reachability::start(raft.clone(), own_client().relayed(), &tasks);
         sessions::start(timers, raft.clone(), reader.clone(), &tasks);
         let (tokens, replicates) = (config.acl.replicates_tokens, backend.clone());
@@ -157,7 +165,7 @@ impl Role for ServerRole {
             client: own_client(),
             authority,
             reader,
-            witness,
+            stream_monitor,
             failing_nodes_share: config.gossip.failing_nodes_share,
             forget_after: config.gossip.reconnect_timeout,
             acl: config.acl.clone(),

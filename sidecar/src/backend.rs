@@ -12,8 +12,8 @@ use lictor_backend::{
     Request, Response,
     forward::{AskError, Servers},
 };
-use lictor_catalog::view::Contact;
 use lictor_proto::client::Client;
+use lictor_registry::view::Contact;
 use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
 

@@ -1,14 +1,11 @@
 //! The content of the last heartbeat: the leader, the servers, and the age of the view.
 
-use std::{
-    net::SocketAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
-use lictor_catalog::view::Contact;
 use lictor_proto::internal::Heartbeat;
+use lictor_registry::view::Contact;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::watch, time::Instant};
 
 /// The state according to the last heartbeat. It is kept when all servers are lost, and ages.
@@ -82,7 +79,7 @@ impl ServerContact {
     }
 
     /// Stores a heartbeat.
-    pub fn hear(&self, heartbeat: Heartbeat) {
+    pub fn record(&self, heartbeat: Heartbeat) {
         if *self.sidecar_authority.borrow() != heartbeat.sidecar_authority {
             // A copy, because the field shares the buffer of its message.
             self.sidecar_authority.send_replace(Bytes::copy_from_slice(&heartbeat.sidecar_authority));
@@ -145,8 +142,7 @@ impl ServerContact {
     }
 
     fn heard(&self) -> MutexGuard<'_, HeartbeatState> {
-        // No code panics between two related changes, so a poisoned lock still protects consistent data.
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+        self.heard.lock()
     }
 }
 
@@ -174,12 +170,12 @@ mod tests {
     fn age_is_the_time_since_the_last_leader_contact() {
         let contact = ServerContact::new(Duration::from_secs(60));
         assert!(!contact.contact().known_leader);
-        contact.hear(heartbeat("a", 0));
+        contact.record(heartbeat("a", 0));
         assert!(contact.contact().known_leader && contact.contact().last < Duration::from_secs(30));
         assert_eq!((contact.leader(), contact.peers().len()), (Some("a".into()), 2));
-        contact.hear(heartbeat("", 0));
+        contact.record(heartbeat("", 0));
         assert_eq!((contact.leader(), contact.contact().known_leader), (None, false));
-        contact.hear(heartbeat("b", u64::MAX));
+        contact.record(heartbeat("b", u64::MAX));
         assert!(contact.contact().known_leader);
         contact.lose();
         assert!(!contact.contact().known_leader);
@@ -191,9 +187,9 @@ mod tests {
         let hour = Duration::from_secs(3600);
         let contact = ServerContact::new(Duration::from_secs(60)).of_earlier_life(hour);
         assert!(contact.contact().last >= hour);
-        contact.hear(heartbeat("", 0));
+        contact.record(heartbeat("", 0));
         assert!(contact.contact().last >= hour);
-        contact.hear(heartbeat("a", 0));
+        contact.record(heartbeat("a", 0));
         assert!(contact.contact().last < hour);
     }
 
@@ -203,7 +199,7 @@ mod tests {
         contact.follow(server);
         assert_eq!(contact.followed(), None);
         for (leader, followed) in [("a", Some(server)), ("", None), ("a", Some(server))] {
-            contact.hear(heartbeat(leader, 0));
+            contact.record(heartbeat(leader, 0));
             assert_eq!(contact.followed(), followed);
         }
         contact.lose();
@@ -213,7 +209,7 @@ mod tests {
     #[test]
     fn silence_is_no_leader() {
         let contact = ServerContact::new(Duration::ZERO);
-        contact.hear(heartbeat("a", 0));
+        contact.record(heartbeat("a", 0));
         assert!(!contact.contact().known_leader);
     }
 }

@@ -4,18 +4,15 @@
 //! copies become too large, those that were not used for the longest time are dropped first. Nothing is dropped without a
 //! server, because the copy could not be replaced. A copy that a client watches is never dropped.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use lictor_base::time::Time;
-use lictor_catalog::{
+use lictor_config::{CatalogCopy, CopyMode};
+use lictor_registry::{
     model::{Key, SERVER_SERVICE},
     state::{State, Topic},
 };
-use lictor_config::{CatalogCopy, CopyMode};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
@@ -50,9 +47,7 @@ pub struct LastUses(Arc<Mutex<BTreeMap<Topic, Time>>>);
 /// A service or a node with the time of its last use, as stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LastUse {
-    /// A service.
     Service(Key, Time),
-    /// A node.
     Node(Key, Time),
 }
 
@@ -78,8 +73,7 @@ impl LastUses {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Topic, Time>> {
-        // Every change is complete, so a poisoned lock still guards consistent data.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -100,7 +94,6 @@ pub struct CopyPolicy {
 }
 
 impl CopyPolicy {
-    /// Creates the policy of a node.
     #[must_use]
     pub fn new(node: &str, copy: &CatalogCopy, limits: CopyLimits, last_uses: LastUses) -> Self {
         let (prefixes, names): (Vec<&SmolStr>, _) = copy.prefetch.iter().partition(|name| name.ends_with('*'));
@@ -246,7 +239,7 @@ fn exists(state: &State, topic: &Topic) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use lictor_catalog::{
+    use lictor_registry::{
         command::{Command, Registration},
         model::{Index, Node, Service},
     };

@@ -19,14 +19,14 @@ use std::{
 
 use lictor_acl::ServerSettings;
 use lictor_base::{durable_files, time::Time};
-use lictor_catalog::{
-    history::{EpochId, Position},
-    model::{Index, Key},
-    state::{Indexes, Loader, Part, State},
-};
 use lictor_proto::{
     decode_part, encode_part,
     frames::{self, Format, FrameError, FrameWriter, Frames},
+};
+use lictor_registry::{
+    history::{EpochId, Position},
+    model::{Index, Key},
+    state::{Indexes, Loader, Part, State},
 };
 use serde::{Deserialize, Serialize};
 
@@ -130,9 +130,6 @@ pub fn save(directory: &Path, header: &Header, state: &State) -> io::Result<()> 
 }
 
 /// Reads the later file of a node in this datacenter.
-///
-/// # Errors
-/// [`LoadError`].
 pub fn load(directory: &Path, datacenter: &str) -> Result<(Header, State), LoadError> {
     let files = [(FILE_NAME, FORMAT), (USED_FILE_NAME, USED_FORMAT)];
     let opened = files.map(|(name, format)| open(&directory.join(name), format, datacenter));
@@ -188,7 +185,7 @@ mod tests {
     use std::fs;
 
     use lictor_base::durable_files::recorder;
-    use lictor_catalog::{
+    use lictor_registry::{
         command::{Command, Registration},
         model::{Check, Key, Node, Service},
         state::Topic,

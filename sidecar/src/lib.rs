@@ -18,7 +18,7 @@
 //!
 //! **Another history.** Each stream begins with the view's position, which the server compares with its history. If the
 //! servers were rebuilt or have lost the end of their log, their whole state replaces the view, whatever its index, but
-//! only if no other server continues it. The index that readers see continues to increase (`lictor_catalog::view`).
+//! only if no other server continues it. The index that readers see continues to increase (`lictor_registry::view`).
 
 mod backend;
 mod contact;
@@ -44,9 +44,9 @@ use lictor_backend::{
     forward::{Forward, Timeouts},
 };
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
-use lictor_catalog::{model::NodeName, view::Writer};
 use lictor_config::CatalogCopy;
 use lictor_proto::client::Client;
+use lictor_registry::{model::NodeName, view::Writer};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -59,12 +59,10 @@ use self::{
 };
 pub use self::{copy_policy::CopyLimits, role::SidecarRole, state_saver::LastKnown};
 
-/// The settings of a sidecar.
 #[derive(Clone, Debug)]
 pub struct SidecarSettings {
     /// The node's name.
     pub node: NodeName,
-    /// The node's ID.
     pub node_id: Option<Uuid>,
     /// The node's datacenter. Servers of another one reject the stream.
     pub datacenter: String,
@@ -152,8 +150,8 @@ impl Sidecar {
         let reader = writer.reader();
         if let Some(directory) = settings.data_dir.clone() {
             let sources = (contact.clone(), server_ids.clone(), last_uses);
-            let keeper = StateSaver::new(directory, &settings, reader.clone(), authority.clone(), sources);
-            tasks.spawn("last good state", keeper.run(tasks.stopping()));
+            let saver = StateSaver::new(directory, &settings, reader.clone(), authority.clone(), sources);
+            tasks.spawn("last good state", saver.run(tasks.stopping()));
         }
         let backend = Forward::new(known, settings.timeouts, reader, tasks);
         let follow = Follow::new(

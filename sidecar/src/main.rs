@@ -6,7 +6,8 @@ use std::{
 };
 
 use clap::Parser;
-use lictor_config::{AgentFlags, Config, go_style_args};
+use lictor_config::{AgentFlags, Config, parse_go_style};
+
 use lictor_sidecar::SidecarRole;
 
 /// A Lictor sidecar: this host's checks, a live copy of the catalog, DNS and HTTP on localhost
@@ -19,7 +20,7 @@ struct Arguments {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let arguments = match Arguments::try_parse_from(go_style_args(std::env::args_os())) {
+    let arguments = match parse_go_style::<Arguments>(std::env::args_os()) {
         Ok(arguments) => arguments,
         Err(refusal) => {
             // A failed write to the terminal cannot be reported.
@@ -46,6 +47,6 @@ async fn run(flags: AgentFlags) -> anyhow::Result<()> {
         config.ignored.push("traces (`lictor agent` has them)".into());
     }
     let level = lictor_node::logging::start(&config.log)?;
-    let ended = lictor_node::run(flags, config, level, SidecarRole::default(), lictor_grpc::serve, None).await;
+    let ended = lictor_node::run(flags, config, level, SidecarRole::default(), None).await;
     ended.map_err(anyhow::Error::from_boxed)
 }

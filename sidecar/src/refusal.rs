@@ -7,7 +7,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use lictor_acl::{Authority, Denial, ServerSettings};
-use lictor_catalog::model::Index;
+use lictor_registry::model::Index;
 use tokio::time::{sleep, timeout};
 use tracing::{error, warn};
 
@@ -40,7 +40,7 @@ impl Follow {
             return false;
         }
         self.decoder.writer.set_withheld(true);
-        self.contact.hear(heartbeat);
+        self.contact.record(heartbeat);
         sleep(PAUSE).await;
         true
     }

@@ -47,36 +47,43 @@ impl Role for SidecarRole {
         Ok(identity::node_id(&config.node_name, &config.datacenter, config.data_dir.as_deref())?)
     }
 
-    async fn start(&mut self, ground: NodeContext) -> Result<Arc<dyn Backend>, RoleError> {
-        let node_id = tags::id(&ground.pool.own());
-        let servers = follow_servers(ground.pool, ground.config.datacenter.clone(), &ground.tasks);
-        let config = &ground.config;
+    async fn start(&mut self, context: NodeContext) -> Result<Arc<dyn Backend>, RoleError> {
+        let node_id = tags::id(&context.pool.own());
+        let servers = follow_servers(context.pool, context.config.datacenter.clone(), &context.tasks);
+        let config = &context.config;
         if let Some(directory) = config.data_dir.clone() {
-            identity::store_cluster(directory, ground.cluster.clone(), &ground.tasks);
+            identity::store_cluster(directory, context.cluster.clone(), &context.tasks);
         }
         // If stale answers are disabled, there is no use for a stored state.
         let max_age = config.values.discovery_max_stale;
         let data_dir = config.data_dir.clone().filter(|_| !max_age.is_zero());
         let usual = SidecarSettings::new(&config.node_name, &config.datacenter);
         let mut settings =
-            SidecarSettings { data_dir, copy: config.catalog_copy.clone(), cluster: ground.cluster.clone(), ..usual };
+            SidecarSettings { data_dir, copy: config.catalog_copy.clone(), cluster: context.cluster.clone(), ..usual };
         (settings.node_id, settings.timeouts) = (node_id, config.rpc_timeouts);
         settings.last_known = state_saver::last_known(&settings, max_age).await;
         let (node, datacenter) = (settings.node.clone(), settings.datacenter.clone());
-        let (tls, authority) = (ground.tls.clone(), ground.authority.clone());
-        let origin = Origin { cluster: ground.cluster, view: Some(ground.reader) };
+        let (tls, authority) = (context.tls.clone(), context.authority.clone());
+        let origin = Origin { cluster: context.cluster.clone(), view: Some(context.reader) };
         let connect = move || {
             let authority = authority.clone();
             let client = Client::secured(tls.clone(), &datacenter).with_origin(origin.clone());
             client.of_node(node.clone(), move || authority.own_credential())
         };
-        let (current_authority, access) = (settings.sidecar_authority.subscribe(), ground.authority.clone());
+        let (current_authority, access) = (settings.sidecar_authority.subscribe(), context.authority.clone());
         let backend =
-            Sidecar::start(settings, servers.clone(), ground.writer, &connect, ground.authority, &ground.tasks);
+            Sidecar::start(settings, servers.clone(), context.writer, &connect, context.authority, &context.tasks);
         if let Some(enrollment) = self.enrollment.take() {
             self.renew = Some(enrollment.renew.clone());
-            let node = RunningNode { tls: ground.tls, servers, backend: backend.clone(), access, current_authority };
-            enrollment.start(node, &ground.tasks);
+            let node = RunningNode {
+                tls: context.tls,
+                servers,
+                backend: backend.clone(),
+                cluster: context.cluster,
+                access,
+                current_authority,
+            };
+            enrollment.start(node, &context.tasks);
         }
         Ok(backend)
     }

@@ -1,24 +1,16 @@
 //! Writes the last good state to disk, infrequently and off the async threads, so that it never delays the stream.
 //!
 //! The file is written when something other than coordinates has changed, but at most every [`SPACING`]. A revoked
-//! permission is written at once, unless the file was just written. Without changes the file is written every
-//! [`REFRESH`], because it contains the time of the last contact with a leader. It is also written at a
-//! clean shutdown. Nothing depends on the file: a write error is logged once and the write is retried.
+//! permission and another history are written immediately, unless the file was just written. Without changes the file is
+//! written every [`REFRESH`], because it contains the time of the last contact with a leader. It is also written at a
+//! clean shutdown. A write error is logged once and the write is retried.
 
-use std::{
-    path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use lictor_acl::{Authority, ServerSettings};
 use lictor_base::time::Time;
-use lictor_catalog::{
-    history::Position,
-    model::{Index, Status},
-    state::{State, Topic},
-    view::Reader,
-};
+use lictor_registry::{history::Position, model::Index, state::State, view::Reader};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -34,8 +26,8 @@ use crate::{
 const SPACING: Duration = Duration::from_secs(30);
 /// The longest time without a write while a leader is known.
 const REFRESH: Duration = Duration::from_secs(300);
-/// After a write, the next one for a revocation waits this many times as long as that write took.
-const REVOCATION_SHARE: u32 = 20;
+/// After a write, the next one for an invalid file waits this many times as long as that write took.
+const INVALIDATION_SHARE: u32 = 20;
 /// The delay before the first check, and after a check that wrote nothing.
 const FIRST_LOOK: Duration = Duration::from_secs(2);
 
@@ -58,12 +50,12 @@ impl ServerIds {
     /// The Raft IDs.
     #[must_use]
     pub fn ids(&self) -> Vec<u64> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).present.clone()
+        self.0.lock().present.clone()
     }
 
     /// Replaces the Raft IDs.
     pub fn set(&self, ids: Vec<u64>) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         let former = known.present.iter().chain(&known.former).filter(|id| !ids.contains(id));
         *known = KnownIds { former: former.take(Self::MAX_FORMER).copied().collect(), present: ids };
     }
@@ -71,14 +63,13 @@ impl ServerIds {
     /// Whether one of these servers has left the cluster, or was excluded from it, since this process has started.
     #[must_use]
     pub fn has_former(&self, ids: &[u64]) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).former.iter().any(|id| ids.contains(id))
+        self.0.lock().former.iter().any(|id| ids.contains(id))
     }
 }
 
 /// The state that an earlier process of this node has stored.
 #[derive(Clone, Debug)]
 pub struct LastKnown {
-    /// The state.
     pub state: State,
     /// The Raft IDs of the cluster that it came from.
     pub server_ids: Vec<u64>,
@@ -132,6 +123,8 @@ pub struct StateSaver {
 /// What the file has.
 struct Written {
     marks: Vec<Index>,
+    /// Another history may have the same indexes.
+    replacements: u64,
     /// Its tokens, policies and roles.
     access: State,
     settings: Option<Arc<ServerSettings>>,
@@ -141,7 +134,8 @@ struct Written {
 impl Written {
     fn new(state: &State, authority: &Authority) -> Self {
         Self {
-            marks: marks(state),
+            marks: state.significant_indexes().collect(),
+            replacements: state.replacements(),
             access: state.only_access(),
             settings: authority.server_settings(),
             at: Instant::now(),
@@ -174,33 +168,35 @@ impl StateSaver {
     pub async fn run(mut self, stopping: CancellationToken) -> Result<(), std::convert::Infallible> {
         let (mut look_at, mut rest_until) = (Instant::now() + FIRST_LOOK, Instant::now());
         loop {
-            let revoked = async {
+            let invalid = async {
                 sleep_until(rest_until).await;
-                self.revocation().await;
+                self.invalidation().await;
             };
             tokio::select! {
                 () = stopping.cancelled() => break,
                 () = sleep_until(look_at) => {}
-                () = revoked => {}
+                () = invalid => {}
             }
             let began = Instant::now();
             let pause = if self.keep(REFRESH).await { SPACING } else { FIRST_LOOK };
-            (look_at, rest_until) = (Instant::now() + pause, Instant::now() + began.elapsed() * REVOCATION_SHARE);
+            (look_at, rest_until) = (Instant::now() + pause, Instant::now() + began.elapsed() * INVALIDATION_SHARE);
         }
         self.keep(SPACING).await;
         Ok(())
     }
 
-    /// Returns when the file may allow something that the servers do not.
-    async fn revocation(&self) {
+    /// Returns when the file may allow something that the servers do not, or is of a former history. A restarted agent would
+    /// take that for a sign that the servers have lost its registrations, and overwrite them with those in the file.
+    async fn invalidation(&self) {
         let changes = self.authority.changes();
         loop {
             let next = changes.next();
-            let is_revoked = |written: &Written| {
+            let is_invalid = |written: &Written| {
                 written.settings != self.authority.server_settings()
+                    || written.replacements != self.reader.base().replacements()
                     || self.reader.base().revokes_access_since(&written.access)
             };
-            if !self.reader.is_withheld() && self.written.as_ref().is_some_and(is_revoked) {
+            if !self.reader.is_withheld() && self.written.as_ref().is_some_and(is_invalid) {
                 return;
             }
             next.await;
@@ -212,7 +208,7 @@ impl StateSaver {
         let (state, contact) = (self.reader.base(), self.contact.contact());
         let now = Written::new(&state, &self.authority);
         let due = self.written.as_ref().is_none_or(|written| {
-            (&written.marks, &written.settings) != (&now.marks, &now.settings)
+            (&written.marks, written.replacements, &written.settings) != (&now.marks, now.replacements, &now.settings)
                 || state.revokes_access_since(&written.access)
                 || (contact.known_leader && written.at.elapsed() >= refresh)
         });
@@ -247,17 +243,4 @@ impl StateSaver {
         self.written = Some(now);
         true
     }
-}
-
-/// The indexes whose changes are worth a write.
-fn marks(state: &State) -> Vec<Index> {
-    // Another history may have the same indexes.
-    let replacements = Index(state.replacements());
-    if state.is_partial() {
-        let copies = state.copied_topics().map(|topic| state.index_of(topic));
-        return copies.chain([state.common_index(), replacements]).collect();
-    }
-    let [passing, warning, critical] = Status::ALL.map(Topic::Status);
-    let topics = [Topic::Nodes, Topic::Services, Topic::Checks, passing, warning, critical];
-    topics.iter().map(|topic| state.index_of(topic)).chain([state.common_index(), replacements]).collect()
 }

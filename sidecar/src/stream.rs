@@ -14,13 +14,14 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use lictor_acl::Authority;
 use lictor_backend::forward::{AskError, Router};
-use lictor_catalog::{model::Index, view::Writer};
+use lictor_base::backoff::Backoff;
 use lictor_proto::{
     DecodeError,
     client::{Client, PROTOCOL_VERSION},
     decode_cluster,
     internal::{Heartbeat, Resumption, WatchEvent, WatchRequest},
 };
+use lictor_registry::{model::Index, view::Writer};
 use rand::seq::SliceRandom;
 use tokio::{
     sync::watch,
@@ -173,7 +174,7 @@ impl Follow {
     }
 
     async fn follow_servers(&mut self) {
-        let mut backoff = MIN_BACKOFF;
+        let mut backoff = Backoff::new(MIN_BACKOFF, self.settings.max_backoff);
         loop {
             let Some(server) = self.next_server() else {
                 self.stand_alone();
@@ -203,7 +204,7 @@ impl Follow {
             self.log_end(server, &ended, worked);
             self.anew |= matches!(ended, Ended::Absorb(AbsorbError::Hole { .. }));
             if worked {
-                backoff = MIN_BACKOFF;
+                backoff.reset();
                 self.begin_round(Some(server));
                 if let Ended::Leaderless(with_leader) = ended {
                     self.round.retain(|server| with_leader.contains(server));
@@ -211,12 +212,11 @@ impl Follow {
                     self.has_deferred = self.contact.contact().last >= LOST_QUORUM;
                 }
             } else if self.round.is_empty() {
-                if backoff == MIN_BACKOFF {
+                if backoff.is_first() {
                     warn!(%server, %ended, "no server available; lookups use the last known state");
                     self.stand_alone();
                 }
-                self.pause(backoff.mul_f64(rand::random_range(0.5..1.0))).await;
-                backoff = (backoff * 2).min(self.settings.max_backoff);
+                self.pause(backoff.pause().mul_f64(rand::random_range(0.5..1.0))).await;
             }
         }
     }
@@ -240,7 +240,7 @@ impl Follow {
             others = router.better_than(&address) => {
                 Ended::Leaderless(others.iter().filter_map(|other| other.parse().ok()).collect())
             }
-            never = doubt_when_silent(&router, &contact, silence) => match never {},
+            never = recheck_when_silent(&router, &contact, silence) => match never {},
         }
     }
 
@@ -360,7 +360,7 @@ impl Follow {
         // Servers that do not say how many there are only send everything.
         let wants_everything = self.decoder.writer.is_whole_required()
             || heartbeat.instances.is_none_or(|instances| self.policy.wants_everything(instances));
-        self.contact.hear(heartbeat);
+        self.contact.record(heartbeat);
         if wants_everything != self.policy.copies_everything && theirs > Index(0) {
             return Err(Ended::Switched);
         }
@@ -451,12 +451,12 @@ impl Follow {
 
 /// Raises a doubt whenever no leader has been heard for `silence`: the followed server may have failed, or be cut off from the
 /// majority, or the cluster may have been recovered without it.
-async fn doubt_when_silent(router: &Router, contact: &ServerContact, silence: Duration) -> std::convert::Infallible {
+async fn recheck_when_silent(router: &Router, contact: &ServerContact, silence: Duration) -> std::convert::Infallible {
     sleep(silence / 4).await;
     loop {
         let remaining = silence.saturating_sub(contact.contact().last);
         if remaining.is_zero() {
-            router.doubt();
+            router.recheck();
         }
         sleep(if remaining.is_zero() { silence } else { remaining }).await;
     }

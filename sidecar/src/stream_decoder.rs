@@ -5,14 +5,14 @@
 //! already has are skipped. A gap is an error, after which the next stream must start with the whole state. The
 //! index of the view never decreases, whatever a server sends, unless the server has another history.
 
-use lictor_catalog::{
+use lictor_proto::{
+    DecodeError, decode_change, decode_known_record,
+    internal::{Changes, Heartbeat, Records, WatchEvent, watch_event::Event},
+};
+use lictor_registry::{
     model::Index,
     state::{ChangedTopics, Loader, State},
     view::Writer,
-};
-use lictor_proto::{
-    DecodeError, decode_change, decode_record,
-    internal::{Changes, Heartbeat, Records, WatchEvent, watch_event::Event},
 };
 use tracing::warn;
 
@@ -52,7 +52,6 @@ pub enum AbsorbError {
 /// The kind of message.
 #[derive(Clone, Debug, PartialEq)]
 pub enum AppliedMessage {
-    /// A heartbeat.
     Heartbeat(Box<Heartbeat>),
     /// The end of a whole state, which the view now shows.
     State,
@@ -125,7 +124,7 @@ impl StreamDecoder {
             return Err(AbsorbError::TooLarge);
         }
         for record in &records.records {
-            loader.push(decode_record(record)?);
+            decode_known_record(record)?.into_iter().for_each(|record| loader.push(record));
         }
         Ok(())
     }

@@ -5,15 +5,15 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use lictor_base::time::Time;
-use lictor_catalog::{
+use lictor_proto::{
+    encode_change, encode_record,
+    internal::{Changes, InitBegin, InitDone, Records, WatchEvent, watch_event::Event},
+};
+use lictor_registry::{
     command::{Command, Deregistration, Registration},
     model::{Check, Index, Node, Service, Status},
     state::{Record, State},
     view,
-};
-use lictor_proto::{
-    encode_change, encode_record,
-    internal::{Changes, InitBegin, InitDone, Records, WatchEvent, watch_event::Event},
 };
 use proptest::prelude::*;
 

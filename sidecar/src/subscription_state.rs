@@ -9,11 +9,11 @@ use std::{
     mem,
 };
 
-use lictor_catalog::{
+use lictor_proto::internal::{SubscribeRequest, Subscription};
+use lictor_registry::{
     model::Index,
     state::{Part, Topic},
 };
-use lictor_proto::internal::{SubscribeRequest, Subscription};
 
 /// The state of one stream.
 #[derive(Debug, Default)]
@@ -105,7 +105,7 @@ impl SubscriptionState {
 
 #[cfg(test)]
 mod tests {
-    use lictor_catalog::{model::Key, state::State};
+    use lictor_registry::{model::Key, state::State};
 
     use super::*;
 

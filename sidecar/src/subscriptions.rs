@@ -5,16 +5,16 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
-use lictor_base::{insertion::CollectByInsertion, time::Time};
-use lictor_catalog::{
+use lictor_base::time::Time;
+use lictor_proto::{
+    decode_epoch, decode_part,
+    internal::{Indexes, SubscribeEvent, SubscribeRequest, Subscription},
+};
+use lictor_registry::{
     history::Position,
     model::Index,
     state::{State, Topic},
     view::Demand,
-};
-use lictor_proto::{
-    decode_epoch, decode_part,
-    internal::{Indexes, SubscribeEvent, SubscribeRequest, Subscription},
 };
 use tokio::{
     sync::mpsc,
@@ -72,7 +72,7 @@ impl Follow {
                     swept_at = Instant::now();
                     self.forget_unused(&mut subscriptions);
                     // Readers may still wait for copies for which there was no room.
-                    let topics = self.decoder.writer.reader().copies_waited_for().into_iter().collect_by_insertion();
+                    let topics = self.decoder.writer.reader().copies_waited_for().into_iter().collect();
                     self.add_demand(&Demand { topics, index: Index(0) }, &mut subscriptions);
                 }
             }
@@ -96,7 +96,7 @@ impl Follow {
     /// Subscribes to these topics, with the indexes of the copies that this node has.
     fn first_request(&self, topics: &BTreeSet<Topic>) -> SubscribeRequest {
         let state = self.decoder.writer.state();
-        let copied: BTreeSet<&Topic> = state.copied_topics().collect_by_insertion();
+        let copied: BTreeSet<&Topic> = state.copied_topics().collect();
         let has_copy = |topic| if state.is_partial() { copied.contains(topic) } else { state.index() > Index(0) };
         let index_of = |topic| if has_copy(topic) { state.index_of(topic) } else { Index(0) };
         let subscriptions = topics.iter().filter_map(|topic| Subscription::new(topic, index_of(topic)));

@@ -23,15 +23,15 @@ pub fn docker() -> Command {
 /// The command cannot be started, or it fails. The message contains its exit status, stdout and stderr.
 pub fn attempt(command: &mut Command) -> Result<String, String> {
     let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
-    let said = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+    let printed = String::from_utf8_lossy(&output.stdout).trim().to_owned();
     if !output.status.success() {
         return Err(format!(
-            "{command:?}: {}: {said}\n{}",
+            "{command:?}: {}: {printed}\n{}",
             output.status,
             String::from_utf8_lossy(&output.stderr).trim()
         ));
     }
-    Ok(said)
+    Ok(printed)
 }
 
 /// Runs a command that must succeed and returns its stdout.

@@ -42,11 +42,13 @@ pub struct Debian {
     /// The host's process ID of the container's PID 1.
     init: u32,
     _directory: TempDir,
+    /// Containers that run at once would share their control groups, and end each other's services.
+    _turn: fs::File,
 }
 
 impl Debian {
     /// Starts a container with `shared` mounted at [`SHARED`]. Returns `None`, after a [`skip`], if this machine
-    /// cannot run it.
+    /// cannot run it. Waits until no other test has one.
     ///
     /// # Panics
     /// The skip is not allowed.
@@ -59,6 +61,7 @@ impl Debian {
         let nspawn = installed::find("systemd-nspawn", "systemd-container")?;
         let files = files(&installed::find("debootstrap", "debootstrap")?);
         let files = files.inspect_err(|error| skip("debian-mirror", &format!("debootstrap failed: {error}"))).ok()?;
+        let turn = binary::lock(&files).unwrap_or_else(|error| panic!("{error}"));
         let directory = TempDir::new().unwrap_or_else(|error| panic!("a temporary directory: {error}"));
         let mut command = Command::new(nspawn);
         command.args(["--quiet", "--register=no", "--keep-unit", "--boot", "--volatile=overlay", "--private-network"]);
@@ -70,7 +73,7 @@ impl Debian {
             None => running(container.id()).map(Ok),
         });
         match init.unwrap_or_else(Err) {
-            Ok(init) => Some(Self { container, init, _directory: directory }),
+            Ok(init) => Some(Self { container, init, _directory: directory, _turn: turn }),
             Err(error) => {
                 skip("systemd", &format!("systemd does not start in a container here: {error}"));
                 None

@@ -22,7 +22,6 @@
 
 pub mod abuse;
 pub mod agent;
-pub mod base64;
 pub mod binary;
 pub mod bodies;
 pub mod cluster;

@@ -329,14 +329,14 @@ fn slow_line(number: u8, line: Line) -> ImpairedLink {
     python.args(["-c", include_str!("slow_link.py"), &near, &far, &delay, &loss]);
     let child = python.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
     let mut child = ImpairedLink(child.unwrap_or_else(|error| panic!("python3: {error}")));
-    let mut said = String::new();
-    let read = child.0.stdout.take().map(|output| BufReader::new(output).read_line(&mut said));
-    assert!(said.trim() == "works", "the slow line of {host} does not work: {read:?}");
+    let mut printed = String::new();
+    let read = child.0.stdout.take().map(|output| BufReader::new(output).read_line(&mut printed));
+    assert!(printed.trim() == "works", "the slow line of {host} does not work: {read:?}");
     child
 }
 
 fn ip(arguments: &[&str]) {
     let ran = Command::new("ip").args(arguments).output().unwrap_or_else(|error| panic!("ip: {error}"));
-    let said = String::from_utf8_lossy(&ran.stderr);
-    assert!(ran.status.success(), "ip {}: {said}", arguments.join(" "));
+    let printed = String::from_utf8_lossy(&ran.stderr);
+    assert!(ran.status.success(), "ip {}: {printed}", arguments.join(" "));
 }

@@ -95,8 +95,8 @@ impl Database<'_> {
         command.args(["-h", "127.0.0.1", "-p", &self.port.to_string(), "-U", USER, "-XAtq", "-v", "ON_ERROR_STOP=1"]);
         command.env("PGCONNECT_TIMEOUT", "5").current_dir(self.programs.directory.path()).args(["-c", statement]);
         let Output { status, stdout, stderr } = command.output().map_err(|error| format!("{command:?}: {error}"))?;
-        let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-        if status.success() { Ok(said(&stdout)) } else { Err(said(&stderr)) }
+        let invoke = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+        if status.success() { Ok(invoke(&stdout)) } else { Err(invoke(&stderr)) }
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::{
     io::{Read, Write},
-    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
+    net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket},
     sync::{Arc, Mutex, PoisonError},
     thread,
     time::Duration,
@@ -36,6 +36,7 @@ pub struct Upstream {
     /// The address it listens on.
     pub address: SocketAddr,
     asked: Arc<Mutex<Vec<(Transport, String, RecordType)>>>,
+    connections: Arc<Mutex<Vec<TcpStream>>>,
 }
 
 impl Upstream {
@@ -47,11 +48,11 @@ impl Upstream {
     pub fn start() -> Self {
         let (port, tcp, udp) = crate::ports::bound();
         let address: SocketAddr = (Ipv4Addr::LOCALHOST, port).into();
-        let upstream = Self { address, asked: Arc::default() };
+        let upstream = Self { address, asked: Arc::default(), connections: Arc::default() };
         let server = upstream.clone();
         thread::spawn(move || server.datagrams(&udp));
         let server = upstream.clone();
-        thread::spawn(move || server.connections(&tcp));
+        thread::spawn(move || server.accept(&tcp));
         upstream
     }
 
@@ -60,6 +61,15 @@ impl Upstream {
     pub fn times(&self, transport: Transport, name: &str, kind: RecordType) -> usize {
         let asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
         asked.iter().filter(|(by, of, with)| *by == transport && of == name && *with == kind).count()
+    }
+
+    /// Closes the connections that were accepted since the last call, and returns their number.
+    #[must_use]
+    pub fn close_connections(&self) -> usize {
+        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        // The client may have closed one already.
+        connections.iter().for_each(|stream| drop(stream.shutdown(Shutdown::Both)));
+        std::mem::take(&mut *connections).len()
     }
 
     fn note(&self, transport: Transport, message: &Message) -> String {
@@ -93,8 +103,9 @@ impl Upstream {
         }
     }
 
-    fn connections(&self, listener: &TcpListener) {
+    fn accept(&self, listener: &TcpListener) {
         for stream in listener.incoming().flatten() {
+            self.connections.lock().unwrap_or_else(PoisonError::into_inner).extend(stream.try_clone());
             let server = self.clone();
             // A client that disconnects is not an error.
             thread::spawn(move || server.connection(stream).unwrap_or_default());

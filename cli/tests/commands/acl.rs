@@ -33,9 +33,9 @@ fn agent() -> MockAgent {
     ])
 }
 
-fn said(line: &str) -> (CommandOutput, Vec<String>) {
+fn invoke(line: &str) -> (CommandOutput, Vec<String>) {
     let agent = agent();
-    (agent.said(line), agent.asked())
+    (agent.invoke(line), agent.asked())
 }
 
 #[test]
@@ -91,8 +91,8 @@ fn each_command_asks_its_endpoint() {
         ("acl binding-rule delete -id=9b", format!("DELETE {rule}")),
         ("acl binding-rule list -method=builds", "GET /v1/acl/binding-rules?authmethod=builds".into()),
     ] {
-        let (said, asked) = said(line);
-        assert_eq!((said.code, said.err.as_str()), (0, ""), "{line}");
+        let (printed, asked) = invoke(line);
+        assert_eq!((printed.code, printed.err.as_str()), (0, ""), "{line}");
         assert_eq!(asked.last(), Some(&request), "{line}");
     }
 }
@@ -112,7 +112,7 @@ fn an_updated_token_has_what_is_named_and_what_is_merged() {
         ("-append-node-identity=m:dc1 -policy-name=b", "b|admins|a|n m"),
     ] {
         let agent = MockAgent::new(&[("/v1/acl/token/", &token)]);
-        assert_eq!(agent.said(&format!("acl token update -id={TOKEN_ID} {flags}")).code, 0, "{flags}");
+        assert_eq!(agent.invoke(&format!("acl token update -id={TOKEN_ID} {flags}")).code, 0, "{flags}");
         let asked = agent.asked();
         let (_, body) = asked.last().unwrap().split_once(" {").unwrap();
         let body: serde_json::Value = serde_json::from_str(&format!("{{{body}")).unwrap();
@@ -147,10 +147,10 @@ fn output_has_consuls_labels_or_is_json() {
         ("acl token delete -accessor-id=ab", format!("Token \"{TOKEN_ID}\" deleted successfully\n")),
         ("acl set-agent-token default s", "ACL token \"default\" set successfully\n".into()),
     ] {
-        assert_eq!(said(line).0.out, out, "{line}");
+        assert_eq!(invoke(line).0.out, out, "{line}");
     }
     let agent = MockAgent::new(&[("/v1/acl/tokens", &format!("[{TOKEN}]"))]);
-    let json = agent.said("acl token list -format=json").out;
+    let json = agent.invoke("acl token list -format=json").out;
     assert!(
         json.starts_with("[\n    {\n        \"AccessorID\": \"ab000000-") && json.ends_with("    }\n]\n"),
         "{json}"
@@ -160,7 +160,7 @@ fn output_has_consuls_labels_or_is_json() {
 
 #[test]
 fn the_first_token_is_printed_and_its_holder_warned() {
-    let (first, asked) = said("acl bootstrap");
+    let (first, asked) = invoke("acl bootstrap");
     assert_eq!((first.code, first.out.as_str()), (0, TOKEN_TEXT));
     assert!(first.err.starts_with("Warning: ") && first.err.lines().count() == 1, "{first:?}");
     assert!(!first.err.contains("SecretID"), "`2>&1 | grep SecretID` finds one line: {first:?}");
@@ -168,7 +168,7 @@ fn the_first_token_is_printed_and_its_holder_warned() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("secret");
     std::fs::write(&file, "5ec2e700-0000-0000-0000-000000000001\n").unwrap();
-    let (given, asked) = said(&format!("acl bootstrap -format=json {}", file.display()));
+    let (given, asked) = invoke(&format!("acl bootstrap -format=json {}", file.display()));
     assert!(given.code == 0 && given.out.starts_with("{\n    \"AccessorID\""), "{given:?}");
     assert_eq!(given.err, "", "`2>&1 | jq` reads JSON alone");
     assert_eq!(asked, [r#"PUT /v1/acl/bootstrap {"BootstrapSecret":"5ec2e700-0000-0000-0000-000000000001"}"#]);
@@ -218,12 +218,12 @@ fn failure_prints_one_line_and_writes_no_file() {
         ),
         ("acl binding-rule update -id=9b -no-merge -bind-type=role", "Missing required '-bind-name' flag"),
     ] {
-        let (said, asked) = said(line);
-        assert_eq!(said, CommandOutput { code: 1, out: String::new(), err: format!("{err}\n") }, "{line}");
+        let (printed, asked) = invoke(line);
+        assert_eq!(printed, CommandOutput { code: 1, out: String::new(), err: format!("{err}\n") }, "{line}");
         assert!(asked.iter().all(|request| request.starts_with("GET ")), "{line}: {asked:?}");
     }
     let two = format!("[{POLICY},{}]", POLICY.replace("3f8a0000", "3f8b0000"));
-    let several = MockAgent::new(&[("/v1/acl/policies", &two)]).said("acl policy read -id=3F8");
+    let several = MockAgent::new(&[("/v1/acl/policies", &two)]).invoke("acl policy read -id=3F8");
     assert_eq!(several.err, "2 policies have IDs that start with \"3F8\": give a longer prefix\n");
 }
 
@@ -305,13 +305,13 @@ fn denied_request_names_the_token_and_the_remedy() {
         ),
     ] {
         let agent = refusing(status, reason, caller);
-        let said = crate::mock_agent::said(LICTOR, arguments, agent.address);
-        let lines: Vec<&str> = said.err.lines().collect();
+        let printed = crate::mock_agent::invoke(LICTOR, arguments, agent.address);
+        let lines: Vec<&str> = printed.err.lines().collect();
         let code = status.split(' ').next().unwrap();
-        assert_eq!((said.code, lines.len()), (1, 2), "{said:?}");
-        assert!(lines[0].ends_with(&format!("Unexpected response code: {code} ({reason})")), "{said:?}");
-        assert!(expected.iter().all(|part| lines[1].contains(part)) && lines[1].ends_with('.'), "{said:?}");
-        assert!(!said.err.contains("secret-1"), "{said:?}");
+        assert_eq!((printed.code, lines.len()), (1, 2), "{printed:?}");
+        assert!(lines[0].ends_with(&format!("Unexpected response code: {code} ({reason})")), "{printed:?}");
+        assert!(expected.iter().all(|part| lines[1].contains(part)) && lines[1].ends_with('.'), "{printed:?}");
+        assert!(!printed.err.contains("secret-1"), "{printed:?}");
     }
 }
 
@@ -321,14 +321,17 @@ fn a_secret_in_the_place_of_an_accessor_is_not_repeated() {
     let secret = "5ec2e700-0000-0000-0000-000000000001";
     for command in ["read", "update", "delete", "clone"] {
         let mistaken = refusing("403 Forbidden", "ACL not found", Err(()));
-        let said = mistaken.said(&format!("acl token {command} -accessor-id={secret}"));
-        assert!(said.code == 1 && said.err.contains("token \"5ec2e700\"...") && !said.err.contains(secret), "{said:?}");
+        let printed = mistaken.invoke(&format!("acl token {command} -accessor-id={secret}"));
+        assert!(
+            printed.code == 1 && printed.err.contains("token \"5ec2e700\"...") && !printed.err.contains(secret),
+            "{printed:?}"
+        );
     }
 }
 
 #[test]
 fn not_every_403_is_about_rights() {
-    let other = refusing("403 Forbidden", "Remote exec is disabled", Err(())).said("event -name=a");
+    let other = refusing("403 Forbidden", "Remote exec is disabled", Err(())).invoke("event -name=a");
     assert_eq!(other.err.lines().count(), 1, "{other:?}");
 }
 
@@ -346,10 +349,10 @@ fn a_token_of_a_file_or_the_environment_is_sent_and_named() {
         let agent = refusing("403 Forbidden", "Permission denied: Missing node:read", Ok("acc-1"));
         let mut command = command(LICTOR, arguments, &agent.address.to_string());
         let output = command.envs(variables.iter().copied()).output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
+        let printed = String::from_utf8(output.stderr).unwrap();
         assert!(
-            said.contains(&format!("The token from {origin} (accessor acc-1)")) && !said.contains("secret-"),
-            "{said}"
+            printed.contains(&format!("The token from {origin} (accessor acc-1)")) && !printed.contains("secret-"),
+            "{printed}"
         );
     }
 }

@@ -7,7 +7,7 @@ use std::{
     thread,
 };
 
-use crate::mock_agent::{CommandOutput, LICTOR, MockAgent, command, reply, request, said};
+use crate::mock_agent::{CommandOutput, LICTOR, MockAgent, command, invoke, reply, request};
 
 const NODES: &str = r#"[
     {"ID": "1b662d97-8b2f-4dd4-b2a2-0f4b6a4b2f4e", "Node": "web-1", "Address": "10.0.0.21", "Datacenter": "dc1",
@@ -26,8 +26,8 @@ fn failed(err: &str) -> CommandOutput {
 #[test]
 fn datacenters_are_one_on_each_line() {
     let agent = MockAgent::new(&[("", r#"["dc1","dc2"]"#)]);
-    assert_eq!(agent.said("catalog datacenters"), ok("dc1\ndc2\n"));
-    assert_eq!(agent.said("catalog datacenters -format=json"), ok("[\n    \"dc1\",\n    \"dc2\"\n]\n"));
+    assert_eq!(agent.invoke("catalog datacenters"), ok("dc1\ndc2\n"));
+    assert_eq!(agent.invoke("catalog datacenters -format=json"), ok("[\n    \"dc1\",\n    \"dc2\"\n]\n"));
     assert_eq!(agent.asked()[0], "GET /v1/catalog/datacenters");
 }
 
@@ -36,12 +36,12 @@ fn nodes_are_consuls_table() {
     let agent = MockAgent::new(&[("", NODES)]);
     let table =
         "Node     ID        Address    DC\nweb-1    1b662d97  10.0.0.21  dc1\nby-hand            10.0.0.9   dc1\n";
-    assert_eq!(agent.said("catalog nodes"), ok(table));
-    let detailed = agent.said("catalog nodes -detailed").out;
+    assert_eq!(agent.invoke("catalog nodes"), ok(table));
+    let detailed = agent.invoke("catalog nodes -detailed").out;
     assert!(detailed.contains("b6a4b2f4e  10.0.0.21  dc1  lan=10.0.0.21, wan=203.0.113.5  rack=a7\n"), "{detailed}");
-    let json = agent.said("catalog nodes -format=json").out;
+    let json = agent.invoke("catalog nodes -format=json").out;
     assert!(json.starts_with("[\n    {\n        \"ID\": \"1b662d97-") && json.contains("\"rack\": \"a7\""), "{json}");
-    agent.said("catalog nodes -near _agent -node-meta=rack=a7 -node-meta x=y -filter=Node==a -stale -datacenter=dc2");
+    agent.invoke("catalog nodes -near _agent -node-meta=rack=a7 -node-meta x=y -filter=Node==a -stale -datacenter=dc2");
     let asked = agent.asked();
     let query = "near=_agent&node-meta=rack:a7&node-meta=x:y&filter=Node%3D%3Da&dc=dc2&stale=";
     assert_eq!(asked.last(), Some(&format!("GET /v1/catalog/nodes?{query}")));
@@ -52,12 +52,12 @@ fn nodes_of_a_service_and_no_nodes() {
     let rows = r#"[{"ID": "1b-2", "Node": "web-1", "Address": "10.0.0.21", "Datacenter": "dc1", "NodeMeta": {"a": "b"},
                     "TaggedAddresses": {}, "ServiceID": "web", "ServiceMeta": {"x": "y"}}]"#;
     let agent = MockAgent::new(&[("/v1/catalog/service/web", rows), ("", "[]")]);
-    let said = agent.said("catalog nodes -service=web -detailed");
-    assert_eq!(said.out.lines().nth(1), Some("web-1  1b-2  10.0.0.21  dc1                   a=b"), "{said:?}");
-    let nothing = agent.said("catalog nodes");
+    let printed = agent.invoke("catalog nodes -service=web -detailed");
+    assert_eq!(printed.out.lines().nth(1), Some("web-1  1b-2  10.0.0.21  dc1                   a=b"), "{printed:?}");
+    let nothing = agent.invoke("catalog nodes");
     assert_eq!((nothing.code, nothing.out.as_str()), (0, ""));
     assert_eq!(nothing.err, "No nodes match the given query - try expanding your search.\n");
-    assert_eq!(agent.said("catalog nodes -format=json"), ok("[]\n"));
+    assert_eq!(agent.invoke("catalog nodes -format=json"), ok("[]\n"));
 }
 
 #[test]
@@ -65,23 +65,23 @@ fn services_are_sorted_and_their_tags_too() {
     let node = r#"{"Node": {}, "Services": {"w1": {"Service": "web", "Tags": ["b"]}, "w2": {"Service": "web", "Tags": ["a"]}}}"#;
     let services = r#"{"web": ["b", "a"], "consul": []}"#;
     let agent = MockAgent::new(&[("/v1/catalog/node/n1", node), ("/v1/catalog/node/", "null"), ("", services)]);
-    assert_eq!(agent.said("catalog services"), ok("consul\nweb\n"));
-    assert_eq!(agent.said("catalog services -tags"), ok("consul      \nweb         a,b\n"));
-    assert_eq!(agent.said("catalog services -node=n1 -tags"), ok("web      a,b\n"));
-    assert!(agent.said("catalog services -node=none").err.starts_with("No services match"));
+    assert_eq!(agent.invoke("catalog services"), ok("consul\nweb\n"));
+    assert_eq!(agent.invoke("catalog services -tags"), ok("consul      \nweb         a,b\n"));
+    assert_eq!(agent.invoke("catalog services -node=n1 -tags"), ok("web      a,b\n"));
+    assert!(agent.invoke("catalog services -node=none").err.starts_with("No services match"));
     let json = "{\n    \"consul\": [],\n    \"web\": [\n        \"a\",\n        \"b\"\n    ]\n}\n";
-    assert_eq!(agent.said("catalog services -format=json"), ok(json));
+    assert_eq!(agent.invoke("catalog services -format=json"), ok(json));
 }
 
 #[test]
 fn services_are_registered_by_flags() {
     let agent = MockAgent::new(&[("", "")]);
     assert_eq!(
-        agent.said("services register -name=web -id web-1 -port=80 -tag=a -meta=k=v"),
+        agent.invoke("services register -name=web -id web-1 -port=80 -tag=a -meta=k=v"),
         ok("Registered service: web\n")
     );
     let body = r#"{"ID":"web-1","Meta":{"k":"v"},"Name":"web","Port":80,"Tags":["a"]}"#;
-    assert_eq!(agent.said("services deregister -id=a/b"), ok("Deregistered service: a/b\n"));
+    assert_eq!(agent.invoke("services deregister -id=a/b"), ok("Deregistered service: a/b\n"));
     let expected = [format!("PUT /v1/agent/service/register {body}"), "PUT /v1/agent/service/deregister/a%2Fb".into()];
     assert_eq!(agent.asked(), expected);
     for (line, err) in [
@@ -90,7 +90,7 @@ fn services_are_registered_by_flags() {
         ("services deregister", "Service deregistration requires at least one argument or -id.\n"),
         ("services deregister -id=a f.json", "Service deregistration requires arguments or -id, not both.\n"),
     ] {
-        assert_eq!(agent.said(line), failed(err));
+        assert_eq!(agent.invoke(line), failed(err));
     }
 }
 
@@ -106,13 +106,16 @@ fn services_are_registered_by_files_and_a_wrong_file_changes_nothing() {
     let good = file("good.json", r#"{"services": [{"name": "a"}, {"name": "b", "id": "b1"}]}"#);
     let bad = file("bad.json", r#"{"service": {"name": "c", "prot": 1}}"#);
     let agent = MockAgent::new(&[("", "")]);
-    let wrong = agent.said(&format!("services register {good} {bad}"));
+    let wrong = agent.invoke(&format!("services register {good} {bad}"));
     assert!(wrong.code == 1 && wrong.err.contains("service \"c\": unknown key \"prot\""), "{wrong:?}");
     assert!(agent.asked().is_empty());
-    assert_eq!(agent.said(&format!("services register {good}")), ok("Registered service: a\nRegistered service: b\n"));
+    assert_eq!(
+        agent.invoke(&format!("services register {good}")),
+        ok("Registered service: a\nRegistered service: b\n")
+    );
     assert_eq!(agent.asked()[0], r#"PUT /v1/agent/service/register {"name":"a"}"#);
     assert_eq!(
-        agent.said(&format!("services deregister {good}")),
+        agent.invoke(&format!("services deregister {good}")),
         ok("Deregistered service: a\nDeregistered service: b1\n")
     );
     std::fs::remove_dir_all(&directory).unwrap();
@@ -134,7 +137,7 @@ fn error_names_the_failed_operation() {
         ("monitor", "Error starting monitor"),
         ("watch -type=nodes", "Error querying Consul agent"),
     ] {
-        assert_eq!(agent.said(line), failed(&format!("{what}: Unexpected response code: 400 (Invalid filter)\n")));
+        assert_eq!(agent.invoke(line), failed(&format!("{what}: Unexpected response code: 400 (Invalid filter)\n")));
     }
 }
 
@@ -143,21 +146,21 @@ fn maintenance_begins_and_ends_and_is_listed() {
     let checks = r#"{"_node_maintenance": {"Notes": "new disk", "ServiceID": ""}}"#;
     let this = r#"{"Config": {"NodeName": "host-1"}}"#;
     let agent = MockAgent::new(&[("/v1/agent/checks", checks), ("/v1/agent/self", this), ("", "")]);
-    assert_eq!(agent.said("maint -enable -reason=disk"), ok("Node maintenance is now enabled\n"));
-    assert_eq!(agent.said("maint -disable -service=web"), ok("Service maintenance is now disabled for \"web\"\n"));
+    assert_eq!(agent.invoke("maint -enable -reason=disk"), ok("Node maintenance is now enabled\n"));
+    assert_eq!(agent.invoke("maint -disable -service=web"), ok("Service maintenance is now disabled for \"web\"\n"));
     let expected =
         ["PUT /v1/agent/maintenance?enable=true&reason=disk", "PUT /v1/agent/service/maintenance/web?enable=false"];
     assert_eq!(agent.asked(), expected);
-    assert_eq!(agent.said("maint"), ok("Node:\n  Name:   host-1\n  Reason: new disk\n\n"));
-    assert_eq!(agent.said("maint -enable -disable"), failed("Only one of -enable or -disable may be provided\n"));
-    assert_eq!(agent.said("maint -reason=x"), failed("Reason may only be provided with -enable\n"));
-    assert_eq!(agent.said("maint -service=x"), failed("Service requires either -enable or -disable\n"));
+    assert_eq!(agent.invoke("maint"), ok("Node:\n  Name:   host-1\n  Reason: new disk\n\n"));
+    assert_eq!(agent.invoke("maint -enable -disable"), failed("Only one of -enable or -disable may be provided\n"));
+    assert_eq!(agent.invoke("maint -reason=x"), failed("Reason may only be provided with -enable\n"));
+    assert_eq!(agent.invoke("maint -service=x"), failed("Service requires either -enable or -disable\n"));
 }
 
 #[test]
 fn events_are_fired() {
     let agent = MockAgent::new(&[("", r#"{"ID": "abc-1", "Name": "deploy"}"#)]);
-    assert_eq!(agent.said("event -name=deploy -node=^web -service=web -tag=blue 1.4.2"), ok("Event ID: abc-1\n"));
+    assert_eq!(agent.invoke("event -name=deploy -node=^web -service=web -tag=blue 1.4.2"), ok("Event ID: abc-1\n"));
     assert_eq!(agent.asked(), ["PUT /v1/event/fire/deploy?node=%5Eweb&service=web&tag=blue 1.4.2"]);
     for (line, part) in [
         ("event", "Event name must be specified"),
@@ -165,8 +168,8 @@ fn events_are_fired() {
         ("event -name=a -tag=b", "Cannot provide tag filter without service filter."),
         ("event -name=a b c", "unexpected argument 'c'"),
     ] {
-        let said = agent.said(line);
-        assert!(said.code == 1 && said.err.contains(part), "{said:?}");
+        let printed = agent.invoke(line);
+        assert!(printed.code == 1 && printed.err.contains(part), "{printed:?}");
     }
 }
 
@@ -182,22 +185,25 @@ fn round_trip_times_are_estimated() {
     let this = r#"{"Config": {"NodeName": "b", "Datacenter": "dc1"}}"#;
     let agent = MockAgent::new(&[("coordinate/nodes", &nodes), ("datacenters", &wan), ("self", this)]);
     let estimate = "Estimated a <-> b rtt: 12.000 ms (using LAN coordinates)\n";
-    assert_eq!(agent.said("rtt a b"), ok(estimate));
-    assert_eq!(agent.said("rtt a"), ok(estimate));
-    assert_eq!(agent.said("rtt -wan a.dc1"), ok("Estimated a.dc1 <-> b.dc1 rtt: 12.000 ms (using WAN coordinates)\n"));
-    assert_eq!(agent.said("rtt a z"), failed("Could not find a coordinate for node \"z\"\n"));
+    assert_eq!(agent.invoke("rtt a b"), ok(estimate));
+    assert_eq!(agent.invoke("rtt a"), ok(estimate));
     assert_eq!(
-        agent.said("rtt -wan a b"),
+        agent.invoke("rtt -wan a.dc1"),
+        ok("Estimated a.dc1 <-> b.dc1 rtt: 12.000 ms (using WAN coordinates)\n")
+    );
+    assert_eq!(agent.invoke("rtt a z"), failed("Could not find a coordinate for node \"z\"\n"));
+    assert_eq!(
+        agent.invoke("rtt -wan a b"),
         failed("Node names must be specified as <node name>.<datacenter> with -wan\n")
     );
-    assert!(agent.said("rtt").err.starts_with("One or two node names must be specified"));
+    assert!(agent.invoke("rtt").err.starts_with("One or two node names must be specified"));
 }
 
 #[test]
 fn a_log_is_printed_until_the_agent_ends() {
     let agent = MockAgent::new(&[("", "[INFO] one\n[INFO] two\n")]);
-    let said = agent.said("monitor -log-level=debug -log-json");
-    assert!(said.code == 1 && said.out.starts_with("[INFO] one\n[INFO] two\n\nRemote side ended"), "{said:?}");
+    let printed = agent.invoke("monitor -log-level=debug -log-json");
+    assert!(printed.code == 1 && printed.out.starts_with("[INFO] one\n[INFO] two\n\nRemote side ended"), "{printed:?}");
     assert_eq!(agent.asked(), ["GET /v1/agent/monitor?loglevel=debug&logjson=true"]);
 }
 
@@ -230,23 +236,23 @@ fn nothing_is_sent_by_tls_where_its_files_cannot_be_read() {
         sent
     });
     let output = command(LICTOR, &["catalog", "nodes", "-ca-file=/nowhere/ca.pem"], &address).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && said.contains("-ca-file: /nowhere/ca.pem: cannot be read"), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && printed.contains("-ca-file: /nowhere/ca.pem: cannot be read"), "{printed}");
     assert_eq!(agent.join().unwrap(), b"");
 }
 
 #[test]
 fn help_and_completion_need_no_agent() {
     let nobody = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let help = said(LICTOR, &["help"], nobody);
+    let help = invoke(LICTOR, &["help"], nobody);
     assert!(help.code == 0 && help.out.contains("Register and find services\n  services"), "{}", help.out);
-    let nodes = said(LICTOR, &["help", "catalog", "nodes"], nobody);
+    let nodes = invoke(LICTOR, &["help", "catalog", "nodes"], nobody);
     assert!(nodes.code == 0 && nodes.out.contains("Examples:\n") && nodes.out.contains("--http-addr"), "{}", nodes.out);
-    let group = said(LICTOR, &["catalog"], nobody);
+    let group = invoke(LICTOR, &["catalog"], nobody);
     assert!(group.code == 1 && group.err.contains("datacenters"), "{group:?}");
     for shell in ["bash", "zsh", "fish"] {
-        let script = said(LICTOR, &["completion", shell], nobody);
+        let script = invoke(LICTOR, &["completion", shell], nobody);
         assert!(script.code == 0 && script.out.contains("force-leave"), "{shell}");
     }
-    assert_eq!(said(LICTOR, &["completion", "powershell"], nobody).code, 1);
+    assert_eq!(invoke(LICTOR, &["completion", "powershell"], nobody).code, 1);
 }

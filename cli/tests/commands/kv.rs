@@ -38,7 +38,7 @@ fn each_command_asks_for_its_key_and_says_consuls_sentence() {
         ("kv export a/", &both, "GET /v1/kv/a%2F?recurse=", exported),
     ] {
         let agent = MockAgent::new(&[("", answer)]);
-        assert_eq!(agent.said(line), CommandOutput { code: 0, out: out.into(), err: String::new() }, "{line}");
+        assert_eq!(agent.invoke(line), CommandOutput { code: 0, out: out.into(), err: String::new() }, "{line}");
         assert_eq!(agent.asked(), [request], "{line}");
     }
 }
@@ -49,8 +49,11 @@ fn export_and_import_with_another_prefix() {
     std::fs::write(&path, r#"[{"key": "a/b", "flags": 3, "value": "aGVsbG8="}, {"key": "c", "value": ""}]"#).unwrap();
     for prefix in ["x/", "x"] {
         let agent = MockAgent::new(&[("", "true")]);
-        let said = agent.said(&format!("kv import -prefix={prefix} @{}", path.display()));
-        assert_eq!(said, CommandOutput { code: 0, out: "Imported: x/a/b\nImported: x/c\n".into(), err: String::new() });
+        let printed = agent.invoke(&format!("kv import -prefix={prefix} @{}", path.display()));
+        assert_eq!(
+            printed,
+            CommandOutput { code: 0, out: "Imported: x/a/b\nImported: x/c\n".into(), err: String::new() }
+        );
         assert_eq!(agent.asked(), ["PUT /v1/kv/x%2Fa%2Fb?flags=3 hello", "PUT /v1/kv/x%2Fc?flags=0"]);
     }
     std::fs::remove_file(&path).unwrap();
@@ -63,9 +66,9 @@ fn flags_without_effect_are_warned_of() {
         ("kv put -session=s a x", "Warning: -session has no effect without -acquire or -release"),
     ] {
         let agent = MockAgent::new(&[("", "true")]);
-        let said = agent.said(line);
-        assert_eq!((said.code, said.out.as_str()), (0, "Success! Data written to: a\n"), "{line}");
-        assert!(said.err.starts_with(warning) && said.err.lines().count() == 1, "{said:?}");
+        let printed = agent.invoke(line);
+        assert_eq!((printed.code, printed.out.as_str()), (0, "Success! Data written to: a\n"), "{line}");
+        assert!(printed.err.starts_with(warning) && printed.err.lines().count() == 1, "{printed:?}");
         assert_eq!(agent.asked(), ["PUT /v1/kv/a x"], "{line}");
     }
 }
@@ -103,6 +106,10 @@ fn failures_print_one_line_and_exit_with_1() {
         ),
     ] {
         let agent = MockAgent::answering(move |_| reply(status, answer));
-        assert_eq!(agent.said(line), CommandOutput { code: 1, out: String::new(), err: format!("{err}\n") }, "{line}");
+        assert_eq!(
+            agent.invoke(line),
+            CommandOutput { code: 1, out: String::new(), err: format!("{err}\n") },
+            "{line}"
+        );
     }
 }

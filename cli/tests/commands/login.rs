@@ -14,10 +14,10 @@ fn a_login_puts_the_secret_into_a_file_of_ones_own() {
     let agent =
         MockAgent::new(&[("/v1/acl/login", r#"{"AccessorID":"a","SecretID":"secret-1"}"#), ("/v1/acl/logout", "")]);
     let files = format!("-bearer-token-file={} -token-sink-file={}", bearer.display(), sink.display());
-    assert_eq!(agent.said(&format!("login -method=builds -meta=job=42 {files}")), SILENCE);
+    assert_eq!(agent.invoke(&format!("login -method=builds -meta=job=42 {files}")), SILENCE);
     assert_eq!(fs::read_to_string(&sink).unwrap(), "secret-1");
     assert_eq!(fs::metadata(&sink).unwrap().permissions().mode() & 0o777, 0o600);
-    assert_eq!(agent.said(&format!("logout -token-file={}", sink.display())), SILENCE);
+    assert_eq!(agent.invoke(&format!("logout -token-file={}", sink.display())), SILENCE);
     let body = r#"{"AuthMethod":"builds","BearerToken":"header.claims.signature","Meta":{"job":"42"}}"#;
     assert_eq!(agent.asked(), [format!("POST /v1/acl/login {body}"), "POST /v1/acl/logout".into()]);
 }
@@ -56,8 +56,11 @@ fn invalid_options_fail_before_a_token_is_created() {
         ),
         ("logout".into(), "Logout deletes the token of a login: give it with ".into()),
     ] {
-        let said = agent.said(&line);
-        assert!(said.code == 1 && said.err.starts_with(&err) && said.err.lines().count() == 1, "{line}: {said:?}");
+        let printed = agent.invoke(&line);
+        assert!(
+            printed.code == 1 && printed.err.starts_with(&err) && printed.err.lines().count() == 1,
+            "{line}: {printed:?}"
+        );
     }
     assert!(agent.asked().is_empty());
 }
@@ -70,9 +73,12 @@ fn a_refused_login_says_why_that_can_be_and_leaves_the_file() {
     fs::write(&sink, "old").unwrap();
     let agent = MockAgent::answering(|_| reply("403 Forbidden", "Permission denied"));
     let files = format!("-bearer-token-file={} -token-sink-file={}", bearer.display(), sink.display());
-    let said = agent.said(&format!("login -method=builds {files}"));
-    assert!(said.code == 1 && said.err.starts_with("Error logging in: Permission denied. The auth method"), "{said:?}");
-    assert!(said.err.lines().count() == 1 && !said.err.contains("header."), "{said:?}");
+    let printed = agent.invoke(&format!("login -method=builds {files}"));
+    assert!(
+        printed.code == 1 && printed.err.starts_with("Error logging in: Permission denied. The auth method"),
+        "{printed:?}"
+    );
+    assert!(printed.err.lines().count() == 1 && !printed.err.contains("header."), "{printed:?}");
     assert_eq!(fs::read_to_string(&sink).unwrap(), "old");
     assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2);
 }

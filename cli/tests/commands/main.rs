@@ -13,7 +13,7 @@ mod watch;
 use std::os::unix::fs::symlink;
 
 use lictor_ports::ReservedPort;
-use mock_agent::{CommandOutput, LICTOR, MockAgent, said};
+use mock_agent::{CommandOutput, LICTOR, MockAgent, invoke};
 
 #[test]
 fn each_command_asks_its_endpoint_and_says_consuls_sentence() {
@@ -27,7 +27,7 @@ fn each_command_asks_its_endpoint_and_says_consuls_sentence() {
         ("info", stats, "GET /v1/agent/self", "agent:\n\tchecks = 1\n"),
     ] {
         let agent = MockAgent::new(&[("", answer)]);
-        assert_eq!(agent.said(line), CommandOutput { code: 0, out: out.into(), err: String::new() }, "{line}");
+        assert_eq!(agent.invoke(line), CommandOutput { code: 0, out: out.into(), err: String::new() }, "{line}");
         assert_eq!(agent.asked(), [request], "{line}");
     }
 }
@@ -48,9 +48,9 @@ fn an_unreachable_agent_is_one_line_and_exit_code_1() {
     ] {
         let arguments: Vec<&str> = line.split(' ').collect();
         let expected = CommandOutput { code: 1, out: String::new(), err: format!("{err}{refused}") };
-        assert_eq!(said(LICTOR, &arguments, address), expected);
+        assert_eq!(invoke(LICTOR, &arguments, address), expected);
     }
-    let joined = said(LICTOR, &["join", "10.0.0.1"], address);
+    let joined = invoke(LICTOR, &["join", "10.0.0.1"], address);
     assert_eq!((joined.code, joined.err.lines().last()), (1, Some("Failed to join any nodes.")));
 }
 
@@ -63,8 +63,8 @@ fn members_without_a_match_is_exit_code_2() {
         (member, &["members", "-status", "failed"][..], 2, 0),
         ("null", &["members"][..], 2, 0),
     ] {
-        let said = said(LICTOR, arguments, MockAgent::new(&[("", answer)]).address);
-        assert_eq!((said.code, said.out.lines().count()), (code, lines), "{said:?}");
+        let printed = invoke(LICTOR, arguments, MockAgent::new(&[("", answer)]).address);
+        assert_eq!((printed.code, printed.out.lines().count()), (code, lines), "{printed:?}");
     }
 }
 
@@ -76,12 +76,12 @@ fn under_the_name_consul_it_is_the_same() {
     symlink(LICTOR, &consul).unwrap();
     let nobody = "127.0.0.1:9".parse().unwrap();
     // Scripts parse the version from the first line.
-    let version = said(&consul, &["version"], nobody);
+    let version = invoke(&consul, &["version"], nobody);
     assert!(version.code == 0 && version.out.starts_with("Consul v1.10.12\n"), "{version:?}");
-    let version = said(LICTOR, &["version"], nobody);
+    let version = invoke(LICTOR, &["version"], nobody);
     assert!(version.out.starts_with("Lictor v") && version.out.contains("Consul v1.10.12\n"), "{version:?}");
-    let wrong = said(&consul, &["members", "-colour"], nobody);
+    let wrong = invoke(&consul, &["members", "-colour"], nobody);
     assert!(wrong.code == 1 && wrong.err.ends_with("(see consul members --help)\n"), "{wrong:?}");
-    assert_eq!(said(&consul, &[], nobody).code, 127);
+    assert_eq!(invoke(&consul, &[], nobody).code, 127);
     std::fs::remove_dir_all(&directory).unwrap();
 }

@@ -29,7 +29,7 @@ pub fn command(program: impl AsRef<Path>, arguments: &[&str], agent: &str) -> Co
     command
 }
 
-pub fn said(program: impl AsRef<Path>, arguments: &[&str], agent: SocketAddr) -> CommandOutput {
+pub fn invoke(program: impl AsRef<Path>, arguments: &[&str], agent: SocketAddr) -> CommandOutput {
     let output = command(program, arguments, &agent.to_string()).output().unwrap();
     let Output { status, stdout, stderr } = output;
     let text = |bytes| String::from_utf8(bytes).unwrap().replace(&agent.to_string(), "AGENT");
@@ -79,9 +79,9 @@ impl MockAgent {
     }
 
     /// Runs a command line against the mock agent.
-    pub fn said(&self, line: &str) -> CommandOutput {
+    pub fn invoke(&self, line: &str) -> CommandOutput {
         let arguments: Vec<&str> = line.split(' ').collect();
-        said(LICTOR, &arguments, self.address)
+        invoke(LICTOR, &arguments, self.address)
     }
 
     /// The requests so far: `METHOD PATH`, and the body if there is one.

@@ -39,9 +39,9 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 fn without_a_program_the_present_state_is_printed() {
     let agent =
         MockAgent::new(&[("self", "{}"), ("/v1/health/service/web?tag=a&passing=1", r#"[{"Node":{"B":1,"A":2}}]"#)]);
-    let said = agent.said("watch -type=service -service=web -tag=a -passingonly=true");
+    let printed = agent.invoke("watch -type=service -service=web -tag=a -passingonly=true");
     let expected = "[\n    {\n        \"Node\": {\n            \"B\": 1,\n            \"A\": 2\n        }\n    }\n]\n";
-    assert_eq!((said.code, said.out.as_str(), said.err.as_str()), (0, expected, ""));
+    assert_eq!((printed.code, printed.out.as_str(), printed.err.as_str()), (0, expected, ""));
 }
 
 #[test]
@@ -60,8 +60,8 @@ fn a_program_runs_at_each_change_with_its_own_flags() {
 
 #[test]
 fn a_program_that_fails_ends_the_watch() {
-    let said = changing().said("watch -type=nodes exit 3");
-    assert_eq!((said.code, said.err.as_str()), (1, "Error executing handler: exit status 3\n"));
+    let printed = changing().invoke("watch -type=nodes exit 3");
+    assert_eq!((printed.code, printed.err.as_str()), (1, "Error executing handler: exit status 3\n"));
 }
 
 #[test]
@@ -87,8 +87,8 @@ fn invalid_watches_are_rejected() {
         ("watch -type=nodes -http-handler=unix:///a", "invalid URL"),
         ("watch -type=nodes -http-handler=http://a/ cat", "cannot be used with"),
     ] {
-        let said = agent.said(line);
-        assert!(said.code == 1 && said.err.contains(part), "{said:?}");
+        let printed = agent.invoke(line);
+        assert!(printed.code == 1 && printed.err.contains(part), "{printed:?}");
     }
     assert!(agent.asked().is_empty());
 }

@@ -109,11 +109,11 @@ impl Lock {
     /// Waits until the command exits. Returns its status, and its standard output followed by its standard error.
     fn end(&mut self) -> (ExitStatus, String) {
         let status = until("the lock command ends", || self.0.try_wait().unwrap());
-        let mut said = String::new();
-        self.0.stdout.take().unwrap().read_to_string(&mut said).unwrap();
-        said.push_str("\nstandard error:\n");
-        self.0.stderr.take().unwrap().read_to_string(&mut said).unwrap();
-        (status, said)
+        let mut printed = String::new();
+        self.0.stdout.take().unwrap().read_to_string(&mut printed).unwrap();
+        printed.push_str("\nstandard error:\n");
+        self.0.stderr.take().unwrap().read_to_string(&mut printed).unwrap();
+        (status, printed)
     }
 
     fn signal(&self, name: &str) {
@@ -151,8 +151,8 @@ fn two_never_hold_a_lock_at_the_same_time() {
     let agent = Agent::start();
     let mut locks: Vec<Lock> = (0..4).map(|_| agent.lock(&["jobs/backup", IN_AND_OUT])).collect();
     for lock in &mut locks {
-        let (status, said) = lock.end();
-        assert!(status.success(), "{status} {said}");
+        let (status, printed) = lock.end();
+        assert!(status.success(), "{status} {printed}");
     }
     assert_eq!((lines(&agent.file("trace")).len(), most_at_once(&agent.file("trace"))), (8, 1));
     assert!(!agent.has("jobs/backup/.lock") && agent.sessions().is_empty(), "nothing is left");
@@ -164,8 +164,8 @@ fn semaphore_admits_its_number_of_holders() {
     let child = "echo + >> trace; sleep 1; echo - >> trace";
     let mut locks: Vec<Lock> = (0..5).map(|_| agent.lock(&["-n=2", "jobs/import", child])).collect();
     for lock in &mut locks {
-        let (status, said) = lock.end();
-        assert!(status.success(), "{status} {said}");
+        let (status, printed) = lock.end();
+        assert!(status.success(), "{status} {printed}");
     }
     assert_eq!((lines(&agent.file("trace")).len(), most_at_once(&agent.file("trace"))), (10, 2));
     assert!(!agent.has("jobs/import/?keys"), "nothing is left");
@@ -183,8 +183,8 @@ fn a_lock_that_is_lost_ends_the_child_and_what_it_started() {
         assert_eq!(agent.sessions().len(), 1);
         let begun = Instant::now();
         agent.ask("PUT", &format!("/v1/session/destroy/{}", agent.sessions()[0]), "").unwrap();
-        let (status, said) = lock.end();
-        assert!(status.code() == Some(1) && said.contains("Lock lost"), "{status} {said}");
+        let (status, printed) = lock.end();
+        assert!(status.code() == Some(1) && printed.contains("Lock lost"), "{status} {printed}");
         assert!(begun.elapsed() < Duration::from_secs(12), "{:?}", begun.elapsed());
         let before = lines(&agent.file("alive")).len();
         thread::sleep(Duration::from_millis(500));
@@ -203,13 +203,13 @@ fn a_signal_ends_the_child_and_gives_the_lock_back() {
         until("the child runs", || lines(&agent.file("trace")).first().cloned());
         let begun = Instant::now();
         lock.signal(signal);
-        let (status, said) = lock.end();
-        assert!(status.success(), "{signal}: {status} {said}");
+        let (status, printed) = lock.end();
+        assert!(status.success(), "{signal}: {status} {printed}");
         assert_eq!(lines(&agent.file("trace")), ["true", "ended"], "{signal}");
         assert!(!agent.has("jobs/a/.lock") && agent.sessions().is_empty(), "{signal}");
         // A released lock is available without the lock delay.
-        let (status, said) = agent.lock(&["jobs/a", "true"]).end();
-        assert!(status.success() && begun.elapsed() < Duration::from_secs(10), "{signal}: {said}");
+        let (status, printed) = agent.lock(&["jobs/a", "true"]).end();
+        assert!(status.success() && begun.elapsed() < Duration::from_secs(10), "{signal}: {printed}");
     }
 }
 
@@ -234,8 +234,8 @@ fn the_exit_code_says_what_happened() {
         (&["a"], 1, "<CHILD>"),
         (&["-shell=false", "a", "/nonexistent/program"], 1, "/nonexistent/program"),
     ] {
-        let (status, said) = agent.lock(arguments).end();
-        assert!(status.code() == Some(code) && said.contains(part), "{arguments:?}: {status} {said}");
+        let (status, printed) = agent.lock(arguments).end();
+        assert!(status.code() == Some(code) && printed.contains(part), "{arguments:?}: {status} {printed}");
     }
     assert_eq!(
         agent.ask("GET", "/v1/kv/foreign/?keys", "").unwrap(),
@@ -263,6 +263,6 @@ fn standard_input_is_passed_on_request_and_an_agent_that_is_gone_is_an_error() {
     let mut lock = agent.lock(&["-monitor-retry=1", "a", "echo in >> trace; sleep 60"]);
     until("it is held", || lines(&agent.file("trace")).first().cloned());
     drop(agent);
-    let (status, said) = lock.end();
-    assert!(status.code() == Some(1) && said.contains("Lock lost: "), "{status} {said}");
+    let (status, printed) = lock.end();
+    assert!(status.code() == Some(1) && printed.contains("Lock lost: "), "{status} {printed}");
 }

@@ -7,17 +7,17 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use lictor_acl::Credential;
-use lictor_catalog::{
-    command::{Command, Deregistration, QueryCommand, Registration},
-    model::{Check, Index, Key, Node, PreparedQuery, Status},
-    state::{Part, State, Topic},
-    view::Reader,
-};
 use lictor_config::{CatalogCopy, CopyMode};
 use lictor_proto::{
     client::{Client, MAX_MESSAGE_BYTES, PROTOCOL_VERSION},
     decode_part,
     internal::{SubscribeEvent, SubscribeRequest, Subscription, WatchRequest},
+};
+use lictor_registry::{
+    command::{Command, Deregistration, QueryCommand, Registration},
+    model::{Check, Index, Key, Node, PreparedQuery, Status},
+    state::{Part, State, Topic},
+    view::Reader,
 };
 use lictor_sidecar::CopyLimits;
 use proptest::prelude::*;

@@ -8,15 +8,15 @@
 
 use futures_util::StreamExt;
 use lictor_base::tasks::Tasks;
-use lictor_catalog::{
-    command::{Command, Deregistration},
-    model::{Index, Status},
-    state::{Loader, Record, State},
-};
 use lictor_proto::{
     client::PROTOCOL_VERSION,
     decode_change, decode_record,
     internal::{WatchRequest, registry_server::Registry, watch_event},
+};
+use lictor_registry::{
+    command::{Command, Deregistration},
+    model::{Index, Status},
+    state::{Loader, Record, State},
 };
 use lictor_server::grpc::{RegistryService, WatchStream};
 use proptest::prelude::*;

@@ -18,13 +18,13 @@ use std::{
 use lictor_acl::Credential;
 use lictor_backend::{Backend, BackendError};
 use lictor_base::tasks::Tasks;
-use lictor_catalog::{
+use lictor_config::{CatalogCopy, CopyMode};
+use lictor_registry::{
     command::{Command, Deregistration, Registration},
     model::{Check, Index, Key, Node, Service, Status},
     state::{Record, Topic},
     view::{self, Reader},
 };
-use lictor_config::{CatalogCopy, CopyMode};
 use lictor_sidecar::{CopyLimits, Sidecar, SidecarSettings};
 use proptest::prelude::*;
 use tokio::{sync::watch, time::Instant};
@@ -214,10 +214,19 @@ async fn writes_go_to_the_leader_and_are_seen_at_once() {
         assert!(host.reader.load().node(&name).is_some(), "read your writes");
     }
     log.lead(Some(&other));
-    let index = host.backend.write(register("last", "web", Status::Passing), &Credential::none()).await.unwrap().index;
+    let nobody = Credential::none();
+    // The sidecar may be following the former leader.
+    let replicate = async {
+        for next in 21.. {
+            until("replicated", || leader.store.apply_to(Index(next)).is_some()).await;
+        }
+    };
+    let index = tokio::select! {
+        written = host.backend.write(register("last", "web", Status::Passing), &nobody) => written.unwrap().index,
+        () = replicate => unreachable!(),
+    };
     // A heartbeat that still names the former leader may make the sidecar send the registration again.
     assert!(index >= Index(21) && host.reader.load().node("last").is_some(), "{index:?}");
-    assert_eq!(leader.store.reader.load().index(), Index(20));
     until("heartbeats tell the leader", || host.backend.leader() == Some(other.address.to_string())).await;
     let mut peers = [leader.address.to_string(), other.address.to_string()];
     peers.sort();
@@ -399,11 +408,11 @@ async fn watch_stream_at_another_server_prevents_failure() {
     let (leader, other) = (Server::start(&log, RING).await, Server::start(&log, RING).await);
     let host = Host::start(&[&other]);
     until("it follows", || !other.watchers.is_empty()).await;
-    let witness = WatchStreamMonitor::new(leader.watchers.clone(), lictor_proto::client::Client::new());
+    let stream_monitor = WatchStreamMonitor::new(leader.watchers.clone(), lictor_proto::client::Client::new());
     let doubted = ["Web-1".into(), "web-2".into()];
     let seen = vec![Key::new("web-1")];
     let at = |server: &Server| vec![server.address.to_string()];
-    let alive = async |servers| witness.alive(&doubted, servers).await.into_iter().collect::<Vec<Key>>();
+    let alive = async |servers| stream_monitor.alive(&doubted, servers).await.into_iter().collect::<Vec<Key>>();
     assert_eq!(alive(at(&other)).await, seen);
     assert!(alive(at(&leader)).await.is_empty(), "it holds no stream there");
     assert!(alive(vec!["127.0.0.1:1".into()]).await.is_empty(), "no server is running");

@@ -13,24 +13,23 @@ use std::{
 use async_trait::async_trait;
 use lictor_acl::Authority;
 use lictor_backend::{
-    ServersReport,
+    LocalInterface, ServersReport,
     datacenters::Datacenters,
     forward::{AskError, Timeouts},
 };
 use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
-use lictor_catalog::{
+use lictor_net::limits::Connections;
+use lictor_ports::ReservedPort;
+use lictor_proto::client::Client;
+use lictor_registry::{
     command::{Command, Outcome, Written},
     model::Index,
     state::{Change, Record, State},
     view::{self, Reader, Writer},
 };
-use lictor_http::Interface;
-use lictor_net::limits::Connections;
-use lictor_ports::ReservedPort;
-use lictor_proto::client::Client;
 use lictor_server::{
-    archive::ArchiveService,
     backend::{LocalServer, server_backend},
+    backups::ArchiveService,
     consensus::Consensus,
     execute::Executor,
     fanout::Fanout,
@@ -129,7 +128,7 @@ impl Store {
             timeouts: Timeouts::default(),
         };
         let backend = Arc::new(server_backend(own, Client::new(), reader.clone(), tasks));
-        let (cluster, interface) = (OwnCluster::default(), Interface::default());
+        let (cluster, interface) = (OwnCluster::default(), LocalInterface::default());
         let parts = ServerParts { executor, backend, cluster, enrollment: None, interface, reader, fanout, pool: None };
         RegistryService::new(parts, "dc1", tasks)
     }

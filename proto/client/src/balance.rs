@@ -83,14 +83,14 @@ impl Stream for Discover {
 struct Tracked {
     endpoints: watch::Receiver<Endpoints>,
     /// The addresses that the balancer has received.
-    told: BTreeMap<InstanceKey, String>,
+    reported: BTreeMap<InstanceKey, String>,
     waiting: VecDeque<Change<InstanceKey, Endpoint>>,
 }
 
 impl Tracked {
     fn new(mut endpoints: watch::Receiver<Endpoints>) -> Self {
         endpoints.mark_changed();
-        Self { endpoints, told: BTreeMap::new(), waiting: VecDeque::new() }
+        Self { endpoints, reported: BTreeMap::new(), waiting: VecDeque::new() }
     }
 
     /// The next change, or `None` after the watch has ended.
@@ -109,10 +109,10 @@ impl Tracked {
             let endpoints = self.endpoints.borrow_and_update();
             endpoints.instances.iter().map(|instance| (InstanceKey::of(instance), address(instance))).collect()
         };
-        for key in self.told.keys().filter(|key| !present.contains_key(key)) {
+        for key in self.reported.keys().filter(|key| !present.contains_key(key)) {
             self.waiting.push_back(Change::Remove(key.clone()));
         }
-        for (key, address) in present.iter().filter(|(key, address)| self.told.get(key) != Some(address)) {
+        for (key, address) in present.iter().filter(|(key, address)| self.reported.get(key) != Some(address)) {
             match Endpoint::from_shared(address.clone()) {
                 Ok(endpoint) => self.waiting.push_back(Change::Insert(key.clone(), endpoint)),
                 Err(_) => {
@@ -122,13 +122,13 @@ impl Tracked {
                         node = key.node,
                         "instance without a usable address skipped"
                     );
-                    if self.told.contains_key(key) {
+                    if self.reported.contains_key(key) {
                         self.waiting.push_back(Change::Remove(key.clone()));
                     }
                 }
             }
         }
-        self.told = present;
+        self.reported = present;
     }
 }
 
@@ -167,21 +167,21 @@ mod tests {
     async fn each_change_of_the_set_is_a_change_for_the_balancer() {
         let (sender, receiver) = watch::channel(endpoints(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]));
         let mut changes = discover(receiver);
-        let mut told = async |count: usize| {
-            let mut told = Vec::new();
+        let mut reported = async |count: usize| {
+            let mut reported = Vec::new();
             for _ in 0..count {
                 match changes.next().await.unwrap().unwrap() {
-                    Change::Insert(key, _) => told.push(format!("+{}", key.instance)),
-                    Change::Remove(key) => told.push(format!("-{}", key.instance)),
+                    Change::Insert(key, _) => reported.push(format!("+{}", key.instance)),
+                    Change::Remove(key) => reported.push(format!("-{}", key.instance)),
                 }
             }
-            told
+            reported
         };
-        assert_eq!(told(2).await, ["+a", "+b"]);
+        assert_eq!(reported(2).await, ["+a", "+b"]);
         sender.send_replace(endpoints(&[("b", "10.0.0.3"), ("c", "10.0.0.4")]));
-        assert_eq!(told(3).await, ["-a", "+b", "+c"]);
+        assert_eq!(reported(3).await, ["-a", "+b", "+c"]);
         sender.send_replace(endpoints(&[("b", "no host"), ("c", "10.0.0.4")]));
-        assert_eq!(told(1).await, ["-b"]);
+        assert_eq!(reported(1).await, ["-b"]);
         drop(sender);
         assert!(changes.next().await.is_none());
     }

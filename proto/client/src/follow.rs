@@ -73,7 +73,7 @@ impl Followed {
             } else {
                 debug!(service, trouble, "the agent is unreachable; keeping the last known instances");
             }
-            self.endpoints.send_if_modified(|told| told.trouble.replace(trouble.clone()) != Some(trouble));
+            self.endpoints.send_if_modified(|published| published.trouble.replace(trouble.clone()) != Some(trouble));
             if has_worked {
                 backoff = MIN_BACKOFF;
             }
@@ -113,12 +113,12 @@ impl Followed {
 
     fn tell(&self, taken: &SetChange) {
         let index = self.set.position().map_or(0, |position| position.index);
-        self.endpoints.send_if_modified(|told| {
-            told.index = index;
-            let was_troubled = told.trouble.take().is_some();
+        self.endpoints.send_if_modified(|published| {
+            published.index = index;
+            let was_troubled = published.trouble.take().is_some();
             if *taken == SetChange::Changed {
-                told.instances = self.set.instances().map(|(_, instance)| Arc::clone(instance)).collect();
-                told.state = self.set.state().into();
+                published.instances = self.set.instances().map(|(_, instance)| Arc::clone(instance)).collect();
+                published.state = self.set.state().into();
             }
             was_troubled || *taken == SetChange::Changed
         });

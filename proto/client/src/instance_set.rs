@@ -117,8 +117,8 @@ impl Set {
     fn add(&mut self, upserted: Vec<Instance>, removed: Vec<InstanceId>) -> Result<(), SetError> {
         self.pending.upserted.extend(upserted);
         self.pending.removed.extend(removed);
-        let told = self.pending.upserted.len().max(self.pending.removed.len());
-        if told > MAX_INSTANCES { Err(SetError::TooLarge) } else { Ok(()) }
+        let reported = self.pending.upserted.len().max(self.pending.removed.len());
+        if reported > MAX_INSTANCES { Err(SetError::TooLarge) } else { Ok(()) }
     }
 
     fn finish(&mut self, is_complete: bool, state: ServiceState, is_whole: bool) -> SetChange {

@@ -36,6 +36,8 @@
 //! [`Agent::registry`] provides the rest of `lictor.v1`. `instance_set` assembles sets from messages,
 //! `follow` keeps a stream open, and `balance` feeds balancers.
 
+#![warn(missing_docs)]
+
 mod balance;
 mod endpoints;
 mod follow;

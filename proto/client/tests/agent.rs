@@ -8,16 +8,17 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use lictor_acl::{Authority, Credential};
 use lictor_backend::{Backend, BackendError, Request, Response};
 use lictor_base::{tasks::Tasks, time::Time};
-use lictor_catalog::{
+use lictor_client::{Agent, Endpoints, Service, State, balanced};
+use lictor_grpc::Applications;
+use lictor_net::limits::Connections;
+use lictor_ports::ReservedPort;
+use lictor_reads::{Reads, Settings};
+use lictor_registry::{
     command::{Command, Deregistration, Registration},
     model::{Check, Index, Node, Service as Instance, Status},
     state as catalog,
     view::{self, Contact, Reader, Writer},
 };
-use lictor_client::{Agent, Endpoints, Service, State, balanced};
-use lictor_net::limits::Connections;
-use lictor_node::Applications;
-use lictor_ports::ReservedPort;
 use tokio::{net::TcpListener, sync::watch, time::timeout};
 use tonic::{
     Code,
@@ -85,15 +86,15 @@ impl Registry {
     /// Serves applications on `listener` until the tasks stop.
     fn serve(&self, listener: TcpListener) -> Tasks {
         let tasks = Tasks::new();
+        let (settings, authority) = (Settings::new("n", "dc1"), Arc::new(Authority::open(self.reader.clone())));
+        let reads = Reads::start(settings, self.reader.clone(), Arc::new(OfflineBackend), authority, None, &tasks);
         lictor_grpc::serve(Applications {
             listeners: vec![listener],
             secured: Vec::new(),
             tls: Arc::default(),
-            datacenter: "dc1".into(),
             domain: "consul".into(),
-            reader: self.reader.clone(),
-            backend: Arc::new(OfflineBackend),
-            authority: Arc::new(Authority::open(self.reader.clone())),
+            interface: None,
+            reads,
             tasks: tasks.clone(),
             connections: Connections::default(),
             streams_per_client: usize::MAX,
@@ -147,18 +148,18 @@ async fn calls_follow_the_instances_and_go_on_without_the_agent() {
 
     let agent = Agent::at(&format!("http://{address}")).unwrap();
     let mut endpoints = agent.watch(Service::named("web"));
-    let first = until(&mut endpoints, |told| told.instances.len() == 2).await;
+    let first = until(&mut endpoints, |published| published.instances.len() == 2).await;
     assert_eq!((first.state, first.trouble, first.index), (State::Available, None, 12));
     let channel = balanced(endpoints.clone());
     calls_reach(&channel, &["a", "b"], 20).await;
 
     registry.register("a", a, Status::Critical);
-    until(&mut endpoints, |told| told.instances.len() == 1).await;
+    until(&mut endpoints, |published| published.instances.len() == 1).await;
     calls_reach(&channel, &["b"], 20).await;
 
     // The agent stops: the last set remains and calls continue.
     assert!(tasks.shutdown(LIMIT).await);
-    let kept = until(&mut endpoints, |told| told.trouble.is_some()).await;
+    let kept = until(&mut endpoints, |published| published.trouble.is_some()).await;
     assert_eq!((kept.instances.len(), kept.state), (1, State::Available));
     calls_reach(&channel, &["b"], 20).await;
 
@@ -166,19 +167,19 @@ async fn calls_follow_the_instances_and_go_on_without_the_agent() {
     registry.register("a", a, Status::Passing);
     registry.apply(&Command::Deregister(Deregistration::Service("n".into(), "b".into())));
     let tasks = registry.serve(TcpListener::bind(address).await.unwrap());
-    let back = until(&mut endpoints, |told| told.trouble.is_none()).await;
+    let back = until(&mut endpoints, |published| published.trouble.is_none()).await;
     assert_eq!(back.instances[0].id.as_ref().unwrap().instance, "a");
     calls_reach(&channel, &["a"], 20).await;
 
     // Nothing has changed in the meantime: the watch resumes.
     assert!(tasks.shutdown(LIMIT).await);
-    until(&mut endpoints, |told| told.trouble.is_some()).await;
+    until(&mut endpoints, |published| published.trouble.is_some()).await;
     let _tasks = registry.serve(TcpListener::bind(address).await.unwrap());
-    let resumed = until(&mut endpoints, |told| told.trouble.is_none()).await;
+    let resumed = until(&mut endpoints, |published| published.trouble.is_none()).await;
     assert_eq!(resumed.instances, back.instances);
 
     registry.apply(&Command::Deregister(Deregistration::Node("n".into())));
-    until(&mut endpoints, |told| told.state == State::NoSuchService && told.instances.is_empty()).await;
+    until(&mut endpoints, |published| published.state == State::NoSuchService && published.instances.is_empty()).await;
 }
 
 #[tokio::test]
@@ -188,7 +189,7 @@ async fn a_request_that_is_refused_says_why() {
     let agent = Agent::at(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
     let _tasks = registry.serve(listener);
     let mut endpoints = agent.watch(Service::named("web").filtered("no such language"));
-    let told = until(&mut endpoints, |told| told.trouble.is_some()).await;
-    assert!(told.trouble.unwrap().contains("filter: "));
+    let published = until(&mut endpoints, |published| published.trouble.is_some()).await;
+    assert!(published.trouble.unwrap().contains("filter: "));
     assert!(Agent::at("not an address").is_err());
 }

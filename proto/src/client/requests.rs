@@ -3,7 +3,7 @@
 use std::{
     mem,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -14,11 +14,12 @@ use lictor_backend::{
     Archive, BackendError, ByteStream, Fetch, Fetched, PreviousArchive, Request, Response, Restored, SaveOptions,
     ServersChange, ServersReport, forward::AskError,
 };
-use lictor_catalog::{
+use lictor_registry::{
     command::{Command, Written},
     model::Index,
     view::Contact,
 };
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::{
@@ -61,9 +62,6 @@ impl Client {
     }
 
     /// Returns the index that a view must have reached for a current read.
-    ///
-    /// # Errors
-    /// [`AskError`].
     pub async fn barrier(&self, server: &str) -> Result<Index, AskError> {
         let request = BarrierRequest { consistency: internal::Consistency::Quorum.into() };
         let reply = self.registry(server)?.barrier(self.own(request)).await.map_err(refused)?;
@@ -76,9 +74,6 @@ impl Client {
     }
 
     /// Returns a report on all servers. Without `any_server`, only the leader answers.
-    ///
-    /// # Errors
-    /// [`AskError`].
     pub async fn servers(&self, server: &str, any_server: bool, asks: &Credential) -> Result<ServersReport, AskError> {
         let request = by(ServersRequest { any_server }, asks);
         let reply = self.registry(server)?.servers(request).await.map_err(refused)?;
@@ -99,9 +94,6 @@ impl Client {
     }
 
     /// Renews a session at `server`. Returns whether it exists.
-    ///
-    /// # Errors
-    /// [`AskError`].
     pub async fn renew(&self, server: &str, session: Uuid, asks: &Credential) -> Result<bool, AskError> {
         let request = by(RenewRequest::from(session), asks);
         let reply = self.registry(server)?.renew(request).await.map_err(refused)?;
@@ -113,9 +105,6 @@ impl Client {
     }
 
     /// Saves the whole registry as an archive. Without `any_server`, only the leader answers.
-    ///
-    /// # Errors
-    /// [`AskError`].
     pub async fn save_archive(
         &self,
         server: &str,
@@ -154,7 +143,7 @@ impl Client {
         let broken = UploadError::default();
         let pieces = UploadChunks { pieces, broken: broken.clone() };
         let reply = self.registry(server)?.restore_archive(by(pieces, asks)).await.map_err(refused)?;
-        let broken = broken.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let broken = broken.lock().take();
         let internal::RestoreArchiveReply { reply, warnings, previous } = reply.into_inner();
         match reply {
             Some(restore_archive_reply::Reply::Index(index)) => {
@@ -209,7 +198,7 @@ impl Stream for UploadChunks {
         Poll::Ready(match ready!(self.pieces.poll_next_unpin(context)) {
             Some(Ok(bytes)) => Some(RestoreArchivePiece { bytes }),
             Some(Err(error)) => {
-                *self.broken.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.to_string());
+                *self.broken.lock() = Some(error.to_string());
                 None
             }
             None => None,

@@ -59,7 +59,7 @@ fn result(outcome: WriteOutcome) -> WriteResult {
 
 #[cfg(test)]
 mod tests {
-    use lictor_catalog::{
+    use lictor_registry::{
         command::{Outcome, Written},
         model::Index,
     };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use lictor_base::time::Time;
-use lictor_catalog::{
+use lictor_registry::{
     command::{AccessCommand, Named, Presence},
     model::{
         AccessToken, AuthMethod, Bind, BindingRule, Grants, Index, NodeIdentity, Policy, Role, Secret, SecretDigest,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use lictor_base::time::Time;
-use lictor_catalog::{
+use lictor_registry::{
     model::{ConsulRecord, Index},
     state::{Change, Indexes, LastWrite, Record, Row},
 };
@@ -29,9 +29,14 @@ impl TryFrom<internal::Change> for Change {
     type Error = DecodeError;
 
     fn try_from(change: internal::Change) -> Result<Self, DecodeError> {
-        let rows = change.rows.into_iter().map(Row::try_from).collect::<Result<_, DecodeError>>()?;
+        let rows = known_rows(change.rows)?;
         Ok(Self { position: internal::Position { epoch: change.epoch, index: change.index }.into(), rows })
     }
+}
+
+/// Decodes rows for a sidecar. It skips those of tables that a later release has added, which it cannot answer from anyway.
+pub(super) fn known_rows(rows: Vec<internal::Row>) -> Result<Vec<Row>, DecodeError> {
+    rows.into_iter().filter(|row| row.row.is_some()).map(Row::try_from).collect()
 }
 
 impl From<&Row> for internal::Row {

@@ -1,6 +1,6 @@
 //! Commands and their outcomes.
 
-use lictor_catalog::{
+use lictor_registry::{
     command::{
         Command, Deregistration, Operation, OperationError, OperationResult, Outcome, Refusal, Registration, WriteId,
         Written,

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lictor_base::time::Time;
-use lictor_catalog::{
+use lictor_registry::{
     command::{KeyCommand, KeyEntry, SessionCommand},
     model::{Behavior, CheckId, Index, KeyValue, SentEmpty, Session},
     state::{CoordinationIndexes, Record},

@@ -3,9 +3,9 @@
 use std::{mem, sync::Arc};
 
 use bytes::Bytes;
-use lictor_catalog::{
+use lictor_registry::{
     model::{Index, Key},
-    state::{CommonPart, Instance, NodePart, Part, Row, ServiceEntry, ServicePart, Topic},
+    state::{CommonPart, Instance, NodePart, Part, ServiceEntry, ServicePart, Topic},
 };
 use prost::Message;
 
@@ -195,7 +195,7 @@ impl TryFrom<internal::CommonPart> for CommonPart {
     type Error = DecodeError;
 
     fn try_from(part: internal::CommonPart) -> Result<Self, DecodeError> {
-        let rows = part.rows.into_iter().map(Row::try_from).collect::<Result<_, _>>()?;
+        let rows = super::change::known_rows(part.rows)?;
         Ok(Self { is_whole: part.whole, rows })
     }
 }

@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 
 use bytes::Bytes;
 use lictor_base::cluster::ClusterId;
-use lictor_catalog::{
+use lictor_registry::{
     history::{Epoch, EpochCause, EpochId, History, MAX_EPOCHS, Position},
     model::Index,
 };

@@ -25,7 +25,7 @@ mod tests;
 mod transaction;
 
 use bytes::Bytes;
-use lictor_catalog::{
+use lictor_registry::{
     command::Command,
     history::History,
     state::{Change, Record},
@@ -60,7 +60,6 @@ pub enum DecodeError {
     OutOfRange {
         /// `Message.field`.
         field: &'static str,
-        /// The value.
         value: i64,
     },
     /// An ID does not have 16 bytes.
@@ -68,7 +67,6 @@ pub enum DecodeError {
     IdLength {
         /// `Message.field`.
         field: &'static str,
-        /// The length.
         length: usize,
     },
 }
@@ -115,6 +113,13 @@ pub fn decode_record(bytes: &[u8]) -> Result<Record, DecodeError> {
     decode::<internal::Record>("Record", bytes)?.try_into()
 }
 
+/// Decodes a record for a sidecar. `None` for one of a table that a later release has added. A server must not skip these,
+/// because it would lose them.
+pub fn decode_known_record(bytes: &[u8]) -> Result<Option<Record>, DecodeError> {
+    let record = decode::<internal::Record>("Record", bytes)?;
+    (record.record.is_some() || record.history.is_some()).then(|| record.try_into()).transpose()
+}
+
 /// Encodes a history for Raft's messages.
 #[must_use]
 pub fn encode_history(history: &History) -> Vec<u8> {
@@ -122,9 +127,6 @@ pub fn encode_history(history: &History) -> Vec<u8> {
 }
 
 /// Decodes a history from [`encode_history`].
-///
-/// # Errors
-/// [`DecodeError`].
 pub fn decode_history(bytes: &[u8]) -> Result<History, DecodeError> {
     decode::<internal::History>("History", bytes)?.try_into()
 }

@@ -5,12 +5,11 @@ use std::{collections::BTreeMap, time::Duration};
 use bytes::Bytes;
 use lictor_base::{
     coordinate::{COORDINATE_DIMENSIONS, Coordinate},
-    insertion::CollectByInsertion,
     time::Time,
 };
-use lictor_catalog::model::{
-    Autopilot, Check, CheckDefinition, Index, MeshFields, Node, NodeCoordinate, Origin, SentEmpty, Service,
-    ServiceAddress, Status, Weights,
+use lictor_registry::model::{
+    Autopilot, Check, CheckDefinition, Index, Locality, MeshFields, NamedPort, Node, NodeCoordinate, Origin, SentEmpty,
+    Service, ServiceAddress, Status, Weights,
 };
 use smol_str::SmolStr;
 use uuid::Uuid;
@@ -19,11 +18,11 @@ use super::{DecodeError, required};
 use crate::internal;
 
 pub(super) fn texts(pairs: &BTreeMap<SmolStr, SmolStr>) -> BTreeMap<String, String> {
-    pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect_by_insertion()
+    pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
 pub(super) fn pairs(texts: BTreeMap<String, String>) -> BTreeMap<SmolStr, SmolStr> {
-    texts.into_iter().map(|(key, value)| (key.into(), value.into())).collect_by_insertion()
+    texts.into_iter().map(|(key, value)| (key.into(), value.into())).collect()
 }
 
 pub(super) fn strings(texts: &[SmolStr]) -> Vec<String> {
@@ -34,6 +33,30 @@ fn port(port: u32, field: &'static str) -> Result<u16, DecodeError> {
     u16::try_from(port).map_err(|_| DecodeError::OutOfRange { field, value: port.into() })
 }
 
+impl From<&Locality> for internal::Locality {
+    fn from(locality: &Locality) -> Self {
+        Self { region: locality.region.to_string(), zone: locality.zone.to_string() }
+    }
+}
+
+fn locality(locality: Option<internal::Locality>) -> Option<Box<Locality>> {
+    locality.and_then(|locality| Locality::new(locality.region, locality.zone))
+}
+
+impl From<&NamedPort> for internal::NamedPort {
+    fn from(port: &NamedPort) -> Self {
+        Self { name: port.name.to_string(), port: port.port.into(), is_default: port.is_default }
+    }
+}
+
+impl TryFrom<internal::NamedPort> for NamedPort {
+    type Error = DecodeError;
+
+    fn try_from(named: internal::NamedPort) -> Result<Self, DecodeError> {
+        Ok(Self { name: named.name.into(), port: port(named.port, "NamedPort.port")?, is_default: named.is_default })
+    }
+}
+
 impl From<&Node> for internal::Node {
     fn from(node: &Node) -> Self {
         Self {
@@ -42,6 +65,7 @@ impl From<&Node> for internal::Node {
             address: node.address.to_string(),
             tagged_addresses: texts(&node.tagged_addresses),
             meta: texts(&node.meta),
+            locality: node.locality.as_deref().map(Into::into),
             sent_empty: node.sent_empty.0,
             create_index: node.create_index.0,
             modify_index: node.modify_index.0,
@@ -61,6 +85,7 @@ impl TryFrom<internal::Node> for Node {
             address: node.address.into(),
             tagged_addresses: pairs(node.tagged_addresses),
             meta: pairs(node.meta),
+            locality: locality(node.locality),
             sent_empty: SentEmpty(node.sent_empty),
             create_index: Index(node.create_index),
             modify_index: Index(node.modify_index),
@@ -159,8 +184,10 @@ impl From<&Service> for internal::Service {
             tags: strings(&service.tags),
             address: service.address.to_string(),
             port: service.port.into(),
+            ports: service.ports.iter().map(Into::into).collect(),
+            locality: service.locality.as_deref().map(Into::into),
             meta: texts(&service.meta),
-            tagged_addresses: service.tagged_addresses.iter().map(address).collect_by_insertion(),
+            tagged_addresses: service.tagged_addresses.iter().map(address).collect(),
             weights: Some(internal::Weights { passing, warning }),
             enable_tag_override: service.enable_tag_override,
             mesh: service.mesh.get().map(Into::into),
@@ -185,6 +212,8 @@ impl TryFrom<internal::Service> for Service {
             tags: service.tags.into_iter().map(SmolStr::from).collect(),
             address: service.address.into(),
             port: port(service.port, "Service.port")?,
+            ports: service.ports.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
+            locality: locality(service.locality),
             meta: pairs(service.meta),
             tagged_addresses: service.tagged_addresses.into_iter().map(address).collect::<Result<_, DecodeError>>()?,
             weights: Weights { passing: weights.passing, warning: weights.warning },
@@ -208,11 +237,7 @@ impl From<&CheckDefinition> for internal::CheckDefinition {
         let values = |values: &Vec<SmolStr>| internal::HeaderValues { values: strings(values) };
         Self {
             http: definition.http.to_string(),
-            header: definition
-                .header
-                .iter()
-                .map(|(name, texts)| (name.to_string(), values(texts)))
-                .collect_by_insertion(),
+            header: definition.header.iter().map(|(name, texts)| (name.to_string(), values(texts))).collect(),
             method: definition.method.to_string(),
             body: definition.body.to_string(),
             disable_redirects: definition.disable_redirects,
@@ -230,6 +255,7 @@ impl From<&CheckDefinition> for internal::CheckDefinition {
             alias_node: definition.alias_node.to_string(),
             alias_service: definition.alias_service.to_string(),
             os_service: definition.os_service.to_string(),
+            session_name: definition.session_name.to_string(),
             ttl_ns: nanoseconds(definition.ttl),
             interval_ns: nanoseconds(definition.interval),
             timeout_ns: nanoseconds(definition.timeout),
@@ -248,11 +274,7 @@ impl From<internal::CheckDefinition> for CheckDefinition {
         let values = |values: internal::HeaderValues| values.values.into_iter().map(SmolStr::from).collect();
         Self {
             http: definition.http.into(),
-            header: definition
-                .header
-                .into_iter()
-                .map(|(name, texts)| (name.into(), values(texts)))
-                .collect_by_insertion(),
+            header: definition.header.into_iter().map(|(name, texts)| (name.into(), values(texts))).collect(),
             method: definition.method.into(),
             body: definition.body.into(),
             disable_redirects: definition.disable_redirects,
@@ -270,6 +292,7 @@ impl From<internal::CheckDefinition> for CheckDefinition {
             alias_node: definition.alias_node.into(),
             alias_service: definition.alias_service.into(),
             os_service: definition.os_service.into(),
+            session_name: definition.session_name.into(),
             ttl: Duration::from_nanos(definition.ttl_ns),
             interval: Duration::from_nanos(definition.interval_ns),
             timeout: Duration::from_nanos(definition.timeout_ns),

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use lictor_base::insertion::CollectByInsertion;
-use lictor_catalog::{
+use lictor_registry::{
     model::{Check, Node, ServiceAddress, Status},
     state::Instance,
     view::Contact,
@@ -30,7 +29,7 @@ impl From<&Check> for v1::Check {
 
 impl From<&Instance> for v1::Instance {
     fn from(instance: &Instance) -> Self {
-        let service = &*instance.service;
+        let (service, locality) = (&*instance.service, instance.locality().cloned().unwrap_or_default());
         let network = |(name, on): (&SmolStr, &ServiceAddress)| {
             (name.to_string(), v1::NetworkAddress { address: on.address.to_string(), port: on.port.into() })
         };
@@ -40,12 +39,15 @@ impl From<&Instance> for v1::Instance {
             address: instance.address().to_string(),
             port: service.port.into(),
             tags: service.tags.iter().map(ToString::to_string).collect(),
-            meta: service.meta.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect_by_insertion(),
+            meta: service.meta.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
             status: v1::Status::from(instance.status()).into(),
             weight: instance.weight(),
             checks: instance.checks.iter().map(|check| v1::Check::from(&**check)).collect(),
-            tagged_addresses: service.tagged_addresses.iter().map(network).collect_by_insertion(),
+            tagged_addresses: service.tagged_addresses.iter().map(network).collect(),
             modify_index: service.modify_index.0,
+            ports: service.ports.iter().map(|port| (port.name.to_string(), port.port.into())).collect(),
+            region: locality.region.into(),
+            zone: locality.zone.into(),
         }
     }
 }
@@ -61,8 +63,8 @@ impl v1::Node {
             name: node.name.to_string(),
             id: node.id.map(|id| id.to_string()).unwrap_or_default(),
             address: node.address.to_string(),
-            tagged_addresses: node.tagged_addresses.iter().map(texts).collect_by_insertion(),
-            meta: node.meta.iter().map(texts).collect_by_insertion(),
+            tagged_addresses: node.tagged_addresses.iter().map(texts).collect(),
+            meta: node.meta.iter().map(texts).collect(),
             status: v1::Status::from(status).into(),
             checks: checks.into_iter().map(|check| v1::Check::from(&**check)).collect(),
             modify_index: node.modify_index.0,

@@ -1,6 +1,6 @@
 //! Prepared queries: rows and commands.
 
-use lictor_catalog::{
+use lictor_registry::{
     command::QueryCommand,
     model::{CheckId, Failover, FailoverTarget, Index, PreparedQuery, SentEmpty, ServiceQuery, Template, Token},
 };

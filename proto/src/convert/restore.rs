@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
-use lictor_catalog::{command::RestoreCommand, model::Index, state::Record};
+use lictor_registry::{command::RestoreCommand, model::Index, state::Record};
 use prost::{
     Message,
     encoding::{DecodeContext, decode_key, skip_field},

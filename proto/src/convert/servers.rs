@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use lictor_backend::{ServerName, ServerReport, ServersChange, ServersReport};
 use lictor_base::time::Time;
-use lictor_catalog::model::Index;
+use lictor_registry::model::Index;
 use uuid::Uuid;
 
 use super::{DecodeError, required};

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use lictor_backend::{ServerName, ServerReport, ServersChange, ServersReport};
 use lictor_base::{cluster::ClusterId, coordinate::Coordinate, time::Time};
-use lictor_catalog::{
+use lictor_registry::{
     command::{
         CatalogRow, Deregistration, KeyCommand, KeyEntry, Operation, OperationError, OperationResult, Outcome,
         QueryCommand, Refusal, Registration, RestoreCommand, SessionCommand, Written,
@@ -12,8 +12,8 @@ use lictor_catalog::{
     history::{Epoch, EpochCause, EpochId, Position},
     model::{
         Autopilot, Behavior, Check, CheckDefinition, CheckId, ConsulRecord, Failover, FailoverTarget, Index, KeyValue,
-        Mesh, MeshFields, Node, NodeCoordinate, Origin, PreparedQuery, SentEmpty, Service, ServiceAddress,
-        ServiceQuery, Session, Status, Template, Token, Weights,
+        Locality, Mesh, MeshFields, NamedPort, Node, NodeCoordinate, Origin, PreparedQuery, SentEmpty, Service,
+        ServiceAddress, ServiceQuery, Session, Status, Template, Token, Weights,
     },
     state::{CoordinationIndexes, Indexes, Row},
 };
@@ -39,18 +39,25 @@ fn origin() -> impl Strategy<Value = Origin> {
     prop_oneof![Just(Origin::Catalog), Just(Origin::Agent), Just(Origin::File)]
 }
 
+fn locality() -> impl Strategy<Value = Option<Box<Locality>>> {
+    (text(), text()).prop_map(|(region, zone)| Locality::new(region, zone))
+}
+
 fn node() -> BoxedStrategy<Node> {
     let pairs = || btree_map(text(), text(), 0..4);
-    (text(), option::of(any::<u128>()), text(), pairs(), pairs(), any::<u32>(), index(), index())
-        .prop_map(|(name, id, address, tagged_addresses, meta, sent_empty, create_index, modify_index)| Node {
-            name: name.into(),
-            id: id.map(Uuid::from_u128),
-            address,
-            tagged_addresses,
-            meta,
-            sent_empty: SentEmpty(sent_empty),
-            create_index,
-            modify_index,
+    (text(), option::of(any::<u128>()), text(), pairs(), pairs(), locality(), any::<u32>(), index(), index())
+        .prop_map(|(name, id, address, tagged_addresses, meta, locality, sent_empty, create_index, modify_index)| {
+            Node {
+                locality,
+                name: name.into(),
+                id: id.map(Uuid::from_u128),
+                address,
+                tagged_addresses,
+                meta,
+                sent_empty: SentEmpty(sent_empty),
+                create_index,
+                modify_index,
+            }
         })
         .boxed()
 }
@@ -70,8 +77,10 @@ fn service() -> BoxedStrategy<Service> {
     let weights = (any::<u32>(), any::<u32>()).prop_map(|(passing, warning)| Weights { passing, warning });
     let names = (text(), text(), text(), vec(text(), 0..4), text(), any::<u16>());
     let rest = (btree_map(text(), text(), 0..4), btree_map(text(), address, 0..3), weights, any::<bool>(), origin());
-    (names, rest, mesh(), any::<u32>(), index(), index())
-        .prop_map(|(names, rest, mesh, sent_empty, create_index, modify_index)| {
+    let port = (text(), any::<u16>(), any::<bool>());
+    let ports = vec(port.prop_map(|(name, port, is_default)| NamedPort { name, port, is_default }), 0..3);
+    (names, rest, ports, locality(), mesh(), any::<u32>(), index(), index())
+        .prop_map(|(names, rest, ports, locality, mesh, sent_empty, create_index, modify_index)| {
             let (node, id, name, tags, address, port) = names;
             let (meta, tagged_addresses, weights, enable_tag_override, origin) = rest;
             Service {
@@ -81,6 +90,8 @@ fn service() -> BoxedStrategy<Service> {
                 tags,
                 address,
                 port,
+                ports,
+                locality,
                 meta,
                 tagged_addresses,
                 weights,
@@ -105,7 +116,7 @@ fn definition() -> BoxedStrategy<CheckDefinition> {
         .prop_map(|(flags, times, numbers, texts, header, script_args)| {
             let [http, method, body, tls_server_name, tcp, udp, grpc, h2ping, docker_container_id, shell, ..] =
                 texts.clone();
-            let [.., alias_node, alias_service, os_service] = texts;
+            let [.., session_name, alias_node, alias_service, os_service] = texts;
             let [disable_redirects, tls_skip_verify, grpc_use_tls, h2ping_use_tls, tcp_use_tls] = flags;
             let [ttl, interval, timeout, deregister_critical_service_after] = times;
             let [output_max_size, success_before_passing, failures_before_warning, failures_before_critical] = numbers;
@@ -130,6 +141,7 @@ fn definition() -> BoxedStrategy<CheckDefinition> {
                 alias_node,
                 alias_service,
                 os_service,
+                session_name,
                 ttl,
                 interval,
                 timeout,
@@ -608,4 +620,15 @@ fn a_change_of_the_servers_comes_back() {
     ] {
         assert_eq!(ServersChange::try_from(internal::ChangeServersRequest::from(&change)), Ok(change));
     }
+}
+
+#[test]
+fn sidecars_skip_the_rows_of_a_later_table_and_servers_do_not() {
+    // A message whose only field has the number 1000.
+    const UNKNOWN: [u8; 4] = [0xc2, 0x3e, 0x01, 0x2a];
+    assert_eq!(decode_known_record(&UNKNOWN), Ok(None));
+    assert!(decode_record(&UNKNOWN).is_err());
+    let change = Change { rows: vec![Row::NodeGone("n".into())], ..Change::default() };
+    let with_unknown_row = [&encode_change(&change)[..], &[0x12, 4], &UNKNOWN].concat();
+    assert_eq!(decode_change(&with_unknown_row), Ok(change));
 }

@@ -1,6 +1,6 @@
 //! Transactions: their operations and results.
 
-use lictor_catalog::{
+use lictor_registry::{
     command::{CatalogName, CatalogRow, Operation, OperationError, OperationResult},
     model::Index,
 };

@@ -180,6 +180,8 @@ pub struct HttpConnectionManager {
     pub http_filters: ::prost::alloc::vec::Vec<Filter>,
     #[prost(message, repeated, tag = "23")]
     pub upgrade_configs: ::prost::alloc::vec::Vec<UpgradeConfig>,
+    #[prost(message, optional, tag = "35")]
+    pub common_http_protocol_options: ::core::option::Option<CommonHttpOptions>,
     #[prost(bool, tag = "42")]
     pub strip_any_host_port: bool,
     #[prost(oneof = "http_connection_manager::RouteSpecifier", tags = "3, 4")]
@@ -470,6 +472,7 @@ pub enum HealthStatus {
     Healthy = 1,
     Unhealthy = 2,
     Draining = 3,
+    Degraded = 5,
 }
 impl HealthStatus {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -482,6 +485,7 @@ impl HealthStatus {
             Self::Healthy => "HEALTHY",
             Self::Unhealthy => "UNHEALTHY",
             Self::Draining => "DRAINING",
+            Self::Degraded => "DEGRADED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -491,6 +495,7 @@ impl HealthStatus {
             "HEALTHY" => Some(Self::Healthy),
             "UNHEALTHY" => Some(Self::Unhealthy),
             "DRAINING" => Some(Self::Draining),
+            "DEGRADED" => Some(Self::Degraded),
             _ => None,
         }
     }

@@ -343,6 +343,27 @@ pub struct Node {
     /// One bit for each map that the client has sent as empty.
     #[prost(uint32, tag = "8")]
     pub sent_empty: u32,
+    #[prost(message, optional, tag = "9")]
+    pub locality: ::core::option::Option<Locality>,
+}
+/// The region and the zone of a node or an instance.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Locality {
+    #[prost(string, tag = "1")]
+    pub region: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub zone: ::prost::alloc::string::String,
+}
+/// One of several ports of an instance.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NamedPort {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// At most 65535.
+    #[prost(uint32, tag = "2")]
+    pub port: u32,
+    #[prost(bool, tag = "3")]
+    pub is_default: bool,
 }
 /// The address of a service on one network.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -422,6 +443,10 @@ pub struct Service {
     /// Absent where every field is empty.
     #[prost(message, optional, tag = "15")]
     pub mesh: ::core::option::Option<Mesh>,
+    #[prost(message, repeated, tag = "16")]
+    pub ports: ::prost::alloc::vec::Vec<NamedPort>,
+    #[prost(message, optional, tag = "17")]
+    pub locality: ::core::option::Option<Locality>,
 }
 /// The values of an HTTP header.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -491,6 +516,8 @@ pub struct CheckDefinition {
     pub failures_before_critical: u32,
     #[prost(bool, tag = "28")]
     pub tcp_use_tls: bool,
+    #[prost(string, tag = "29")]
+    pub session_name: ::prost::alloc::string::String,
 }
 /// A check of a node or of a service on it.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -47,7 +47,7 @@ pub struct Instance {
     /// The IP address or host name of the instance, by default the address of its node.
     #[prost(string, tag = "3")]
     pub address: ::prost::alloc::string::String,
-    /// At most 65535. 0 if the instance has no port.
+    /// At most 65535. The default port if the instance has several, and 0 if it has none.
     #[prost(uint32, tag = "4")]
     pub port: u32,
     /// In the order of registration.
@@ -77,6 +77,18 @@ pub struct Instance {
     /// The registry index of the last change to the registration.
     #[prost(uint64, tag = "11")]
     pub modify_index: u64,
+    /// The instance's ports by name, if it has named ports.
+    #[prost(btree_map = "string, uint32", tag = "12")]
+    pub ports: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
+    /// The region of the instance, by default that of its node. Empty if neither has one.
+    #[prost(string, tag = "13")]
+    pub region: ::prost::alloc::string::String,
+    /// The zone of the instance, likewise.
+    #[prost(string, tag = "14")]
+    pub zone: ::prost::alloc::string::String,
 }
 /// Identifies an instance.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

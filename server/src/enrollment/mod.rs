@@ -16,17 +16,17 @@ use bytes::Bytes;
 use lictor_acl::{Authority, Credential, login::LoginError};
 use lictor_backend::forward::AskError;
 use lictor_base::{tasks::Tasks, time::Time};
-use lictor_catalog::{
-    command::{AccessCommand, Command, Named, Presence},
-    model::{AccessToken, Grants, NodeIdentity, Secret},
-    state::{AccessRow, State, Topic},
-    view::Reader,
-};
 use lictor_config::Config;
 use lictor_gossip::{MemberStatus, Pool, tags};
 use lictor_http::IntroductionVerifier;
 use lictor_net::tls::{Issued, Tls};
 use lictor_proto::internal::{EnrollRequest, Enrolled, NodeSettings};
+use lictor_registry::{
+    command::{AccessCommand, Command, Named, Presence},
+    model::{AccessToken, Grants, NodeIdentity, Secret},
+    state::{AccessRow, State, Topic},
+    view::Reader,
+};
 use smol_str::format_smolstr;
 use tokio::{
     sync::watch,

@@ -6,16 +6,17 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use bytes::Bytes;
 use lictor_base::tasks::background_threads;
-use lictor_catalog::{
+use lictor_proto::encode_part;
+use lictor_registry::{
     model::{Index, Key},
     state::{State, Topic},
 };
-use lictor_proto::encode_part;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Semaphore, task::yield_now};
 
 /// The most parts in the cache. Subscribers send a change at about the same time, so only recent ones are needed.
@@ -95,8 +96,7 @@ impl EncodedPartCache {
     }
 
     fn recent(&self) -> MutexGuard<'_, RecentParts> {
-        // No code panics between two related changes, so a poisoned lock still protects consistent data.
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock()
     }
 }
 
@@ -127,7 +127,7 @@ mod tests {
 
     use futures_util::{FutureExt, future::join_all};
     use lictor_base::time::Time;
-    use lictor_catalog::{
+    use lictor_registry::{
         command::{Command, Registration},
         model::{Key, Node, Service},
     };

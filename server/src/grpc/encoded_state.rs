@@ -10,21 +10,19 @@ use std::{
 };
 
 use bytes::Bytes;
-use lictor_catalog::{
+use lictor_proto::encode_record;
+use lictor_registry::{
     model::{Check, Index, Key},
     state::{Record, State},
     view::Reader,
 };
-use lictor_proto::encode_record;
 use tokio::sync::Mutex;
 
 /// A message is complete when it has at least this many bytes. One record may be larger.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// An encoded state.
 #[derive(Debug)]
 pub(super) struct EncodedState {
-    /// The index of the state.
     pub index: Index,
     /// The encoded records, grouped into messages.
     pub pieces: Vec<Vec<Bytes>>,

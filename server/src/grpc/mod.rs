@@ -32,13 +32,11 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use futures_util::StreamExt;
 use lictor_acl::Credential;
 use lictor_backend::{
-    self as backend, Backend,
+    self as backend, Backend, LocalInterface,
     forward::{AskError, SHED},
 };
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
-use lictor_catalog::{model::NodeName, view::Reader};
 use lictor_gossip::Pool;
-use lictor_http::Interface;
 use lictor_net::{
     limits::{Acceptor, Connections, Port},
     tls::{self, Tls},
@@ -55,6 +53,7 @@ use lictor_proto::{
         renew_reply, servers_reply,
     },
 };
+use lictor_registry::{model::NodeName, view::Reader};
 use tokio::{net::TcpListener, sync::Semaphore, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{
@@ -112,7 +111,7 @@ pub struct ServerParts {
     /// Issues the certificates of sidecars.
     pub enrollment: Option<Arc<EnrollmentService>>,
     /// Answers the HTTP requests that sidecars forward.
-    pub interface: Interface,
+    pub interface: LocalInterface,
     /// The view.
     pub reader: Reader,
     /// The changes of the view.
@@ -128,7 +127,7 @@ struct Inner {
     relay: Arc<ServerBackend>,
     cluster: OwnCluster,
     enrollment: Option<Arc<EnrollmentService>>,
-    interface: Interface,
+    interface: LocalInterface,
     reader: Reader,
     fanout: Arc<Fanout>,
     pool: Option<Pool>,
@@ -218,9 +217,9 @@ pub async fn serve(
     limits: Connections,
     stopping: CancellationToken,
 ) -> Result<(), tonic::transport::Error> {
-    let door = Arc::new(Acceptor::new(Port::Rpc, MAX_CONNECTIONS, limits));
+    let acceptor = Arc::new(Acceptor::new(Port::Rpc, MAX_CONNECTIONS, limits));
     let secured = tls.secures_rpc().then_some((tls, tls::Port::Rpc));
-    let incoming = connection::accept(listener, secured, door);
+    let incoming = connection::accept(listener, secured, acceptor);
     let incoming = match raft {
         Some(raft) => direct::separate(incoming, raft, stopping.clone()).left_stream(),
         None => incoming.right_stream(),

@@ -17,7 +17,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use lictor_net::tls::{Peer, Refusal, Tls};
+use lictor_net::tls::{Peer, Tls, TlsRejection};
 use lictor_proto::connection::ConnectInfo;
 use lictor_telemetry::metrics::consul::{RPC_QUERY, RPC_REQUEST};
 use tonic::{
@@ -62,23 +62,23 @@ impl Callers {
     }
 
     /// Checks whether the peer may call the method. `demanded` states whether certificates are required.
-    fn check_peer(self, peer: &Peer, demanded: bool, datacenter: &str) -> Result<(), Refusal> {
+    fn check_peer(self, peer: &Peer, demanded: bool, datacenter: &str) -> Result<(), TlsRejection> {
         let admitted = match peer {
-            Peer::Plain if demanded => return Err(Refusal::Plain),
-            Peer::Anonymous if demanded && self != Self::NodesAndAnonymous => return Err(Refusal::NoCertificate),
+            Peer::Plain if demanded => return Err(TlsRejection::Plain),
+            Peer::Anonymous if demanded && self != Self::NodesAndAnonymous => return Err(TlsRejection::NoCertificate),
             Peer::Plain | Peer::Anonymous => true,
             Peer::Unnamed => !demanded,
             Peer::Server { .. } => peer.is_server_of(datacenter) || self == Self::NodesAndFarServers,
             Peer::Client { .. } => peer.is_client_of(datacenter) && self != Self::Servers,
         };
-        if admitted { Ok(()) } else { Err(Refusal::Role) }
+        if admitted { Ok(()) } else { Err(TlsRejection::Role) }
     }
 }
 
 /// Counts a call to the Registry service for Consul's metrics. Raft's messages are not requests.
 fn count(method: &str) {
     let Some(name) = method.strip_prefix("/lictor.internal.v1.Registry/") else { return };
-    RPC_REQUEST.count(0);
+    RPC_REQUEST.increment();
     RPC_QUERY.add(0, u64::from(["Barrier", "Servers", "Fetch", "Watch", "Subscribe"].contains(&name)));
 }
 
@@ -177,11 +177,11 @@ mod tests {
         ];
         // Expected results for each method, with required and with optional certificates.
         let (all, none) = ([true; 6], [false; 6]);
-        let (node, far) = ([false, false, false, true, true, false], [false, false, false, false, true, false]);
+        let (node, remote) = ([false, false, false, true, true, false], [false, false, false, false, true, false]);
         for (peer, demanded, otherwise) in [
             (server("dc1"), all, all),
             (server("DC1"), all, all),
-            (server("dc2"), far, far),
+            (server("dc2"), remote, remote),
             (client("dc1"), node, node),
             (client("dc2"), none, none),
             (Peer::Unnamed, none, all),
@@ -192,11 +192,11 @@ mod tests {
                 |demanded| methods.map(|method| Callers::of(method).check_peer(&peer, demanded, "dc1").is_ok());
             assert_eq!((admitted(true), admitted(false)), (demanded, otherwise), "{peer:?}");
         }
-        assert_eq!(Callers::Nodes.check_peer(&Peer::Plain, true, "dc1"), Err(Refusal::Plain));
-        assert_eq!(Callers::NodesAndAnonymous.check_peer(&Peer::Plain, true, "dc1"), Err(Refusal::Plain));
+        assert_eq!(Callers::Nodes.check_peer(&Peer::Plain, true, "dc1"), Err(TlsRejection::Plain));
+        assert_eq!(Callers::NodesAndAnonymous.check_peer(&Peer::Plain, true, "dc1"), Err(TlsRejection::Plain));
         assert_eq!(Callers::NodesAndAnonymous.check_peer(&Peer::Anonymous, true, "dc1"), Ok(()));
-        assert_eq!(Callers::Nodes.check_peer(&Peer::Anonymous, true, "dc1"), Err(Refusal::NoCertificate));
-        assert_eq!(Callers::Servers.check_peer(&client("dc1"), true, "dc1"), Err(Refusal::Role));
+        assert_eq!(Callers::Nodes.check_peer(&Peer::Anonymous, true, "dc1"), Err(TlsRejection::NoCertificate));
+        assert_eq!(Callers::Servers.check_peer(&client("dc1"), true, "dc1"), Err(TlsRejection::Role));
     }
 
     /// Every method for sidecars must be in the table, and the table must not list methods that no longer exist.

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use lictor_acl::{Credential, Denial};
-use lictor_catalog::model::Key;
 use lictor_gossip::{MemberStatus, tags};
 use lictor_proto::internal::WatchRequest;
+use lictor_registry::model::Key;
 use tokio::time::timeout;
 use tonic::Status;
 use uuid::Uuid;

@@ -3,11 +3,11 @@
 use futures_util::future::join_all;
 use lictor_acl::Credential;
 use lictor_backend::{self as backend, forward::AskError};
-use lictor_catalog::command::{Command, Written};
 use lictor_proto::{
     internal::{self, Denied, Unknown, Unsent, WriteOutcome, write_outcome::Outcome},
     origin,
 };
+use lictor_registry::command::{Command, Written};
 use tonic::Request;
 
 use super::{Inner, access, not_leader, rejected};

@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
-use lictor_catalog::{
+use lictor_proto::internal::{Resumption, WatchRequest};
+use lictor_registry::{
     history::{Continuity, Position},
     model::Index,
 };
-use lictor_proto::internal::{Resumption, WatchRequest};
 use tokio::time::timeout;
 use tonic::Status;
 

@@ -7,11 +7,11 @@ use std::{
     task::{Context, Poll},
 };
 
-use lictor_catalog::history::{Continuity, Position};
 use lictor_proto::{
     connection::ConnectInfo,
     origin::{self, OTHER_CLUSTER},
 };
+use lictor_registry::history::{Continuity, Position};
 use lictor_telemetry::refusals::{self, Protocol};
 use tonic::{
     Status,

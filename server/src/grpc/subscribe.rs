@@ -17,14 +17,14 @@ use std::{
 
 use bytes::Bytes;
 use lictor_acl::Credential;
-use lictor_catalog::{
-    model::{Index, Key},
-    state::{Part, State, Topic},
-    view::ChangeTracker,
-};
 use lictor_proto::{
     encode_epoch, encode_part,
     internal::{Heartbeat, SubscribeEvent, SubscribeRequest, Subscription},
+};
+use lictor_registry::{
+    model::{Index, Key},
+    state::{Part, State, Topic},
+    view::ChangeTracker,
 };
 use lictor_telemetry::metrics::WATCH_STREAMS;
 use tokio::{
@@ -101,7 +101,7 @@ pub(super) fn start(
         node: begin.node,
         inner,
     };
-    [Topic::Queries, Topic::Access].into_iter().for_each(|topic| subscriber.tracker.add(topic));
+    State::common_topics().for_each(|topic| subscriber.tracker.add(topic));
     subscriber.execute(&first)?;
     let task = async move {
         let _counted = WATCH_STREAMS.hold();

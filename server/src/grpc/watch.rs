@@ -20,10 +20,10 @@ use std::{
 
 use futures_util::{Stream, StreamExt};
 use lictor_acl::{Credential, Denial};
-use lictor_catalog::model::{Index, Key};
 use lictor_proto::internal::{
     Changes, InitBegin, InitDone, Records, Resumption, WatchEvent, WatchRequest, watch_event::Event,
 };
+use lictor_registry::model::{Index, Key};
 use lictor_telemetry::metrics::WATCH_STREAMS;
 use tokio::{
     sync::mpsc,

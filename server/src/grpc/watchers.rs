@@ -1,11 +1,9 @@
 //! Tracks and limits the watch streams of this server. A stream also proves that its node is alive.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
-use lictor_catalog::model::{Key, NodeName};
+use lictor_registry::model::{Key, NodeName};
+use parking_lot::{Mutex, MutexGuard};
 
 /// The nodes that hold a watch stream.
 #[derive(Debug)]
@@ -54,7 +52,7 @@ impl Watchers {
     }
 
     fn streams(&self) -> MutexGuard<'_, HashMap<Key, usize>> {
-        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
+        self.streams.lock()
     }
 }
 

@@ -2,12 +2,12 @@
 //! tokens. An expired token is already invalid before that, because every node checks the expiry time itself.
 
 use lictor_base::time::Time;
-use lictor_catalog::{
+use lictor_config::Acl;
+use lictor_registry::{
     command::{AccessCommand, Command},
     model::{ANONYMOUS, Index, MANAGEMENT_POLICY, Secret},
     state::{AccessRow, State},
 };
-use lictor_config::Acl;
 use uuid::Uuid;
 
 /// The most expired tokens that one command deletes.
@@ -51,7 +51,7 @@ mod tests {
     use std::sync::Arc;
 
     use lictor_acl::{Credential, Settings};
-    use lictor_catalog::{
+    use lictor_registry::{
         command::{Named, Presence},
         model::{AccessToken, Grants, SubMillisecondNanos},
         state::{Loader, Record},

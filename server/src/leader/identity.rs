@@ -5,9 +5,9 @@ use std::collections::HashSet;
 use lictor_acl::Credential;
 use lictor_backend::forward::AskError;
 use lictor_base::cluster::{ClusterId, OtherCluster};
-use lictor_catalog::{command::Command, state::State};
 use lictor_gossip::{Member, tags};
 use lictor_proto::client::Client;
+use lictor_registry::{command::Command, state::State};
 use lictor_telemetry::refusals::{self, Protocol};
 
 use super::formation;

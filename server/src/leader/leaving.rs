@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use lictor_acl::Credential;
-use lictor_catalog::command::Command;
 use lictor_proto::client::Client;
+use lictor_registry::command::Command;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 

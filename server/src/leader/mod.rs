@@ -29,15 +29,16 @@ use std::{
 use futures_util::{StreamExt, stream};
 use lictor_acl::{Authority, Credential, Level, Resource};
 use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
-use lictor_catalog::{
-    command::{Command, Outcome},
-    model::{Autopilot, Index, Key, NodeName},
-    view::Reader,
-};
 use lictor_config::Acl;
 use lictor_gossip::{Member, MemberStatus, Pool, tags};
 use lictor_http::json::operator::HealthRow;
 use lictor_proto::client::Client;
+use lictor_registry::{
+    command::{Command, Outcome},
+    model::{Autopilot, Index, Key, NodeName},
+    state::Topic,
+    view::Reader,
+};
 use lictor_telemetry::metrics::consul::{AUTOPILOT_HEALTHY, FAILURE_TOLERANCE, RECONCILE};
 use tokio::{
     sync::watch,
@@ -67,7 +68,6 @@ const AGREEMENT_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The parts and settings of the server that the task uses.
 pub struct Duties {
-    /// The Raft ID.
     pub raft_id: u64,
     /// The address for the other servers.
     pub address: ServerAddress,
@@ -75,7 +75,6 @@ pub struct Duties {
     pub expect: usize,
     /// The data directory, which stores an agreement. `None` with `-dev`.
     pub data_dir: Option<PathBuf>,
-    /// The datacenter.
     pub datacenter: String,
     /// This server's tags in the pool, without those for formation.
     pub tags: BTreeMap<String, String>,
@@ -92,7 +91,7 @@ pub struct Duties {
     /// The view.
     pub reader: Reader,
     /// Confirms that nodes are alive by their watch streams.
-    pub witness: WatchStreamMonitor,
+    pub stream_monitor: WatchStreamMonitor,
     /// The share of all nodes that may turn critical together. 1 disables the limit.
     pub failing_nodes_share: f64,
     /// How long a lost node stays in the catalog.
@@ -158,6 +157,7 @@ impl Run {
         let mut members = self.duties.pool.changes();
         let mut leadership = self.duties.raft.leadership();
         loop {
+            let last_restore = self.duties.reader.base().indexes().restored;
             self.find_servers();
             if !self.formed
                 && let Err(error) = self.form().await
@@ -175,8 +175,11 @@ impl Run {
                 watch_streams::note_no_leader();
             }
             let pause = if self.doubts { DOUBTFUL_PASS } else { FULL_PASS };
-            if !next_change(&mut members, &mut leadership, pause).await {
-                return "the pool or Raft has stopped".into();
+            tokio::select! {
+                runs = next_change(&mut members, &mut leadership, pause) => if !runs {
+                    return "the pool or Raft has stopped".into();
+                },
+                () = next_restore(&self.duties.reader, last_restore) => {}
             }
         }
     }
@@ -193,8 +196,9 @@ impl Run {
     /// Updates Raft with the servers' current addresses from the pool, which may differ from those in the log.
     fn find_servers(&self) {
         let members = self.duties.pool.members();
-        let alive = members.iter().filter(|member| member.status == MemberStatus::Alive);
-        let found = alive.filter_map(|member| {
+        let running =
+            members.iter().filter(|member| matches!(member.status, MemberStatus::Alive | MemberStatus::Leaving));
+        let found = running.filter_map(|member| {
             let rpc = tags::server_address(member, &self.duties.datacenter)?;
             Some((formation::raft_id(member)?, rpc.to_string()))
         });
@@ -290,9 +294,12 @@ impl Run {
         // The first pass may make further commands possible, for example by freeing a name for another node.
         for _ in 0..2 {
             let state = duties.reader.base();
+            // Before the configuration of autopilot, by which `RaftNode::fit_to_servers` knows that the ID was not possible.
+            if let Some(identify) = identity::command(&state, duties.cluster.get(), &duties.raft.servers(), &members) {
+                propose(&duties.raft, identify).await;
+            }
             let mut commands =
-                Vec::from_iter(identity::command(&state, duties.cluster.get(), &duties.raft.servers(), &members));
-            commands.extend(reconcile::commands(&members, &state, &duties.datacenter, &lost, &may_fail, &self.trust()));
+                reconcile::commands(&members, &state, &duties.datacenter, &lost, &may_fail, &self.trust());
             commands.extend(reconcile::forget(&lost, &state, Time::now(), duties.forget_after));
             commands.extend(reaper::commands(&state, Time::now()));
             commands.extend(access::commands(&state, &duties.acl, duties.issues_certificates, Time::now()));
@@ -319,7 +326,8 @@ impl Run {
         let alive = members.iter().filter(|member| member.status == MemberStatus::Alive);
         let servers = alive.filter_map(|member| tags::server_address(member, &duties.datacenter));
         let others: Vec<String> = servers.map(|rpc| rpc.to_string()).filter(|rpc| rpc != own).collect();
-        let witnessed = if failing.is_empty() { HashSet::new() } else { duties.witness.alive(&failing, others).await };
+        let witnessed =
+            if failing.is_empty() { HashSet::new() } else { duties.stream_monitor.alive(&failing, others).await };
         watch_streams::note_witnessed(witnessed.len());
         if !witnessed.is_empty() && !self.doubts {
             tracing::warn!(nodes = ?witnessed, "failed in gossip, but their watch streams are open: not marked \
@@ -419,6 +427,19 @@ async fn propose(raft: &RaftNode, command: Command) {
             }
         }
         Err(error) => tracing::debug!(%error, "cannot update the catalog; retrying"),
+    }
+}
+
+/// Returns after another restore than the one at `last`. It brings back nodes that have failed, left or been replaced since.
+async fn next_restore(reader: &Reader, last: Index) {
+    // A restore wakes the readers of every topic, and this one rarely changes otherwise.
+    let changes = reader.wait_for(&Topic::Access);
+    loop {
+        let next = changes.next();
+        if reader.base().indexes().restored != last {
+            return;
+        }
+        next.await;
     }
 }
 

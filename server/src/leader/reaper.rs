@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use lictor_base::time::Time;
-use lictor_catalog::{
+use lictor_registry::{
     command::{Command, Deregistration},
     model::{Check, SERF_HEALTH, Status},
     state::State,
@@ -41,7 +41,7 @@ fn is_overdue(state: &State, check: &Check, now: Time) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use lictor_catalog::{
+    use lictor_registry::{
         command::Registration,
         model::{CheckDefinition, Index, Node, Service},
     };

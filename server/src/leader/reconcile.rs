@@ -21,12 +21,12 @@ use std::{
 };
 
 use lictor_base::time::Time;
-use lictor_catalog::{
+use lictor_gossip::{Member, MemberStatus, tags};
+use lictor_registry::{
     command::{CatalogRow, Command, Deregistration, Operation, Registration},
     model::{Check, Key, Node, NodeName, SERF_HEALTH, SERVER_SERVICE, Service, Status},
     state::State,
 };
-use lictor_gossip::{Member, MemberStatus, tags};
 use smol_str::SmolStr;
 use uuid::Uuid;
 
@@ -248,11 +248,12 @@ fn server_service(member: &Member, rpc: SocketAddr) -> Service {
         ("serf_protocol_min", "1"),
         ("version", tags::version(member)),
     ];
+    let ports = tags::GRPC_PORTS.into_iter().filter_map(|tag| Some((tag, member.tags.get(tag)?.as_str())));
     Service {
         id: SERVER_SERVICE.into(),
         name: SERVER_SERVICE.into(),
         port: rpc.port(),
-        meta: meta.into_iter().map(|(key, value)| (key.into(), value.into())).collect::<BTreeMap<_, _>>(),
+        meta: meta.into_iter().chain(ports).map(|(key, value)| (key.into(), value.into())).collect::<BTreeMap<_, _>>(),
         ..Service::default()
     }
 }
@@ -286,7 +287,7 @@ impl MissingMembers {
 
 #[cfg(test)]
 mod tests {
-    use lictor_catalog::model::{Index, Origin};
+    use lictor_registry::model::{Index, Origin};
 
     use super::*;
     use crate::leader::test_members::{member, server};

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use lictor_backend::{ServerName, ServerReport, ServersChange, ServersReport, forward::AskError};
 use lictor_base::time::Time;
-use lictor_catalog::model::Autopilot;
 use lictor_gossip::{Member, MemberStatus, tags};
+use lictor_registry::model::Autopilot;
 use uuid::Uuid;
 
 use crate::raft::{MembershipError, RaftNode, ServerInfo, TransferError};

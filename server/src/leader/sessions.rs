@@ -8,19 +8,20 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use futures_util::{StreamExt, stream};
 use lictor_base::tasks::Tasks;
-use lictor_catalog::{
+use lictor_registry::{
     command::{Command, SessionCommand},
     model::{Index, Session},
     state::State,
     view::Reader,
 };
 use lictor_telemetry::metrics::consul::SESSION_TTLS;
+use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 use super::PROPOSALS_AT_ONCE;
@@ -51,8 +52,7 @@ impl SessionTimers {
     }
 
     fn deadlines(&self) -> MutexGuard<'_, Option<Deadlines>> {
-        // No code panics between two related changes, so a poisoned lock still protects a consistent map.
-        self.deadlines.lock().unwrap_or_else(PoisonError::into_inner)
+        self.deadlines.lock()
     }
 
     /// Renews a session. Returns whether it exists, or `None` if this server does not keep the deadlines.
@@ -142,7 +142,7 @@ async fn end_overdue(timers: &SessionTimers, raft: &RaftNode, state: &State) {
 #[cfg(test)]
 mod tests {
     use lictor_base::time::Time;
-    use lictor_catalog::{
+    use lictor_registry::{
         command::Registration,
         model::{Index, Node},
         view,

@@ -15,8 +15,8 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use lictor_catalog::model::{Key, NodeName};
 use lictor_proto::client::Client;
+use lictor_registry::model::{Key, NodeName};
 use lictor_telemetry::metrics::{HELD_BACK_NODES, WITNESSED_NODES};
 use tokio::time::timeout;
 
@@ -76,7 +76,7 @@ impl WatchStreamMonitor {
 pub struct FailureLimiter {
     since: Option<Instant>,
     turned: usize,
-    told: bool,
+    reported: bool,
 }
 
 impl FailureLimiter {
@@ -89,14 +89,14 @@ impl FailureLimiter {
         }
         if self.since.is_none_or(|since| now.duration_since(since) >= INTERVAL) {
             (self.since, self.turned) = (Some(now), 0);
-            self.told &= wanting > 0;
+            self.reported &= wanting > 0;
         }
         let most = if share >= 1.0 { usize::MAX } else { share_of(nodes, share).max(ALWAYS) };
         let allowed = wanting.min(most.saturating_sub(self.turned));
         self.turned += allowed;
         let held_back = wanting - allowed;
         HELD_BACK_NODES.set(held_back);
-        if held_back > 0 && !std::mem::replace(&mut self.told, true) {
+        if held_back > 0 && !std::mem::replace(&mut self.reported, true) {
             tracing::error!(
                 failed = wanting, nodes, held_back, interval = ?INTERVAL,
                 "MASS FAILURE: many nodes failed at the same time; limiting how many turn critical in each interval \

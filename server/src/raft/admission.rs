@@ -19,14 +19,14 @@
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
 
 use lictor_base::cluster::{ClusterId, OtherCluster, OwnCluster};
-use lictor_catalog::{
+use lictor_registry::{
     history::{History, Position},
     view::Reader,
 };
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{LogId, StoredMembership, Vote, environment, log::LogReader, recovery::Recovered};
@@ -48,7 +48,7 @@ pub(super) struct Sender {
 
 /// Postcard cannot skip fields that a later version adds to a history.
 mod as_protobuf {
-    use lictor_catalog::history::History;
+    use lictor_registry::history::History;
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
     pub fn serialize<S: Serializer>(history: &History, serializer: S) -> Result<S::Ok, S::Error> {
@@ -62,7 +62,7 @@ mod as_protobuf {
 
 /// Why a message is refused. The texts read the same at both servers.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Refusal {
+pub(super) enum AdmissionError {
     #[error(transparent)]
     OtherCluster(#[from] OtherCluster),
     #[error(
@@ -134,7 +134,7 @@ impl Admission {
         (vote, sender): (&Vote, Option<&Sender>),
         members: &StoredMembership,
         mut entries: impl Iterator<Item = LogId>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), AdmissionError> {
         let (id, theirs) = (vote.leader_id.node_id, sender.and_then(|sender| sender.history.cluster));
         self.cluster.check(theirs)?;
         let (own_vote, committed) = self.log.vote_and_committed();
@@ -144,7 +144,7 @@ impl Admission {
         let is_voter = members.voter_ids().any(|voter| voter == id);
         let is_known = is_voter || is_joining || own_vote.is_some_and(|own| own.leader_id.node_id == id);
         if !is_known && self.cluster.get().zip(theirs).is_none() {
-            return Err(Refusal::Stranger(self.address.clone()));
+            return Err(AdmissionError::Stranger(self.address.clone()));
         }
         // A deposed leader may have uncommitted entries of any kind. openraft refuses it.
         let committed = committed.filter(|_| own_vote.is_none_or(|own| vote.leader_id >= own.leader_id));
@@ -152,10 +152,10 @@ impl Admission {
         if sender.is_some_and(|sender| sender.history.diverges_from(&history))
             || committed.is_some_and(|committed| entries.any(|entry| contradicts(entry, committed)))
         {
-            return Err(Refusal::Diverged { address: self.address.clone(), position: history.position() });
+            return Err(AdmissionError::Diverged { address: self.address.clone(), position: history.position() });
         }
         if self.recovered.as_ref().is_some_and(|recovered| recovered.excludes(id, members)) {
-            return Err(Refusal::Excluded(self.address.clone()));
+            return Err(AdmissionError::Excluded(self.address.clone()));
         }
         if is_member {
             self.note_committed(sender.and_then(|sender| sender.committed));
@@ -165,19 +165,19 @@ impl Admission {
 
     /// Records what a member has reported as committed.
     pub fn note_committed(&self, committed: Option<LogId>) {
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported = self.reported.lock();
         *reported = committed.max(*reported);
     }
 
     /// Whether a log with this last entry lacks one that a member has reported as committed.
     pub fn lacks_committed(&self, last: Option<LogId>) -> bool {
-        let reported = *self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        let reported = *self.reported.lock();
         reported.is_some_and(|reported| last.is_none_or(|last| last < reported || last.index < reported.index))
     }
 
     /// Whether a member has reported a committed entry since this process has started.
     pub fn has_report(&self) -> bool {
-        self.reported.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.reported.lock().is_some()
     }
 
     /// Stores the cluster's ID unless this server has one. Durable on return. Returns false if the server has another.

@@ -1,6 +1,6 @@
 //! Consul's metrics for the durations of commands.
 
-use lictor_catalog::{
+use lictor_registry::{
     command::{AccessCommand, Command},
     state::AccessRow,
 };
@@ -27,12 +27,8 @@ impl CommandMetrics {
             Command::Transaction(_) => (&consul::TRANSACTIONS, &consul::APPLIED_TRANSACTIONS),
             Command::Once(_, command) => return Self::of(command),
             Command::Access(command) => return Self::of_access(command),
-            Command::UpdateCoordinates(_)
-            | Command::SetAutopilot { .. }
-            | Command::Restore(_)
-            | Command::Identify(_) => {
-                return Self::default();
-            }
+            // Consul has no metrics for the others.
+            _ => return Self::default(),
         };
         Self { written: [Some(written), None], applied: Some(applied) }
     }

@@ -13,8 +13,8 @@ use std::{
 };
 
 use lictor_base::{cluster::ClusterId, durable_files};
-use lictor_catalog::model::NodeName;
 use lictor_node::node_id::{self, NodeIdError};
+use lictor_registry::model::NodeName;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use uuid::Uuid;
@@ -52,7 +52,6 @@ const HARMLESS: [&str; 10] = [
 pub struct Identity {
     /// The format version of everything in the directory.
     pub format: u32,
-    /// The node's ID.
     pub node_id: Uuid,
     /// The node's name.
     pub name: NodeName,
@@ -69,7 +68,6 @@ pub struct Owner {
     pub node_id: Option<Uuid>,
     /// The node's name.
     pub name: NodeName,
-    /// The datacenter.
     pub datacenter: SmolStr,
 }
 
@@ -209,7 +207,6 @@ impl DataDir {
         Ok(Self { path: path.to_owned(), identity, _lock: lock })
     }
 
-    /// The path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path

@@ -1,10 +1,10 @@
-//! Derives the epochs of the registry's history from the log (see `lictor_catalog::history`).
+//! Derives the epochs of the registry's history from the log (see `lictor_registry::history`).
 //!
 //! Every server must derive the same epochs, also one that knows no earlier ones because a former version has stored its
 //! state. So the epoch of a leader's first command depends on that entry alone. The epoch of an election has nothing
 //! unique in its entry, and depends on the epoch before it; a server that does not know that one skips it.
 
-use lictor_catalog::{
+use lictor_registry::{
     history::{Epoch, EpochCause, EpochId},
     state::State,
 };

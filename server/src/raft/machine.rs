@@ -8,7 +8,7 @@
 use std::{io, sync::Arc};
 
 use futures_util::{Stream, StreamExt};
-use lictor_catalog::{
+use lictor_registry::{
     command::{Outcome, Written},
     model::Index,
     state::{Applied, Change, ChangedTopics, State},

@@ -58,9 +58,6 @@ pub enum MigrationError {
 }
 
 /// Writes the state of the latest snapshot in this Raft directory to a new database. Durable on return.
-///
-/// # Errors
-/// [`MigrationError`].
 pub(super) fn run(raft: &Path) -> Result<(), MigrationError> {
     let former = raft.join(SNAPSHOTS);
     let failed = |path: &Path| {
@@ -82,9 +79,6 @@ pub(super) fn run(raft: &Path) -> Result<(), MigrationError> {
 }
 
 /// Deletes the snapshots of the former format.
-///
-/// # Errors
-/// [`MigrationError`].
 pub(super) fn clean(raft: &Path) -> Result<(), MigrationError> {
     let former = raft.join(SNAPSHOTS);
     match fs::remove_dir_all(&former) {

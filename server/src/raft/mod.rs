@@ -1,7 +1,7 @@
 //! Consensus: a replicated log of commands, applied to the registry's state.
 //!
 //! A wrapper around `openraft`, whose types stay inside this module. A Raft log index is also
-//! the registry's [`Index`](lictor_catalog::model::Index) until a backup with a higher index is
+//! the registry's [`Index`](lictor_registry::model::Index) until a backup with a higher index is
 //! restored. From then on the registry's index is ahead by a fixed offset (`State::next_index`).
 //!
 //! Modules:
@@ -45,7 +45,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-use lictor_catalog::{command::Written, model::NodeName};
+use lictor_registry::{command::Written, model::NodeName};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -82,7 +82,6 @@ type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
 pub struct ServerAddress {
     /// The RPC address, `ip:port`.
     pub rpc: String,
-    /// The node's ID.
     pub node_id: Uuid,
     /// The node's name.
     pub name: NodeName,

@@ -5,14 +5,12 @@
 //! dropped when it has been applied, because the log keeps many entries in memory and needs only
 //! their bytes. This module does not interpret commands: `machine` applies them to the catalog.
 
-use std::{
-    fmt,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
 use lictor_base::time::Time;
-use lictor_catalog::command::Command;
+use lictor_registry::command::Command;
+use parking_lot::Mutex;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// The largest encoded proposal, in bytes. Well above the largest registration that a handler accepts.
@@ -76,7 +74,7 @@ impl Proposal {
     /// # Errors
     /// [`ProposalError`]; never for a proposal returned by [`Proposal::decode`].
     pub fn take_command(&self) -> Result<Command, ProposalError> {
-        let held = self.command.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let held = self.command.lock().take();
         held.map_or_else(|| Ok(parts(&self.encoded)?.1), Ok)
     }
 

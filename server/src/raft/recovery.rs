@@ -70,9 +70,6 @@ impl Recovered {
 }
 
 /// Appends the forced membership for the server `raft_id`, if its Raft directory contains `peers.json`.
-///
-/// # Errors
-/// [`RecoveryError`].
 pub(super) async fn recover(
     dir: &Path,
     raft_id: u64,

@@ -7,8 +7,8 @@
 
 use std::io::{self, Read, Write};
 
-use lictor_catalog::state::{Loader, Record};
 use lictor_proto::frames::{Format, FrameDecoder, FrameError, FrameWriter};
+use lictor_registry::state::{Loader, Record};
 
 use super::{
     SnapshotMeta, TypeConfig,

@@ -1,44 +1,9 @@
-//! The interface to the gRPC service for applications. This crate does not know its protocol: the program passes the
-//! function that serves it to [`run`](super::run()) (see the `lictor-grpc` crate).
+//! Binds the gRPC port for applications.
 
-use std::{io, net::SocketAddr, sync::Arc};
+use std::{io, net::SocketAddr};
 
-use lictor_acl::Authority;
-use lictor_backend::Backend;
-use lictor_base::tasks::Tasks;
-use lictor_catalog::view::Reader;
 use lictor_config::Listen;
-use lictor_net::{limits::Connections, tls::Tls};
 use tokio::net::TcpListener;
-
-/// Serves applications on these listeners until the group of tasks stops.
-pub type ServeApplications = fn(Applications);
-
-/// The resources of the gRPC service.
-pub struct Applications {
-    /// The listeners without TLS; empty: disabled.
-    pub listeners: Vec<TcpListener>,
-    /// The listeners with TLS.
-    pub secured: Vec<TcpListener>,
-    /// The node's certificates.
-    pub tls: Arc<Tls>,
-    /// The node's datacenter.
-    pub datacenter: String,
-    /// The domain of DNS names, without a dot at the end.
-    pub domain: String,
-    /// The node's view.
-    pub reader: Reader,
-    /// The node's connection to the servers.
-    pub backend: Arc<dyn Backend>,
-    /// Authorizes requests.
-    pub authority: Arc<Authority>,
-    /// The node's task group.
-    pub tasks: Tasks,
-    /// The limits on connections.
-    pub connections: Connections,
-    /// Limit on concurrent watch streams per client.
-    pub streams_per_client: usize,
-}
 
 /// Why the gRPC port cannot be bound.
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +14,6 @@ pub enum BindError {
     /// The system does not allow it.
     #[error("gRPC: cannot listen on {address}")]
     Failed {
-        /// The address.
         address: SocketAddr,
         /// The system's error.
         source: io::Error,

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use lictor_base::consul_version::Change;
 use lictor_config::{Config, RoleConfig};
 use serde_json::{Map, Value, json};
 
@@ -16,9 +17,12 @@ pub fn shown(config: &Config) -> Map<String, Value> {
         RoleConfig::Server { expect, .. } => expect,
         RoleConfig::Sidecar => 0,
     };
+    // Nomad places tasks that need the service mesh at every agent with such a port.
+    let mesh_port = |addresses| if config.consul_version.has(Change::NoMeshPort) { -1 } else { port(addresses) };
     let serf_wan = if config.is_server() { i32::from(listen.serf_wan) } else { -1 };
     let shown = json!({
         "AdvertiseAddrLAN": config.advertise,
+        "AutoReloadConfig": config.values.auto_reload_config,
         "BindAddr": listen.bind,
         "Bootstrap": expect == 1,
         "BootstrapExpect": expect,
@@ -28,8 +32,8 @@ pub fn shown(config: &Config) -> Map<String, Value> {
         "DNSPort": port(&listen.dns),
         "DataDir": config.data_dir,
         "GRPCAddrs": urls(&["tcp"], &listen.grpc),
-        "GRPCPort": port(&listen.grpc),
-        "GRPCTLSPort": port(&listen.grpc_tls),
+        "GRPCPort": mesh_port(&listen.grpc),
+        "GRPCTLSPort": mesh_port(&listen.grpc_tls),
         "HTTPAddrs": urls(&["tcp"], &listen.http),
         "HTTPPort": port(&listen.http),
         "HTTPSAddrs": urls(&["tcp"], &listen.https),

@@ -23,12 +23,12 @@ pub(super) fn start(backend: Arc<dyn Backend>, tasks: &Tasks) {
 
 async fn watch(backend: Arc<dyn Backend>) {
     let mut lost: Option<Instant> = None;
-    let mut said = false;
+    let mut is_reported = false;
     loop {
         let contact = backend.contact();
         if contact.known_leader {
             let since = lost.take();
-            if said {
+            if is_reported {
                 let without_leader = since.map(|since| since.elapsed()).unwrap_or_default();
                 tracing::info!(?without_leader, "a leader is known again");
             }
@@ -36,14 +36,14 @@ async fn watch(backend: Arc<dyn Backend>) {
             lost.get_or_insert_with(Instant::now);
         }
         let leaderless = lost.is_some_and(|since| since.elapsed() >= PATIENCE);
-        if leaderless && !said {
+        if leaderless && !is_reported {
             tracing::warn!(
                 last_contact = ?contact.last,
                 "no leader is known: lookups use this node's copy, registrations wait"
             );
         }
         metrics::set_leaderless(leaderless);
-        said = leaderless;
+        is_reported = leaderless;
         tokio::time::sleep(LOOK).await;
     }
 }

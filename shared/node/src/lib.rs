@@ -6,47 +6,37 @@
 //! registrations that leaving removes; then leave the pool if requested; then stop all tasks, with a timeout.
 
 mod applications;
-mod coordinates;
+mod changed_files;
 mod debug_config;
-mod discovery;
-mod join;
-mod keyring;
+mod first_contact;
 mod leaderless;
-mod log_file;
 pub mod logging;
+mod membership;
 mod metric_sinks;
 pub mod node_id;
 mod notify;
 mod pid_file;
 mod protection;
-mod rejoin;
-mod rejoin_addresses;
 mod run;
-mod server_addresses;
+mod settings;
 mod signals;
-mod syslog;
+mod sockets;
 mod tokens;
-mod wan;
-mod wan_flood_join;
 
 use std::{collections::BTreeMap, error::Error, sync::Arc};
 
 use async_trait::async_trait;
 use lictor_acl::Authority;
-use lictor_backend::Backend;
+use lictor_backend::{Backend, LocalInterface};
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
-use lictor_catalog::view::{Reader, Writer};
 use lictor_config::Config;
 use lictor_gossip::Pool;
-use lictor_http::Interface;
 use lictor_net::tls::{Issued, Tls};
+use lictor_registry::view::{Reader, Writer};
 use uuid::Uuid;
 
 pub use self::{
-    applications::{Applications, BindError, ServeApplications},
-    log_file::LogFileError,
-    run::run,
-    server_addresses::server_addresses,
+    applications::BindError, logging::file::LogFileError, membership::server_addresses::server_addresses, run::run,
 };
 pub use lictor_http::TakeProfile;
 
@@ -72,7 +62,7 @@ pub struct NodeContext {
     /// The node's certificates.
     pub tls: Arc<Tls>,
     /// Serves requests with the node's HTTP interface once that has started.
-    pub interface: Interface,
+    pub interface: LocalInterface,
     /// Authorizes requests on this node.
     pub authority: Arc<Authority>,
     /// The node's task group.
@@ -107,7 +97,7 @@ pub trait Role: Send {
     ///
     /// # Errors
     /// The stored state cannot be read.
-    async fn start(&mut self, ground: NodeContext) -> Result<Arc<dyn Backend>, RoleError>;
+    async fn start(&mut self, context: NodeContext) -> Result<Arc<dyn Backend>, RoleError>;
 
     /// The configuration was reloaded.
     fn reload(&mut self, _: &Config) {}

@@ -34,9 +34,6 @@ pub enum NodeIdError {
 }
 
 /// Reads the ID in a data directory; `None` if there is no file. Blocks.
-///
-/// # Errors
-/// [`NodeIdError`].
 pub fn load(directory: &Path) -> Result<Option<Uuid>, NodeIdError> {
     let path = directory.join(FILE);
     let text = match fs::read_to_string(&path) {
@@ -49,9 +46,6 @@ pub fn load(directory: &Path) -> Result<Option<Uuid>, NodeIdError> {
 }
 
 /// Writes the ID to a data directory, which is created if necessary. Durable on return. Blocks.
-///
-/// # Errors
-/// [`NodeIdError::Io`].
 pub fn save(directory: &Path, id: Uuid) -> Result<(), NodeIdError> {
     let path = directory.join(FILE);
     let saved = durable_files::create_directory(directory).and_then(|()| durable_files::replace(&path, id.to_string()));

@@ -37,9 +37,6 @@ pub struct PidFile {
 
 impl PidFile {
     /// Writes this process's ID.
-    ///
-    /// # Errors
-    /// [`PidFileError`].
     pub fn create(path: &Path) -> Result<Self, PidFileError> {
         if let Some(pid) = named(path).filter(|pid| *pid != std::process::id() && is_ours(*pid)) {
             return Err(PidFileError::InUse { path: path.into(), pid });

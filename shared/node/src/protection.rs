@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use lictor_base::tasks::Tasks;
-use lictor_catalog::{
+use lictor_registry::{
     model::Status,
     state::{Protection, State, Topic},
     view::Reader,

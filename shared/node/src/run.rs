@@ -6,50 +6,44 @@ use lictor_acl::{
     Authority, OwnTokens,
     own_tokens::{self, TokensError},
 };
-use lictor_agent::{Agent, AgentSettings, events::Events};
+use lictor_agent::Agent;
 use lictor_backend::{Backend, MeasuredBackend, RateLimitedBackend};
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
-use lictor_catalog::{
-    model::Node,
-    view::{self, Reader},
-};
 use lictor_config::{AgentFlags, Config, Join, needs_restart};
-use lictor_gossip::{KeyringError, MemberStatus, Pool, PoolConfig, Timing, tags};
+use lictor_gossip::{MemberStatus, Pool, tags};
 use lictor_http::{
     audit::Audit,
     control::{self, Control, Request},
 };
 use lictor_net::{limits::raise_descriptors, tls::Tls};
+use lictor_reads::Reads;
+use lictor_registry::view;
 use lictor_watch::Watches;
-use tokio::{
-    net::TcpListener,
-    sync::{mpsc, oneshot},
-};
+use tokio::sync::{mpsc, oneshot};
 use uuid::Uuid;
 
 use super::{
-    Applications, Enrolled, NodeContext, Role, RoleError, ServeApplications, TakeProfile, applications, coordinates,
-    join::Joining,
-    keyring, leaderless,
-    log_file::RotatingFile,
-    logging::Level,
+    Enrolled, NodeContext, Role, RoleError, TakeProfile,
+    changed_files::ChangedFiles,
+    first_contact, leaderless,
+    logging::{Level, file::RotatingFile},
+    membership::{coordinates, join::Joining, rejoin, rejoin_addresses, wan, wan_flood_join},
     metric_sinks,
     notify::{Notifier, State},
     pid_file::PidFile,
-    protection, rejoin, rejoin_addresses,
+    protection,
+    settings::{agent_settings, http_settings, own_tags, pool_config, read_settings},
     signals::{ReceivedSignal, Signals},
-    tokens, wan, wan_flood_join,
+    sockets::Sockets,
+    tokens,
 };
 
 /// Time limit for tasks to end.
 const DRAIN: Duration = Duration::from_secs(5);
 /// How long a node that leaves waits to read its registrations from the servers.
 const ADOPTION_LIMIT: Duration = Duration::from_secs(2);
-/// Interval between full comparisons of the agent's services with the registry, if there is no other reason for one.
-const SYNC_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Runs a node until it is asked to stop or a component fails. `applications` serves its gRPC interface, `profiler`
-/// takes CPU profiles if the program supports them.
+/// Runs a node until it is asked to stop or a component fails. `profiler` takes CPU profiles if the program supports them.
 ///
 /// # Errors
 /// What could not start or has failed, with a remedy if there is one.
@@ -58,14 +52,14 @@ pub async fn run(
     config: Config,
     level: Level,
     role: impl Role,
-    applications: ServeApplications,
     profiler: Option<TakeProfile>,
 ) -> Result<(), RoleError> {
     let mut signals = Signals::install()?;
     let notifier = Notifier::from_environment();
     let _pid_file = config.pid_file.as_deref().map(PidFile::create).transpose()?;
     let (control, mut requests) = control::channel();
-    let starting = start(flags, config, level, role, applications, profiler, control);
+    let mut files = ChangedFiles::new(&flags, &config);
+    let starting = start(flags, config, level, role, profiler, control);
     let Some(started) = until_started(&mut signals, starting).await else {
         tracing::info!("stopped during startup");
         return Ok(());
@@ -77,14 +71,18 @@ pub async fn run(
         tokio::select! {
             asked = signals.next() => match asked {
                 ReceivedSignal::Reload => drop(running.reload(&notifier)),
-                ReceivedSignal::Interrupt => break Ended::Told { leave: !running.config.skip_leave_on_interrupt, answer: None },
-                ReceivedSignal::Terminate => break Ended::Told { leave: running.config.leave_on_terminate, answer: None },
+                ReceivedSignal::Interrupt => break Ended::Requested { leave: !running.config.skip_leave_on_interrupt, answer: None },
+                ReceivedSignal::Terminate => break Ended::Requested { leave: running.config.leave_on_terminate, answer: None },
             },
             request = requests.recv() => match request {
                 Some(Request::Reload(answer)) => drop(answer.send(running.reload(&notifier))),
-                Some(Request::Leave(answer)) => break Ended::Told { leave: true, answer: Some(answer) },
+                Some(Request::Leave(answer)) => break Ended::Requested { leave: true, answer: Some(answer) },
                 None => break Ended::Failed("no channel is left to control this agent".into()),
             },
+            () = files.next(&running.flags, &running.config), if running.config.values.auto_reload_config => {
+                tracing::info!("a file has changed (auto_reload_config)");
+                drop(running.reload(&notifier));
+            }
             reason = running.tasks.failed() => break Ended::Failed(reason),
             reason = running.agent_tasks.failed() => break Ended::Failed(reason),
         }
@@ -111,7 +109,7 @@ async fn until_started<T>(signals: &mut Signals, starting: impl Future<Output = 
 
 /// Why a node stops.
 enum Ended {
-    Told { leave: bool, answer: Option<oneshot::Sender<Result<(), String>>> },
+    Requested { leave: bool, answer: Option<oneshot::Sender<Result<(), String>>> },
     Failed(String),
 }
 
@@ -138,14 +136,13 @@ async fn start<R: Role>(
     config: Config,
     level: Level,
     mut role: R,
-    applications: ServeApplications,
     profiler: Option<TakeProfile>,
     control: Control,
 ) -> Result<Running<R>, RoleError> {
     raise_descriptors();
     let was_used = config.data_dir.as_deref().is_some_and(lictor_agent::was_used);
     let (flags, config, tls) = enroll(&mut role, flags, config).await?;
-    let mut sockets = Sockets::bind(&config, &tls).await?;
+    let sockets = Sockets::bind(&config, &tls).await?;
     let (cluster, tasks, agent_tasks) = (OwnCluster::default(), Tasks::new(), Tasks::new());
     let id = role.prepare(&config, &cluster).await?;
     tls.start(&tasks);
@@ -154,9 +151,9 @@ async fn start<R: Role>(
     announce(&config, id);
     let (lan_joining, wan_joining) = join_all(&config, &pool, wan.as_ref(), &tasks).await?;
     let (writer, reader) = view::new();
-    let interface = lictor_http::Interface::default();
+    let interface = lictor_backend::LocalInterface::default();
     let authority = Arc::new(Authority::new(config.acl.settings.clone(), own_tokens(&config)?, reader.clone()));
-    let ground = NodeContext {
+    let node = NodeContext {
         config: config.clone(),
         cluster,
         pool: pool.clone(),
@@ -169,7 +166,7 @@ async fn start<R: Role>(
         authority: authority.clone(),
         tasks: tasks.clone(),
     };
-    let backend = measured(role.start(ground).await?, &config);
+    let backend = measured(role.start(node).await?, &config);
     tokens::start(&authority, backend.clone(), reader.clone(), &tasks);
     let agent = Agent::new(agent_settings(&config, id), reader.clone(), backend.clone(), authority.clone());
     start_agent(&agent, &config, was_used, &agent_tasks)?;
@@ -178,36 +175,17 @@ async fn start<R: Role>(
         protection::start(settings, reader.clone(), &tasks);
     }
     coordinates::start(agent.node().name.clone(), pool.clone(), backend.clone(), authority.clone(), &tasks);
-    applications(for_applications(&mut sockets, &config, &tls, &reader, &backend, &authority, &tasks));
-    let translates = config.http_access.translates_wan;
-    let copies = lictor_http::CatalogCopies::start(&config.remote_copies, translates, &backend, &authority, &tasks);
-    let context = Arc::new(lictor_http::Context {
-        settings: http_settings(&config, id),
-        reader: reader.clone(),
-        backend,
-        agent: agent.clone(),
-        members: pool.clone(),
-        wan: wan.clone(),
-        events: Events::start(&pool, &agent, &tasks),
-        control,
-        monitor: level.monitor(),
-        copies,
-        guests: Arc::new(lictor_http::ConnectionLimiter::new(&config.http_limits)),
-        key_copies: lictor_http::KeyCopies::new(tasks.clone()),
-        shared_reads: lictor_http::SharedReads::new(tasks.clone()),
-        answers: Arc::default(),
-        authority: authority.clone(),
-        authenticators: lictor_http::Authenticators::default(),
-        profiler: lictor_http::Profiler::new(profiler),
-        audit: audit(&config)?,
-    });
-    interface.open(context.clone(), tasks.stopping());
+    let reads = Reads::start(read_settings(&config), reader.clone(), backend, authority.clone(), wan.clone(), &tasks);
+    let (members, monitor, audit) = (pool.clone(), level.monitor(), audit(&config)?);
+    let host = lictor_http::Host { agent: agent.clone(), members, control, monitor, profiler, audit };
+    let context = lictor_http::Context::new(http_settings(&config, id), reads, host, &tasks);
+    interface.open(lictor_http::HttpInterface::new(context.clone(), tasks.stopping()));
     metric_sinks::start(&config.telemetry, &context, &tasks);
-    let watches = start_watches(&config, &context, &tasks);
-    let rejoin = rejoin::run(config.clone(), pool.clone(), context.backend.clone());
-    sockets.serve(&config, context, &reader, &tasks);
-    lan_joining.retry(rejoin, &tasks);
+    lan_joining.retry(rejoin::run(config.clone(), pool.clone(), context.backend.clone()), &tasks);
     wan_joining.into_iter().for_each(|pool| pool.retry(async {}, &tasks));
+    first_contact::wait(&context.reads).await;
+    let watches = start_watches(&config, &context, &tasks);
+    sockets.serve(&config, &context, interface, &tls, &tasks);
     let started = config.clone();
     Ok(Running { flags, started, config, level, role, tls, authority, pool, wan, agent, watches, tasks, agent_tasks })
 }
@@ -291,169 +269,12 @@ fn audit(config: &Config) -> Result<Option<Arc<Audit>>, RoleError> {
     Ok(Some(Arc::new(Audit::start(RotatingFile::open(file)?)?)))
 }
 
-/// The node's tags in the pools.
-fn own_tags(config: &Config, id: Uuid) -> BTreeMap<String, String> {
-    let server = config.is_server().then_some((config.listen.server, config.listen.serf_wan));
-    let mut tags = tags::own(&config.datacenter, id, server);
-    if config.acl.settings.enabled {
-        tags.insert(tags::ACCESS_CONTROL.into(), "1".into());
-    }
-    tags
-}
-
-fn for_applications(
-    sockets: &mut Sockets,
-    config: &Config,
-    tls: &Arc<Tls>,
-    reader: &Reader,
-    backend: &Arc<dyn Backend>,
-    authority: &Arc<Authority>,
-    tasks: &Tasks,
-) -> Applications {
-    Applications {
-        listeners: std::mem::take(&mut sockets.grpc),
-        secured: std::mem::take(&mut sockets.grpc_tls),
-        tls: tls.clone(),
-        datacenter: config.datacenter.clone(),
-        domain: config.dns.domain.to_string().trim_end_matches('.').to_owned(),
-        reader: reader.clone(),
-        backend: backend.clone(),
-        authority: authority.clone(),
-        tasks: tasks.clone(),
-        connections: config.grpc_limits,
-        streams_per_client: config.grpc_streams_per_client,
-    }
-}
-
 /// Adds metrics and the configured rate limit to the connection to the servers.
 fn measured(backend: Arc<dyn Backend>, config: &Config) -> Arc<dyn Backend> {
     let measured = Arc::new(MeasuredBackend(backend));
     match config.rpc_rate {
         Some(rate) => Arc::new(RateLimitedBackend::new(measured, rate)),
         None => measured,
-    }
-}
-
-/// The sockets for clients, which are bound before anything else happens.
-struct Sockets {
-    http: Vec<lictor_http::Listener>,
-    dns: Vec<lictor_dns::Bound>,
-    grpc: Vec<TcpListener>,
-    grpc_tls: Vec<TcpListener>,
-}
-
-impl Sockets {
-    async fn bind(config: &Config, tls: &Arc<Tls>) -> Result<Self, RoleError> {
-        let [grpc, grpc_tls] = applications::bind(&config.listen).await?;
-        let mut sockets = Self { http: Vec::new(), dns: Vec::new(), grpc, grpc_tls };
-        for address in &config.listen.http {
-            sockets.http.push(lictor_http::bind(*address).await?.into());
-        }
-        for address in &config.listen.https {
-            sockets.http.push(lictor_http::Listener::Tls(lictor_http::bind(*address).await?, tls.clone()));
-        }
-        for path in &config.listen.http_paths {
-            sockets.http.push(lictor_http::bind_path(path, config.listen.unix_sockets)?.into());
-        }
-        for address in &config.listen.dns {
-            sockets.dns.push(lictor_dns::bind(*address).await?);
-        }
-        for address in &config.listen.dns_tls {
-            sockets.dns.push(lictor_dns::bind_tls(*address, tls.clone()).await?);
-        }
-        for address in &config.listen.dns_https {
-            sockets.dns.push(lictor_dns::bind_https(*address, tls.clone()).await?);
-        }
-        for address in &config.listen.dns_quic {
-            sockets.dns.push(lictor_dns::bind_quic(*address, tls.clone())?);
-        }
-        Ok(sockets)
-    }
-
-    fn serve(self, config: &Config, context: Arc<lictor_http::Context>, reader: &Reader, tasks: &Tasks) {
-        for listener in self.http {
-            tasks.spawn("HTTP", lictor_http::serve(context.clone(), listener, tasks.clone()));
-        }
-        tasks.spawn("kept answers", lictor_http::evict_unused_periodically(context.answers.clone(), tasks.stopping()));
-        let authority = context.authority.clone();
-        let freshness = lictor_dns::Freshness::new(context.backend.clone(), config.values.discovery_max_stale);
-        let far = lictor_dns::RemoteLookups::new(lictor_http::HttpInterface::new(context, tasks.stopping()));
-        lictor_dns::serve(self.dns, config.dns.clone(), reader.clone(), freshness, Some(far), authority, tasks);
-    }
-}
-
-fn pool_config(
-    config: &Config,
-    tags: BTreeMap<String, String>,
-    cluster: &OwnCluster,
-) -> Result<PoolConfig, KeyringError> {
-    let bind = SocketAddr::new(config.listen.serf_lan_bind, config.listen.serf_lan);
-    Ok(PoolConfig {
-        label: format!("lan {}", config.datacenter),
-        shows_health: true,
-        advertise: Some(SocketAddr::new(config.advertise, config.listen.serf_lan)),
-        tags,
-        cluster: Some(cluster.clone()),
-        keyring: keyring::open(config, "lan")?,
-        rejoin: rejoin_addresses::load(rejoin_addresses::file(config, "lan").as_deref()),
-        former_members: rejoin_addresses::load_former(config),
-        timing: Timing {
-            reap: config.gossip.reconnect_timeout,
-            reap_left: config.gossip.left_timeout,
-            ..Timing::lan()
-        },
-        ..PoolConfig::new(config.node_name.clone(), bind)
-    })
-}
-
-fn agent_settings(config: &Config, id: Uuid) -> AgentSettings {
-    AgentSettings {
-        node: Node {
-            name: config.node_name.as_str().into(),
-            id: Some(id),
-            address: config.advertise.to_string().into(),
-            tagged_addresses: config.tagged_addresses.clone(),
-            meta: config.node_meta.clone(),
-            ..Node::default()
-        },
-        datacenter: config.datacenter.as_str().into(),
-        is_server: config.is_server(),
-        check_update_interval: config.values.check_update_interval,
-        script_checks: config.script_checks,
-        sync_interval: SYNC_INTERVAL,
-        without_servers: config.without_servers,
-        sidecar_ports: config.sidecar_ports.clone(),
-    }
-}
-
-fn http_settings(config: &Config, node_id: Uuid) -> lictor_http::Settings {
-    let server_address = SocketAddr::new(config.advertise, config.listen.server).to_string();
-    let domain = config.dns.domain.to_string();
-    lictor_http::Settings {
-        identity: lictor_http::Identity {
-            datacenter: config.datacenter.clone(),
-            node_name: config.node_name.clone(),
-            node_id,
-            server_address: config.is_server().then_some(server_address),
-        },
-        versions: lictor_http::Versions { api_level: tags::API_LEVEL.into(), own: env!("CARGO_PKG_VERSION").into() },
-        discovery_max_stale: config.values.discovery_max_stale,
-        leader_wait: config.rpc_timeouts.hold,
-        protection: config.protection,
-        serf_lan_port: config.listen.serf_lan,
-        serf_wan_port: config.listen.serf_wan,
-        limits: config.http_limits,
-        access: config.http_access.clone(),
-        page: config.page.clone(),
-        dns: (domain.trim_end_matches('.').to_string(), config.listen.dns.first().map_or(0, SocketAddr::port)),
-        debug: config.enable_debug,
-        data_dir: config.data_dir.clone(),
-        token_dir: config.data_dir.clone().filter(|_| config.acl.keeps_tokens),
-        consul_metrics: lictor_http::ConsulMetrics {
-            naming: config.telemetry.naming.clone(),
-            in_prometheus: !config.values.prometheus_retention_time.is_zero(),
-        },
-        shown: super::debug_config::shown(config),
     }
 }
 
@@ -530,7 +351,7 @@ impl<R: Role> Running<R> {
     async fn stop(mut self, ended: Ended, requests: mpsc::Receiver<Request>) -> Result<(), RoleError> {
         drop(requests);
         let has_server = || self.pool.members().iter().any(|m| m.status == MemberStatus::Alive && tags::is_server(m));
-        if matches!(ended, Ended::Told { leave: true, .. }) && has_server() {
+        if matches!(ended, Ended::Requested { leave: true, .. }) && has_server() {
             // A node leaves only with its registrations, which one that has just joined is about to read.
             let _ = tokio::time::timeout(ADOPTION_LIMIT, self.agent.adopted()).await;
         }
@@ -539,7 +360,7 @@ impl<R: Role> Running<R> {
         let mut left = false;
         let result = match ended {
             Ended::Failed(reason) => Err(reason.into()),
-            Ended::Told { leave, answer } => {
+            Ended::Requested { leave, answer } => {
                 self.role.hand_over().await;
                 left = leave && self.agent.keep_for_return().await;
                 let outcome = if left { self.leave().await } else { Ok(()) };

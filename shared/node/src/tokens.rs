@@ -5,7 +5,7 @@ use std::{convert::Infallible, sync::Arc};
 use lictor_acl::Authority;
 use lictor_backend::{Backend, tokens::ServerTokens};
 use lictor_base::tasks::Tasks;
-use lictor_catalog::view::Reader;
+use lictor_registry::view::Reader;
 
 /// Connects `authority` to `backend`, and starts the task that keeps such tokens up to date.
 pub(super) fn start(authority: &Arc<Authority>, backend: Arc<dyn Backend>, reader: Reader, tasks: &Tasks) {

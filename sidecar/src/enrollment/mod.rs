@@ -3,7 +3,8 @@
 //!
 //! A sidecar requests them before it joins, and waits until a server responds. They are `stored` in the data directory, so
 //! that the next start needs no servers. The certificate is renewed after half of its life, after a reload of the
-//! configuration, when the servers have another CA, and if no server can be followed, because then they may have one.
+//! configuration, when the servers have another CA, and when they may have one: the node has changed its cluster, or can follow
+//! no server.
 
 mod stored;
 
@@ -12,7 +13,12 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use bytes::Bytes;
 use lictor_acl::{Authority, Credential, OwnTokens};
 use lictor_backend::{Backend, forward::AskError};
-use lictor_base::{tasks::Tasks, time::Time};
+use lictor_base::{
+    backoff::Backoff,
+    cluster::{ClusterId, OwnCluster},
+    tasks::Tasks,
+    time::Time,
+};
 use lictor_config::{Config, EnrollmentRequest, IntroToken};
 use lictor_net::tls::{Issued, Tls, fingerprint};
 use lictor_node::server_addresses;
@@ -39,7 +45,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(60);
 const UNREACHABLE_LIMIT: Duration = Duration::from_secs(30);
 /// The same after a renewal, until a leader is known again.
 const UNREACHABLE_AGAIN_LIMIT: Duration = Duration::from_secs(600);
-/// Sidecars spread their renewals over this time when the CA has changed.
+/// Sidecars spread their renewals over this time when the CA or the cluster has changed.
 const RENEWAL_SPREAD: Duration = Duration::from_secs(10);
 
 /// The parts of a running sidecar that renewals use.
@@ -50,6 +56,7 @@ pub struct RunningNode {
     pub servers: watch::Receiver<Vec<SocketAddr>>,
     /// Knows whether there is a leader.
     pub backend: Arc<dyn Backend>,
+    pub cluster: OwnCluster,
     /// Has the node's token.
     pub access: Arc<Authority>,
     /// The fingerprint of the servers' CA for sidecars; empty if it is not known.
@@ -100,23 +107,27 @@ impl Enrollment {
     }
 
     async fn renew_regularly(mut self, node: RunningNode) {
-        let RunningNode { tls, servers, backend, access, mut current_authority } = node;
+        let RunningNode { tls, servers, backend, cluster, access, mut current_authority } = node;
+        let mut issuing_cluster = cluster.get();
         let renew = self.renew.clone();
         let (mut unreachable_limit, mut issued_tokens) = (UNREACHABLE_LIMIT, Vec::new());
-        let (mut pause, mut reported) = (FIRST_PAUSE, String::new());
+        let (mut backoff, mut reported) = (Backoff::new(FIRST_PAUSE, MAX_PAUSE), String::new());
         loop {
             tokio::select! {
                 () = tokio::time::sleep(until_renewal(&self.current, now())) => {}
                 () = renew.notified() => {}
                 () = unreachable(&*backend, &mut unreachable_limit) => {}
                 () = replaced(&self.current.authority, &mut current_authority) => {}
+                () = changed(&cluster, &mut issuing_cluster) => {}
             }
+            let asked_cluster = cluster.get();
             // A reload brings back the token that this process has started with.
             self.use_issued_token(&access, &mut issued_tokens);
             let known = servers.borrow().clone();
             match self.renew_once(known, &access.own_credential()).await {
                 Ok(()) => {
-                    (pause, unreachable_limit) = (FIRST_PAUSE, UNREACHABLE_AGAIN_LIMIT);
+                    backoff.reset();
+                    (unreachable_limit, issuing_cluster) = (UNREACHABLE_AGAIN_LIMIT, asked_cluster);
                     self.use_issued_token(&access, &mut issued_tokens);
                     reported.clear();
                     match tls.set_issued(self.certificates()) {
@@ -131,8 +142,7 @@ impl Enrollment {
                         tracing::warn!(%error, expires_in_s, "certificate not renewed; retrying");
                         reported = error;
                     }
-                    tokio::time::sleep(pause.mul_f64(rand::random_range(0.5..1.5))).await;
-                    pause = (pause * 2).min(MAX_PAUSE);
+                    tokio::time::sleep(backoff.pause().mul_f64(rand::random_range(0.5..1.5))).await;
                 }
             }
         }
@@ -179,7 +189,7 @@ impl Enrollment {
 
 /// Requests a certificate until a server issues one.
 async fn request_until_issued(config: &Config, asked: &EnrollmentRequest) -> Enrolled {
-    let (mut pause, mut reported) = (FIRST_PAUSE, String::new());
+    let (mut backoff, mut reported) = (Backoff::new(FIRST_PAUSE, MAX_PAUSE), String::new());
     let token = config.acl.tokens.agent.or(&config.acl.tokens.default);
     loop {
         let result = match server_addresses(config).await {
@@ -199,8 +209,7 @@ async fn request_until_issued(config: &Config, asked: &EnrollmentRequest) -> Enr
             }
             Err(_) => {}
         }
-        tokio::time::sleep(pause.mul_f64(rand::random_range(0.5..1.5))).await;
-        pause = (pause * 2).min(MAX_PAUSE);
+        tokio::time::sleep(backoff.pause().mul_f64(rand::random_range(0.5..1.5))).await;
     }
 }
 
@@ -321,11 +330,11 @@ fn until_renewal(current: &Enrolled, now: i64) -> Duration {
 async fn unreachable(backend: &dyn Backend, limit: &mut Duration) {
     let mut silent = Duration::ZERO;
     while silent < *limit {
-        tokio::time::sleep(FIRST_PAUSE).await;
-        silent += FIRST_PAUSE;
         if backend.contact().known_leader {
             (silent, *limit) = (Duration::ZERO, UNREACHABLE_LIMIT);
         }
+        tokio::time::sleep(FIRST_PAUSE).await;
+        silent += FIRST_PAUSE;
     }
 }
 
@@ -335,6 +344,17 @@ async fn replaced(own: &Encoded, current: &mut watch::Receiver<Bytes>) {
     if current.wait_for(|current| !current.is_empty() && current[..] != own).await.is_err() {
         return std::future::pending().await;
     }
+    spread().await;
+}
+
+/// Returns soon after the node has changed from `known` to another cluster. Its first cluster is no change.
+async fn changed(cluster: &OwnCluster, known: &mut Option<ClusterId>) {
+    // Does not fail, because `cluster` has the sender.
+    let _ = cluster.changes().wait_for(|now| now.is_some_and(|now| *known.get_or_insert(now) != now)).await;
+    spread().await;
+}
+
+async fn spread() {
     tokio::time::sleep(RENEWAL_SPREAD.mul_f64(rand::random_range(0.1..1.0))).await;
 }
 
@@ -344,7 +364,30 @@ fn now() -> i64 {
 
 #[cfg(test)]
 mod tests {
+    use lictor_backend::fake::Fake;
+    use tokio::time::{Instant, sleep, timeout};
+
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_that_is_lost_right_after_a_renewal_counts_as_known() {
+        let (backend, mut limit, renewed) = (Fake::new(), UNREACHABLE_AGAIN_LIMIT, Instant::now());
+        let lose = async {
+            sleep(FIRST_PAUSE / 2).await;
+            backend.lose_leader(Duration::ZERO);
+        };
+        tokio::join!(unreachable(&*backend, &mut limit), lose);
+        assert_eq!(renewed.elapsed(), UNREACHABLE_LIMIT);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_another_cluster_is_a_change() {
+        let (cluster, mut known) = (OwnCluster::default(), None);
+        for is_change in [false, true] {
+            cluster.set(ClusterId::random());
+            assert_eq!(timeout(RENEWAL_SPREAD * 2, changed(&cluster, &mut known)).await.is_ok(), is_change);
+        }
+    }
 
     #[test]
     fn certificates_are_renewed_after_half_of_their_life() {

@@ -86,7 +86,7 @@ impl Report {
         let _ = writeln!(text, "{}.\n", self.machine);
         text.push_str(
             "An instance has one check. `/CPU-s` is per second of CPU time of all Lictor processes together; the \
-             percentage of a process is its share. The reference for DNS, health and keys is the floor: a process that sends a \
+             percentage of a process is its share. The reference for DNS, health and keys is a baseline: a process that sends a \
              constant response of the same length, with the same system calls or the same HTTP library. Budgets of \
              throughput there are parts of it, because machines differ.\n",
         );
@@ -170,16 +170,16 @@ fn machine(effort: Effort) -> String {
         memory.lines().find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse::<f64>().ok());
     format!(
         "{}; {cores} cores of {model}, {:.0} GiB; Linux {}; {}{}",
-        said("date", &["-u", "+%F"]),
+        invoke("date", &["-u", "+%F"]),
         memory.unwrap_or_default() / 1024.0 / 1024.0,
         kernel.trim(),
-        said("rustc", &["--version"]),
+        invoke("rustc", &["--version"]),
         if effort.is_quick { "; quick" } else { "" }
     )
 }
 
 /// A program's output, or an empty string if it cannot be run.
-fn said(program: &str, arguments: &[&str]) -> String {
+fn invoke(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program).args(arguments).output();
     output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default()
 }

@@ -23,7 +23,7 @@ mod timeline;
 use std::{
     fs,
     num::NonZero,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::ExitCode,
     time::{Duration, Instant},
 };
@@ -37,6 +37,12 @@ use crate::{
     runner::Runner,
     schedule::{Action, Feature, Schedule, name},
 };
+
+const STEPS: &str = "Steps:
+  ACTION DATACENTER TARGET PAUSE, such as `freeze dc1 leader 2500ms`, or ACTION alone. The pause follows the action.
+  Targets are leader, follower, server-N, sidecar-N, servers and agents. Numbers beyond the last agent wrap around.
+  A step that is impossible in its place is skipped. `campaign show 1` prints a whole schedule.
+";
 
 /// Finds faults between Lictor's features: runs real agents under random faults and operations, and judges them
 ///
@@ -72,7 +78,7 @@ enum Command {
     },
     /// Print the schedule of a seed
     Show { seed: u64 },
-    /// List the features, clients, actions and oracles
+    /// List the features, clients, actions and oracles, and explain the steps
     List,
     #[command(hide = true)]
     Execute { directory: PathBuf },
@@ -135,6 +141,7 @@ fn dispatch(command: Command) -> Result<bool, String> {
             list::<clients::Kind>("Clients", |kind| kind.to_possible_value().map(help));
             list::<Action>("Actions", |action| action.to_possible_value().map(help));
             list::<Oracle>("Oracles", |oracle| Some(oracle.sentence().into()));
+            print!("{STEPS}");
         }
         Command::Execute { directory } => runner::execute(&directory)?,
     }
@@ -158,15 +165,15 @@ impl Options {
         if is_used(Feature::FakeClocks) {
             programs::fake_time_library()?;
         }
-        let existing = |path: &Path| fs::canonicalize(path).map_err(|error| format!("{}: {error}", path.display()));
-        let tested = self.program.as_deref().map_or_else(|| Ok(binary::path("lictor")), existing)?;
+        let tested = self.program.as_deref().map_or_else(|| Ok(binary::path("lictor")), programs::checked)?;
         let previous = match &self.previous {
-            Some(program) => Some(existing(program)?),
+            Some(program) => Some(programs::checked(program)?),
             None => is_used(Feature::PreviousRelease).then(former::program).transpose()?,
         };
-        fs::create_dir_all(&self.output).map_err(|error| format!("{}: {error}", self.output.display()))?;
+        let output = fs::create_dir_all(&self.output).and_then(|()| fs::canonicalize(&self.output));
+        let output = output.map_err(|error| format!("{}: {error}", self.output.display()))?;
         // Other campaigns may have results there, or run at the same time.
-        let output = existing(&self.output)?.join(format!("{}-{}", timeline::now().as_secs(), std::process::id()));
+        let output = output.join(format!("{}-{}", timeline::now().as_secs(), std::process::id()));
         Ok(Runner { programs: Programs { tested, previous }, output, jobs: self.jobs.get() })
     }
 }

@@ -1,9 +1,9 @@
 //! The programs that a run starts: the one under test, its slim sidecar, and the previous release.
 
 use std::{
-    fs,
+    fs, io,
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, Stdio},
 };
 
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,15 @@ pub struct Programs {
     pub tested: PathBuf,
     /// `None` if no schedule needs it.
     pub previous: Option<PathBuf>,
+}
+
+/// The absolute path of a program that reports a version of Lictor.
+pub fn checked(path: &Path) -> Result<PathBuf, String> {
+    let failed = |error: io::Error| format!("{}: {error}", path.display());
+    let program = fs::canonicalize(path).map_err(failed)?;
+    let version = Command::new(&program).arg("version").stdin(Stdio::null()).output().map_err(failed)?.stdout;
+    let is_lictor = String::from_utf8_lossy(&version).to_lowercase().contains("lictor");
+    is_lictor.then_some(program).ok_or_else(|| format!("{} is not Lictor: give the path of `lictor`", path.display()))
 }
 
 impl Programs {
@@ -33,12 +42,14 @@ impl Programs {
     }
 
     /// The environment in which a program's wall clock differs by the offset in `file`, such as `+10m`.
-    pub fn fake_clock(file: &Path) -> Result<[(&'static str, String); 4], String> {
+    pub fn fake_clock(file: &Path) -> Result<[(&'static str, String); 5], String> {
         Ok([
             ("LD_PRELOAD", fake_time_library()?.display().to_string()),
             ("FAKETIME_TIMESTAMP_FILE", file.display().to_string()),
             ("FAKETIME_CACHE_DURATION", "1".into()),
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
+            // Turns off a workaround of the library that ends timed waits immediately, so the allocator's threads spin.
+            ("FAKETIME_FORCE_MONOTONIC_FIX", "0".into()),
         ])
     }
 }

@@ -1,6 +1,7 @@
 //! Runs many schedules, and tells the user about each: one line if it passes, and everything needed to fix it if not.
 
 use std::{
+    env,
     path::Path,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
     time::{Duration, Instant},
@@ -9,6 +10,7 @@ use std::{
 use crate::{
     installation::node::write,
     oracles::Oracle,
+    programs::Programs,
     run::Verdict,
     runner::{LOG_FILE, Runner, SCHEDULE_FILE},
     schedule::{Schedule, name},
@@ -26,11 +28,14 @@ pub fn run_all(
     shrink_time: Duration,
 ) -> Result<bool, String> {
     let (start, runs, broken) = (Instant::now(), AtomicUsize::new(0), AtomicUsize::new(0));
+    println!("running {} at a time; the logs are in {}", runner.jobs, runner.output.display());
     let (failures, failed) = std::sync::mpsc::channel();
     runner.in_parallel(schedules, |(name, schedule)| {
         let (start, directory) = (Instant::now(), runner.output.join(&name));
         let verdict = runner.run(&schedule, &directory);
-        let name = format!("{name} ({} s)", start.elapsed().as_secs());
+        let skipped = verdict.as_ref().map_or(0, |verdict| verdict.skipped);
+        let name =
+            format!("{name} ({} s, {skipped} of {} steps skipped)", start.elapsed().as_secs(), schedule.steps.len());
         runs.fetch_add(1, Relaxed);
         match verdict {
             Ok(verdict) if verdict.violations.is_empty() => println!("passed {name}: {}", verdict.summary),
@@ -50,15 +55,26 @@ pub fn run_all(
     for (mut schedule, verdict, directory) in failed.iter().filter(|_| !shrink_time.is_zero()).cloned() {
         schedule.steps.truncate(verdict.steps);
         println!("shrinking {} for at most {} s", directory.display(), shrink_time.as_secs());
-        let smallest = smallest(runner, schedule, verdict.violations[0].oracle, &directory, shrink_time);
+        let deadline = Instant::now() + shrink_time;
+        let smallest = smallest(runner, schedule, verdict.violations[0].oracle, &directory, deadline);
+        if Instant::now() >= deadline {
+            println!("  out of time: replay the result to shrink it further");
+        }
         let file = directory.join(SMALLEST_FILE);
-        let saved = write(&file, smallest.to_string())
-            .map_or_else(|error| error, |()| format!("campaign replay {}", file.display()));
+        let saved =
+            write(&file, smallest.to_string()).map_or_else(|error| error, |()| replay_command(&runner.programs, &file));
         println!("\n{smallest}\n{saved}\n");
     }
     // This succeeds only if no run has left its logs.
     let _ = std::fs::remove_dir(&runner.output);
     if broken == 0 { Ok(failed.is_empty()) } else { Err(format!("{broken} runs had no verdict")) }
+}
+
+fn replay_command(programs: &Programs, file: &Path) -> String {
+    let own = env::current_exe().unwrap_or_else(|_| "campaign".into());
+    let previous = programs.previous.as_ref().map(|program| format!(" --previous {}", program.display()));
+    let (own, file, tested) = (own.display(), file.display(), programs.tested.display());
+    format!("{own} replay {file} --program {tested}{}", previous.unwrap_or_default())
 }
 
 fn describe(verdict: &Verdict, directory: &Path) -> String {
@@ -75,8 +91,8 @@ fn describe(verdict: &Verdict, directory: &Path) -> String {
 }
 
 /// The logs of the smallest failure end up in `directory/smallest`.
-fn smallest(runner: &Runner, schedule: Schedule, oracle: Oracle, directory: &Path, time: Duration) -> Schedule {
-    let deadline = Instant::now() + time;
+fn smallest(runner: &Runner, schedule: Schedule, oracle: Oracle, directory: &Path, deadline: Instant) -> Schedule {
+    let logs = directory.join("smallest");
     let first_failing = |batch: &[Schedule]| {
         let (first, trial) = (AtomicUsize::new(usize::MAX), |at: usize| directory.join(format!("trial-{at}")));
         runner.in_parallel(batch.iter().enumerate(), |(at, schedule)| {
@@ -88,9 +104,10 @@ fn smallest(runner: &Runner, schedule: Schedule, oracle: Oracle, directory: &Pat
         let first = Some(first.into_inner()).filter(|&at| at < batch.len());
         // Only the logs are lost if one of these fails.
         if let Some(at) = first {
-            let _ = std::fs::remove_dir_all(directory.join("smallest"));
-            let _ = std::fs::rename(trial(at), directory.join("smallest"));
-            println!("  still fails with {} steps and {} features", batch[at].steps.len(), batch[at].features.len());
+            let _ = std::fs::remove_dir_all(&logs);
+            let _ = std::fs::rename(trial(at), &logs);
+            let (steps, features, clients) = (batch[at].steps.len(), batch[at].features.len(), batch[at].clients.len());
+            println!("  still fails with {steps} steps, {features} features and {clients} clients: {}", logs.display());
         }
         (0..batch.len()).for_each(|at| drop(std::fs::remove_dir_all(trial(at))));
         first

@@ -6,7 +6,7 @@ use std::{path::Path, thread, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    actions,
+    actions::{self, Outcome},
     installation::Installation,
     oracles::{self, Violation, resources},
     programs::Programs,
@@ -24,6 +24,8 @@ pub struct Verdict {
     pub violations: Vec<Violation>,
     /// The number of steps up to the first violation.
     pub steps: usize,
+    /// The number of steps that were impossible in their place.
+    pub skipped: usize,
     /// What the oracles have judged in the last calm period.
     pub summary: String,
 }
@@ -64,10 +66,12 @@ impl Run {
         thread::sleep(UNDISTURBED);
         let last = steps.last().is_none_or(|step| step.action != Action::Calm).then_some(Step::of(Action::Calm));
         for step in steps.iter().copied().chain(last) {
-            self.steps += 1;
+            self.steps = steps.len().min(self.steps + 1);
             self.installation.shared.resume();
             log(step);
-            log(format_args!("  {}", actions::perform(&mut self.installation, step)?));
+            let outcome = actions::perform(&mut self.installation, step)?;
+            log(format_args!("  {outcome}"));
+            self.verdict.skipped += usize::from(matches!(outcome, Outcome::Skipped(_)));
             resources::processes(&mut self.installation)?;
             if step.action == Action::Calm {
                 thread::sleep(UNDISTURBED);

@@ -216,9 +216,10 @@ impl Timeline {
             chosen.len() > servers.len() / 2
                 && chosen.iter().all(|&a| connected(a, agent) && chosen.iter().all(|&b| connected(a, b)))
         };
-        // A server that the leader cannot reach gets no changes, and any other server may be the leader.
+        // Any server may be the leader. One that it cannot reach gets no changes, and it may keep its lease with few packets.
         let is_cut = |trouble: &Trouble| match *trouble {
             Trouble::Cut(a, b) => servers.contains(&a) && servers.contains(&b) && (a == agent || b == agent),
+            Trouble::Lossy(server) => servers.contains(&server),
             _ => false,
         };
         !troubles.iter().any(is_cut) && self.has_tokens(agent, span) && (0..1 << servers.len()).any(works)

@@ -19,7 +19,7 @@ use std::{
 
 use rustix::process::Signal;
 
-use self::normal_client::Witness;
+use self::normal_client::NormalClient;
 use crate::{agent::Agent, process::Memory, wait};
 
 /// The size of a run.
@@ -54,7 +54,7 @@ pub fn run(plan: Plan, say: &(dyn Fn(String) + Sync)) -> Vec<String> {
     });
     let before = Held::by(&agent);
     let mut wrong = Vec::new();
-    let witness = Witness::start(&agent);
+    let normal_client = NormalClient::start(&agent);
     let found: Vec<Vec<String>> = thread::scope(|scope| {
         let agent = &agent;
         let attacks: Vec<_> = attacks::ALL
@@ -74,7 +74,7 @@ pub fn run(plan: Plan, say: &(dyn Fn(String) + Sync)) -> Vec<String> {
     });
     wrong.extend(found.into_iter().flatten());
     let peak = Held::by(&agent).peak;
-    let answers = witness.finish();
+    let answers = normal_client.finish();
     say(format!("the other client: {answers}"));
     wrong.extend(answers.problems(plan.median));
 

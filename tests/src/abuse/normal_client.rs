@@ -16,7 +16,7 @@ use crate::agent::Agent;
 /// Pause between two lookups.
 const PAUSE: Duration = Duration::from_millis(20);
 
-pub(super) struct Witness {
+pub(super) struct NormalClient {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Answers>,
 }
@@ -29,7 +29,7 @@ pub(super) struct Answers {
     failures: Vec<String>,
 }
 
-impl Witness {
+impl NormalClient {
     pub fn start(agent: &Agent) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let (http, dns, ended) = (agent.http(), agent.dns(), stop.clone());

@@ -11,8 +11,6 @@ use flate2::read::GzDecoder;
 use super::steps::STEP_LIMIT;
 use crate::agent::Agent;
 
-/// Block size of a tar archive.
-const BLOCK: usize = 512;
 /// The archive member that contains the state.
 const STATE: &str = "state.bin";
 
@@ -39,27 +37,16 @@ pub fn of(server: &Agent) -> Result<(Digest, usize), String> {
 }
 
 fn read(archive: impl Read) -> io::Result<Digest> {
-    let mut tar = GzDecoder::new(archive);
-    loop {
-        let mut header = [0; BLOCK];
-        tar.read_exact(&mut header)?;
-        let name = header[..100].split(|&byte| byte == 0).next().unwrap_or_default();
-        let size = std::str::from_utf8(&header[124..135]).ok().and_then(|digits| u64::from_str_radix(digits, 8).ok());
-        let bytes = size.ok_or_else(|| io::Error::other("a file of the archive has no size"))?;
-        let padding = bytes.next_multiple_of(BLOCK as u64) - bytes;
-        let mut hash = DefaultHasher::new();
-        let mut file = (&mut tar).take(bytes);
-        let mut piece = vec![0; 64 << 10];
-        loop {
-            let length = file.read(&mut piece)?;
-            if length == 0 {
-                break;
-            }
+    for file in tar::Archive::new(GzDecoder::new(archive)).entries()? {
+        let mut file = file?;
+        if file.path_bytes() != STATE.as_bytes() {
+            continue;
+        }
+        let (mut hash, mut piece) = (DefaultHasher::new(), vec![0; 64 << 10]);
+        while let length @ 1.. = file.read(&mut piece)? {
             hash.write(&piece[..length]);
         }
-        io::copy(&mut (&mut tar).take(padding), &mut io::sink())?;
-        if name == STATE.as_bytes() {
-            return Ok(Digest { bytes, hash: hash.finish() });
-        }
+        return Ok(Digest { bytes: file.size(), hash: hash.finish() });
     }
+    Err(io::Error::other(format!("the archive has no {STATE}")))
 }

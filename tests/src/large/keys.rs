@@ -6,11 +6,12 @@ use std::{
     thread,
 };
 
+use base64::{Engine, prelude::BASE64_STANDARD};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use serde_json::{Value, json};
 
 use super::connection::Connection;
-use crate::{agent::Agent, base64::encode};
+use crate::agent::Agent;
 
 /// Length of each value, in bytes.
 pub const VALUE_BYTES: usize = 100;
@@ -56,7 +57,7 @@ pub fn fill(servers: &[SocketAddr], keys: usize) -> Result<(), String> {
 fn set(connection: &mut Connection, numbers: std::ops::Range<usize>) -> Result<(), String> {
     let first = numbers.start;
     let operations = numbers
-        .map(|number| json!({"KV": {"Verb": "set", "Key": name(number), "Value": encode(value(number).as_bytes())}}));
+        .map(|number| json!({"KV": {"Verb": "set", "Key": name(number), "Value": BASE64_STANDARD.encode(value(number).as_bytes())}}));
     let body = Value::from(operations.collect::<Vec<_>>()).to_string();
     match connection.send("PUT", "/v1/txn", body.as_bytes()) {
         Ok((200, _)) => Ok(()),

@@ -8,7 +8,7 @@
 //! - [`digest`]: compares the state of servers byte for byte;
 //! - [`steps`]: runs everything in order and prints the table.
 //!
-//! With few keys this is a functional test (`tests/tests/large.rs`). Times are meaningful only with many keys on an
+//! With few keys this is a functional test (`tests/system/servers/large.rs`). Times are meaningful only with many keys on an
 //! otherwise idle machine (`cargo run --release -p lictor-tests --bin large`).
 
 pub mod connection;

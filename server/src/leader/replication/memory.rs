@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use lictor_catalog::{
+use lictor_registry::{
     history::{Continuity, History, Position},
     model::Index,
 };
@@ -56,7 +56,7 @@ impl Memory {
 
 #[cfg(test)]
 mod tests {
-    use lictor_catalog::history::{Epoch, EpochCause, EpochId};
+    use lictor_registry::history::{Epoch, EpochCause, EpochId};
     use uuid::Uuid;
 
     use super::*;

@@ -18,7 +18,7 @@ use std::{sync::Arc, time::Duration};
 use lictor_acl::{Authority, Replication};
 use lictor_backend::Backend;
 use lictor_base::{tasks::Tasks, time::Time};
-use lictor_catalog::{model::Index, state::Topic, view::Reader};
+use lictor_registry::{model::Index, state::Topic, view::Reader};
 
 use self::{memory::Memory, primary::Primary, round::Round};
 use crate::raft::RaftNode;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use lictor_acl::{Authority, Denial};
 use lictor_backend::{Backend, BackendError, Fetch};
 use lictor_base::query::encode;
-use lictor_catalog::{history::History, model::Index};
+use lictor_registry::{history::History, model::Index};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 

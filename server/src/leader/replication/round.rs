@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
 use lictor_acl::Replication;
-use lictor_catalog::{
+use lictor_consul_json::acl;
+use lictor_registry::{
     command::{AccessCommand, Command},
     model::Index,
     state::AccessRow,
 };
-use lictor_http::json::acl;
 use serde_json::Value;
 
 use super::{

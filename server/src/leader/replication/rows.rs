@@ -3,16 +3,13 @@
 use std::{fmt, sync::Arc};
 
 use lictor_base::time::{Time, parse_moment};
-use lictor_catalog::{
+use lictor_consul_json::{BodyError, acl, login};
+use lictor_registry::{
     model::{
         ANONYMOUS, ANONYMOUS_SECRET, AccessToken, AuthMethod, BindingRule, Index, MANAGEMENT_POLICY, Policy, Role,
         Secret,
     },
     state::{AccessRow, State},
-};
-use lictor_http::{
-    Failure,
-    json::{acl, login},
 };
 use serde_json::Value;
 use smol_str::SmolStr;
@@ -43,7 +40,7 @@ pub enum RowId {
 pub enum RowError {
     /// It would be refused if a client wrote it. Such rows come from archives of Consul, or from later versions.
     #[error(transparent)]
-    Invalid(#[from] Failure),
+    Invalid(#[from] BodyError),
     /// A token has neither its secret nor the digest.
     #[error("its secret is hidden")]
     HiddenSecret,
@@ -64,7 +61,6 @@ impl Kind {
         }
     }
 
-    /// The path of the list.
     pub fn list_path(self) -> &'static str {
         match self {
             Self::Policy => "/v1/acl/policies",
@@ -117,7 +113,6 @@ impl Kind {
 }
 
 impl RowId {
-    /// The row's kind.
     pub fn kind(&self) -> Kind {
         match self {
             Self::Policy(_) => Kind::Policy,
@@ -240,7 +235,7 @@ fn secret(accessor: Uuid, row: &Value, state: &State) -> Option<Secret> {
 
 #[cfg(test)]
 mod tests {
-    use lictor_catalog::{
+    use lictor_registry::{
         model::SecretDigest,
         state::{Loader, Record},
     };

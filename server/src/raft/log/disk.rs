@@ -10,10 +10,11 @@ use std::{
     io,
     os::unix::fs::FileExt,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use lictor_base::durable_files;
+use parking_lot::{Mutex, MutexGuard};
 
 /// The file extension of segments. A file name is the segment's number in twenty digits, so names sort by number.
 const EXTENSION: &str = "log";
@@ -202,7 +203,6 @@ impl Segment for Mutex<Vec<u8>> {
     }
 }
 
-/// Locks and ignores poisoning: a change that fails halfway is always the last one of its store.
 pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

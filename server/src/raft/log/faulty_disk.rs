@@ -4,11 +4,9 @@
 //! synced; until then a deleted one may reappear. The caller of [`FaultyDisk::cut`] decides what survives. The
 //! log's tests use this disk directly; the simulation adds a power switch (`raft/tests/simulation/disk.rs`).
 
-use std::{
-    collections::BTreeMap,
-    io,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeMap, io, sync::Arc};
+
+use parking_lot::Mutex;
 
 use super::disk::{Disk, Segment};
 
@@ -52,14 +50,14 @@ impl FaultyDisk {
     /// The disk after a power cut. `survives` decides for each unsynced sector, creation and
     /// deletion whether it is kept.
     pub fn cut(&self, mut survives: impl FnMut() -> bool) -> Self {
-        let medium = self.0.lock().unwrap();
+        let medium = self.0.lock();
         let mut left = BTreeMap::new();
         let unnamed = medium.segments.iter().filter(|(number, _)| !medium.named.contains_key(*number));
         let removed = medium.named.iter().filter(|(number, _)| !medium.segments.contains_key(*number));
         let certain = medium.segments.iter().filter(|(number, _)| medium.named.contains_key(*number));
         let kept: Vec<_> = certain.chain(unnamed.chain(removed).filter(|_| survives())).collect();
         for (number, sectors) in kept {
-            let sectors = sectors.lock().unwrap().after_cut(&mut survives);
+            let sectors = sectors.lock().after_cut(&mut survives);
             left.insert(*number, Arc::new(Mutex::new(sectors)));
         }
         Self(Arc::new(Mutex::new(Medium { named: left.clone(), segments: left, broken: false })))
@@ -67,7 +65,7 @@ impl FaultyDisk {
 
     /// Sets whether every sync fails.
     pub fn set_broken(&self, broken: bool) {
-        self.0.lock().unwrap().broken = broken;
+        self.0.lock().broken = broken;
     }
 }
 
@@ -81,27 +79,27 @@ fn put(bytes: &mut Vec<u8>, start: usize, data: &[u8]) {
 
 impl Disk for FaultyDisk {
     fn numbers(&self) -> io::Result<Vec<u64>> {
-        Ok(self.0.lock().unwrap().segments.keys().copied().collect())
+        Ok(self.0.lock().segments.keys().copied().collect())
     }
 
     fn create(&self, number: u64) -> io::Result<Arc<dyn Segment>> {
         let sectors = Arc::default();
-        assert!(self.0.lock().unwrap().segments.insert(number, Arc::clone(&sectors)).is_none());
+        assert!(self.0.lock().segments.insert(number, Arc::clone(&sectors)).is_none());
         Ok(Arc::new((self.clone(), sectors)))
     }
 
     fn open(&self, number: u64) -> io::Result<Arc<dyn Segment>> {
-        let sectors = self.0.lock().unwrap().segments[&number].clone();
+        let sectors = self.0.lock().segments[&number].clone();
         Ok(Arc::new((self.clone(), sectors)))
     }
 
     fn remove(&self, number: u64) -> io::Result<()> {
-        self.0.lock().unwrap().segments.remove(&number).unwrap();
+        self.0.lock().segments.remove(&number).unwrap();
         Ok(())
     }
 
     fn sync_names(&self) -> io::Result<()> {
-        let medium = &mut *self.0.lock().unwrap();
+        let medium = &mut *self.0.lock();
         medium.named = medium.segments.clone();
         Ok(())
     }
@@ -113,18 +111,18 @@ impl Disk for FaultyDisk {
 
 impl Segment for (FaultyDisk, Arc<Mutex<Sectors>>) {
     fn size(&self) -> io::Result<u64> {
-        Ok(self.1.lock().unwrap().now.len() as u64)
+        Ok(self.1.lock().now.len() as u64)
     }
 
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
-        let (start, sectors) = (offset as usize, self.1.lock().unwrap());
+        let (start, sectors) = (offset as usize, self.1.lock());
         let found = sectors.now.get(start..start + into.len());
         into.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let mut sectors = self.1.lock().unwrap();
+        let mut sectors = self.1.lock();
         put(&mut sectors.now, offset as usize, bytes);
         let (mut at, mut rest) = (offset as usize, bytes);
         while !rest.is_empty() {
@@ -136,17 +134,17 @@ impl Segment for (FaultyDisk, Arc<Mutex<Sectors>>) {
     }
 
     fn resize(&self, size: u64) -> io::Result<()> {
-        let mut sectors = self.1.lock().unwrap();
+        let mut sectors = self.1.lock();
         sectors.now.resize(size as usize, 0);
         sectors.synced.truncate(size as usize);
         Ok(())
     }
 
     fn sync(&self) -> io::Result<()> {
-        if self.0.0.lock().unwrap().broken {
+        if self.0.0.lock().broken {
             return Err(io::Error::other("the disk is gone"));
         }
-        let Sectors { now, synced, loose } = &mut *self.1.lock().unwrap();
+        let Sectors { now, synced, loose } = &mut *self.1.lock();
         synced.resize(now.len(), 0);
         loose.drain(..).for_each(|(offset, data)| put(synced, offset, &data));
         Ok(())

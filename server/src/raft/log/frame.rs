@@ -30,7 +30,6 @@ const RECORD_HEAD: usize = 5;
 pub(super) enum Kind {
     /// A log index (u64), followed by the entry.
     Entry = 1,
-    /// The vote.
     Vote = 2,
     /// The commit index.
     Committed = 3,

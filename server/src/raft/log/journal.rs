@@ -12,14 +12,10 @@
 //! The index takes 16 bytes of memory per entry. One thread writes. Readers look up positions
 //! and read the files themselves.
 
-use std::{
-    collections::VecDeque,
-    io,
-    ops::Range,
-    sync::{Arc, Mutex},
-};
+use std::{collections::VecDeque, io, ops::Range, sync::Arc};
 
 use openraft::entry::RaftEntry;
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::{
@@ -36,7 +32,6 @@ const GROWTH: u64 = 256 << 10;
 /// The write buffer shrinks to this size after a commit.
 const KEPT_BUFFER_BYTES: usize = 1 << 20;
 
-/// The log's metadata.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LogMetadata {
     pub vote: Option<Vote>,
@@ -74,7 +69,6 @@ pub(super) struct Lookup(Arc<Mutex<EntryIndex>>);
 #[derive(Debug, Default)]
 struct EntryIndex {
     segments: VecDeque<SegmentInfo>,
-    /// The index of the first entry.
     first: u64,
     entries: VecDeque<EntryPosition>,
 }
@@ -87,7 +81,6 @@ struct SegmentInfo {
     highest: Option<u64>,
 }
 
-/// The position of an entry.
 #[derive(Clone, Copy, Debug)]
 struct EntryPosition {
     segment: u64,

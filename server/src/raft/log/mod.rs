@@ -31,7 +31,7 @@ use std::{
     io,
     ops::{Bound, RangeBounds},
     path::PathBuf,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     thread::JoinHandle,
 };
 
@@ -40,6 +40,7 @@ use openraft::{
     entry::RaftEntry,
     storage::{IOFlushed, RaftLogStorage},
 };
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
@@ -288,8 +289,7 @@ impl Shared {
     }
 
     fn lock(&self) -> MutexGuard<'_, Log> {
-        // No code panics between two related changes, so a poisoned lock still protects a consistent log.
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+        self.log.lock()
     }
 
     /// Updates the in-memory log and queues the matching change to the journal, atomically.

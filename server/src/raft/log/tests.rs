@@ -7,7 +7,7 @@ use std::{
 };
 
 use lictor_base::{durable_files::recorder, time::Time};
-use lictor_catalog::{
+use lictor_registry::{
     command::{Command, Deregistration},
     view,
 };

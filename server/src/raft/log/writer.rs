@@ -4,7 +4,7 @@
 //! be broken, and a retried fsync may succeed although the kernel has dropped the pages. So every waiting caller
 //! gets the error, the store rejects further changes, and the process ends with a message that states the reason.
 
-use std::{collections::VecDeque, io, sync::PoisonError, time::Instant};
+use std::{collections::VecDeque, io, time::Instant};
 
 use lictor_telemetry::metrics::RAFT_LOG_WRITE_SECONDS;
 use openraft::entry::RaftEntry;
@@ -62,7 +62,7 @@ fn next(shared: &Shared) -> Option<Batch> {
         if log.closed {
             return None;
         }
-        log = shared.wake.wait(log).unwrap_or_else(PoisonError::into_inner);
+        shared.wake.wait(&mut log);
     }
 }
 

@@ -14,7 +14,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     future::Future,
     io::Read,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -33,6 +33,7 @@ use openraft::{
         VoteResponse,
     },
 };
+use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
@@ -117,12 +118,12 @@ impl Peers {
 
     /// Sets the discovered addresses, which override those in the membership. Replaces the previous ones.
     pub fn found(&self, addresses: BTreeMap<u64, String>) {
-        *self.found.lock().unwrap_or_else(PoisonError::into_inner) = addresses;
+        *self.found.lock() = addresses;
     }
 
     /// The last discovered address of a server.
     pub fn address(&self, target: u64) -> Option<String> {
-        self.found.lock().unwrap_or_else(PoisonError::into_inner).get(&target).cloned()
+        self.found.lock().get(&target).cloned()
     }
 
     /// The direct connection to a server; `None` if gRPC must be used.
@@ -131,7 +132,7 @@ impl Peers {
             return Ok(None);
         }
         let entry = {
-            let mut direct = self.direct.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut direct = self.direct.lock();
             if direct.len() >= MAX_CHANNELS && !direct.contains_key(address) {
                 direct.clear();
             }
@@ -158,7 +159,7 @@ impl Peers {
     }
 
     fn channel(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
@@ -190,7 +191,7 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, node: &ServerAddress) -> Peer {
-        Peer { peers: self.clone(), target, member: node.rpc.clone() }
+        Peer { peers: self.clone(), target, member: node.rpc.clone(), last_found: Mutex::default() }
     }
 }
 
@@ -200,6 +201,8 @@ pub(in crate::raft) struct Peer {
     target: u64,
     /// The peer's address in the membership.
     member: String,
+    /// Its last discovered address. The pool stops reporting it when the peer leaves, but the removal may need its vote.
+    last_found: Mutex<Option<String>>,
 }
 
 /// Why a call failed.
@@ -277,7 +280,9 @@ impl Peer {
 
     /// The current address of the peer.
     fn address(&self) -> String {
-        self.peers.address(self.target).unwrap_or_else(|| self.member.clone())
+        let mut last_found = self.last_found.lock();
+        *last_found = self.peers.address(self.target).or(last_found.take());
+        last_found.clone().unwrap_or_else(|| self.member.clone())
     }
 
     async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot) -> Result<SnapshotAnswer, CallError> {

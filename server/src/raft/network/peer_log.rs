@@ -1,14 +1,12 @@
 //! Logs what a leader notices about the other servers, once for each change.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::HashMap;
 
 use openraft::{
     errors::{RPCError, StreamingError},
     raft::AppendEntriesResponse,
 };
+use parking_lot::Mutex;
 
 use crate::raft::{LogId, TypeConfig, Vote};
 
@@ -28,7 +26,7 @@ struct PeerState {
 impl PeerLog {
     /// Records the result of sending a snapshot.
     pub fn sent_snapshot(&self, (id, server): (u64, &str), error: Option<&StreamingError<TypeConfig>>) {
-        let mut log = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut log = self.0.lock();
         let peer = log.1.entry(id).or_default();
         if let (Some(error), false) = (error, std::mem::replace(&mut peer.is_transfer_failing, error.is_some())) {
             tracing::warn!(server, %error, "cannot send a snapshot to server; retrying");
@@ -42,7 +40,7 @@ impl PeerLog {
         (leader, previous): (Vote, Option<LogId>),
         result: &Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>>,
     ) {
-        let mut log = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut log = self.0.lock();
         let (leadership, peers) = &mut *log;
         if leadership.replace(leader) != Some(leader) {
             peers.clear();

@@ -6,7 +6,7 @@
 use std::{
     convert::Infallible,
     fmt::{self, Display},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -20,6 +20,7 @@ use openraft::{
     async_runtime::WatchReceiver,
     raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse},
 };
+use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     sync::Semaphore,
@@ -48,7 +49,7 @@ use crate::raft::{
 /// The longest wait for the next piece of a snapshot. Until the end of it, this server cannot store its own changes.
 const PIECE_LIMIT: Duration = Duration::from_secs(30);
 
-/// The time of the last contact with the leader.
+/// The time of the last contact with a leader or, as the leader, with a majority.
 #[derive(Debug)]
 pub(in crate::raft) struct Contact(Mutex<Option<Instant>>);
 
@@ -60,11 +61,17 @@ impl Contact {
 
     /// The time since the last contact; `None` before the first one.
     pub fn age(&self) -> Option<Duration> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).map(|at| at.elapsed())
+        self.0.lock().map(|at| at.elapsed())
+    }
+
+    /// Notes a contact that was `age` ago, unless a later one is known.
+    pub fn note(&self, age: Duration) {
+        let mut last = self.0.lock();
+        *last = Instant::now().checked_sub(age).max(*last);
     }
 
     fn now(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.0.lock() = Some(Instant::now());
     }
 }
 

@@ -49,9 +49,6 @@ impl RaftNode {
 
     /// Transfers leadership to the voter `to`, or to the one with the most complete log.
     /// Returns once another server leads.
-    ///
-    /// # Errors
-    /// [`TransferError`].
     pub async fn transfer_leadership(&self, to: Option<u64>) -> Result<(), TransferError> {
         if !self.is_leader() {
             return Err(TransferError::NotLeader);
@@ -88,7 +85,9 @@ impl RaftNode {
         let (heard, age) = self.leader_heard();
         let leader = self.if_it_counts(heard, age);
         let own = leader == Some(self.id());
-        (leader.is_some(), if own { Duration::ZERO } else { age.unwrap_or(Duration::MAX) })
+        // A server that has just been elected has not been confirmed yet.
+        let last = if own { Some(Duration::ZERO) } else { age.or_else(|| self.inner.contact.age()) };
+        (leader.is_some(), last.unwrap_or(Duration::MAX))
     }
 
     /// openraft's leader, if it was in contact or, being this server, confirmed by a majority recently.
@@ -121,6 +120,12 @@ impl RaftNode {
         (leader, age)
     }
 
+    /// If this server is openraft's leader, the time since a majority last confirmed it.
+    fn confirmation_age(&self) -> Option<Duration> {
+        let (leader, age) = self.leader_heard();
+        age.filter(|_| leader == Some(self.id()))
+    }
+
     /// Counts a change of this server's Raft state for Consul's metrics.
     fn count_state(&self, former: &mut ServerState) {
         let state = self.inner.raft.server_metrics().borrow_watched().state;
@@ -129,12 +134,12 @@ impl RaftNode {
             return;
         }
         match state {
-            ServerState::Follower => consul::RAFT_FOLLOWER.count(0),
-            ServerState::Candidate => consul::RAFT_CANDIDATE.count(0),
+            ServerState::Follower => consul::RAFT_FOLLOWER.increment(),
+            ServerState::Candidate => consul::RAFT_CANDIDATE.increment(),
             ServerState::Leader => {
                 // A leader has been a candidate, but an election may be faster than this loop.
                 consul::RAFT_CANDIDATE.add(0, u64::from(former != ServerState::Candidate));
-                consul::RAFT_LEADER.count(0);
+                consul::RAFT_LEADER.increment();
             }
             _ => {}
         }
@@ -153,10 +158,7 @@ impl RaftNode {
         RAFT_APPLIED_INDEX.reach(applied.map_or(0, |id| id.index));
         RAFT_SNAPSHOT_INDEX.reach(snapshot.map_or(0, |id| id.index));
         RAFT_OLDEST_READER.reach(self.inner.store.oldest_reader().as_secs());
-        if let (Some(leader), Some(age)) = self.leader_heard()
-            && leader == self.id()
-            && !age.is_zero()
-        {
+        if let Some(age) = self.confirmation_age().filter(|age| !age.is_zero()) {
             consul::RAFT_LAST_CONTACT.observe(age);
         }
     }
@@ -194,6 +196,7 @@ impl RaftNode {
                 Err(error) => return Err(error.to_string()),
                 Ok(()) if stopped => break,
                 Ok(()) => {
+                    self.note_confirmation();
                     self.tell_leader();
                     self.note_stability();
                     self.show();
@@ -211,9 +214,16 @@ impl RaftNode {
         Ok(())
     }
 
+    /// Keeps the time of a leader's last confirmation, which openraft forgets when the server stops leading.
+    fn note_confirmation(&self) {
+        if let Some(age) = self.confirmation_age() {
+            self.inner.contact.note(age);
+        }
+    }
+
     fn tell_leader(&self) {
         let leader = self.leader_id();
-        let changed = self.inner.leader.send_if_modified(|told| std::mem::replace(told, leader) != leader);
+        let changed = self.inner.leader.send_if_modified(|published| std::mem::replace(published, leader) != leader);
         if changed {
             match self.leader() {
                 Some((id, address)) => {

@@ -16,11 +16,9 @@ const CAUGHT_UP_ENTRIES: u64 = 256;
 /// A server of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerInfo {
-    /// The Raft ID.
     pub raft_id: u64,
     /// The server's address, node ID and name.
     pub address: ServerAddress,
-    /// Whether it is a voter.
     pub voter: bool,
     /// Whether it is the leader, as far as this server knows.
     pub leader: bool,
@@ -63,17 +61,11 @@ impl RaftNode {
 
     /// Updates the address of a server, for example after it restarted elsewhere. An unknown
     /// server is added as a non-voter.
-    ///
-    /// # Errors
-    /// [`MembershipError`].
     pub async fn update_server(&self, id: u64, address: ServerAddress) -> Result<(), MembershipError> {
         self.change(ChangeMembers::SetNodes(BTreeMap::from([(id, address)])), true).await
     }
 
     /// Removes a voter or non-voter, whether it is reachable or not. Does nothing if the server is not a member.
-    ///
-    /// # Errors
-    /// [`MembershipError`].
     pub async fn remove_server(&self, id: u64) -> Result<(), MembershipError> {
         match self.servers().into_iter().find(|server| server.raft_id == id) {
             None => Ok(()),
@@ -84,9 +76,6 @@ impl RaftNode {
 
     /// Completes a change of the voters that a timeout or a new leader has interrupted after its first step. Until then, every
     /// commit needs a majority of both the former and the new voters.
-    ///
-    /// # Errors
-    /// [`MembershipError`].
     pub async fn complete_change(&self) -> Result<(), MembershipError> {
         let membership = self.inner.raft.server_metrics().borrow_watched().membership_config.clone();
         match membership.membership().get_joint_config().as_slice() {

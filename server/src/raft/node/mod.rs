@@ -20,7 +20,7 @@ mod start;
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use lictor_base::tasks::Tasks;
-use lictor_catalog::{model::Index, view::Reader};
+use lictor_registry::{model::Index, view::Reader};
 use openraft::{Raft, ReadPolicy, async_runtime::WatchReceiver};
 use tokio::{
     sync::{Semaphore, watch},
@@ -97,9 +97,6 @@ impl RaftNode {
 
     /// The index that a view must have reached to have every acknowledged write. A majority confirms first that this server
     /// leads (`ReadIndex`, Raft dissertation section 6.4), so the result does not depend on clocks.
-    ///
-    /// # Errors
-    /// [`ReadError`].
     pub async fn read_index(&self) -> Result<Index, ReadError> {
         let read = async {
             let (id, _) = self.inner.raft.get_read_log_id(ReadPolicy::ReadIndex).await?;

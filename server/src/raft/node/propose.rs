@@ -4,7 +4,7 @@
 //! each follower in one request, so an additional command costs little more than its bytes.
 
 use futures_util::StreamExt;
-use lictor_catalog::command::{Command, Written};
+use lictor_registry::command::{Command, Written};
 use lictor_telemetry::{
     metrics::{RAFT_COMMIT_SECONDS, consul},
     traces::{Kind, Span},
@@ -43,7 +43,11 @@ impl RaftNode {
         let metrics = commands.iter().map(CommandMetrics::of).collect();
         let mut outcomes: Vec<Option<Outcome>> = Vec::with_capacity(commands.len());
         let (mut proposals, mut kib) = (Vec::with_capacity(commands.len()), 0);
-        for command in commands {
+        for mut command in commands {
+            if let Err(error) = self.fit_to_servers(&mut command) {
+                outcomes.push(Some(Err(error)));
+                continue;
+            }
             let proposal = Proposal::new(now, command);
             let bytes = proposal.encoded().len();
             if bytes > MAX_PROPOSAL_BYTES {
@@ -60,6 +64,15 @@ impl RaftNode {
         let outcomes: Vec<Outcome> = outcomes.collect();
         measure(began, metrics, &outcomes);
         outcomes
+    }
+
+    /// Removes what not all servers would store. A new cluster is about to get its ID, so there the caller tries again.
+    fn fit_to_servers(&self, command: &mut Command) -> Result<(), ProposeError> {
+        let state = self.inner.reader.load();
+        if state.cluster().is_none() && command.remove_newer_fields() && state.autopilot().is_none() {
+            return Err(ProposeError::NotLeader { leader: None });
+        }
+        Ok(())
     }
 
     /// Writes the proposals, `kib` KiB in total, and returns one outcome for each.
@@ -114,7 +127,7 @@ impl RaftNode {
 fn measure(began: Instant, metrics: Vec<CommandMetrics>, outcomes: &[Outcome]) {
     let took = began.elapsed();
     for (metrics, _) in metrics.into_iter().zip(outcomes).filter(|(_, outcome)| outcome.is_ok()) {
-        consul::RAFT_APPLY.count(0);
+        consul::RAFT_APPLY.increment();
         metrics.written.into_iter().flatten().for_each(|histogram| histogram.observe(took));
     }
 }

@@ -4,14 +4,14 @@
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
-    sync::{Mutex, PoisonError},
     time::Duration,
 };
 
 use lictor_backend::{ServerReport, ServersReport};
 use lictor_base::time::Time;
-use lictor_catalog::model::Index;
+use lictor_registry::model::Index;
 use openraft::{Instant, async_runtime::WatchReceiver};
+use parking_lot::Mutex;
 
 use super::RaftNode;
 
@@ -24,7 +24,7 @@ pub(super) struct Stability {
 impl Stability {
     /// Records which servers respond now. Removes servers that are not listed.
     fn note(&self, answering: &[(u64, bool)], now: Time) {
-        let mut since = self.since.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut since = self.since.lock();
         since.retain(|id, _| answering.iter().any(|(named, _)| named == id));
         for (id, answers) in answering {
             match since.entry(*id) {
@@ -36,7 +36,7 @@ impl Stability {
     }
 
     fn since(&self, id: u64) -> Option<Time> {
-        self.since.lock().unwrap_or_else(PoisonError::into_inner).get(&id).map(|(_, since)| *since)
+        self.since.lock().get(&id).map(|(_, since)| *since)
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use lictor_base::{durable_files, tasks::Tasks};
-use lictor_catalog::view;
+use lictor_registry::view;
 use openraft::Raft;
 use tokio::sync::{Semaphore, watch};
 

@@ -3,7 +3,7 @@
 //! A commit reuses free pages, but cuts off only those at the end of the file. redb can move the others only while nothing
 //! reads the database, which is the case at the start.
 
-use lictor_catalog::state::Table;
+use lictor_registry::state::Table;
 use redb::{CompactionMode, Database, ReadableDatabase, ReadableTable, TableError};
 
 use super::{Failure, begin, definition, read_meta};
@@ -21,7 +21,7 @@ pub(super) fn is_needed(database: &Database, file_bytes: u64) -> Result<bool, Fa
         return Ok(false);
     }
     let mut record_bytes = 0;
-    for table in Table::ALL {
+    for table in Table::stored() {
         let rows = match transaction.open_table(definition(table)) {
             Err(TableError::TableDoesNotExist(_)) => continue,
             rows => rows?,

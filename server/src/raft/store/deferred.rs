@@ -3,10 +3,9 @@
 //! redb writes to a file when it opens, repairs and closes it. A damaged file must stay as it was found, because it may be
 //! the only copy of the data.
 
-use std::{
-    io,
-    sync::{Arc, PoisonError, RwLock},
-};
+use std::{io, sync::Arc};
+
+use parking_lot::RwLock;
 
 use crate::raft::log::disk::Segment;
 
@@ -34,7 +33,7 @@ impl DeferredFile {
     /// Executes the operations so far in their order, so that a crash has the same effects as without a delay. Later ones
     /// are executed at once.
     pub fn release(&self) -> io::Result<()> {
-        let mut deferred = self.deferred.write().unwrap_or_else(PoisonError::into_inner);
+        let mut deferred = self.deferred.write();
         for operation in deferred.iter().flatten() {
             match operation {
                 Operation::Write { offset, bytes } => self.file.write_at(*offset, bytes)?,
@@ -48,7 +47,7 @@ impl DeferredFile {
 
     /// Returns false if the caller must execute the operation.
     fn defer(&self, operation: impl FnOnce() -> Operation) -> bool {
-        let mut deferred = self.deferred.write().unwrap_or_else(PoisonError::into_inner);
+        let mut deferred = self.deferred.write();
         deferred.as_mut().map(|operations| operations.push(operation())).is_some()
     }
 
@@ -63,11 +62,11 @@ impl DeferredFile {
 
 impl Segment for DeferredFile {
     fn size(&self) -> io::Result<u64> {
-        self.size_after(self.deferred.read().unwrap_or_else(PoisonError::into_inner).as_deref().unwrap_or_default())
+        self.size_after(self.deferred.read().as_deref().unwrap_or_default())
     }
 
     fn read_at(&self, start: u64, into: &mut [u8]) -> io::Result<()> {
-        let deferred = self.deferred.read().unwrap_or_else(PoisonError::into_inner);
+        let deferred = self.deferred.read();
         let Some(operations) = &*deferred else {
             drop(deferred);
             return self.file.read_at(start, into);
@@ -113,9 +112,10 @@ impl Segment for DeferredFile {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
 
     use rand::{Rng, SeedableRng, rngs::SmallRng};
+
+    use parking_lot::Mutex;
 
     use super::*;
 
@@ -140,9 +140,9 @@ mod tests {
                 };
                 assert_eq!(read(&deferred), read(&expected));
             }
-            assert_eq!(*file.lock().unwrap(), [0xff; 40]);
+            assert_eq!(*file.lock(), [0xff; 40]);
             deferred.release().unwrap();
-            assert_eq!(*file.lock().unwrap(), *expected.lock().unwrap());
+            assert_eq!(*file.lock(), *expected.lock());
         }
     }
 }

@@ -7,12 +7,13 @@ use std::{
     io,
     path::Path,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
 use lictor_base::durable_files;
+use parking_lot::Mutex;
 use redb::{BackendError, StorageBackend};
 
 use crate::raft::log::disk::Segment;

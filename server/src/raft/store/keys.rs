@@ -9,24 +9,18 @@
 //! tables did not have it. If that version wrote last, the log entry of `locks` differs from that of the other tables, and
 //! the next start reads all keys.
 
-use std::{
-    collections::HashMap,
-    fmt, iter,
-    ops::Bound,
-    sync::{Arc, Mutex},
-};
+use std::{collections::HashMap, fmt, iter, ops::Bound, sync::Arc};
 
-use lictor_catalog::{
+use lictor_registry::{
     model::{Index, KeyValue},
     state::{HeldLock, Record, State, StoredKeys, Table, after_prefix},
 };
+use parking_lot::Mutex;
 use redb::{AccessGuard, ReadOnlyTable, ReadTransaction, ReadableTable, TableDefinition, WriteTransaction};
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-use super::{
-    Failure, OpenDatabase, RAFT, ReaderGuard, StoreError, begin, catch_damage, definition, encoded, lock, record,
-};
+use super::{Failure, OpenDatabase, RAFT, ReaderGuard, StoreError, begin, catch_damage, definition, encoded, record};
 use crate::raft::SnapshotMeta;
 
 const LOCKS: TableDefinition<'static, &'static [u8], ()> = TableDefinition::new("locks");
@@ -104,12 +98,12 @@ impl StoredKeys for KeyTable {
     }
 
     fn index_below(&self, prefix: &str) -> Index {
-        if let Some(index) = lock(&self.prefix_indexes).get(prefix) {
+        if let Some(index) = self.prefix_indexes.lock().get(prefix) {
             return *index;
         }
         let rows = self.from(prefix).take_while(|row| row.key.starts_with(prefix));
         let (count, index) = rows.fold((0, Index(0)), |(count, index), row| (count + 1, index.max(row.modify_index)));
-        let mut cached = lock(&self.prefix_indexes);
+        let mut cached = self.prefix_indexes.lock();
         if count >= CACHED_FROM_KEYS && cached.len() < MAX_CACHED_PREFIXES {
             cached.insert(prefix.into(), index);
         }

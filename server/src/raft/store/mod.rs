@@ -35,16 +35,17 @@ use std::{
     panic::{self, AssertUnwindSafe},
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::{Duration, Instant},
 };
 
-use lictor_catalog::{
+use lictor_registry::{
     model::Index,
     state::{Loader, State, StoredKeys, Table},
 };
+use parking_lot::Mutex;
 use redb::{
     Builder, Database, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, TableError, WriteTransaction,
 };
@@ -175,7 +176,6 @@ impl Failure {
 pub(super) struct Stored {
     /// The last log entry and the membership.
     pub meta: SnapshotMeta,
-    /// The state.
     pub state: State,
 }
 
@@ -223,9 +223,6 @@ impl OpenDatabase {
 impl StateStore {
     /// Opens the store in this directory, or an empty one in memory, and returns it with its content. Calls `fail` with
     /// the reason if a key cannot be read later, or if the file fails while a snapshot is sent or received.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub fn open(
         directory: Option<&Path>,
         fail: impl Fn(String) + Send + Sync + 'static,
@@ -289,7 +286,7 @@ impl StateStore {
         self.with(|database| {
             let transaction = begin(&database.redb)?;
             // Locked after the transaction has begun, which waits while a snapshot is received.
-            let mut stored = lock(&self.stored);
+            let mut stored = self.stored.lock();
             let (last, committed) = (new.meta.last_log_id, stored.meta.last_log_id);
             if last < committed || (last == committed && last.is_some()) {
                 return Ok(());
@@ -304,9 +301,6 @@ impl StateStore {
     }
 
     /// Prepares for the keys of a snapshot. Commits wait until it is installed or dropped.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub fn receive_keys(&self) -> Result<IncomingKeys, StoreError> {
         self.with(|database| Ok(IncomingKeys::begin(database).map_err(|failure| database.fatal(failure))))?
     }
@@ -322,7 +316,7 @@ impl StateStore {
             Some(keys) => self.with(|database| {
                 let (transaction, locks) = keys.into_parts();
                 new.state.load_locks(locks);
-                let mut stored = lock(&self.stored);
+                let mut stored = self.stored.lock();
                 stored.state.forget_keys();
                 self.finish(database, transaction, new.clone(), &mut stored)
             })?,
@@ -347,7 +341,7 @@ impl StateStore {
         let (keys, index): (Arc<dyn StoredKeys>, _) = (Arc::new(KeyTable::open(database)?), new.state.index());
         new.state.store_keys(&keys, index);
         *stored = new;
-        *lock(&self.keys) = Some((keys, index));
+        *self.keys.lock() = Some((keys, index));
         self.transfers.end_expensive();
         Ok(())
     }
@@ -355,24 +349,21 @@ impl StateStore {
     /// Lets a state read its keys from the last commit, if that has those of its history. Does not wait for a commit.
     /// Returns whether it does.
     pub fn store_keys(&self, state: &mut State) -> bool {
-        let latest = lock(&self.keys).clone();
+        let latest = self.keys.lock().clone();
         latest.is_some_and(|(keys, index)| state.store_keys(&keys, index))
     }
 
     /// The index of the state whose keys [`StateStore::store_keys`] uses. `None` before the first commit.
     pub fn keys_index(&self) -> Option<Index> {
-        lock(&self.keys).as_ref().map(|(_, index)| *index)
+        self.keys.lock().as_ref().map(|(_, index)| *index)
     }
 
     /// How long the oldest version that is still read had been outdated at the latest commit. Does not block.
     pub fn oldest_reader(&self) -> Duration {
-        lock(&self.database).as_ref().map_or(Duration::ZERO, |database| database.readers.oldest())
+        self.database.lock().as_ref().map_or(Duration::ZERO, |database| database.readers.oldest())
     }
 
     /// The last committed state, for another server. `None` before the first commit. Does not wait for a commit.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub fn snapshot(&self) -> Result<Option<Snapshot>, StoreError> {
         self.with(|database| {
             let (transaction, guard) = database.read()?;
@@ -385,15 +376,15 @@ impl StateStore {
     /// Waits for a commit in progress and ends all writing, so that the file can be opened again. States can still read
     /// their keys.
     pub fn close(&self) {
-        let database = lock(&self.database).take();
-        let _no_commit = lock(&self.stored);
+        let database = self.database.lock().take();
+        let _no_commit = self.stored.lock();
         if let Some(database) = database {
             database.sealed.store(true, Ordering::Relaxed);
         }
     }
 
     fn with<T>(&self, work: impl FnOnce(&Arc<OpenDatabase>) -> Result<T, Failure>) -> Result<T, StoreError> {
-        let database = lock(&self.database).clone();
+        let database = self.database.lock().clone();
         database.as_ref().ok_or(Failure::Closed).and_then(work).map_err(|failure| failure.at(&self.path))
     }
 }
@@ -402,11 +393,6 @@ impl Drop for StateStore {
     fn drop(&mut self) {
         self.close();
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No code panics between two related changes.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn begin(database: &Database) -> Result<WriteTransaction, Failure> {
@@ -473,7 +459,7 @@ fn load(database: &Arc<OpenDatabase>) -> Result<(Stored, Option<LatestKeys>), Fa
     let transaction = database.redb.begin_read()?;
     let Some(meta) = read_meta(&transaction)? else { return Ok(Default::default()) };
     let mut loader = Loader::default();
-    for table in Table::ALL.into_iter().filter(|table| *table != Table::Keys) {
+    for table in Table::stored().filter(|table| *table != Table::Keys) {
         let rows = match transaction.open_table(definition(table)) {
             Err(TableError::TableDoesNotExist(_)) => continue,
             rows => rows?,

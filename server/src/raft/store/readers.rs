@@ -4,11 +4,11 @@
 //! write. [`Readers::oldest`] shows such a reader.
 
 use std::{
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 
-use super::lock;
+use parking_lot::Mutex;
 
 /// The readers of a database.
 #[derive(Default)]
@@ -30,12 +30,12 @@ pub(super) struct ReaderGuard {
 impl Readers {
     /// Adds a reader of the latest commit.
     pub fn add(&self) -> ReaderGuard {
-        ReaderGuard { _version: lock(&self.0).current.clone() }
+        ReaderGuard { _version: self.0.lock().current.clone() }
     }
 
     /// Records a commit.
     pub fn committed(&self, now: Instant) {
-        let mut versions = lock(&self.0);
+        let mut versions = self.0.lock();
         let former = Arc::downgrade(&std::mem::take(&mut versions.current));
         versions.outdated.retain(|(version, _)| version.strong_count() > 0);
         versions.outdated.push((former, now));
@@ -44,7 +44,7 @@ impl Readers {
     /// How long the oldest version with a reader had been outdated at the latest commit. It does not grow without commits,
     /// because a reader then costs no space.
     pub fn oldest(&self) -> Duration {
-        let outdated = &lock(&self.0).outdated;
+        let outdated = &self.0.lock().outdated;
         let oldest = outdated.iter().find(|(version, _)| version.strong_count() > 0);
         oldest.zip(outdated.last()).map_or(Duration::ZERO, |((_, replaced), (_, latest))| *latest - *replaced)
     }

@@ -5,7 +5,7 @@
 //! that happens later.
 
 use crc32fast::Hasher;
-use lictor_catalog::state::{Record, Table};
+use lictor_registry::state::{Record, Table};
 
 use super::Failure;
 

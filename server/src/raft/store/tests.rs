@@ -7,7 +7,7 @@ use std::{
 };
 
 use lictor_base::{cluster::ClusterId, time::Time};
-use lictor_catalog::{
+use lictor_registry::{
     command::{Command, KeyCommand, KeyEntry, SessionCommand},
     model::{Index, KeyValue, Session},
     state::Topic,
@@ -123,7 +123,7 @@ fn a_large_file_is_verified_while_it_is_written() {
     let (store, _) = on(segment.clone()).unwrap();
     let mut content = with_keys(&stored(200), 0..20_000);
     store.commit(&content).unwrap();
-    let database = lock(&store.database).clone().unwrap();
+    let database = store.database.lock().clone().unwrap();
     let begin = || Check::begin(&database, segment.clone()).unwrap();
     let check = begin();
     for key in 20_000..20_100 {
@@ -260,7 +260,7 @@ fn a_failed_write_of_a_received_snapshot_is_fatal() {
 fn a_damaged_record_in_a_snapshot_to_send_is_fatal() {
     let (store, reasons) = reporting(Arc::new(Mutex::new(Vec::<u8>::new())));
     store.commit(&stored(5)).unwrap();
-    let transaction = begin(&lock(&store.database).clone().unwrap().redb).unwrap();
+    let transaction = begin(&store.database.lock().clone().unwrap().redb).unwrap();
     transaction.open_table(definition(Table::Keys)).unwrap().insert(&b"key"[..], &b"no record"[..]).unwrap();
     transaction.commit().unwrap();
     let SnapshotData::Stored(snapshot) = store.snapshot().unwrap().unwrap().snapshot else { panic!("not stored") };

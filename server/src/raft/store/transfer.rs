@@ -7,16 +7,17 @@
 use std::{
     io::{self, Read},
     sync::{
-        Arc, Mutex, Weak,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering},
     },
 };
 
-use lictor_catalog::state::Table;
 use lictor_proto::frames::FrameWriter;
+use lictor_registry::state::Table;
+use parking_lot::Mutex;
 use redb::{OwnedRange, ReadTransaction, TableError};
 
-use super::{Failure, OpenDatabase, ReaderGuard, catch_damage, definition, lock, record};
+use super::{Failure, OpenDatabase, ReaderGuard, catch_damage, definition, record};
 use crate::raft::{SnapshotMeta, snapshot};
 
 /// The most bytes written to the database during a transfer.
@@ -44,7 +45,7 @@ impl Transfers {
     }
 
     fn begin(&self, source: &Arc<Mutex<Option<Source>>>) {
-        let mut active = lock(&self.active);
+        let mut active = self.active.lock();
         active.retain(|transfer| transfer.source.strong_count() > 0);
         active.push(Transfer { begin: self.written(), source: Arc::downgrade(source) });
     }
@@ -57,10 +58,10 @@ impl Transfers {
     /// Ends the transfers during which more than `limit` bytes were written.
     pub fn end_after(&self, limit: u64) {
         let written = self.written();
-        let active = lock(&self.active);
+        let active = self.active.lock();
         let expensive = active.iter().filter(|transfer| written - transfer.begin > limit);
         for source in expensive.filter_map(|transfer| transfer.source.upgrade()) {
-            lock(&source).take();
+            source.lock().take();
         }
     }
 
@@ -76,7 +77,7 @@ type Rows = OwnedRange<&'static [u8], &'static [u8]>;
 struct Source {
     transaction: ReadTransaction,
     _reader: ReaderGuard,
-    tables: std::slice::Iter<'static, Table>,
+    tables: std::vec::IntoIter<Table>,
     /// The rest of the current table.
     rows: Option<(Table, Rows)>,
 }
@@ -93,9 +94,9 @@ impl Source {
                 return Ok(true);
             }
             let Some(table) = self.tables.next() else { return Ok(false) };
-            self.rows = match self.transaction.open_table(definition(*table)) {
+            self.rows = match self.transaction.open_table(definition(table)) {
                 Err(TableError::TableDoesNotExist(_)) => None,
-                rows => Some((*table, rows?.range_owned(..)?)),
+                rows => Some((table, rows?.range_owned(..)?)),
             };
         }
     }
@@ -116,7 +117,12 @@ impl StoredSnapshot {
         database: Arc<OpenDatabase>,
         transfers: &Transfers,
     ) -> io::Result<Self> {
-        let source = Source { transaction, _reader: reader, tables: Table::ALL.iter(), rows: None };
+        let source = Source {
+            transaction,
+            _reader: reader,
+            tables: Table::stored().collect::<Vec<_>>().into_iter(),
+            rows: None,
+        };
         let source = Arc::new(Mutex::new(Some(source)));
         transfers.begin(&source);
         Ok(Self { frames: snapshot::begin(Vec::new(), meta)?, source, database })
@@ -140,7 +146,7 @@ impl SnapshotReader {
         let StoredSnapshot { frames, source, database } = &mut self.snapshot;
         frames.output().clear();
         self.position = 0;
-        let mut source = lock(source);
+        let mut source = source.lock();
         while !self.ended && frames.output().len() < BUFFER_BYTES {
             let rows = source.as_mut().ok_or_else(|| io::Error::other("the snapshot was sent too slowly"))?;
             let next = catch_damage(|| rows.next(|record| frames.push(record)));

@@ -14,12 +14,12 @@ use std::{
 };
 
 use lictor_base::tasks::Tasks;
-use lictor_catalog::{
+use lictor_ports::ReservedPort;
+use lictor_registry::{
     command::Outcome,
     model::Index,
     view::{self, Reader},
 };
-use lictor_ports::ReservedPort;
 use tempfile::TempDir;
 use tokio::{net::TcpListener, runtime::Runtime, time::timeout};
 use tokio_stream::wrappers::TcpListenerStream;
@@ -174,6 +174,26 @@ async fn three_servers_agree_and_outlive_their_leader() {
     assert!(old.node.read_index().await.is_err());
     assert!(old.has("after"), "the view outlives the cluster");
     old.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn elections_do_not_lose_the_time_of_the_last_contact() {
+    let (_places, running) = three(false).await;
+    running[0].write("a").await;
+    until("all have heard the leader", || running.iter().all(|server| server.has("a"))).await;
+    let watch = async {
+        loop {
+            assert!(running.iter().all(|server| server.node.last_contact() < Duration::MAX));
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::select! {
+        transferred = running[0].node.transfer_leadership(None) => transferred.unwrap(),
+        () = watch => {}
+    }
+    for server in running {
+        server.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

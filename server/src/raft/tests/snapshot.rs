@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use lictor_base::time::Time;
-use lictor_catalog::{
+use lictor_registry::{
     model::{Index, KeyValue},
     state::{Loader, Record, State},
     view,

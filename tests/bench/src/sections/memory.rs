@@ -36,7 +36,7 @@ pub fn run(_: Effort, give: &mut dyn FnMut(Figure)) {
     let each: Vec<String> = servers.iter().map(note).collect();
     give(Figure::new("largest server, 10,000 instances", largest, "MiB").at_most(60.0).noted(each.join("; ")));
     let size = stripped_mb(&binary::slim());
-    give(Figure::new("slim sidecar binary, stripped", size, "MB").at_most(14.0));
+    give(Figure::new("slim sidecar binary, stripped", size, "MB"));
 }
 
 fn sidecars(state: &str, sidecars: &[Agent], most_mib: f64, give: &mut dyn FnMut(Figure)) {

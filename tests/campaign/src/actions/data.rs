@@ -1,6 +1,9 @@
 //! Backups, restores, and large changes of keys.
 
-use lictor_tests::{base64, wait};
+use std::time::Duration;
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use lictor_tests::wait;
 use serde_json::{Value, json};
 
 use super::{Outcome, Performed, disks, heal, settle};
@@ -13,6 +16,8 @@ use crate::{
 
 /// A key that is set just before a restore, so that no backup has it.
 const AFTER_BACKUP: &str = "/v1/kv/after-backup";
+/// How long gossip needs to declare the former servers failed, if no other sidecar confirms it.
+const FAILURE_DETECTION: Duration = Duration::from_secs(25);
 /// The tree that is deleted has this many transactions of this many keys.
 const TREE: (usize, usize) = (160, 64);
 /// This many keys of this many bytes are written this many times.
@@ -73,11 +78,18 @@ pub fn rebuild(installation: &mut Installation, datacenter: usize) -> Performed 
     installation.images.remove(&datacenter);
     roll_back(installation, datacenter, saved, |installation| {
         installation.kill(&servers);
+        installation.timeline().record_ongoing(Trouble::Procedure(datacenter), now(), FAILURE_DETECTION);
         for &at in &servers {
             disks::replace(installation, at, None)?;
             installation.nodes[at].bootstrap_expect = Some(servers.len());
         }
         servers.iter().try_for_each(|&at| installation.start(at))?;
+        // As backup.md requires, `retry_join` must lead to the new servers. A restart writes their addresses.
+        let addresses: Vec<_> = servers.iter().map(|&at| installation.nodes[at].address()).collect();
+        let misled = installation.select(|node| node.datacenter == datacenter && !node.joins_any(&addresses));
+        heal(installation, |at| misled.contains(&at))?;
+        installation.kill(&misled);
+        misled.iter().try_for_each(|&at| installation.start(at))?;
         settle(installation, datacenter)?;
         send_backup(installation, datacenter)
     })
@@ -87,7 +99,7 @@ pub fn delete_tree(installation: &mut Installation, datacenter: usize) -> Perfor
     settle(installation, datacenter)?;
     let (transactions, keys) = TREE;
     for transaction in 0..transactions {
-        let value = base64::encode(&[b'x'; 100]);
+        let value = BASE64_STANDARD.encode([b'x'; 100]);
         let set = |key| json!({"KV": {"Verb": "set", "Key": format!("tree/{transaction}/{key}"), "Value": value}});
         installation.put(datacenter, "/v1/txn", &(0..keys).map(set).collect::<Value>())?;
     }

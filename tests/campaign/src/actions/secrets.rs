@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use lictor_tests::{base64, http};
+use base64::{Engine, prelude::BASE64_STANDARD};
+use lictor_tests::http;
 use serde_json::json;
 
 use super::{Outcome, Performed, heal, settle};
@@ -65,7 +66,7 @@ pub fn rotate_gossip_key(installation: &mut Installation) -> Performed {
     for datacenter in installation.datacenters() {
         installation.retry(|installation| health::members(installation, datacenter))?;
     }
-    let (old, new) = (installation.gossip_key.clone(), base64::encode(&rand::random::<[u8; 32]>()));
+    let (old, new) = (installation.gossip_key.clone(), BASE64_STANDARD.encode(rand::random::<[u8; 32]>()));
     let server = installation.operator(0);
     for (method, key) in [("POST", &new), ("PUT", &new), ("DELETE", &old)] {
         let body = json!({"Key": key}).to_string();

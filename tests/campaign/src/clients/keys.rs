@@ -3,6 +3,7 @@
 
 use std::{collections::HashMap, sync::Mutex, time::Duration};
 
+use base64::{Engine, prelude::BASE64_STANDARD};
 use lictor_linear::{
     checker::{Verdict, check},
     history::{self, Action, Operation, Outcome, State},
@@ -149,7 +150,7 @@ fn understand(action: Action, reply: &Reply) -> Option<(Outcome, Option<u64>)> {
     // No write has the value 0, so the checker rejects a value that is not a number.
     let value = row["Value"]
         .as_str()
-        .and_then(lictor_tests::base64::decode)
+        .and_then(|text| BASE64_STANDARD.decode(text).ok())
         .and_then(|bytes| String::from_utf8(bytes).ok()?.parse().ok());
     Some((Outcome::Read(Some(value.unwrap_or(0))), row["ModifyIndex"].as_u64()))
 }

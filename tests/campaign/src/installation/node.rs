@@ -105,6 +105,14 @@ impl Node {
         source.map_or(Ok(()), |source| copy_directory(source, &self.data_directory()))
     }
 
+    /// Whether the settings of its last start have one of these addresses in `retry_join`.
+    pub fn joins_any(&self, addresses: &[Ipv4Addr]) -> bool {
+        let settings = fs::read(self.directory.join("settings.json")).unwrap_or_default();
+        let settings: Value = serde_json::from_slice(&settings).unwrap_or_default();
+        let mut joined = settings["retry_join"].as_array().into_iter().flatten();
+        joined.any(|entry| addresses.iter().any(|address| *entry == address.to_string()))
+    }
+
     pub fn write_settings(&self, settings: &Value) -> Result<(), String> {
         write(&self.directory.join("settings.json"), format!("{settings:#}"))
     }

@@ -61,6 +61,7 @@ impl Installation {
                 json!({"raft_snapshot_threshold": 40, "raft_trailing_logs": 0})
             }
             Feature::StayOnTerminate => json!({"leave_on_terminate": false}),
+            Feature::CurrentConsul => json!({"consul_version": "1.21"}),
             Feature::UsedCopies | Feature::RemoteCopies | Feature::FrequentSnapshots => json!({}),
             // These are not settings.
             Feature::LaxSidecar

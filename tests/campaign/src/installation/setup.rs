@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, fs, path::Path, sync::Arc, time::Duration};
 
+use base64::{Engine, prelude::BASE64_STANDARD};
 use lictor_tests::{
-    base64,
     containers::attempt,
     namespaces::{Line, Network},
 };
@@ -42,7 +42,7 @@ impl Installation {
             nodes: Vec::new(),
             stranger: None,
             mirror: None,
-            gossip_key: base64::encode(&rand::random::<[u8; 32]>()),
+            gossip_key: BASE64_STANDARD.encode(rand::random::<[u8; 32]>()),
             backups: BTreeMap::new(),
             images: BTreeMap::new(),
             calm_since: now(),

@@ -80,6 +80,13 @@ pub fn members(installation: &Installation, datacenter: usize) -> Result<(), Vio
     ensure(clusters.len() <= 1 && !clusters.contains(&None), leader, || {
         format!("leads agents of the clusters {clusters:?}")
     })?;
+    // A host with an empty data directory has a new ID.
+    let (members, nodes) = (report(leader, "/v1/agent/members")?, report(leader, "/v1/catalog/nodes")?);
+    let registered = texts(&nodes, "/ID");
+    for member in members.as_array().into_iter().flatten().filter(|member| member["Status"] == ALIVE) {
+        let is_registered = registered.iter().any(|id| member["Tags"]["id"] == **id);
+        ensure(is_registered, leader, || format!("has no node with the ID of the member {}", member["Name"]))?;
+    }
     let mut passing = texts(&report(leader, "/v1/health/service/host?passing")?, "/Node/Node");
     passing.dedup();
     ensure(passing == expected, leader, || format!("has passing checks for {passing:?} instead of {expected:?}"))

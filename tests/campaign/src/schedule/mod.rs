@@ -82,6 +82,8 @@ pub enum Feature {
     SlowLines,
     /// Clients write almost without a pause
     BusyClients,
+    /// `consul_version = "1.21"` (not with previous-release or fake-clocks)
+    CurrentConsul,
 }
 
 impl Feature {
@@ -102,6 +104,8 @@ impl Feature {
             Self::Mirror => !schedule.has(Self::AccessControl),
             // Certificates are valid only from their creation on.
             Self::FakeClocks => !schedule.has(Self::Tls),
+            // The previous release lacks the setting. After a jump of its clock, a server would be too old to rejoin.
+            Self::CurrentConsul => !schedule.has(Self::PreviousRelease) && !schedule.has(Self::FakeClocks),
             _ => true,
         }
     }
@@ -180,9 +184,13 @@ impl FromStr for Schedule {
         if schedule.datacenters.is_empty() {
             return Err("no datacenter: add a line such as `datacenter 3 servers 2 sidecars`".into());
         }
-        let (written, possible) = (schedule.to_string(), schedule.clone().without_misfits().to_string());
-        match written.lines().find(|line| possible.lines().all(|other| other != *line)) {
-            Some(line) => Err(format!("`{line}` needs other features or datacenters: see `campaign list`")),
+        let possible = schedule.clone().without_misfits();
+        let misfit = (schedule.features.difference(&possible.features).map(name))
+            .chain(schedule.clients.difference(&possible.clients).map(name))
+            .chain(schedule.steps.iter().filter(|step| !possible.steps.contains(step)).map(Step::to_string))
+            .next();
+        match misfit {
+            Some(part) => Err(format!("`{part}` needs other features or datacenters: see `campaign list`")),
             None => Ok(schedule),
         }
     }
@@ -218,7 +226,7 @@ mod tests {
             ("kill dc1 chief 1ms", "line 2: \"chief\" is not a target"),
             ("kill dc1 leader soon", "line 2: \"soon\" is not a time"),
             ("kill dc2 leader 1ms", "`kill dc2 leader 1ms` needs other"),
-            ("features auto-encrypt", "`features auto-encrypt` needs other"),
+            ("features gossip-key auto-encrypt", "`auto-encrypt` needs other"),
             ("datacenter 0 servers 1 sidecars", "line 2: \"0\" is not a number from 1"),
         ] {
             let error = format!("datacenter 1 servers 1 sidecars\n{line}").parse::<Schedule>().unwrap_err();

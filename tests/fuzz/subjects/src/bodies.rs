@@ -3,18 +3,20 @@
 //! The first byte selects the endpoint.
 
 use lictor_agent::definition::{CheckRegistration, ServiceDefinition};
-use lictor_catalog::{
+use lictor_base::consul_version::ConsulVersion;
+use lictor_consul_json::{coordinate, parse, prepared, remote, session};
+use lictor_http::json::{operator, registration, txn};
+use lictor_proto::{decode_command, encode_command};
+use lictor_registry::{
     command::{Command, QueryCommand, SessionCommand},
     model::{PreparedQuery, Session},
 };
-use lictor_http::json::{coordinate, operator, parse, prepared, registration, remote_rows, session, txn};
-use lictor_proto::{decode_command, encode_command};
 
 /// Parses a body.
 pub fn run(data: &[u8]) {
     let Some((choice, body)) = data.split_first() else { return };
     match choice % 11 {
-        0 => written(registration::register(body).ok().and_then(|read| read.write.ok())),
+        0 => written(registration::register(body, ConsulVersion::V1_21).ok().and_then(|read| read.write.ok())),
         1 => written(registration::deregister(body).ok().and_then(|read| read.write.ok())),
         2 => {
             let read = txn::operations(body, &|_| None).ok();
@@ -34,8 +36,8 @@ pub fn run(data: &[u8]) {
         6 => drop(operator::autopilot(body)),
         7 => drop(parse(body).map(|value| ServiceDefinition::from_json(&value).map_err(|error| error.explain()))),
         8 => drop(parse(body).map(|value| CheckRegistration::from_json(&value).map_err(|error| error.explain()))),
-        9 => drop(remote_rows::instances(body, false)),
-        _ => drop((remote_rows::node(body, false), remote_rows::execution(body, "name", |_| false))),
+        9 => drop(remote::instances(body, false)),
+        _ => drop((remote::node(body, false), remote::execution(body, "name", |_| false))),
     }
 }
 

@@ -2,7 +2,7 @@
 //! Over UDP, packets are repeated so that the response cache handles them too.
 //!
 //! The first byte selects the transport and the settings, the rest is the packet.
-//! The initial corpus consists of recorded queries (`shared/dns/src/testdata`).
+//! The initial corpus consists of recorded queries (`shared/interfaces/dns/src/testdata`).
 
 use std::{
     net::Ipv4Addr,
@@ -11,12 +11,13 @@ use std::{
 
 use hickory_proto::op::{Message, MessageType};
 use lictor_base::time::Time;
-use lictor_catalog::{
+use lictor_config::dns::{Settings, domain};
+use lictor_dns::{DnsResponseCache, Transport, answer_packet};
+use lictor_registry::{
     command::{Command, Registration},
     model::{Check, Index, Node, Service, Status},
     state::State,
 };
-use lictor_dns::{DnsResponseCache, Settings, Transport, answer_packet, domain};
 use rand::{SeedableRng, rngs::StdRng};
 
 /// Number of repetitions: the first is a miss, later ones are admitted to the cache, stored, and served from it.
@@ -61,7 +62,7 @@ fn settings(choice: u8) -> Settings {
     let bit = |bit: u8| choice & 1 << bit != 0;
     Settings {
         alt_domain: bit(1).then(|| domain("alt.consul").expect("a valid domain")),
-        recursors: if bit(2) { vec![(Ipv4Addr::LOCALHOST, 53).into()] } else { Vec::new() },
+        recursors: if bit(2) { Vec::from_iter("127.0.0.1".parse()) } else { Vec::new() },
         enable_truncate: bit(3),
         only_passing: bit(4),
         disable_compression: bit(5),

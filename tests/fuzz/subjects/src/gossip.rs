@@ -40,7 +40,7 @@ static MEMBER: LazyLock<Member> = LazyLock::new(|| {
 pub fn run(data: &[u8]) {
     let Some((choice, rest)) = data.split_first() else { return };
     let Some((kind, payload)) = rest.split_first() else { return };
-    // The format of `gossip/envelope.rs`: version 1 (unencrypted), the kind, and a hash of the label.
+    // The format of `gossip/src/envelope.rs`: version 1 (unencrypted), the kind, and a hash of the label.
     let hash = LABEL.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     let message = [&[1, *kind % 6][..], &hash.to_be_bytes(), payload].concat();
     let member = &*MEMBER;

@@ -3,30 +3,23 @@
 
 use std::{
     io::{Read, Write},
-    net::{Ipv4Addr, SocketAddr, TcpStream},
+    net::{SocketAddr, TcpStream},
     sync::{Arc, LazyLock},
     time::Duration,
 };
 
 use async_trait::async_trait;
 use lictor_acl::{Authority, Credential};
-use lictor_agent::{Agent, AgentSettings, OfflineRegistrations, ScriptChecks, events::Events};
 use lictor_backend::{Backend, BackendError, Request, Response, ServersReport};
 use lictor_base::{tasks::Tasks, time::Time};
-use lictor_catalog::{
+use lictor_http::fixture::Fixture;
+use lictor_registry::{
     command::{Command, KeyCommand, KeyEntry, Outcome, Registration, Written},
     model::{Check, Index, Node, Service, Status},
     state::State,
     view::{self, Contact, Reader, Writer},
 };
-use lictor_gossip::{Pool, PoolConfig};
-use lictor_http::{
-    Access, Authenticators, CatalogCopies, ConnectionLimiter, ConsulMetrics, Context, Identity, KeyCopies, Limits,
-    Page, Profiler, Settings, SharedReads, Versions, bind, control, serve,
-};
-use lictor_telemetry::monitor::Monitor;
 use tokio::runtime::Runtime;
-use uuid::Uuid;
 
 /// Sent after every input: a request that closes the connection, if the input leaves the parser able to read it.
 const LAST: &[u8] = b"\r\n\r\nGET /v1/status/leader HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
@@ -92,75 +85,13 @@ fn state() -> State {
 }
 
 async fn start(reader: Reader, tasks: &Tasks) -> SocketAddr {
-    let backend: Arc<dyn Backend> = Arc::new(Servers);
-    let node = Node { name: "n".into(), id: Some(Uuid::from_u128(1)), address: "127.0.0.1".into(), ..Node::default() };
-    let settings = AgentSettings {
-        node,
-        datacenter: "dc1".into(),
-        is_server: true,
-        check_update_interval: Duration::ZERO,
-        script_checks: ScriptChecks::Off,
-        sync_interval: Duration::from_secs(60),
-        without_servers: OfflineRegistrations::Queue,
-        sidecar_ports: lictor_agent::sidecar::SIDECAR_PORTS,
-    };
-    let authority = Arc::new(Authority::open(reader.clone()));
-    // The agent is not started, so it runs no checks and sends nothing.
-    let agent = Agent::new(settings, reader.clone(), backend.clone(), authority.clone());
-    let members = Pool::start(PoolConfig::new("n", (Ipv4Addr::LOCALHOST, 0).into()), tasks).await.unwrap();
-    // Joining is blocked because it would look up arbitrary host names.
-    let blocked = ["/v1/agent/join", "/v1/agent/service/register", "/v1/agent/check/register"].map(String::from).into();
-    let limits = Limits { connections_per_client: usize::MAX, ..Limits::default() };
-    let settings = Settings {
-        identity: Identity {
-            datacenter: "dc1".into(),
-            node_name: "n".into(),
-            node_id: Uuid::from_u128(1),
-            server_address: Some("127.0.0.1:8300".into()),
-        },
-        versions: Versions { api_level: "1.10.12".into(), own: "0".into() },
-        discovery_max_stale: Duration::from_secs(3600),
-        leader_wait: Duration::ZERO,
-        protection: None,
-        serf_lan_port: 8301,
-        serf_wan_port: 8302,
-        limits,
-        access: Access { blocked, ..Access::default() },
-        page: Page { is_on: true, ..Page::default() },
-        dns: ("consul".into(), 8600),
-        debug: false,
-        data_dir: None,
-        token_dir: None,
-        consul_metrics: ConsulMetrics::default(),
-        shown: serde_json::Map::new(),
-    };
-    let (control, requests) = control::channel();
-    // Requests to reload or leave fail, because their receiver is dropped.
-    drop(requests);
-    let context = Context {
-        settings,
-        reader,
-        copies: CatalogCopies::start(&[], false, &backend, &authority, tasks),
-        backend,
-        events: Events::start(&members, &agent, tasks),
-        agent,
-        members,
-        wan: None,
-        control,
-        monitor: Monitor::default(),
-        guests: Arc::new(ConnectionLimiter::new(&limits)),
-        key_copies: KeyCopies::new(tasks.clone()),
-        shared_reads: SharedReads::new(tasks.clone()),
-        answers: Arc::default(),
-        authority,
-        authenticators: Authenticators::default(),
-        profiler: Profiler::new(None),
-        audit: None,
-    };
-    let listener = bind((Ipv4Addr::LOCALHOST, 0).into()).await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tasks.spawn("http", serve(Arc::new(context), listener, tasks.clone()));
-    address
+    let (mut fixture, authority) = (Fixture::default(), Arc::new(Authority::open(reader.clone())));
+    let http = &mut fixture.http;
+    http.access.blocked =
+        ["/v1/agent/join", "/v1/agent/service/register", "/v1/agent/check/register"].map(String::from).into();
+    (http.limits.connections_per_client, http.page.is_on, http.page_files) = (usize::MAX, true, lictor_ui::FILES);
+    http.identity.node_name = "n".into();
+    fixture.start(reader, Arc::new(Servers), authority, tasks).await.address
 }
 
 /// Sends the input and reads the responses.

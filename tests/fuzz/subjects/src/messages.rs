@@ -2,13 +2,13 @@
 //! message can be applied, and is unchanged after encoding and decoding. The first byte selects the kind.
 
 use lictor_base::time::Time;
-use lictor_catalog::{
+use lictor_proto::{
+    decode_change, decode_command, decode_record, encode_change, encode_command, encode_record, internal::WatchEvent,
+};
+use lictor_registry::{
     model::Index,
     state::{Loader, State},
     view,
-};
-use lictor_proto::{
-    decode_change, decode_command, decode_record, encode_change, encode_command, encode_record, internal::WatchEvent,
 };
 use lictor_sidecar::stream_decoder::StreamDecoder;
 use prost::Message;

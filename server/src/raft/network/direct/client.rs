@@ -1,16 +1,12 @@
 //! A connection to a peer. Any number of requests can be in progress. It closes when it is dropped, after an error, and if
 //! a request was abandoned while it was being written.
 
-use std::{
-    collections::HashMap,
-    io,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
 use lictor_net::tls::{Tls, TlsStream};
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf},
     net::TcpStream,
@@ -94,7 +90,7 @@ impl DirectConnection {
         tokio::spawn(async move {
             ended.run_until_cancelled(receive(reader, &answered)).await;
             ended.cancel();
-            answered.lock().unwrap_or_else(PoisonError::into_inner).take();
+            answered.lock().take();
         });
         let writer = tokio::sync::Mutex::new((FramedWrite::new(writer, codec()), 0));
         Self { writer, waiting, _closes: closed.clone().drop_guard(), closed }
@@ -121,12 +117,7 @@ impl DirectConnection {
             let (writer, number) = &mut *writer;
             *number = number.wrapping_add(1);
             let (sender, response) = oneshot::channel();
-            self.waiting
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .as_mut()
-                .ok_or_else(lost)?
-                .insert(*number, sender);
+            self.waiting.lock().as_mut().ok_or_else(lost)?.insert(*number, sender);
             // If the caller gives up during the write, the rest of the frame is missing.
             let unfinished = self.closed.clone().drop_guard();
             writer
@@ -145,8 +136,7 @@ async fn receive(reader: ReadHalf<Stream>, waiting: &Waiting) {
     let mut frames = FramedRead::new(reader, codec());
     while let Some(Ok(received)) = frames.next().await {
         let Some((number, code, body)) = parse(received) else { return };
-        let caller =
-            waiting.lock().unwrap_or_else(PoisonError::into_inner).as_mut().and_then(|waiting| waiting.remove(&number));
+        let caller = waiting.lock().as_mut().and_then(|waiting| waiting.remove(&number));
         let result = match Code::from(i32::from(code)) {
             Code::Ok => Ok(body),
             code => Err(Status::new(code, String::from_utf8_lossy(&body))),

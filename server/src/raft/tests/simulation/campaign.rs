@@ -13,7 +13,6 @@ use super::{
     oracles, server, shared_state,
 };
 
-/// The clients' host.
 pub(super) const CLIENT_HOST: &str = "clients";
 /// The length of the phase with faults.
 const FAULTS: Duration = Duration::from_secs(12);
@@ -73,7 +72,7 @@ pub(super) fn run(seed: u64, only: Option<Rare>) -> Report {
         is_over = match sim.step() {
             Ok(over) => over,
             Err(error) => {
-                shared_state::with(|world| world.oracles.hear(Err(error.to_string())));
+                shared_state::with(|world| world.oracles.record(Err(error.to_string())));
                 true
             }
         };
@@ -133,9 +132,9 @@ fn report(servers: usize, faults: usize) -> Report {
             let bytes: Vec<_> = states.iter().map(|state| oracles::bytes(state)).collect();
             for server in 0..servers {
                 let verdict = world.oracles.lost.check(server, &states[server]);
-                world.oracles.hear(verdict);
+                world.oracles.record(verdict);
                 if states[server].index() == states[0].index() && bytes[server] != bytes[0] {
-                    world.oracles.hear(Err(format!("servers 0 and {server} do not hold the same")));
+                    world.oracles.record(Err(format!("servers 0 and {server} do not hold the same")));
                 }
             }
         }

@@ -6,11 +6,11 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use lictor_catalog::{
+use lictor_linear::history::{Action, Operation, Outcome, State, Value};
+use lictor_registry::{
     command::{Command, KeyCommand, KeyEntry},
     model::Index,
 };
-use lictor_linear::history::{Action, Operation, Outcome, State, Value};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tokio::time::{sleep, timeout};
 use turmoil::net::TcpStream;
@@ -34,7 +34,6 @@ const OPERATIONS_PER_KEYS: u64 = 150;
 /// The longest pause between two operations, in milliseconds.
 const PAUSE_MS: u64 = 60;
 
-/// A client.
 pub(super) struct Client {
     number: usize,
     servers: usize,

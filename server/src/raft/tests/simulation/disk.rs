@@ -5,12 +5,9 @@
 //! the middle of a commit, after a number of operations ([`PoweredDisk::cut_after`]). Handles
 //! from before a power loss fail permanently, so a dying process cannot write to the disk.
 
-use std::{
-    io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{io, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use rand::Rng;
 
 use super::shared_state;
@@ -49,7 +46,7 @@ impl PoweredDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, Supply> {
-        self.supply.lock().unwrap_or_else(PoisonError::into_inner)
+        self.supply.lock()
     }
 
     /// A handle for the log that is valid until the next power loss.

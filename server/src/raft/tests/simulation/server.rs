@@ -13,7 +13,7 @@ use std::{
 };
 
 use lictor_base::tasks::Tasks;
-use lictor_catalog::{
+use lictor_registry::{
     command::{Command, Outcome},
     model::Index,
     state::{Change, State},
@@ -155,7 +155,7 @@ impl Drop for Listening {
 /// Reports the end of a server as a violation, unless its disk lost power.
 async fn ended(server: usize, reason: &str) -> turmoil::Result {
     if !shared_state::disk_of(server).is_off() {
-        shared_state::with(|world| world.oracles.hear(Err(format!("server {server} ended: {reason}"))));
+        shared_state::with(|world| world.oracles.record(Err(format!("server {server} ended: {reason}"))));
     }
     shared_state::note(|| format!("{} ended", name(server)));
     std::future::pending().await
@@ -172,7 +172,7 @@ async fn watch(server: usize, servers: usize, node: RaftNode) {
             let votes: Vec<Option<Vote>> =
                 (0..servers).map(|one| log::simulated::durable_vote(&shared_state::disk_of(one)).unwrap()).collect();
             let verdict = oracles::remembered(server, &Vote::new(term, node.id()), &votes);
-            shared_state::with(|world| world.oracles.hear(verdict));
+            shared_state::with(|world| world.oracles.record(verdict));
         }
         sleep(LOOK).await;
     }
@@ -191,7 +191,7 @@ impl ChangeSink for Observer {
         shared_state::note(|| format!("{} applied {indexes:?} {digest:x}", name(self.server)));
         shared_state::with(|world| {
             let verdict = world.oracles.applied.applied(self.server, &indexes, digest);
-            world.oracles.hear(verdict);
+            world.oracles.record(verdict);
         });
     }
 
@@ -200,7 +200,7 @@ impl ChangeSink for Observer {
         shared_state::note(|| format!("{} took a snapshot at {index} {digest:x}", name(self.server)));
         shared_state::with(|world| {
             let verdict = world.oracles.applied.replaced(self.server, index.0, digest);
-            world.oracles.hear(verdict);
+            world.oracles.record(verdict);
         });
     }
 }

@@ -6,7 +6,7 @@
 use std::{cell::RefCell, collections::BTreeSet, path::Path, time::Duration};
 
 use lictor_base::time::Time;
-use lictor_catalog::view::Reader;
+use lictor_registry::view::Reader;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tempfile::TempDir;
 

@@ -1,6 +1,6 @@
 //! Compares states by the bytes of their snapshots.
 
-use lictor_catalog::state::State;
+use lictor_registry::state::State;
 
 use crate::raft::{SnapshotMeta, snapshot};
 

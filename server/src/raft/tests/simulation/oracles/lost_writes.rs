@@ -2,7 +2,7 @@
 //!
 //! Clients register nodes with unique names for this check, which no other operation changes.
 
-use lictor_catalog::{model::Index, state::State};
+use lictor_registry::{model::Index, state::State};
 
 /// Records acknowledged registrations and checks them.
 #[derive(Default)]

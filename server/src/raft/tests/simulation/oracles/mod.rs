@@ -47,7 +47,7 @@ impl Oracles {
     }
 
     /// Records a violation.
-    pub fn hear(&mut self, verdict: Result<(), String>) {
+    pub fn record(&mut self, verdict: Result<(), String>) {
         self.violations.extend(verdict.err());
     }
 }

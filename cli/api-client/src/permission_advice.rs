@@ -1,0 +1,95 @@
+//! Advice for errors with status 401 or 403: which token the agent saw, and how to use another one.
+//!
+//! The error message itself is Consul's, because scripts match on it; the advice is
+//! a second line below it. It names a token by its accessor ID and its source, never
+//! by its secret. To find the accessor ID, it sends one more request to the agent.
+
+use std::time::Duration;
+
+use hyper::StatusCode;
+use lictor_registry::model::ANONYMOUS;
+use serde::Deserialize;
+
+use crate::client::{Agent, ClientError};
+
+/// Timeout for the request for the accessor ID. It is short because the agent has just responded.
+const LIMIT: Duration = Duration::from_secs(5);
+/// The ways to specify a token.
+const GIVE: &str = "-token-file=FILE, -token=SECRET, CONSUL_HTTP_TOKEN or CONSUL_HTTP_TOKEN_FILE";
+
+const DISABLED: &str = "Access control is disabled at this agent, so it has no tokens. To enable it, add acl { \
+    enabled = true, default_policy = \"deny\" } to the configuration of every agent, restart the servers first, and \
+    create the first token with: lictor acl bootstrap";
+
+const NO_TOKENS: &str = "This cluster has no tokens yet. To create the first one: lictor acl bootstrap";
+
+const BOOTSTRAPPED: &str = "The first token was already created: use a management token. If all of them are lost, \
+    write the reset index to the file acl-bootstrap-reset in the leader's data directory, and repeat this command";
+
+/// The caller's token according to the agent.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Caller {
+    #[serde(rename = "AccessorID")]
+    accessor: String,
+}
+
+/// Advice for an error that is caused by missing permissions, without a final full stop or line feed.
+pub async fn advice(error: &anyhow::Error) -> Option<String> {
+    let refusal = error.chain().find_map(|cause| cause.downcast_ref::<ClientError>());
+    let Some(ClientError::Status { status, reason, agent }) = refusal else { return None };
+    match *status {
+        StatusCode::UNAUTHORIZED if reason.contains("ACL support disabled") => Some(DISABLED.into()),
+        StatusCode::FORBIDDEN if reason.contains("bootstrap no longer allowed") => Some(BOOTSTRAPPED.into()),
+        StatusCode::FORBIDDEN if reason.contains("Permission denied") => Some(missing(agent).await),
+        StatusCode::FORBIDDEN if reason.contains("must be bootstrapped") => Some(NO_TOKENS.into()),
+        StatusCode::FORBIDDEN if reason.contains("ACL not found") => Some(not_found(agent).await),
+        _ => None,
+    }
+}
+
+/// Advice for a missing permission.
+async fn missing(agent: &Agent) -> String {
+    let caller = caller(agent).await.ok();
+    let Some(origin) = agent.token_origin() else {
+        return match caller {
+            Some(accessor) if accessor != ANONYMOUS.to_string() => format!(
+                "No token was given, and the agent's default token (accessor {accessor}) lacks the permission. Give \
+                 a token with {GIVE}"
+            ),
+            _ => format!(
+                "No token was given. Give one with {GIVE}. To create the first token of a cluster: lictor acl bootstrap"
+            ),
+        };
+    };
+    match caller {
+        Some(accessor) => format!(
+            "The token from {origin} (accessor {accessor}) lacks the permission. To show its permissions, with a \
+             token that has acl:read: lictor acl token read -accessor-id={accessor} -expanded"
+        ),
+        None => format!("The token from {origin} lacks the permission. Give another one with {GIVE}"),
+    }
+}
+
+/// Advice for "not found": either the token or the requested object does not exist.
+async fn not_found(agent: &Agent) -> String {
+    let Some(origin) = agent.token_origin() else {
+        return "The requested object does not exist: check its name or ID".into();
+    };
+    match caller(agent).await {
+        Ok(accessor) => format!(
+            "The token from {origin} (accessor {accessor}) is valid, so the requested object does not exist: check \
+             its name or ID"
+        ),
+        Err(ClientError::Status { status: StatusCode::FORBIDDEN, .. }) => format!(
+            "Unknown token from {origin}: it is misspelled, expired or deleted, or it is an accessor ID instead of a \
+             secret. Give another one with {GIVE}"
+        ),
+        Err(_) => format!("The token from {origin} is unknown, or the requested object does not exist"),
+    }
+}
+
+async fn caller(agent: &Agent) -> Result<String, ClientError> {
+    let agent = agent.clone().with_limit(LIMIT);
+    Ok(agent.get::<Caller>("/v1/acl/token/self").await?.accessor)
+}

@@ -1,0 +1,334 @@
+//! Selects the agent for a command: from flags, then the environment, then the default address on this host.
+//!
+//! The variables are Consul's: `CONSUL_HTTP_ADDR`, `CONSUL_HTTP_AUTH`, `CONSUL_HTTP_TOKEN`, `CONSUL_HTTP_TOKEN_FILE`,
+//! `CONSUL_HTTP_SSL`, `CONSUL_HTTP_SSL_VERIFY`, `CONSUL_CACERT`, `CONSUL_CAPATH`, `CONSUL_CLIENT_CERT`,
+//! `CONSUL_CLIENT_KEY`, `CONSUL_TLS_SERVER_NAME`, `CONSUL_NAMESPACE`, `CONSUL_PARTITION`. An `https` address or
+//! `CONSUL_HTTP_SSL` enables TLS, and the other TLS variables configure it.
+
+use std::fs;
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use clap::Args;
+use hyper::header::{self, HeaderValue};
+use lictor_base::boolean;
+use lictor_net::tls::{
+    client_settings::ClientTlsSettings,
+    settings::{Pair, Source},
+};
+use lictor_terminal::input;
+
+use crate::client::{AddressError, Agent};
+
+/// Which agent to ask, and as whom. What is absent is taken from the environment.
+#[derive(Args, Clone, Debug, Default)]
+#[command(next_help_heading = "Connection to the agent")]
+pub struct HttpFlags {
+    /// Agent address: HOST:PORT, https://HOST:PORT or unix:///PATH [env: CONSUL_HTTP_ADDR] [default: 127.0.0.1:8500]
+    #[arg(long, value_name = "ADDRESS")]
+    pub http_addr: Option<String>,
+    /// Token for the requests [env: CONSUL_HTTP_TOKEN]
+    #[arg(long, value_name = "TOKEN")]
+    pub token: Option<String>,
+    /// File with the token [env: CONSUL_HTTP_TOKEN_FILE]
+    #[arg(long, value_name = "FILE")]
+    pub token_file: Option<String>,
+    /// Datacenter [default: the agent's]
+    #[arg(long, value_name = "NAME")]
+    pub datacenter: Option<String>,
+    /// Allow a possibly outdated response, without contacting the leader
+    #[arg(long)]
+    pub stale: bool,
+    /// The settings for HTTPS.
+    #[command(flatten)]
+    pub tls: TlsFlags,
+    /// Namespace and partition.
+    #[command(flatten)]
+    pub tenancy: TenancyFlags,
+}
+
+/// Parts of a registry that Consul's enterprise edition has. The flags are sent on, as by Consul's free edition: the
+/// agent refuses them.
+#[derive(Args, Clone, Debug, Default)]
+pub struct TenancyFlags {
+    /// Namespace [env: CONSUL_NAMESPACE]
+    #[arg(long, value_name = "NAME", hide = true)]
+    namespace: Option<String>,
+    /// Partition [env: CONSUL_PARTITION]
+    #[arg(long, value_name = "NAME", hide = true)]
+    partition: Option<String>,
+}
+
+/// How an agent is asked by HTTPS. What is absent is taken from the environment.
+#[derive(Args, Clone, Debug, Default)]
+pub struct TlsFlags {
+    /// File with CA certificates to verify the agent [env: CONSUL_CACERT] [default: the system's]
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<String>,
+    /// Directory with CA certificates [env: CONSUL_CAPATH]
+    #[arg(long, value_name = "DIR")]
+    ca_path: Option<String>,
+    /// File with the client certificate, if the agent requires one [env: CONSUL_CLIENT_CERT]
+    #[arg(long, value_name = "FILE")]
+    client_cert: Option<String>,
+    /// File with the key of the client certificate [env: CONSUL_CLIENT_KEY]
+    #[arg(long, value_name = "FILE")]
+    client_key: Option<String>,
+    /// Expected name in the agent's certificate [env: CONSUL_TLS_SERVER_NAME] [default: the host]
+    #[arg(long, value_name = "NAME")]
+    tls_server_name: Option<String>,
+}
+
+impl TlsFlags {
+    /// Replaces the settings that are given.
+    pub fn with(
+        mut self,
+        ca_file: &Option<String>,
+        client_cert: &Option<String>,
+        client_key: &Option<String>,
+        tls_server_name: &Option<String>,
+    ) -> Self {
+        for (setting, given) in [
+            (&mut self.ca_file, ca_file),
+            (&mut self.client_cert, client_cert),
+            (&mut self.client_key, client_key),
+            (&mut self.tls_server_name, tls_server_name),
+        ] {
+            if given.is_some() {
+                setting.clone_from(given);
+            }
+        }
+        self
+    }
+}
+
+/// The default address, on this host.
+const DEFAULT_ADDRESS: &str = "127.0.0.1:8500";
+
+/// Why no agent can be selected.
+#[derive(Debug, thiserror::Error)]
+pub enum TargetError {
+    /// The address is invalid.
+    #[error("the agent's address {address:?} (from {origin})")]
+    Address {
+        /// The address as given.
+        address: String,
+        /// Its source: a flag or variable.
+        origin: &'static str,
+        /// The reason.
+        source: AddressError,
+    },
+    /// A certificate without its key, or a key without its certificate.
+    #[error("{0}: a client certificate needs its key, and vice versa (-client-cert and -client-key)")]
+    HalfPair(String),
+    /// The token file cannot be read.
+    #[error("cannot read the token file {path:?} (from {origin}): {reason}")]
+    TokenFile {
+        /// The path as given.
+        path: String,
+        /// Its source: a flag or variable.
+        origin: &'static str,
+        /// The reason.
+        reason: anyhow::Error,
+    },
+    /// The token contains characters that an HTTP header cannot carry.
+    #[error("the token contains characters other than visible ASCII")]
+    Token,
+}
+
+/// The agent that `flags` and the environment select.
+///
+/// # Errors
+/// See [`TargetError`]. Each message names the flag or the variable.
+pub fn agent(flags: &HttpFlags) -> Result<Agent, TargetError> {
+    agent_from(flags, |variable| std::env::var(variable).ok())
+}
+
+fn agent_from(flags: &HttpFlags, environment: impl Fn(&str) -> Option<String>) -> Result<Agent, TargetError> {
+    let variable = |name: &'static str| environment(name).filter(|value| !value.is_empty()).map(|value| (value, name));
+    let flag = |value: &Option<String>, name: &'static str| value.clone().map(|value| (value, name));
+    let (address, origin) = flag(&flags.http_addr, "-http-addr")
+        .or_else(|| variable("CONSUL_HTTP_ADDR"))
+        .unwrap_or((DEFAULT_ADDRESS.into(), "the default"));
+    let mut agent = Agent::new(&address).map_err(|source| TargetError::Address { address, origin, source })?;
+    if agent.is_https() || variable("CONSUL_HTTP_SSL").is_some_and(|(value, _)| !is_no(&value)) {
+        agent = agent.by_tls(asking(&flags.tls, &environment)?);
+    }
+    if let Some((login, _)) = variable("CONSUL_HTTP_AUTH") {
+        agent = agent.with_header(header::AUTHORIZATION, basic(&login));
+    }
+
+    for (parameter, flag, name) in [
+        ("ns", &flags.tenancy.namespace, "CONSUL_NAMESPACE"),
+        ("partition", &flags.tenancy.partition, "CONSUL_PARTITION"),
+    ] {
+        if let Some(value) = flag.clone().or_else(|| variable(name).map(|(value, _)| value)) {
+            agent = agent.with_parameter(parameter, &value);
+        }
+    }
+
+    let from_file = |(path, origin): (String, &'static str)| {
+        let text = fs::read(&path).map_err(anyhow::Error::from).and_then(input::utf8);
+        match text {
+            Ok(text) => Ok((text.trim().to_string(), origin)),
+            Err(reason) => Err(TargetError::TokenFile { path, origin, reason }),
+        }
+    };
+    let token = match (&flags.token, flag(&flags.token_file, "-token-file")) {
+        (Some(token), _) => Some((token.clone(), "-token")),
+        (None, Some(file)) => Some(from_file(file)?),
+        (None, None) => match variable("CONSUL_HTTP_TOKEN") {
+            Some(given) => Some(given),
+            None => variable("CONSUL_HTTP_TOKEN_FILE").map(from_file).transpose()?,
+        },
+    };
+    match token.filter(|(token, _)| !token.is_empty()) {
+        Some((token, origin)) => agent.with_token(&token, origin).map_err(|_| TargetError::Token),
+        None => Ok(agent),
+    }
+}
+
+/// The TLS settings: each from its flag, or else from its variable.
+fn asking(flags: &TlsFlags, environment: &impl Fn(&str) -> Option<String>) -> Result<ClientTlsSettings, TargetError> {
+    let given = |flag: &Option<String>, name: &str, variable: &str| {
+        let flag = flag.clone().map(|value| (name.to_owned(), value));
+        let found = flag.or_else(|| environment(variable).map(|value| (variable.to_owned(), value)));
+        found.filter(|(_, value)| !value.is_empty())
+    };
+    let file = |flag, name, variable| given(flag, name, variable).map(|(key, path)| Source::new(&key, path));
+    let certificate = file(&flags.client_cert, "-client-cert", "CONSUL_CLIENT_CERT");
+    let key = file(&flags.client_key, "-client-key", "CONSUL_CLIENT_KEY");
+    let pair = match (certificate, key) {
+        (Some(certificate), Some(key)) => Some(Pair { certificate, key }),
+        (None, None) => None,
+        (Some(half), None) | (None, Some(half)) => return Err(TargetError::HalfPair(half.key)),
+    };
+    let server_name = given(&flags.tls_server_name, "-tls-server-name", "CONSUL_TLS_SERVER_NAME");
+    Ok(ClientTlsSettings {
+        ca_file: file(&flags.ca_file, "-ca-file", "CONSUL_CACERT"),
+        ca_path: file(&flags.ca_path, "-ca-path", "CONSUL_CAPATH"),
+        pair,
+        server_name: server_name.map(|(_, name)| name),
+        accept_any: environment("CONSUL_HTTP_SSL_VERIFY").is_some_and(|value| is_no(&value)),
+    })
+}
+
+/// Whether Go parses the value as false.
+fn is_no(value: &str) -> bool {
+    boolean::parse(value) == Some(false)
+}
+
+/// The header for `USER:PASSWORD`, used by a proxy in front of the agent (RFC 7617).
+fn basic(login: &str) -> HeaderValue {
+    let login = if login.contains(':') { login.into() } else { format!("{login}:") };
+    let mut value = HeaderValue::from_str(&format!("Basic {}", BASE64_STANDARD.encode(login)))
+        .expect("base64 has no characters that a header cannot carry");
+    value.set_sensitive(true);
+    value
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn address_of(flag: Option<&str>, environment: &[(&str, &str)]) -> Result<String, String> {
+        let flags = HttpFlags { http_addr: flag.map(str::to_string), ..HttpFlags::default() };
+        let lookup = |name: &str| environment.iter().find(|(key, _)| *key == name).map(|(_, value)| value.to_string());
+        agent_from(&flags, lookup)
+            .map(|agent| agent.url("/"))
+            .map_err(|error| format!("{:#}", anyhow::Error::from(error)))
+    }
+
+    #[test]
+    fn the_flag_goes_before_the_variable_and_the_variable_before_the_default() {
+        let variable = [("CONSUL_HTTP_ADDR", "http://10.0.0.1:80")];
+        for (flag, environment, expected) in [
+            (None, &[][..], "http://127.0.0.1:8500/"),
+            (None, &[("CONSUL_HTTP_ADDR", "")][..], "http://127.0.0.1:8500/"),
+            (None, &variable[..], "http://10.0.0.1:80/"),
+            (Some("localhost:1"), &variable[..], "http://localhost:1/"),
+            (Some("[::1]:8500"), &[("CONSUL_HTTP_SSL", "false")][..], "http://[::1]:8500/"),
+        ] {
+            assert_eq!(address_of(flag, environment), Ok(expected.to_string()));
+        }
+    }
+
+    #[test]
+    fn unsupported_address_is_rejected_with_its_source() {
+        for (flag, environment, expected) in [
+            (None, &[("CONSUL_HTTP_ADDR", "ftp://a:1")][..], "(from CONSUL_HTTP_ADDR): unsupported scheme ftp"),
+            (Some("https://a:1"), &[("CONSUL_CLIENT_KEY", "k.pem")][..], "CONSUL_CLIENT_KEY: a client certificate"),
+            (Some("unix://run/lictor.sock"), &[][..], "(from -http-addr): invalid socket path"),
+            (Some("a b"), &[][..], "\"a b\" (from -http-addr): not HOST:PORT"),
+            (None, &[("CONSUL_HTTP_TOKEN_FILE", "/nonexistent/token")][..], "\"/nonexistent/token\""),
+            (None, &[("CONSUL_HTTP_TOKEN", "a\nb")][..], "the token"),
+        ] {
+            let error = address_of(flag, environment).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn https_is_asked_for_by_the_address_or_the_variable() {
+        for (flag, environment, expected) in [
+            (Some("https://a:1"), &[][..], "https://a:1/"),
+            (Some("a:1"), &[("CONSUL_HTTP_SSL", "true")][..], "https://a:1/"),
+            (Some("a:1"), &[("CONSUL_HTTP_SSL", "0")][..], "http://a:1/"),
+            (Some("unix:///a"), &[("CONSUL_HTTP_SSL", "true")][..], "http://localhost/"),
+        ] {
+            assert_eq!(address_of(flag, environment), Ok(expected.to_string()));
+        }
+    }
+
+    #[test]
+    fn flags_for_tls_go_before_variables() {
+        let flags = TlsFlags { ca_file: Some("flag.pem".into()), ..TlsFlags::default() };
+        let environment = |name: &str| match name {
+            "CONSUL_CACERT" => Some("variable.pem".into()),
+            "CONSUL_TLS_SERVER_NAME" => Some("server.dc1.consul".into()),
+            "CONSUL_HTTP_SSL_VERIFY" => Some("false".into()),
+            "CONSUL_CAPATH" => Some(String::new()),
+            _ => None,
+        };
+        let expected = ClientTlsSettings {
+            ca_file: Some(Source::new("-ca-file", "flag.pem")),
+            server_name: Some("server.dc1.consul".into()),
+            accept_any: true,
+            ..ClientTlsSettings::default()
+        };
+        assert_eq!(asking(&flags, &environment).unwrap(), expected);
+        assert_eq!(asking(&TlsFlags::default(), &|_| None).unwrap(), ClientTlsSettings::default());
+    }
+
+    #[test]
+    fn a_token_is_the_flags_before_the_files_before_the_environments() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("token").display().to_string();
+        std::fs::write(&path, "from-a-file\n").unwrap();
+        let file = path.as_str();
+        for (token, token_file, environment, expected) in [
+            (None, None, &[][..], None),
+            (Some("a"), Some(file), &[("CONSUL_HTTP_TOKEN", "b")][..], Some("-token")),
+            (None, Some(file), &[("CONSUL_HTTP_TOKEN", "b")][..], Some("-token-file")),
+            (
+                None,
+                None,
+                &[("CONSUL_HTTP_TOKEN", "b"), ("CONSUL_HTTP_TOKEN_FILE", file)][..],
+                Some("CONSUL_HTTP_TOKEN"),
+            ),
+            (None, None, &[("CONSUL_HTTP_TOKEN_FILE", file)][..], Some("CONSUL_HTTP_TOKEN_FILE")),
+            (Some(""), None, &[("CONSUL_HTTP_TOKEN", "b")][..], None),
+        ] {
+            let (token, token_file) = (token.map(str::to_string), token_file.map(str::to_string));
+            let flags = HttpFlags { token, token_file, ..HttpFlags::default() };
+            let lookup =
+                |name: &str| environment.iter().find(|(key, _)| *key == name).map(|(_, value)| value.to_string());
+            assert_eq!(agent_from(&flags, lookup).unwrap().token_origin(), expected, "{flags:?}");
+        }
+    }
+
+    #[test]
+    fn a_login_is_sent_as_rfc_7617_says() {
+        assert_eq!(basic("Aladdin:open sesame"), "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==");
+        assert_eq!(basic("user"), "Basic dXNlcjo=");
+    }
+}

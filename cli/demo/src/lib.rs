@@ -1,0 +1,153 @@
+//! `lictor demo`: demonstrates a cluster on this machine, step by step.
+//!
+//! Three servers, two sidecars and two instances of a service run as real processes of this program on loopback.
+//! `plan.rs` assigns addresses and ports, `process.rs` starts and stops processes, `steps.rs` contains the steps and
+//! their conditions, and `report.rs` prints them. In all cases, including failed steps and signals, every process is
+//! stopped and the temporary directory removed before `run` returns.
+
+mod conditions;
+mod directory;
+mod dns;
+mod failure;
+mod lookups;
+mod plan;
+mod ports;
+mod process;
+mod report;
+mod steps;
+
+use std::{io, process::ExitCode, time::Duration};
+
+use anyhow::Context;
+use tokio::{
+    signal::unix::{Signal, SignalKind, signal},
+    time::Instant,
+};
+
+use clap::Args;
+use directory::Scratch;
+use failure::{ConditionPending, Failure};
+use plan::Plan;
+use process::Processes;
+use report::Report;
+
+/// Time limit for each condition.
+const WAIT_LIMIT: Duration = Duration::from_secs(30);
+/// Time between two checks of a condition.
+const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+/// Number of log lines to print when a step fails.
+const LOG_TAIL_LINES: usize = 20;
+
+/// Flags of `demo`.
+#[derive(Args, Debug)]
+pub struct DemoFlags {
+    /// Keep the cluster running until Ctrl-C, and print its addresses
+    #[arg(long)]
+    pub keep: bool,
+}
+
+/// The state that all steps share.
+struct Demo {
+    plan: Plan,
+    processes: Processes,
+    report: Report,
+}
+
+impl Demo {
+    /// Calls `look` until it succeeds. `what` describes the condition.
+    ///
+    /// # Errors
+    /// `look` still fails after [`WAIT_LIMIT`], or a process exits.
+    async fn wait_until<T>(
+        &mut self,
+        what: &str,
+        mut look: impl AsyncFnMut(&Plan) -> Result<T, ConditionPending>,
+    ) -> Result<T, Failure> {
+        self.report.waiting(what)?;
+        let deadline = Instant::now() + WAIT_LIMIT;
+        loop {
+            let not_yet = match look(&self.plan).await {
+                Ok(seen) => return Ok(seen),
+                Err(not_yet) => not_yet,
+            };
+            if let Some((process, status)) = self.processes.ended()? {
+                return Err(Failure::Ended { process, status });
+            }
+            if Instant::now() >= deadline {
+                return Err(Failure::TimedOut { what: what.into(), limit: WAIT_LIMIT, not_yet });
+            }
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+    }
+}
+
+/// Runs the demo. With `-keep` the cluster then runs until a signal.
+///
+/// # Errors
+/// The demo cannot start: no temporary directory or no free ports. A failed step is printed and sets the exit code.
+pub async fn run(flags: DemoFlags) -> anyhow::Result<ExitCode> {
+    let mut signals = Signals::new().context("cannot listen for signals")?;
+    let scratch =
+        Scratch::new().context("cannot create a directory for the demo; set TMPDIR to a writable directory")?;
+    let program = std::env::current_exe().context("cannot determine the path of this program")?;
+    let mut demo = Demo {
+        plan: Plan::new(scratch.path()).context("cannot find free ports on loopback")?,
+        processes: Processes::new(program, scratch.path()),
+        report: Report::new(),
+    };
+    let outcome = tokio::select! {
+        outcome = steps::run(&mut demo) => Some(outcome),
+        () = signals.next() => None,
+    };
+    let told = tell(outcome, &mut demo, &mut signals, flags.keep).await;
+    demo.processes.kill_all().await;
+    // Not an `io::Error`: `main` ignores broken pipes, but here the demo did not complete.
+    told.map_err(|error| anyhow::anyhow!("cannot print: {error}"))
+}
+
+/// Prints the result and returns the exit code. With `keep`, waits for a signal first.
+async fn tell(
+    outcome: Option<Result<(), Failure>>,
+    demo: &mut Demo,
+    signals: &mut Signals,
+    keep: bool,
+) -> io::Result<ExitCode> {
+    match outcome {
+        None => demo.report.interrupted()?,
+        Some(Err(failure)) => {
+            let process = failure.process().map(str::to_string);
+            let tail = process.map(|name| (name.clone(), demo.processes.log_tail(&name, LOG_TAIL_LINES)));
+            demo.report.failed(failure, tail)?;
+        }
+        Some(Ok(())) => {
+            demo.report.passed(keep)?;
+            if keep {
+                demo.report.addresses(&demo.plan, &demo.processes)?;
+                signals.next().await;
+            }
+            return Ok(ExitCode::SUCCESS);
+        }
+    }
+    Ok(ExitCode::FAILURE)
+}
+
+/// The signals that stop the demo.
+struct Signals {
+    interrupt: Signal,
+    terminate: Signal,
+    hangup: Signal,
+}
+
+impl Signals {
+    fn new() -> io::Result<Self> {
+        Ok(Self {
+            interrupt: signal(SignalKind::interrupt())?,
+            terminate: signal(SignalKind::terminate())?,
+            hangup: signal(SignalKind::hangup())?,
+        })
+    }
+
+    async fn next(&mut self) {
+        tokio::select! { _ = self.interrupt.recv() => (), _ = self.terminate.recv() => (), _ = self.hangup.recv() => () }
+    }
+}

@@ -1,0 +1,197 @@
+//! Writes nodes, services and checks. A service is written together with its checks, so that it is never found without
+//! them.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use lictor_api_client::query::Query;
+use serde_json::{Value, json};
+
+use super::{MEMBER_CHECK, MEMBER_COPY, node_of};
+use crate::{
+    domain::{Batch, Change, UnwrittenItem},
+    registry::{Registry, refusal},
+    side::Side,
+};
+
+/// The number of nodes that are written at the same time.
+const NODES_AT_ONCE: usize = 64;
+
+/// Writes the changes of a batch. Returns the refused ones.
+///
+/// # Errors
+/// The registry is unavailable.
+pub(super) async fn write(batch: &Batch<'_>) -> anyhow::Result<Vec<UnwrittenItem>> {
+    let mut by_node: BTreeMap<&str, Vec<Change<'_>>> = BTreeMap::new();
+    for change in batch.changes {
+        by_node.entry(node_of(change.name)).or_default().push(*change);
+    }
+    let nodes: Vec<_> = by_node.into_iter().map(|(node, changes)| write_node(batch, node, changes)).collect();
+    let refused: Vec<Vec<UnwrittenItem>> = stream::iter(nodes).buffer_unordered(NODES_AT_ONCE).try_collect().await?;
+    Ok(refused.into_iter().flatten().collect())
+}
+
+async fn write_node(batch: &Batch<'_>, node: &str, changes: Vec<Change<'_>>) -> anyhow::Result<Vec<UnwrittenItem>> {
+    let mut refused = Vec::new();
+    for request in requests(batch, node, &changes) {
+        let reason = match request.write {
+            Write::Later => None,
+            Write::RemoveNode => match remove_node(batch.target(), &unescaped(node)).await? {
+                None => continue,
+                reason => reason,
+            },
+            Write::Put(path, body) => match batch.target().put(Query::new(path), &body).await {
+                Ok(_) => continue,
+                Err(error) => match refusal(&error) {
+                    Some(reason) => Some(reason),
+                    None => return Err(error.into()),
+                },
+            },
+        };
+        refused.extend(request.names.into_iter().map(|name| UnwrittenItem { name, reason: reason.clone() }));
+    }
+    Ok(refused)
+}
+
+/// Removes a node with everything on it, unless it has changed since it was last read: an agent may just have joined with
+/// this name. Returns the reason if the node stays.
+async fn remove_node(target: &Registry, name: &str) -> anyhow::Result<Option<String>> {
+    let row: Option<Value> = target.read(Query::of("/v1/catalog/node", name)).await?;
+    let checks: Option<Vec<Value>> = target.read(Query::of("/v1/health/node", name)).await?;
+    let Some(index) = row.as_ref().and_then(|row| row["Node"]["ModifyIndex"].as_u64()) else { return Ok(None) };
+    if checks.iter().flatten().any(|check| check["CheckID"] == MEMBER_CHECK) {
+        return Ok(Some("an agent has joined with the name of this node".into()));
+    }
+    let node = json!({"Node": name, "ModifyIndex": index});
+    let removed = target.transact(&[json!({"Node": {"Verb": "delete-cas", "Node": node}})]).await?;
+    Ok(removed.errors.and_then(|errors| errors.into_iter().next()).map(|error| error.what))
+}
+
+/// A request that writes some items.
+#[derive(Debug, PartialEq)]
+struct Request {
+    write: Write,
+    names: Vec<String>,
+}
+
+#[derive(Debug, PartialEq)]
+enum Write {
+    /// Send this body to this path.
+    Put(&'static str, Value),
+    /// Remove the node with everything on it.
+    RemoveNode,
+    /// The items cannot be written now.
+    Later,
+}
+
+const REGISTER: &str = "/v1/catalog/register";
+const DEREGISTER: &str = "/v1/catalog/deregister";
+
+/// The requests for the changes of one node, in order.
+fn requests(batch: &Batch<'_>, node: &str, changes: &[Change<'_>]) -> Vec<Request> {
+    let (put, gone): (Vec<Change<'_>>, Vec<Change<'_>>) = changes.iter().partition(|change| change.wanted.is_some());
+    let mut requests = deregistrations(batch, node, &gone);
+    let home = &batch.seen[batch.to.other()];
+    let Some(row) = home.get(node) else { return requests };
+    let mut fields = row.fields();
+    let mut base = json!({
+        "Node": unescaped(node),
+        "Address": fields.remove("Address"),
+        "TaggedAddresses": fields.remove("TaggedAddresses"),
+        "NodeMeta": fields.remove("Meta"),
+    });
+    if let Some(locality) = fields.remove("Locality") {
+        base["Locality"] = locality;
+    }
+    let (mut checks, others): (Vec<Change<'_>>, Vec<Change<'_>>) =
+        put.into_iter().partition(|change| kind_of(change.name).0 == "check");
+    for change in others {
+        let (kind, id) = kind_of(change.name);
+        let with: Vec<Change<'_>> = checks.extract_if(.., |check| service_of(check) == id).collect();
+        let mut body = base.clone();
+        body["Checks"] = with.iter().map(|change| check(change, batch.to)).collect();
+        if kind == "service" {
+            body["SkipNodeUpdate"] = true.into();
+            body["Service"] = service(&change, id);
+        }
+        requests.push(Request::new(Write::Put(REGISTER, body), std::iter::once(change).chain(with)));
+    }
+    if !checks.is_empty() {
+        let mut body = base;
+        body["SkipNodeUpdate"] = true.into();
+        body["Checks"] = checks.iter().map(|change| check(change, batch.to)).collect();
+        requests.push(Request::new(Write::Put(REGISTER, body), checks));
+    }
+    requests
+}
+
+fn deregistrations(batch: &Batch<'_>, node: &str, gone: &[Change<'_>]) -> Vec<Request> {
+    let name = unescaped(node);
+    let node_is_gone = gone.iter().any(|change| change.name == node);
+    if node_is_gone {
+        let prefix = format!("{node}/");
+        let present = batch.seen[batch.to].range(prefix.clone()..).take_while(|(name, _)| name.starts_with(&prefix));
+        let remaining = present.filter(|(name, _)| !gone.iter().any(|change| change.name == *name)).count();
+        if remaining == 0 {
+            return vec![Request::new(Write::RemoveNode, gone.iter().copied())];
+        }
+    }
+    let request = |change: &Change<'_>| {
+        let body = match kind_of(change.name) {
+            ("service", id) => json!({"Node": name, "ServiceID": id}),
+            ("check", MEMBER_CHECK) => json!({"Node": name, "CheckID": MEMBER_COPY}),
+            ("check", id) => json!({"Node": name, "CheckID": id}),
+            // Other items are still registered on the node.
+            _ => return Request::new(Write::Later, [*change]),
+        };
+        Request::new(Write::Put(DEREGISTER, body), [*change])
+    };
+    gone.iter().map(request).collect()
+}
+
+impl Request {
+    fn new<'a>(write: Write, changes: impl IntoIterator<Item = Change<'a>>) -> Self {
+        Self { write, names: changes.into_iter().map(|change| change.name.into()).collect() }
+    }
+}
+
+/// The kind and ID in an item's name; empty for a node.
+fn kind_of(name: &str) -> (&str, &str) {
+    let rest = name.split_once('/').map_or("", |(_, rest)| rest);
+    rest.split_once('/').unwrap_or_default()
+}
+
+/// The ID of a check's service; empty for a check of the node.
+fn service_of(check: &Change<'_>) -> String {
+    let service = check.wanted.and_then(|item| item.fields().remove("ServiceID"));
+    service.and_then(|id| id.as_str().map(str::to_owned)).unwrap_or_default()
+}
+
+fn service(change: &Change<'_>, id: &str) -> Value {
+    let mut fields = change.wanted.map(|item| item.fields()).unwrap_or_default();
+    fields.insert("ID".into(), id.into());
+    if let Some(Value::Object(weights)) = fields.get_mut("Weights") {
+        // An unset weight is 0 for Consul, and 1 for some versions if it is absent.
+        weights.entry("Warning").or_insert_with(|| 0.into());
+    }
+    Value::Object(fields)
+}
+
+fn check(change: &Change<'_>, to: Side) -> Value {
+    let mut fields = change.wanted.map(|item| item.fields()).unwrap_or_default();
+    let is_copy = change.wanted.is_some_and(|item| item.handle.is_empty());
+    let id = match kind_of(change.name).1 {
+        // Consul has only a copy, so the host is a member that Lictor has lost with its data. The leader must watch it again:
+        // otherwise a host that never returns would stay healthy in both registries.
+        MEMBER_CHECK if is_copy && to == Side::Lictor => MEMBER_CHECK,
+        MEMBER_CHECK => MEMBER_COPY,
+        id => id,
+    };
+    fields.insert("CheckID".into(), id.into());
+    Value::Object(fields)
+}
+
+/// The name of a node from the first part of an item's name.
+pub(super) fn unescaped(node: &str) -> String {
+    node.replace("%2F", "/").replace("%25", "%")
+}

@@ -1,0 +1,74 @@
+//! Handles nodes whose `serfHealth` in Lictor comes from a snapshot or an older disk, and not from a running agent.
+//!
+//! Such a check makes Lictor look like the node's home. The leader corrects it only after about 15 seconds, and the host's
+//! services then leave the lookups. So the mirror compares the check with the gossip pool. It copies nothing of a node on
+//! which they disagree, and removes the check if the node's agent runs in Consul.
+
+use std::collections::{BTreeSet, HashMap};
+
+use anyhow::Context;
+use lictor_api_client::{members::Member, query::Query};
+use serde_json::json;
+
+use super::{
+    MEMBER_CHECK,
+    homes::{Membership, members},
+    member_check, nodes,
+    register::unescaped,
+};
+use crate::{
+    item::Items,
+    registry::Registry,
+    side::{Pair, Side},
+};
+
+/// The nodes whose membership in Lictor the pool does not confirm.
+#[derive(Debug, Default)]
+pub(super) struct Unconfirmed {
+    /// The index of Lictor's last election or restore. Later checks are the current leader's.
+    pub below: u64,
+    /// The nodes according to the last pass.
+    pub nodes: BTreeSet<String>,
+}
+
+/// Removes the restored checks of Consul's members. Returns the nodes that must not be copied in this pass.
+pub(super) async fn take_over(
+    lictor: &Registry,
+    seen: &Pair<Items>,
+    below: u64,
+    targets: &[Side],
+) -> anyhow::Result<BTreeSet<String>> {
+    let mut unconfirmed = BTreeSet::new();
+    let doubtful: Vec<&str> = nodes(&seen.lictor).filter(|node| is_doubtful(seen, node, targets)).collect();
+    if doubtful.is_empty() {
+        return Ok(unconfirmed);
+    }
+    let pool = lictor.read::<Vec<Member>>(Query::new("/v1/agent/members")).await?.unwrap_or_default();
+    let pool: HashMap<&str, bool> =
+        pool.iter().map(|member| (member.name.as_str(), member.status() == "alive")).collect();
+    for node in doubtful {
+        let (name, members) = (unescaped(node), members(seen, node));
+        let is_old = seen.lictor.get(&member_check(node)).is_some_and(|check| check.index < below);
+        let is_alive = pool.get(name.as_str()).copied();
+        let is_wrong = is_old && is_alive.unwrap_or(false) != (members.lictor == Membership::Alive);
+        // The leader marks a host as failed that has left Consul since the snapshot.
+        let has_left = is_alive.is_none() && !seen.consul.contains_key(node);
+        if is_wrong || has_left {
+            unconfirmed.insert(node.to_owned());
+        }
+        if is_wrong && is_alive.is_none() && members.consul == Membership::Alive {
+            let check = json!({"Node": name, "CheckID": MEMBER_CHECK});
+            let removed = lictor.put(Query::new("/v1/catalog/deregister"), &check).await;
+            removed.with_context(|| format!("{}: cannot remove the restored member {name}", lictor.side))?;
+        }
+    }
+    Ok(unconfirmed)
+}
+
+/// Whether the node is a member in Lictor's catalog, and that has an effect on what the mirror does next.
+fn is_doubtful(seen: &Pair<Items>, node: &str, targets: &[Side]) -> bool {
+    let (members, check) = (members(seen, node), member_check(node));
+    let digests = Pair::each(|side| seen[side].get(&check).map(|check| check.digest));
+    let is_written = targets.contains(&Side::Consul) && digests.consul != digests.lictor;
+    members.lictor != Membership::Absent && (members.consul == Membership::Alive || is_written)
+}

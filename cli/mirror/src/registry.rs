@@ -1,0 +1,206 @@
+//! A registry as the mirror uses it: Consul's HTTP API, with reads that are complete and current.
+
+use anyhow::{Context, bail};
+use bytes::Bytes;
+use hyper::StatusCode;
+use lictor_api_client::{
+    client::{Agent, AgentResponse, ClientError},
+    query::Query,
+};
+use lictor_registry::history::History;
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::Value;
+
+use super::side::Side;
+use crate::memory::journal::Servers;
+
+/// Maximum duration of a blocking query. Consul adds up to a 16th, and the client's timeout is a minute.
+const WAIT: &str = "50s";
+/// Maximum size of a response: a million keys with 1 KiB each.
+const BODY_MAX_BYTES: usize = 2 << 30;
+/// Parts of the reasons for a failure that is not about the item that is written.
+const OUTAGES: [&str; 5] = ["leader", "EOF", "connection", "timeout", "timed out"];
+
+/// Parts of the reasons why an agent that may exist sends no response.
+const UNREACHABLE: [&str; 4] = ["dial ", "EOF", "connection reset", "no response within"];
+
+/// One of the two registries.
+#[derive(Clone, Debug)]
+pub struct Registry {
+    /// Which one it is.
+    pub side: Side,
+    agent: Agent,
+}
+
+/// The response of `/v1/operator/raft/configuration`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Configuration {
+    servers: Vec<Server>,
+}
+
+#[derive(Deserialize)]
+struct Server {
+    #[serde(rename = "ID")]
+    id: String,
+}
+
+impl Registry {
+    /// Uses a registry through this agent.
+    pub fn new(side: Side, agent: Agent) -> Self {
+        Self { side, agent: agent.with_body_limit(BODY_MAX_BYTES) }
+    }
+
+    /// The URL of its agent.
+    pub fn url(&self) -> String {
+        self.agent.url("")
+    }
+
+    /// The lowest release of Consul that its servers report; `None` if the token may see none.
+    ///
+    /// # Errors
+    /// The request fails.
+    pub async fn release(&self) -> anyhow::Result<Option<(u32, u32)>> {
+        let servers: Option<Vec<Value>> = self.read(Query::new("/v1/catalog/service/consul")).await?;
+        let versions = servers.iter().flatten().filter_map(|server| server["ServiceMeta"]["version"].as_str());
+        Ok(versions.filter_map(lictor_base::consul_version::release).min())
+    }
+
+    /// Reads rows with quorum consistency: an outdated response would look like changes. Empty if the path does not exist.
+    ///
+    /// # Errors
+    /// The request fails, or the token may not see all rows. Missing rows would look like deletions.
+    pub async fn rows<T: DeserializeOwned>(&self, query: Query) -> anyhow::Result<Vec<T>> {
+        Ok(self.rows_at(query).await?.1)
+    }
+
+    /// The same, with the index of the response; 0 if it has none.
+    ///
+    /// # Errors
+    /// As [`Registry::rows`].
+    pub async fn rows_at<T: DeserializeOwned>(&self, query: Query) -> anyhow::Result<(u64, Vec<T>)> {
+        let query = query.pair("consistent", "");
+        let answer = self.find(query.as_str()).await?;
+        if answer.is_filtered {
+            bail!("{}: the token may not read everything at {}", self.side, self.agent.url(query.as_str()));
+        }
+        let rows = if answer.found { self.decode(query.as_str(), &answer.body)? } else { Vec::new() };
+        Ok((answer.index.unwrap_or_default(), rows))
+    }
+
+    /// Reads an object that may not exist.
+    pub async fn read<T: DeserializeOwned>(&self, query: Query) -> anyhow::Result<Option<T>> {
+        let query = query.pair("consistent", "");
+        let answer = self.find(query.as_str()).await?;
+        if answer.found { self.decode(query.as_str(), &answer.body).map(Some) } else { Ok(None) }
+    }
+
+    /// Waits until the index of a path differs from `index`, and returns it. An index of 0 returns the current one.
+    pub async fn changed(&self, path: &str, index: u64) -> anyhow::Result<u64> {
+        loop {
+            let mut query = Query::new(path);
+            if index > 0 {
+                query = query.pair("index", &index.to_string()).pair("wait", WAIT);
+            }
+            // An index of 0 would make the next query return immediately.
+            let current = self.find(query.as_str()).await?.index.unwrap_or_default().max(1);
+            if current != index {
+                return Ok(current);
+            }
+        }
+    }
+
+    async fn find(&self, path: &str) -> anyhow::Result<AgentResponse> {
+        self.agent.find(path).await.with_context(|| self.side.to_string())
+    }
+
+    fn decode<T: DeserializeOwned>(&self, path: &str, body: &[u8]) -> anyhow::Result<T> {
+        self.agent.decode(path, body).with_context(|| self.side.to_string())
+    }
+
+    /// Sends a PUT request.
+    pub async fn put(&self, query: Query, body: &Value) -> Result<Bytes, ClientError> {
+        self.agent.put(query.as_str(), if body.is_null() { String::new() } else { body.to_string() }).await
+    }
+
+    /// Sends a PUT request with a body that is not JSON.
+    pub async fn put_bytes(&self, query: Query, body: Vec<u8>) -> Result<Bytes, ClientError> {
+        self.agent.put(query.as_str(), body).await
+    }
+
+    /// Sends a request with another method.
+    pub async fn send(&self, method: hyper::Method, query: Query, body: &Value) -> Result<Bytes, ClientError> {
+        self.agent.send(method, query.as_str(), if body.is_null() { String::new() } else { body.to_string() }).await
+    }
+
+    /// Executes a transaction.
+    ///
+    /// # Errors
+    /// The request fails. Failed operations are in the response.
+    pub async fn transact(&self, operations: &[Value]) -> anyhow::Result<Transaction> {
+        let body = serde_json::to_vec(operations)?;
+        let answer = self.agent.put_or_conflict("/v1/txn", body).await.with_context(|| self.side.to_string())?;
+        self.decode("/v1/txn", &answer)
+    }
+
+    /// Its current history; `None` for Consul and for earlier versions of Lictor.
+    pub async fn history(&self) -> anyhow::Result<Option<History>> {
+        self.read(Query::new("/v1/status/cluster")).await
+    }
+
+    /// The IDs of its servers according to Raft. The catalog is no source for this: it can come from a snapshot.
+    ///
+    /// # Errors
+    /// The request fails, or the registry has no servers yet.
+    pub async fn servers(&self) -> anyhow::Result<Servers> {
+        let path = "/v1/operator/raft/configuration";
+        let configuration: Option<Configuration> = self.read(Query::new(path)).await?;
+        let servers = configuration.map(|configuration| configuration.servers).unwrap_or_default();
+        if servers.is_empty() {
+            bail!("{}: no servers at {}; is this the HTTP address of an agent?", self.side, self.agent.url(path));
+        }
+        Ok(servers.into_iter().map(|server| server.id).collect())
+    }
+}
+
+/// The response to a transaction.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Transaction {
+    /// The written rows, without values.
+    pub results: Option<Vec<Value>>,
+    /// The failed operations. If there are any, none was executed.
+    pub errors: Option<Vec<OperationError>>,
+}
+
+/// A failed operation of a transaction.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct OperationError {
+    /// The number of the operation, from 0.
+    pub op_index: usize,
+    /// The reason.
+    pub what: String,
+}
+
+/// The reason if the registry refuses this write, but may accept others. `None` if it is unavailable.
+pub fn refusal(error: &ClientError) -> Option<String> {
+    let ClientError::Status { status, reason, .. } = error else { return None };
+    (!is_temporary(*status, reason)).then(|| error.to_string())
+}
+
+fn is_temporary(status: StatusCode, reason: &str) -> bool {
+    status == StatusCode::TOO_MANY_REQUESTS
+        || (status.is_server_error() && OUTAGES.iter().any(|part| reason.contains(part)))
+}
+
+/// Whether the same request can succeed later, without a change of its address, token or certificate.
+pub fn is_outage(error: &anyhow::Error) -> bool {
+    match error.downcast_ref::<ClientError>() {
+        Some(ClientError::NoAnswer { reason, .. }) => {
+            !reason.contains("no such host") && UNREACHABLE.iter().any(|part| reason.contains(part))
+        }
+        Some(ClientError::Status { status, reason, .. }) => is_temporary(*status, reason),
+        _ => false,
+    }
+}

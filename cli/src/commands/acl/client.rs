@@ -1,0 +1,86 @@
+//! Requests about access control: an agent and the datacenter they are for.
+
+use bytes::Bytes;
+use hyper::Method;
+use lictor_api_client::{
+    client::{Agent, ClientError},
+    query::Query,
+    target::{self, HttpFlags, TargetError},
+};
+use serde_json::Value;
+
+use super::row::Row;
+
+/// An agent, with the flags for its requests.
+pub struct AclClient {
+    agent: Agent,
+    http: HttpFlags,
+}
+
+impl AclClient {
+    /// The agent that `flags` and the environment select. Sends nothing yet.
+    ///
+    /// # Errors
+    /// The address or the token is invalid.
+    pub fn new(flags: &HttpFlags) -> Result<Self, TargetError> {
+        Ok(Self { agent: target::agent(flags)?, http: flags.clone() })
+    }
+
+    /// Sends a GET request and returns the response body unchanged.
+    pub async fn read(&self, query: Query) -> Result<Bytes, ClientError> {
+        Ok(self.agent.ask(query.read(&self.http).as_str()).await?.body)
+    }
+
+    /// Reads an object.
+    pub async fn row(&self, query: Query) -> Result<Row, ClientError> {
+        let path = query.read(&self.http);
+        self.agent.get(path.as_str()).await
+    }
+
+    /// Reads a list of objects.
+    pub async fn rows(&self, query: Query) -> Result<Vec<Value>, ClientError> {
+        let path = query.read(&self.http);
+        Ok(self.agent.get::<Option<Vec<Value>>>(path.as_str()).await?.unwrap_or_default())
+    }
+
+    /// Sends a PUT request with a JSON document and returns the response body unchanged.
+    pub async fn put(&self, query: Query, body: impl Into<Value>) -> Result<Bytes, ClientError> {
+        self.agent.put(query.in_datacenter(&self.http).as_str(), body.into().to_string()).await
+    }
+
+    /// Sends a PUT request without a body and returns the response body unchanged.
+    pub async fn put_empty(&self, query: Query) -> Result<Bytes, ClientError> {
+        self.agent.put(query.in_datacenter(&self.http).as_str(), "").await
+    }
+
+    /// Sends a POST request with a JSON document and parses the response.
+    pub async fn post(&self, query: Query, body: impl Into<Value>) -> Result<Row, ClientError> {
+        let path = query.in_datacenter(&self.http);
+        let answer = self.agent.send(Method::POST, path.as_str(), body.into().to_string()).await?;
+        self.agent.decode(path.as_str(), &answer)
+    }
+
+    /// Sends a POST request without a body.
+    pub async fn post_empty(&self, query: Query) -> Result<(), ClientError> {
+        self.agent.post(query.in_datacenter(&self.http).as_str()).await.map(|_| ())
+    }
+
+    /// Sends a DELETE request.
+    pub async fn delete(&self, query: Query) -> Result<(), ClientError> {
+        self.agent.delete(query.in_datacenter(&self.http).as_str()).await.map(|_| ())
+    }
+
+    /// Whether requests include a token.
+    pub fn shows_token(&self) -> bool {
+        self.agent.token_origin().is_some()
+    }
+
+    /// Uses another token for the following requests.
+    ///
+    /// # Errors
+    /// The token contains characters that an HTTP header cannot carry.
+    pub fn with_token(&self, token: &str) -> Result<Self, TargetError> {
+        let agent = self.agent.clone().with_token(token, "the login").map_err(|_| TargetError::Token)?;
+        Ok(Self { agent, http: self.http.clone() })
+    }
+}

@@ -1,0 +1,160 @@
+//! `lictor acl token update`: replaces a token's permissions with those that the flags name, or adds to them.
+//!
+//! As in Consul, policies, roles and identities that are not named are removed, so that a token never keeps more than
+//! its update names. `-merge-KIND` keeps one kind. The `-append-...` flags, which Consul 1.10 does not have, add
+//! permissions: with one of them, kinds that are not named are kept.
+
+use std::io;
+
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use lictor_api_client::{query::Query, target::HttpFlags};
+use serde_json::Value;
+
+use super::{
+    super::{
+        client::AclClient,
+        grants::{self, IdentityFlags, PolicyFlags, RoleFlags},
+        lookup::{self, TOKEN},
+        row,
+        show::{self, ShowFlags},
+        templates::ChangeFlags,
+    },
+    WhichFlags,
+};
+
+const EXAMPLES: &str = "\
+Examples:
+  Only this policy; removes other policies, roles and identities:
+    lictor acl token update -accessor-id=3f8a -policy-name=web
+  Add this policy:
+    lictor acl token update -accessor-id=3f8a -append-policy-name=web
+  Change the description, and keep the policies and roles:
+    lictor acl token update -accessor-id=3f8a -description=\"for web-2\" -merge-policies -merge-roles
+
+Policies, roles and identities that are not given are removed, unless -merge-policies, -merge-roles,
+-merge-service-identities or -merge-node-identities keeps them, or an -append or -replace flag is given. Templated policies
+stay unless -replace-templated-policy replaces them. The secret, the expiration time and whether the token is local cannot be changed: create another token.";
+
+/// Fields that an update cannot change, so they are not sent.
+const NOT_WRITTEN: [&str; 3] = ["SecretID", "CreateTime", "ExpirationTime"];
+
+/// Flags of `acl token update`.
+#[derive(Args, Debug)]
+#[command(after_long_help = EXAMPLES)]
+pub struct UpdateFlags {
+    #[command(flatten)]
+    which: WhichFlags,
+    /// Description
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+    #[command(flatten)]
+    policies: PolicyFlags,
+    #[command(flatten)]
+    roles: RoleFlags,
+    #[command(flatten)]
+    identities: IdentityFlags,
+    #[command(flatten)]
+    added: AddedFlags,
+    #[command(flatten)]
+    templates: ChangeFlags,
+    #[command(flatten)]
+    merge: MergeFlags,
+    /// Accepted for compatibility: converts a legacy token, from before Consul 1.4
+    #[arg(long, hide = true)]
+    upgrade_legacy: bool,
+    #[command(flatten)]
+    show: ShowFlags,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+/// Permissions to add to those of the token.
+#[derive(Args, Debug)]
+struct AddedFlags {
+    /// Policy to add, by ID or a prefix of it; repeatable
+    #[arg(long, value_name = "ID")]
+    append_policy_id: Vec<String>,
+    /// Policy to add, by name; repeatable
+    #[arg(long, value_name = "NAME")]
+    append_policy_name: Vec<String>,
+    /// Role to add, by ID or a prefix of it; repeatable
+    #[arg(long, value_name = "ID")]
+    append_role_id: Vec<String>,
+    /// Role to add, by name; repeatable
+    #[arg(long, value_name = "NAME")]
+    append_role_name: Vec<String>,
+    /// Service identity to add; repeatable
+    #[arg(long, value_name = "NAME[:DC,...]", value_parser = grants::service_identity)]
+    append_service_identity: Vec<Value>,
+    /// Node identity to add; repeatable
+    #[arg(long, value_name = "NAME:DC", value_parser = grants::node_identity)]
+    append_node_identity: Vec<Value>,
+}
+
+/// Which kinds the token keeps.
+#[derive(Args, Debug)]
+struct MergeFlags {
+    /// Keep the existing policies, and add the given ones
+    #[arg(long)]
+    merge_policies: bool,
+    /// Keep the existing roles, and add the given ones
+    #[arg(long)]
+    merge_roles: bool,
+    /// Keep the existing service identities, and add the given ones
+    #[arg(long)]
+    merge_service_identities: bool,
+    /// Keep the existing node identities, and add the given ones
+    #[arg(long)]
+    merge_node_identities: bool,
+}
+
+/// Updates the token and prints it.
+///
+/// # Errors
+/// The token does not exist, the flags both replace and add to a kind, or the request fails.
+pub async fn run(flags: &UpdateFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
+    let asked = AclClient::new(&flags.http)?;
+    let accessor = flags.which.accessor(&asked).await?;
+    let mut token = lookup::row(&asked, &TOKEN, Some(&accessor), None).await?;
+    // Legacy tokens contain their own rules (Consul before 1.4). Lictor does not support them.
+    ensure!(!flags.upgrade_legacy, "Can't use -upgrade-legacy on a non-legacy token");
+    row::forget(&mut token);
+    token.retain(|key, _| !NOT_WRITTEN.contains(&key.as_str()));
+    row::set(&mut token, "Description", flags.description.as_deref());
+
+    let (added, merge) = (&flags.added, &flags.merge);
+    let [services, nodes] = flags.identities.given();
+    let policies = grants::policies(&asked, &added.append_policy_id, &added.append_policy_name).await?;
+    let roles = grants::roles(&asked, &added.append_role_id, &added.append_role_name).await?;
+    let kinds = [
+        ("policy", merge.merge_policies, flags.policies.given(&asked).await?, policies),
+        ("role", merge.merge_roles, flags.roles.given(&asked).await?, roles),
+        (
+            "service-identity",
+            merge.merge_service_identities,
+            services,
+            grants::services(&added.append_service_identity),
+        ),
+        ("node-identity", merge.merge_node_identities, nodes, grants::nodes(&added.append_node_identity)),
+    ];
+    let (templated, replaces) = flags.templates.given()?;
+    let appends = !templated.is_empty() || kinds.iter().any(|(.., appended)| !appended.is_empty());
+    if replaces {
+        templated.replace(&mut token)
+    } else {
+        templated.add(&mut token)
+    }
+    for (kind, merges, named, appended) in kinds {
+        match (named.is_empty(), appended.is_empty()) {
+            (false, false) => bail!("-{kind}... replaces and -append-{kind}... adds: give one of them"),
+            (_, false) => appended.add(&mut token),
+            _ if merges => named.add(&mut token),
+            (true, true) if appends => {}
+            _ => named.replace(&mut token),
+        }
+    }
+    let answer = asked.put(Query::of(TOKEN.one, &accessor), token).await;
+    let answer = answer.with_context(|| format!("Failed to update token {}", lookup::beginning(&accessor)))?;
+    flags.show.one(out, &answer, show::token)
+}

@@ -1,0 +1,68 @@
+//! `lictor kv delete`: deletes one key, or all keys below a prefix.
+
+use std::{io, process::ExitCode};
+
+use anyhow::{Context, bail};
+use clap::Args;
+use lictor_api_client::{
+    keys::path,
+    target::{self, HttpFlags},
+};
+
+use super::named;
+
+const EXAMPLES: &str = "\
+Examples:
+  One key:
+    lictor kv delete web/limit
+  All keys with a prefix:
+    lictor kv delete -recurse web/
+  Only if the key still has index 42:
+    lictor kv delete -cas -modify-index=42 web/limit";
+
+/// Flags of `kv delete`.
+#[derive(Args, Debug, Default)]
+#[command(after_long_help = EXAMPLES)]
+pub struct DeleteFlags {
+    /// The key; with -recurse, a prefix
+    #[arg(value_name = "KEY", default_value = "", hide_default_value = true)]
+    key: String,
+    /// Delete only if the key's index equals -modify-index
+    #[arg(long)]
+    cas: bool,
+    /// The index for -cas
+    #[arg(long, value_name = "INDEX", default_value_t = 0)]
+    modify_index: u64,
+    /// Delete all keys that start with KEY
+    #[arg(long)]
+    recurse: bool,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+/// Deletes the keys. A missing key is not an error.
+///
+/// # Errors
+/// Invalid flags, a failed compare-and-set, or a failed request.
+pub async fn run(flags: DeleteFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+    if flags.recurse && flags.cas {
+        bail!("Cannot specify both -cas and -recurse!");
+    }
+    match (flags.cas, flags.modify_index) {
+        (true, 0) => bail!("Must specify a -modify-index greater than 0 with -cas."),
+        (false, 1..) => bail!("Cannot specify -modify-index without -cas!"),
+        _ => {}
+    }
+    let key = if flags.recurse { flags.key.as_str() } else { named(&flags.key)? };
+    let query = if flags.recurse { path(key).pair("recurse", "") } else { path(key) };
+    let query = if flags.cas { query.pair("cas", &flags.modify_index.to_string()) } else { query };
+    let query = query.in_datacenter(&flags.http);
+    let agent = target::agent(&flags.http)?;
+    let answer = agent.delete(query.as_str()).await.with_context(|| format!("Error! Did not delete key {key}"))?;
+    if !agent.decode::<bool>(query.as_str(), &answer)? {
+        bail!("Error! Did not delete key {key}: CAS failed");
+    }
+    let what = if flags.recurse { "Deleted keys with prefix" } else { "Deleted key" };
+    writeln!(out, "Success! {what}: {key}")?;
+    Ok(ExitCode::SUCCESS)
+}

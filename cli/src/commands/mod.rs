@@ -1,0 +1,77 @@
+//! The commands, with a file or a folder for each. It has the flags, the examples and `run`.
+
+pub mod acl;
+pub mod agent;
+pub mod bootstrap;
+pub mod catalog;
+pub mod completion;
+pub mod debug;
+pub mod event;
+pub mod info;
+pub mod keyring;
+pub mod kv;
+pub mod lock;
+pub mod maint;
+pub mod man;
+pub mod members;
+pub mod membership;
+pub mod monitor;
+pub mod operator;
+pub mod rtt;
+pub mod services;
+pub mod snapshot;
+pub mod tls;
+pub mod troubleshoot;
+pub mod validate;
+pub mod version;
+pub mod watch;
+
+use std::{io, process::ExitCode};
+
+use crate::arguments::Command;
+
+const NO_MESH: &str = "Lictor has no service mesh (Connect): no sidecar proxies, certificates or intentions. In a job of Nomad, \
+    remove the `connect` block. To let Envoy balance requests between instances, see: lictor envoy bootstrap -help";
+
+/// Runs a command, and returns its exit code.
+pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
+    let out = &mut io::stdout();
+    match command {
+        Command::Acl(command) => acl::run(*command, out).await,
+        Command::Agent(flags) => agent::run(*flags).await,
+        Command::Catalog(command) => catalog::run(command, out).await,
+        Command::Completion(flags) => completion::run(&flags, out),
+        Command::Connect { .. } => anyhow::bail!(NO_MESH),
+        Command::Debug(flags) => debug::run(*flags, out).await,
+        Command::Envoy(command) => bootstrap::envoy(&command, out),
+        Command::Event(flags) => event::run(flags, out).await,
+        Command::ForceLeave(flags) => membership::force_leave(flags).await,
+        Command::Grpc(command) => bootstrap::grpc(&command, out),
+        Command::Info(flags) => info::run(flags, out).await,
+        Command::Join(flags) => membership::join(flags, out).await,
+        Command::Keygen => keyring::generate(out),
+        Command::Keyring(flags) => keyring::run(flags, out).await,
+        Command::Kv(command) => kv::run(command, out).await,
+        Command::Leave(flags) => membership::leave(flags, out).await,
+        Command::Lock(flags) => lock::run(*flags).await,
+        Command::Login(flags) => acl::login(*flags).await,
+        Command::Logout(flags) => acl::logout(&flags).await,
+        Command::Maint(flags) => maint::run(flags, out).await,
+        Command::Man(flags) => man::run(&flags, out),
+        Command::Members(flags) => members::run(flags, out).await,
+        Command::Mirror(command) => lictor_mirror::run(*command, out).await,
+        Command::Monitor(flags) => monitor::run(flags, out).await,
+        Command::Operator(command) => operator::run(command, out).await,
+        Command::Reload(flags) => membership::reload(flags, out).await,
+        Command::Rtt(flags) => rtt::run(flags, out).await,
+        Command::Services(command) => services::run(command, out).await,
+        Command::Snapshot(command) => snapshot::run(command, out).await,
+        Command::Tls(command) => tls::run(command, out),
+        Command::Troubleshoot(command) => troubleshoot::run(command, out).await,
+        Command::Validate(flags) => validate::run(flags, out, &mut io::stderr()),
+        Command::Version(flags) => version::run(&flags, out),
+        Command::Watch(flags) => watch::run(*flags, out).await,
+        Command::Demo(options) => lictor_demo::run(options).await,
+        Command::Hello(options) => hello::run(options).await.map(|()| ExitCode::SUCCESS),
+    }
+}

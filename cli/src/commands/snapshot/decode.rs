@@ -1,0 +1,69 @@
+//! `lictor snapshot decode`: prints the rows of a file of Lictor or Consul as JSON. Sends no request to an agent.
+
+use std::{
+    fs::File,
+    io::{self, BufReader, BufWriter, Write},
+    path::PathBuf,
+    process::ExitCode,
+};
+
+use anyhow::anyhow;
+use base64::{Engine, prelude::BASE64_STANDARD};
+use clap::Args;
+use lictor_consul_json::{
+    kv::KeyRow,
+    rows::{CheckRow, NodeRow, ServiceRow},
+};
+use lictor_registry::state::Record;
+use serde_json::{Value, json};
+
+use super::read;
+
+const EXAMPLES: &str = "\
+Each line is an object with Type and Data. The output contains values of keys, and may contain secrets.
+
+Example:
+  The names of all keys:
+    lictor snapshot decode backup.snap | jq -r 'select(.Type == \"KVS\") | .Data.Key'";
+
+/// Flags of `snapshot decode`.
+#[derive(Args, Debug)]
+#[command(after_long_help = EXAMPLES)]
+pub struct DecodeFlags {
+    /// File created by `snapshot save` of Lictor or Consul
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+}
+
+/// Verifies the file, and then prints its rows.
+///
+/// # Errors The file is not a valid snapshot, or `out` cannot be written to.
+pub fn run(flags: &DecodeFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+    let unreadable = |error| anyhow!("Error reading snapshot: {} {error}", flags.file.display());
+    let manifest = read(&flags.file, |_| {}).map_err(unreadable)?;
+    let (datacenter, mut out) = (manifest.origin().unwrap_or_default(), BufWriter::new(out));
+    let mut written = writeln!(out, "{}", json!({"Type": "SnapshotHeader", "Data": {"LastIndex": manifest.index}}));
+    let printed = lictor_archive::read(BufReader::new(File::open(&flags.file)?), |entry| {
+        for record in &entry.records {
+            if written.is_ok() {
+                written = writeln!(out, "{}", json!({"Type": entry.kind, "Data": data(record, datacenter)}));
+            }
+        }
+        Ok(())
+    });
+    printed.map_err(unreadable)?;
+    written.and_then(|()| out.flush())?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Keys and the catalog have the fields of the HTTP interface, and other rows those in which they are stored.
+fn data(record: &Record, datacenter: &str) -> Value {
+    match record {
+        Record::Key(row) => json!(KeyRow::new(row)),
+        Record::Node(node, _) => json!(NodeRow::new(node, datacenter)),
+        Record::Service(service) => json!({"Node": service.node, "Service": ServiceRow::new(service)}),
+        Record::Check(check) => json!({"Node": check.node, "Check": CheckRow::new(check, &[])}),
+        Record::Consul(unused) => json!({"MessagePack": BASE64_STANDARD.encode(&unused.value)}),
+        other => json!(other),
+    }
+}

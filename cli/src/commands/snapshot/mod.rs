@@ -1,0 +1,54 @@
+//! `lictor snapshot`: saves the registry to a file and restores it. `lictor_archive` describes the file format.
+
+mod decode;
+mod inspect;
+mod notices;
+mod restore;
+mod save;
+
+use std::{
+    fs::File,
+    io::{self, BufReader},
+    path::Path,
+    process::ExitCode,
+    time::Duration,
+};
+
+use clap::Subcommand;
+use lictor_archive::{ArchiveError, Entry, Manifest};
+
+/// Time limit for an upload or download of the registry.
+const TRANSFER_LIMIT: Duration = Duration::from_secs(60 * 60);
+
+/// The subcommands.
+#[derive(Debug, Subcommand)]
+pub enum SnapshotCommand {
+    /// Save the registry to a file
+    Save(save::SaveFlags),
+    /// Replace the registry with the contents of a file
+    Restore(restore::RestoreFlags),
+    /// Verify a file and print a summary of its contents
+    Inspect(inspect::InspectFlags),
+    /// Print the contents of a file as JSON
+    Decode(decode::DecodeFlags),
+}
+
+/// Runs the command.
+///
+/// # Errors The file is invalid, or the request fails.
+pub async fn run(command: SnapshotCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+    match command {
+        SnapshotCommand::Save(flags) => save::run(flags, out).await,
+        SnapshotCommand::Restore(flags) => restore::run(flags, out).await,
+        SnapshotCommand::Inspect(flags) => inspect::run(&flags, out),
+        SnapshotCommand::Decode(flags) => decode::run(&flags, out),
+    }
+}
+
+/// Reads and verifies a complete file, and passes each record to `take`.
+fn read(path: &Path, mut take: impl FnMut(Entry)) -> Result<Manifest, ArchiveError> {
+    lictor_archive::read(BufReader::new(File::open(path)?), |entry| {
+        take(entry);
+        Ok(())
+    })
+}

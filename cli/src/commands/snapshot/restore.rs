@@ -1,0 +1,54 @@
+//! `lictor snapshot restore`: replaces the registry with the content of a file.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    thread,
+};
+
+use anyhow::Context;
+use clap::Args;
+use lictor_api_client::{
+    query::Query,
+    target::{self, HttpFlags},
+};
+use lictor_archive::UnusedRecords;
+use tokio::fs::File;
+
+use super::{TRANSFER_LIMIT, notices, read};
+
+/// Flags of `snapshot restore`.
+#[derive(Args, Debug, Default)]
+pub struct RestoreFlags {
+    /// File created by `snapshot save` of Lictor or Consul
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+/// Restores the file. The servers verify it before they change anything.
+///
+/// # Errors The file cannot be read or is invalid, or the request fails.
+pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+    let agent = target::agent(&flags.http)?.with_limit(TRANSFER_LIMIT);
+    let file = File::open(&flags.file).await;
+    let file = file.with_context(|| format!("Error opening snapshot file {}", flags.file.display()))?;
+    let query = Query::new("/v1/snapshot").in_datacenter(&flags.http);
+    // Read the file while the servers verify it. If they reject it, the thread ends with the process.
+    let reading = thread::spawn(move || unused(&flags.file));
+    let answer = agent.put_file(query.as_str(), file).await.context("Error restoring snapshot")?;
+    writeln!(out, "Restored snapshot")?;
+    notices::print(&answer.headers);
+    if let Ok(Some(unused)) = reading.join() {
+        writeln!(out, "Stored without effect: {unused}")?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the records of the file that have no effect. Ignores errors, because the restore itself has succeeded.
+fn unused(file: &Path) -> Option<UnusedRecords> {
+    let mut unused = UnusedRecords::default();
+    read(file, |entry| unused.add(&entry)).ok().filter(|_| !unused.is_empty()).map(|_| unused)
+}

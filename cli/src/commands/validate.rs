@@ -1,0 +1,116 @@
+//! `lictor validate`: checks whether an agent accepts these
+//! configuration files. It does not start, bind or write anything.
+
+use std::{io::Write, path::PathBuf, process::ExitCode};
+
+use anyhow::{Context, bail};
+use clap::Args;
+use lictor_config::{AgentFlags, Config, UNREAD_REMEDY};
+use lictor_net::tls::Tls;
+
+/// Flags of `validate`.
+#[derive(Args, Debug)]
+pub struct ValidateFlags {
+    /// Format of files without the extension .json or .hcl: json or hcl
+    #[arg(long, value_name = "FORMAT")]
+    pub config_format: Option<String>,
+    /// Print nothing if the configuration is valid
+    #[arg(long)]
+    pub quiet: bool,
+    /// Files, or directories whose files are read in the order of their names
+    #[arg(value_name = "PATH", required = true)]
+    pub paths: Vec<PathBuf>,
+}
+
+/// Reads the files like `agent` does and prints Consul's message
+/// if they are valid. Writes the agent's warnings to `warnings`.
+///
+/// # Errors
+/// The first error: the file, the position, and a correction.
+pub fn run(flags: ValidateFlags, out: &mut impl Write, warnings: &mut impl Write) -> anyhow::Result<ExitCode> {
+    let failed = "Config validation failed";
+    let agent = AgentFlags::of_files(flags.paths, flags.config_format.as_deref()).context(failed)?;
+    let config = Config::load(&agent).context(failed)?;
+    if let Some(file) = config.unread_files.first() {
+        bail!("{failed}: {}: not read ({UNREAD_REMEDY})", file.display());
+    }
+    if agent.present_files().is_empty() {
+        writeln!(warnings, "No file was read: those in a directory must end in .json or .hcl")?;
+    }
+    Tls::open(&config.tls).context(failed)?;
+    lictor_agent::validate_files(&config.services, &config.checks, config.script_checks).context(failed)?;
+    if !flags.quiet {
+        if !config.ignored.is_empty() {
+            writeln!(warnings, "No effect: {}", config.ignored.join(", "))?;
+        }
+        for warning in &config.warnings {
+            writeln!(warnings, "{warning}")?;
+        }
+        writeln!(out, "Configuration is valid!")?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs the command and returns both outputs.
+    fn validate(text: &str, name: &str, format: Option<&str>, quiet: bool) -> Result<String, String> {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join(name);
+        std::fs::write(&file, text).unwrap();
+        let (mut out, mut warnings) = (Vec::new(), Vec::new());
+        let flags = ValidateFlags { config_format: format.map(String::from), quiet, paths: vec![file] };
+        run(flags, &mut out, &mut warnings).map_err(|error| format!("{error:#}"))?;
+        out.extend(warnings);
+        Ok(String::from_utf8(out).unwrap())
+    }
+
+    #[test]
+    fn warnings_of_the_agent_are_printed() {
+        let text = "bind_addr = \"127.0.0.1\" connect {} ports { https = 8501 }";
+        let said = validate(text, "a.hcl", None, false).unwrap();
+        let lines: Vec<&str> = said.lines().collect();
+        assert_eq!(lines[..2], ["Configuration is valid!", "No effect: connect"]);
+        assert!(lines[2].starts_with("ports.https: ") && lines.len() == 3, "{said}");
+        assert_eq!(validate(text, "a.hcl", None, true).as_deref(), Ok(""));
+        let other = validate("{}", "a.conf", None, false).unwrap_err();
+        assert!(other.contains("a.conf: not read (the file name must end in .json or .hcl"), "{other}");
+    }
+
+    #[test]
+    fn files_are_judged_as_an_agent_would() {
+        let valid = Ok("Configuration is valid!\n".to_string());
+        let hcl = "bind_addr = \"127.0.0.1\" service { name = \"web\" }";
+        assert_eq!(validate(hcl, "a.hcl", None, false), valid);
+        assert_eq!(validate(hcl, "a.conf", Some("hcl"), false), valid);
+        assert_eq!(validate(hcl, "a.hcl", None, true), Ok(String::new()));
+        for (text, name, format, expected) in [
+            ("bind_addr = ", "a.hcl", None, "a.hcl:1:13: expected a value, found the end of the file"),
+            ("bind = 1", "a.hcl", None, "a.hcl: unknown key \"bind\""),
+            (
+                "bind_addr = \"127.0.0.1\" check { name = \"x\" args = [\"true\"] interval = \"1s\" }",
+                "a.hcl",
+                None,
+                "a.hcl: check \"x\": Scripts are disabled on this agent",
+            ),
+            (
+                "bind_addr = \"127.0.0.1\" check { name = \"x\" service_id = \"web\" ttl = \"1s\" }",
+                "a.hcl",
+                None,
+                "a.hcl: check \"x\": ",
+            ),
+            ("{}", "a.json", Some("yaml"), "-config-format: invalid format \"yaml\""),
+            (
+                "{\"server\": true, \"bind_addr\": \"127.0.0.1\"}",
+                "a.json",
+                None,
+                "-data-dir: a server needs a data directory",
+            ),
+        ] {
+            let error = validate(text, name, format, false).unwrap_err();
+            assert!(error.starts_with("Config validation failed: ") && error.contains(expected), "{text}: {error}");
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Reads data from an argument, a file or standard input.
+
+use std::{
+    fs,
+    io::{self, Read},
+};
+
+use anyhow::{Context, bail};
+use base64::{DecodeError, Engine, prelude::BASE64_STANDARD};
+use lictor_base::duration;
+
+/// Reads `-` from standard input and `@FILE` from that file; any other argument is the data itself.
+///
+/// # Errors
+/// The file or standard input cannot be read.
+pub fn bytes(argument: &str) -> anyhow::Result<Vec<u8>> {
+    if argument == "-" {
+        let mut data = Vec::new();
+        io::stdin().read_to_end(&mut data).context("Failed to read stdin")?;
+        return Ok(data);
+    }
+    match argument.strip_prefix('@') {
+        Some(file) => fs::read(file).with_context(|| format!("Failed to read file {file:?}")),
+        None => Ok(argument.as_bytes().to_vec()),
+    }
+}
+
+/// Reads UTF-8 text and removes a byte-order mark. Error messages do not contain the text, which may be a secret.
+///
+/// # Errors
+/// The text cannot be read, or is not UTF-8.
+pub fn text(argument: &str) -> anyhow::Result<String> {
+    let origin = if argument == "-" { "stdin" } else { argument.strip_prefix('@').unwrap_or("the argument") };
+    utf8(bytes(argument)?).with_context(|| origin.to_owned())
+}
+
+/// Decodes the content of a text file and removes a byte-order mark.
+///
+/// # Errors
+/// The text is not UTF-8. The message identifies UTF-16, which some editors write by default.
+pub fn utf8(contents: Vec<u8>) -> anyhow::Result<String> {
+    if contents.starts_with(&[0xff, 0xfe]) || contents.starts_with(&[0xfe, 0xff]) {
+        bail!("the text is in UTF-16 (save it as UTF-8)");
+    }
+    let Ok(text) = String::from_utf8(contents) else { bail!("the text is not in UTF-8 (save it as UTF-8)") };
+    Ok(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
+}
+
+/// Decodes Base64 with or without line breaks: `base64` breaks lines after 76 characters.
+///
+/// # Errors
+/// The text is not valid Base64.
+pub fn from_base64(text: &[u8]) -> Result<Vec<u8>, DecodeError> {
+    let digits: Vec<u8> = text.iter().copied().filter(|byte| !matches!(byte, b'\r' | b'\n')).collect();
+    BASE64_STANDARD.decode(digits)
+}
+
+/// Validates a duration that is sent as written.
+///
+/// # Errors
+/// The duration is invalid. The message names the flag.
+pub fn duration(flag: &str, text: Option<&str>) -> anyhow::Result<()> {
+    match text.map(duration::parse) {
+        Some(Err(problem)) => bail!("-{flag}: {}", problem.explain()),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn encodings_of_text_files() {
+        for (contents, expected) in [
+            (&b"a"[..], Ok("a")),
+            (b"\xef\xbb\xbfa", Ok("a")),
+            (b"\xff\xfea\0", Err("UTF-16 (save it as UTF-8)")),
+            (b"\xfe\xff\0a", Err("UTF-16 (save it as UTF-8)")),
+            (b"caf\xe9", Err("not in UTF-8")),
+        ] {
+            match (utf8(contents.to_vec()), expected) {
+                (Ok(text), Ok(expected)) => assert_eq!(text, expected),
+                (Err(error), Err(part)) => assert!(error.to_string().contains(part), "{error}"),
+                (result, _) => panic!("{contents:?}: {result:?}"),
+            }
+        }
+    }
+
+    #[test]
+    fn base64_may_be_broken_into_lines() {
+        assert_eq!(from_base64(b"aGVs\r\nbG8=\n").unwrap(), b"hello");
+        assert!(from_base64(b"a G V").is_err());
+    }
+}

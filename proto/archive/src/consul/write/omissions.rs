@@ -1,0 +1,90 @@
+//! Finds the data of a state that its archive for Consul lacks.
+
+use std::fmt;
+
+use lictor_registry::{
+    model::{Check, Service},
+    state::State,
+};
+
+use super::{ConsulRecords, access};
+
+/// The most rows that a sentence names. It has to fit into an HTTP header.
+const MAX_NAMED: usize = 5;
+/// The most characters of each name.
+const MAX_NAME_CHARACTERS: usize = 128;
+
+/// Something that is left out, with the affected rows. `Display` gives a sentence for the operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Omission {
+    /// Tokens of which the servers know only the digest. Consul looks tokens up by their secrets.
+    Tokens(Vec<String>),
+    /// The socket paths and proxy settings of services.
+    MeshSettings(Vec<String>),
+    /// The numbers of results after which checks change their status.
+    Thresholds(Vec<String>),
+}
+
+/// Lists what [`write`](super::write) leaves out of this state.
+#[must_use]
+pub fn omissions(state: &State) -> Vec<Omission> {
+    let tokens = state.access_tokens().filter(|token| access::secret(token).is_none());
+    let tokens: Vec<_> = tokens.map(|token| token.accessor.to_string()).collect();
+    let kept = ConsulRecords::of(state);
+    let is_kept =
+        |service: &Service| kept.service(&service.node.key(), &service.id.key(), service.modify_index).is_some();
+    let services = state.nodes().flat_map(|node| state.node_services(&node.name));
+    let services = services.filter(|service| has_mesh_settings(service) && !is_kept(service));
+    let services: Vec<_> = services.map(|service| format!("{}/{}", service.node.0, service.id.0)).collect();
+    let checks = state.nodes().flat_map(|node| state.node_checks(&node.name)).filter(|check| has_thresholds(check));
+    let checks: Vec<_> = checks.map(|check| format!("{}/{}", check.node.0, check.id.0)).collect();
+    let all = [Omission::Tokens(tokens), Omission::MeshSettings(services), Omission::Thresholds(checks)];
+    all.into_iter().filter(|omission| !omission.rows().is_empty()).collect()
+}
+
+fn has_mesh_settings(service: &Service) -> bool {
+    !service.mesh.socket_path.is_empty() || !matches!(service.mesh.proxy.as_str(), "" | "{}")
+}
+
+fn has_thresholds(check: &Check) -> bool {
+    let definition = &check.definition;
+    [definition.success_before_passing, definition.failures_before_warning, definition.failures_before_critical]
+        != [0; 3]
+}
+
+impl Omission {
+    /// The accessor IDs of tokens, or `NODE/ID` of services and checks.
+    #[must_use]
+    pub fn rows(&self) -> &[String] {
+        match self {
+            Self::Tokens(rows) | Self::MeshSettings(rows) | Self::Thresholds(rows) => rows,
+        }
+    }
+}
+
+impl fmt::Display for Omission {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (part, noun, advice) = match self {
+            Self::Tokens(_) => (
+                "",
+                "token",
+                "The servers know only the digests of secrets that come from a snapshot of Lictor. Create these tokens \
+                 again in Consul, with `consul acl token create -accessor=ID -secret=SECRET`",
+            ),
+            Self::MeshSettings(_) => {
+                ("the socket path or the proxy settings of ", "service", "Register these services again in Consul")
+            }
+            Self::Thresholds(_) => (
+                "SuccessBeforePassing, FailuresBeforeWarning and FailuresBeforeCritical of ",
+                "check",
+                "Consul's snapshots have no such fields; set them where the checks run",
+            ),
+        };
+        let count = self.rows().len();
+        let named = self.rows().iter().take(MAX_NAMED).map(|name| format!("{name:.MAX_NAME_CHARACTERS$}"));
+        let rest = (count > MAX_NAMED).then(|| format!("and {} more", count - MAX_NAMED));
+        let named = named.chain(rest).collect::<Vec<_>>().join(", ");
+        let plural = if count == 1 { "" } else { "s" };
+        write!(formatter, "the snapshot omits {part}{count} {noun}{plural} ({named}). {advice}")
+    }
+}

@@ -1,0 +1,232 @@
+//! A client for the servers' internal Registry service that uses the types of a node.
+//!
+//! The client keeps one connection per server and reconnects as needed. It does not know the leader and does not retry:
+//! `lictor_backend::forward` does both. `requests` sends the requests of a node's backend, `writes` sends its batched
+//! writes, `fetch` reads long responses, `errors` maps error responses, and `connect` establishes connections with and
+//! without TLS.
+
+mod connect;
+mod errors;
+mod fetch;
+mod requests;
+mod writes;
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use futures_util::Stream;
+use lictor_acl::Credential;
+use lictor_backend::{forward::AskError, write_batches::WriteBatches};
+use lictor_net::tls::Tls;
+use lictor_registry::model::NodeName;
+use parking_lot::Mutex;
+use tonic::{
+    Code, Request, Streaming,
+    transport::{Channel, Endpoint},
+};
+
+pub use self::connect::Secured;
+use self::{
+    errors::{missing, refused},
+    writes::Server,
+};
+use crate::{
+    internal::{
+        DescribeRequest, EnrollRequest, Heartbeat, SubscribeEvent, SubscribeRequest, WatchEvent, WatchRequest,
+        WatchingRequest, enroll_reply, registry_client::RegistryClient,
+    },
+    origin::{Origin, OriginChannel},
+    trace_spans::TracedChannel,
+};
+
+/// The largest message between servers and sidecars, in bytes. Larger than any command or batch of changes.
+pub const MAX_MESSAGE_BYTES: usize = 16 << 20;
+/// The value of `WatchRequest.protocol_version`.
+pub const PROTOCOL_VERSION: u32 = 1;
+
+/// The most cached connections. A client talks to a handful of servers in a handful of
+/// datacenters, so beyond this number most connections are to former addresses.
+const MAX_CONNECTIONS: usize = 128;
+const CONNECT_LIMIT: Duration = Duration::from_secs(1);
+/// An idle connection whose peer has disappeared is closed after the sum of these two times.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
+const KEEPALIVE_LIMIT: Duration = Duration::from_secs(3);
+/// The TCP user timeout: a connection is closed if sent data is not acknowledged for this long. A
+/// write to a partitioned leader therefore fails soon after the other servers have elected a new one.
+const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(3);
+
+/// The metadata key for the secret of the caller's token.
+pub const TOKEN: &str = "x-consul-token";
+/// The metadata key for the name of a node that sends a request on its own behalf.
+pub const NODE: &str = "x-lictor-node";
+
+/// Returns the node's own token.
+type TokenProvider = Arc<dyn Fn() -> Credential + Send + Sync>;
+
+/// A client with one connection per server.
+#[derive(Default)]
+pub struct Client {
+    connections: Mutex<HashMap<String, Connection>>,
+    /// The name of this node, and its token.
+    own: Option<(NodeName, TokenProvider)>,
+    origin: Option<Origin>,
+    wants_relay: bool,
+    tls: Arc<Tls>,
+    /// The datacenter of the servers.
+    datacenter: String,
+}
+
+/// The channel to a server.
+type ServerChannel = OriginChannel<TracedChannel<Channel>>;
+
+#[derive(Clone)]
+struct Connection {
+    channel: ServerChannel,
+    writes: Arc<WriteBatches<Server>>,
+}
+
+impl Client {
+    /// Creates a client that connects without TLS.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Creates a client for the servers of this datacenter. It uses TLS if this node is configured for it.
+    #[must_use]
+    pub fn secured(tls: Arc<Tls>, datacenter: &str) -> Self {
+        Self { tls, datacenter: datacenter.to_owned(), ..Self::default() }
+    }
+
+    /// Sets the node's name and its token, which are used for requests on the node's own behalf.
+    #[must_use]
+    pub fn of_node(self, node: NodeName, shown: impl Fn() -> Credential + Send + Sync + 'static) -> Self {
+        Self { own: Some((node, Arc::new(shown))), ..self }
+    }
+
+    /// Sets the node's cluster and view. Servers of another cluster or history then refuse its requests.
+    #[must_use]
+    pub fn with_origin(self, origin: Origin) -> Self {
+        Self { origin: Some(origin), ..self }
+    }
+
+    /// Sends no position, so that servers with another history answer, too.
+    #[must_use]
+    pub fn without_position(self) -> Self {
+        Self { origin: self.origin.map(|origin| Origin { view: None, ..origin }), ..self }
+    }
+
+    /// Lets followers pass requests on to the leader, instead of naming it. Earlier versions still name it.
+    #[must_use]
+    pub fn relayed(self) -> Self {
+        Self { wants_relay: true, ..self }
+    }
+
+    /// A request on this node's own behalf.
+    fn own<T>(&self, message: T) -> Request<T> {
+        let Some((node, shown)) = &self.own else { return Request::new(message) };
+        let mut request = by(message, &shown());
+        // A name that is not a valid header value cannot belong to an admitted node.
+        if let Ok(node) = node.as_str().parse() {
+            request.metadata_mut().insert(NODE, node);
+        }
+        request
+    }
+
+    /// Returns those of `nodes` that have a watch stream on `server`.
+    pub async fn watching(&self, server: &str, nodes: Vec<String>) -> Result<Vec<String>, AskError> {
+        let reply = self.registry(server)?.watching(self.own(WatchingRequest { nodes })).await.map_err(refused)?;
+        Ok(reply.into_inner().nodes)
+    }
+
+    /// Requests a heartbeat of `server`, which needs no permission.
+    ///
+    /// # Errors
+    /// [`AskError`]. `Unsent` if the server's version has no such request.
+    pub async fn describe(&self, server: &str) -> Result<Heartbeat, AskError> {
+        Ok(self.registry(server)?.describe(DescribeRequest {}).await.map_err(refused)?.into_inner())
+    }
+
+    /// Requests a certificate from `server`.
+    ///
+    /// # Errors
+    /// [`AskError`]. `Denied` if the server does not issue one to this node.
+    pub async fn enroll(&self, server: &str, request: EnrollRequest) -> Result<enroll_reply::Reply, AskError> {
+        let reply = self.registry(server)?.enroll(self.own(request)).await.map_err(refused)?;
+        reply.into_inner().reply.ok_or_else(|| missing("EnrollReply.reply"))
+    }
+
+    /// Opens a watch stream at `server`. The caller must treat prolonged silence as a dead stream.
+    ///
+    /// # Errors
+    /// [`AskError`]. `Rejected` if the server does not accept this watcher, for example because of its datacenter.
+    pub async fn watch(&self, server: &str, request: WatchRequest) -> Result<Streaming<WatchEvent>, AskError> {
+        let stream = self.registry(server)?.watch(self.own(request)).await.map_err(refused)?;
+        Ok(stream.into_inner())
+    }
+
+    /// Opens a stream of changes of some services and nodes at `server`. The caller must treat prolonged silence as a dead
+    /// stream.
+    ///
+    /// # Errors
+    /// [`AskError`], as for [`Self::watch`]. `Ok(None)` means that the server's version has no such streams.
+    pub async fn subscribe(
+        &self,
+        server: &str,
+        requests: impl Stream<Item = SubscribeRequest> + Send + 'static,
+    ) -> Result<Option<Streaming<SubscribeEvent>>, AskError> {
+        match self.registry(server)?.subscribe(self.own(requests)).await {
+            Ok(stream) => Ok(Some(stream.into_inner())),
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            Err(status) => Err(refused(status)),
+        }
+    }
+
+    fn registry(&self, server: &str) -> Result<RegistryClient<ServerChannel>, AskError> {
+        Ok(registry(self.connection(server)?.channel))
+    }
+
+    fn connection(&self, server: &str) -> Result<Connection, AskError> {
+        let mut connections = self.connections.lock();
+        if let Some(connection) = connections.get(server) {
+            return Ok(connection.clone());
+        }
+        let endpoint = Endpoint::from_shared(format!("http://{server}"))
+            .map_err(|error| AskError::Unsent(format!("invalid server address {server:?}: {error}")))?
+            .connect_timeout(CONNECT_LIMIT)
+            .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
+            .keep_alive_timeout(KEEPALIVE_LIMIT)
+            .keep_alive_while_idle(true);
+        if connections.len() >= MAX_CONNECTIONS {
+            // Requests in progress keep their connections. Current servers are connected again.
+            connections.clear();
+        }
+        let connector = connect::plain(Some(UNACKNOWLEDGED_LIMIT));
+        let channel = if self.tls.asks_by_tls() {
+            endpoint.connect_with_connector_lazy(Secured::new(connector, self.tls.clone(), &self.datacenter))
+        } else {
+            endpoint.connect_with_connector_lazy(connector)
+        };
+        let (service, origin) = (TracedChannel::new(channel, server), self.origin.clone());
+        let channel = OriginChannel { service, origin, wants_relay: self.wants_relay, server: server.into() };
+        let connection = Connection { writes: WriteBatches::new(Server(channel.clone())), channel };
+        connections.insert(server.to_owned(), connection.clone());
+        Ok(connection)
+    }
+}
+
+/// A request with the credential's token.
+fn by<T>(message: T, credential: &Credential) -> Request<T> {
+    let mut request = Request::new(message);
+    // A secret that is not a valid header value cannot belong to a token.
+    if !credential.is_none()
+        && let Ok(token) = credential.expose().parse()
+    {
+        request.metadata_mut().insert(TOKEN, token);
+    }
+    request
+}
+
+fn registry(channel: ServerChannel) -> RegistryClient<ServerChannel> {
+    let client = RegistryClient::new(channel);
+    client.max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES)
+}

@@ -1,0 +1,259 @@
+//! Replaces the registry by an archive, on the leader.
+//!
+//! The leader stores the upload in an unnamed file, verifies the complete file, and saves the current state in its data
+//! directory before it proposes anything. The state then goes through the log in parts of [`PART_BYTES`], which have no
+//! effect before the last step (see `lictor_registry::state`, `restore`). If a server, the leader or this process fails
+//! before that, the registry is unchanged. An archive of Consul is converted to the same records.
+
+use std::{
+    fs::File,
+    io::{self, Read, Seek, Write},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use futures_util::StreamExt;
+use lictor_archive::{ArchiveError, Manifest, UnusedRecords, consul, read};
+use lictor_backend::{ByteStream, PreviousArchive, Restored, forward::AskError};
+use lictor_base::durable_files;
+use lictor_registry::{
+    command::{Command, Outcome, RestoreCommand},
+    model::Index,
+    state::{Record, State},
+};
+use tokio::sync::mpsc;
+use uuid::Uuid;
+
+use super::{
+    AHEAD, ArchiveService, PIECE_LIMIT, blocking,
+    warnings::{self, ArchiveSummary},
+};
+
+/// Maximum size of an uploaded archive, in bytes.
+const MAX_ARCHIVE_BYTES: u64 = 8 << 30;
+/// Size of the records at which a part is complete, in bytes: well below the limit of a log entry.
+const PART_BYTES: usize = 512 << 10;
+
+impl ArchiveService {
+    /// Replaces the registry by an archive.
+    ///
+    /// # Errors
+    /// [`AskError`]; only `Unknown` leaves the outcome open.
+    pub async fn restore(&self, pieces: ByteStream) -> Result<Restored, AskError> {
+        let busy = |_| AskError::Rejected("another restore is in progress; try again later".into());
+        let _one_at_a_time = self.restores.try_acquire().map_err(busy)?;
+        // Refuse early, before a client uploads gigabytes to a server that cannot restore them.
+        self.consensus.read_index().await?;
+        let file = self.receive(pieces).await?;
+        let Checked { file, manifest, unused, tokens } = blocking(move || check(file)).await?;
+        // The upload may have taken long, and the state to keep must have all writes until now.
+        let index = self.consensus.read_index().await?;
+        self.reader.reach(index).await;
+        let previous = self.keep_current_state().await?;
+        let location = previous.as_ref().map(|path| self.locate(path));
+        let warnings = self.announce(&manifest, &tokens, location.as_ref());
+        let replaced = self.replace(file, &manifest).await;
+        if let Some(path) = previous {
+            self.tidy(path, matches!(replaced, Ok(_) | Err(AskError::Unknown(_)))).await;
+        }
+        let index = replaced.map_err(|error| match (error, &location) {
+            (AskError::Unknown(reason), Some(location)) => {
+                AskError::Unknown(format!("{reason}; the previous state is saved in {location}"))
+            }
+            (error, _) => error,
+        })?;
+        tracing::info!(snapshot = %manifest.id, index = index.0, "snapshot restored");
+        if !unused.is_empty() {
+            tracing::warn!(records = %unused, "snapshot has records of Consul that Lictor stores but does not use");
+        }
+        for (auth_method, error) in warnings::unusable_auth_methods(&self.reader.base()) {
+            tracing::warn!(auth_method, %error, "restored auth method denies every login");
+        }
+        Ok(Restored { index, warnings, previous: location })
+    }
+
+    /// Returns the path of the archive, or `None` without a data directory.
+    async fn keep_current_state(&self) -> Result<Option<PathBuf>, AskError> {
+        let Some(archives) = self.previous.clone() else { return Ok(None) };
+        let (state, manifest, server) = (self.reader.base_with_keys(), self.manifest(), self.node_name.clone());
+        blocking(move || {
+            archives.add(manifest, &state).map(Some).map_err(|error| {
+                let directory = archives.directory().display();
+                tracing::error!(%directory, %error, "restore refused: cannot save the current state");
+                AskError::Rejected(format!(
+                    "cannot save the current state in {directory} on the server {server}: {error}; nothing was \
+                     changed. Check the free space and the permissions there"
+                ))
+            })
+        })
+        .await
+    }
+
+    fn locate(&self, path: &Path) -> PreviousArchive {
+        PreviousArchive { server: self.node_name.clone(), path: path.display().to_string() }
+    }
+
+    /// Logs what the operator must know, before a failure can lose it. Returns the warnings.
+    fn announce(
+        &self,
+        manifest: &Manifest,
+        tokens: &ArchiveSummary,
+        previous: Option<&PreviousArchive>,
+    ) -> Vec<String> {
+        let found = [
+            warnings::other_datacenter(manifest, &self.datacenter),
+            warnings::all_tokens_removed(tokens, &self.reader.base()),
+        ];
+        let mut found: Vec<_> =
+            found.iter().flatten().map(|warning| warnings::with_remedy(warning, previous)).collect();
+        for reason in &found {
+            tracing::warn!(snapshot = %manifest.id, %reason, "restoring a snapshot that may be the wrong one");
+        }
+        found.extend(warnings::newer_consul(tokens, &self.reader.base()));
+        let server = &self.node_name;
+        if let Some(PreviousArchive { path, .. }) = previous {
+            tracing::info!(%server, %path, "saved the state before a restore");
+        } else {
+            tracing::warn!(%server, "state before a restore not kept: no data directory");
+            found
+                .push(format!("no snapshot of the previous state was kept: the server {server} has no data directory"));
+        }
+        found
+    }
+
+    /// Removes the oldest archive of a previous state, or the new one if the restore has certainly failed.
+    async fn tidy(&self, new: PathBuf, is_needed: bool) {
+        let Some(archives) = self.previous.clone() else { return };
+        let tidy = move || {
+            if let Err(error) = if is_needed { archives.prune() } else { durable_files::remove(&new) } {
+                let directory = archives.directory().display();
+                tracing::warn!(%directory, %error, "cannot remove the snapshot of a previous state");
+            }
+        };
+        drop(tokio::task::spawn_blocking(tidy).await);
+    }
+
+    /// Sends a verified archive through the log. Returns the registry's new index.
+    async fn replace(&self, file: File, manifest: &Manifest) -> Result<Index, AskError> {
+        let (sender, parts) = mpsc::channel(AHEAD);
+        let present = manifest.is_consul().then(|| self.reader.base());
+        let reading = tokio::task::spawn_blocking(move || read_parts(file, present.as_deref(), &sender));
+        let id = Uuid::new_v4();
+        let restored = self.propose_all(id, parts, Index(manifest.index)).await;
+        if let Err(error) = &restored
+            && !matches!(error, AskError::Unknown(_))
+        {
+            // Frees the memory early; the staged records would also expire.
+            drop(self.consensus.propose(Command::Restore(RestoreCommand::Abandon(id))).await);
+        }
+        drop(reading.await);
+        restored
+    }
+
+    async fn propose_all(
+        &self,
+        id: Uuid,
+        mut parts: mpsc::Receiver<Result<Arc<[Record]>, ArchiveError>>,
+        saved: Index,
+    ) -> Result<Index, AskError> {
+        self.step(RestoreCommand::Begin(id)).await?;
+        let mut number = 0;
+        while let Some(records) = parts.recv().await {
+            let records = records.map_err(|error| refused(&error))?;
+            self.step(RestoreCommand::Records { id, number, records }).await.map_err(unchanged)?;
+            number += 1;
+        }
+        self.step(RestoreCommand::Commit { id, parts: number, saved }).await
+    }
+
+    async fn step(&self, step: RestoreCommand) -> Result<Index, AskError> {
+        let written = self.consensus.propose(Command::Restore(step)).await?;
+        match written.outcome {
+            Outcome::Refused(refusal) => Err(AskError::Rejected(format!("{refusal}; nothing was changed"))),
+            _ => Ok(written.index),
+        }
+    }
+
+    /// Receives the complete archive into an unnamed file, which disappears when it is closed.
+    async fn receive(&self, mut pieces: ByteStream) -> Result<File, AskError> {
+        let dir = self.dir.clone().unwrap_or_else(std::env::temp_dir);
+        let failed =
+            |error: io::Error| AskError::Rejected(format!("cannot store the snapshot for verification: {error}"));
+        let mut file = blocking(move || unnamed(&dir).map_err(failed)).await?;
+        let mut bytes = 0;
+        loop {
+            let piece = tokio::time::timeout(PIECE_LIMIT, pieces.next()).await;
+            let piece = piece.map_err(|_| AskError::Rejected("the snapshot was not received in time".into()))?;
+            let Some(piece) = piece else { return Ok(file) };
+            let piece = piece
+                .map_err(|error| AskError::Rejected(format!("the snapshot was not received completely: {error}")))?;
+            bytes += piece.len() as u64;
+            if bytes > MAX_ARCHIVE_BYTES {
+                let reason = format!("the snapshot exceeds the limit of {MAX_ARCHIVE_BYTES} bytes");
+                return Err(AskError::Rejected(reason));
+            }
+            file = blocking(move || file.write_all(&piece).map(|()| file).map_err(failed)).await?;
+        }
+    }
+}
+
+/// A failure before the last step: the proposed records have no effect.
+fn unchanged(error: AskError) -> AskError {
+    AskError::Rejected(format!("the restore was interrupted, and nothing was changed: {error}"))
+}
+
+fn refused(error: &ArchiveError) -> AskError {
+    AskError::Rejected(format!("the snapshot {error}"))
+}
+
+fn unnamed(dir: &Path) -> io::Result<File> {
+    let path = dir.join(format!("restore-{}.unfinished", Uuid::new_v4().simple()));
+    let file = durable_files::options().read(true).write(true).create_new(true).open(&path)?;
+    // Remove the name durably before writing: otherwise, a power loss could leave gigabytes in the directory.
+    durable_files::remove(&path)?;
+    Ok(file)
+}
+
+/// A verified archive.
+struct Checked {
+    file: File,
+    manifest: Manifest,
+    unused: UnusedRecords,
+    tokens: ArchiveSummary,
+}
+
+fn check(mut file: File) -> Result<Checked, AskError> {
+    let rewind = |file: &mut File| file.rewind().map_err(|error| refused(&error.into()));
+    rewind(&mut file)?;
+    let (mut unused, mut tokens) = (UnusedRecords::default(), ArchiveSummary::default());
+    let checked = read(&file, |entry| {
+        unused.add(&entry);
+        tokens.add(&entry);
+        Ok(())
+    });
+    let manifest = checked.map_err(|error| refused(&error))?;
+    rewind(&mut file)?;
+    Ok(Checked { file, manifest, unused, tokens })
+}
+
+/// Reads a verified archive again and sends it in parts. Returns early if the receiver is closed. For an archive of
+/// Consul, `present` is the current state of the registry.
+fn read_parts(file: impl Read, present: Option<&State>, sender: &mpsc::Sender<Result<Arc<[Record]>, ArchiveError>>) {
+    let (mut part, mut part_bytes) = (Vec::new(), 0);
+    let gone = || ArchiveError::Io(io::ErrorKind::BrokenPipe.into());
+    let all = read(file, |entry| {
+        let records = entry.records.into_iter();
+        part.extend(records.map(|record| match present {
+            Some(present) => consul::fit(record, present),
+            None => record,
+        }));
+        part_bytes += entry.bytes;
+        if part_bytes < PART_BYTES {
+            return Ok(());
+        }
+        part_bytes = 0;
+        sender.blocking_send(Ok(std::mem::take(&mut part).into())).map_err(|_| gone())
+    });
+    let last = all.map(|_| part.into());
+    drop(sender.blocking_send(last));
+}

@@ -1,0 +1,162 @@
+//! Finds signs that an archive is the wrong one for this registry, and auth methods in it that do not work here.
+//!
+//! They do not prevent the restore: an operator may rename a datacenter, or fill a new cluster, on purpose.
+
+use lictor_acl::login::{Method, MethodError};
+use lictor_archive::{Entry, Manifest};
+use lictor_backend::PreviousArchive;
+use lictor_base::consul_version;
+use lictor_registry::{
+    model::{ANONYMOUS, SERVER_SERVICE, SecretDigest, Service},
+    state::{AccessRow, Record, State},
+};
+
+/// The most characters of a name from the archive that a warning repeats. It has to fit into an HTTP header.
+const MAX_NAME_CHARACTERS: usize = 128;
+
+/// The tokens of an archive, except the anonymous one, and the release of Consul that its servers report.
+#[derive(Default)]
+pub struct ArchiveSummary {
+    digests: Vec<SecretDigest>,
+    is_bootstrapped: bool,
+    release: Option<(u32, u32)>,
+}
+
+impl ArchiveSummary {
+    /// Takes note of a record.
+    pub fn add(&mut self, entry: &Entry) {
+        for record in &entry.records {
+            match record {
+                Record::Access(AccessRow::Token(token)) if token.accessor != ANONYMOUS => {
+                    self.digests.push(token.secret.digest());
+                }
+                Record::Access(AccessRow::Bootstrapped(_)) => self.is_bootstrapped = true,
+                Record::Service(service) => self.release = self.release.max(server_release(service)),
+                _ => {}
+            }
+        }
+    }
+}
+
+fn server_release(service: &Service) -> Option<(u32, u32)> {
+    consul_version::release(service.meta.get("version").filter(|_| *service.name == *SERVER_SERVICE)?)
+}
+
+/// Advice if the archive is from a newer Consul than the servers in `present` behave like.
+pub fn newer_consul(archived: &ArchiveSummary, present: &State) -> Option<String> {
+    let ours = present.instances(SERVER_SERVICE).filter_map(|server| server_release(&server.service)).min()?;
+    consul_version::advice(archived.release?, ours)
+}
+
+/// A warning if the archive was saved in another datacenter than `ours`.
+pub fn other_datacenter(manifest: &Manifest, ours: &str) -> Option<String> {
+    let origin = manifest.origin().filter(|origin| !origin.eq_ignore_ascii_case(ours))?;
+    let origin: String = origin.chars().take(MAX_NAME_CHARACTERS).collect();
+    Some(format!(
+        "the snapshot is of the datacenter {origin:?}, but this is {ours:?}: its services and keys replace those of {ours:?}"
+    ))
+}
+
+/// A warning if no secret that works in `present` works after the restore.
+pub fn all_tokens_removed(archived: &ArchiveSummary, present: &State) -> Option<String> {
+    let count = present.access_tokens().filter(|token| token.accessor != ANONYMOUS).count();
+    if count == 0 || archived.digests.iter().any(|digest| present.access_token_by_secret(*digest).is_some()) {
+        return None;
+    }
+    let advice = if archived.is_bootstrapped {
+        "Use a token of the snapshot, or that of acl.tokens.initial_management"
+    } else {
+        "In the primary datacenter, anybody can now run `lictor acl bootstrap`, unless acl.tokens.initial_management is \
+         set: run it at once"
+    };
+    let others = archived.digests.len();
+    Some(format!(
+        "the restore removes all tokens: the snapshot has {others}, and none of the present {count}. {advice}"
+    ))
+}
+
+/// The names of the auth methods whose type or configuration Lictor does not support, each with the reason.
+pub fn unusable_auth_methods(restored: &State) -> impl Iterator<Item = (&str, MethodError)> {
+    let methods = restored.auth_methods();
+    methods.filter_map(|method| Some((method.name.as_str(), Method::parse(&method.kind, &method.config).err()?)))
+}
+
+/// Adds the way back to a warning.
+pub fn with_remedy(warning: &str, previous: Option<&PreviousArchive>) -> String {
+    match previous {
+        Some(previous) => format!("{warning}. To undo the restore, restore {previous}"),
+        None => format!("{warning}. To undo the restore, restore a backup of this datacenter"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use lictor_registry::{
+        model::{AccessToken, AuthMethod, Index, Secret},
+        state::Loader,
+    };
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// The anonymous token, and tokens with these secrets and new accessor IDs.
+    fn records(secrets: &[&str]) -> Vec<Record> {
+        let tokens = secrets.iter().map(|secret| (Uuid::new_v4(), *secret)).chain([(ANONYMOUS, "anonymous")]);
+        let tokens = tokens.map(|(accessor, secret)| AccessToken::new(accessor, Secret::new(secret)));
+        tokens.map(|token| Record::Access(AccessRow::Token(Arc::new(token)))).collect()
+    }
+
+    #[test]
+    fn tokens_cause_a_warning_only_if_no_secret_remains_valid() {
+        let cases: [(&[&str], &[&str], Option<&str>); 5] = [
+            (&[], &[], None),
+            (&[], &["a"], None),
+            (&["a", "b"], &["b", "c"], None),
+            (&["a", "b"], &[], Some("has 0, and none of the present 2")),
+            (&["a", "b"], &["c"], Some("has 1, and none of the present 2")),
+        ];
+        for (present, in_archive, expected) in cases {
+            let (mut loader, mut archived) = (Loader::default(), ArchiveSummary::default());
+            records(present).into_iter().for_each(|record| loader.push(record));
+            archived.add(&Entry { kind: "ACLToken".into(), bytes: 0, records: records(in_archive) });
+            let warning = all_tokens_removed(&archived, &loader.finish(Index(9)));
+            assert_eq!(warning.is_some(), expected.is_some(), "{present:?} {in_archive:?}");
+            assert!(warning.zip(expected).is_none_or(|(warning, expected)| warning.contains(expected)));
+        }
+    }
+
+    #[test]
+    fn a_datacenter_causes_a_warning_only_if_it_is_known_to_differ() {
+        let long = "x".repeat(100_000);
+        for (datacenter, of_nodes, warns) in [
+            ("dc1", "", false),
+            ("DC1", "", false),
+            ("", "", false),
+            ("dc2", "", true),
+            ("", "dc2", true),
+            (&long, "", true),
+        ] {
+            let manifest =
+                Manifest { datacenter: datacenter.into(), nodes_datacenter: of_nodes.into(), ..Manifest::default() };
+            let warning = other_datacenter(&manifest, "dc1");
+            assert_eq!(warning.is_some(), warns, "{warning:?}");
+            assert!(warning.unwrap_or_default().len() < 1024);
+        }
+    }
+
+    #[test]
+    fn an_auth_method_with_an_unsupported_algorithm_is_reported() {
+        let method = |name: &str| {
+            let config = format!(r#"{{"JWKSURL": "https://issuer.test/keys", "JWTSupportedAlgs": ["{name}"]}}"#);
+            let method =
+                AuthMethod { name: name.into(), kind: "jwt".into(), config: config.into(), ..AuthMethod::default() };
+            Record::Access(AccessRow::AuthMethod(Arc::new(method)))
+        };
+        let mut loader = Loader::default();
+        ["ES256", "ES512"].into_iter().for_each(|name| loader.push(method(name)));
+        let state = loader.finish(Index(1));
+        assert_eq!(unusable_auth_methods(&state).map(|(name, _)| name).collect::<Vec<_>>(), ["ES512"]);
+    }
+}

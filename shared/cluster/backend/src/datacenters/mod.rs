@@ -1,0 +1,212 @@
+//! A server's connections to other datacenters. A server there executes each request with its own handlers.
+//!
+//! **Server selection.** The WAN pool provides the servers (`directory`). The server of the last response is tried
+//! first, then the others. If a request is not delivered, the next server is tried immediately. If a server does not
+//! respond within [`SILENCE`], all servers of that datacenter are *probed* (one probe at a time, with a shared
+//! result). If that server does not answer the probe, the request goes to another server, which does. So callers
+//! learn within about a second that a datacenter is unreachable, while slow responses (a blocking query, a write
+//! during an election) are awaited while their server is alive. A request that must be executed at most once is
+//! retried only if it certainly did not arrive.
+//!
+//! **Isolation.** Each datacenter has its own `connection` with permits for [`MAX_REQUESTS`] requests, and a `breaker`
+//! that rejects all requests while none of its servers answers. One task then probes the servers at increasing
+//! intervals until one answers. Nothing here depends on the local leader or quorum.
+//!
+//! A request that came from another datacenter is never forwarded: its destination is the
+//! datacenter that receives it (`http::remote`).
+
+mod breaker;
+mod connection;
+mod directory;
+mod distance;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use async_trait::async_trait;
+use futures_util::{StreamExt, future::join_all};
+use lictor_base::{backoff::Backoff, tasks::Tasks};
+use lictor_gossip::Pool;
+use lictor_telemetry::metrics::{DATACENTER_REQUESTS, UNREACHABLE_DATACENTERS};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    time::{sleep, timeout},
+};
+
+pub use self::distance::by_distance;
+use self::{
+    connection::{DatacenterConnection, NoResponse},
+    directory::Directory,
+};
+use crate::{BackendError, ByteStream, Fetch, Fetched, forward::AskError};
+
+/// Limit on concurrent requests to one datacenter, most of which are blocking queries.
+pub const MAX_REQUESTS: usize = 1024;
+/// Time without a response after which the servers are probed.
+pub const SILENCE: Duration = Duration::from_millis(250);
+/// Timeout of a probe: an intercontinental round trip, including connection setup.
+pub const LOOK_LIMIT: Duration = Duration::from_millis(600);
+/// How long a probe that found no server is reused, counted from its start.
+const NOBODY_HOLDS: Duration = Duration::from_secs(1);
+/// The interval between probes while the breaker is open. It doubles with each probe, up to the longest one.
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+const LONGEST_PAUSE: Duration = Duration::from_secs(4);
+
+/// Indexes of the labels of [`DATACENTER_REQUESTS`].
+const ANSWERED: usize = 0;
+const FAILED: usize = 1;
+const REFUSED: usize = 2;
+
+/// Sends requests to a server of another datacenter.
+#[async_trait]
+pub trait RemoteServers: Send + Sync + 'static {
+    /// Sends a request to the server's HTTP interface.
+    async fn fetch(&self, server: &str, fetch: &Fetch) -> Result<Fetched, AskError>;
+
+    /// Probes whether the server answers and belongs to this datacenter. The caller sets the timeout.
+    async fn is_there(&self, server: &str, datacenter: &str) -> bool;
+}
+
+/// The connections to other datacenters. Cheap to clone.
+#[derive(Clone)]
+pub struct Datacenters {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    directory: Directory,
+    ask: Box<dyn RemoteServers>,
+    /// By lower-case name. Only contains datacenters in the directory.
+    gates: Mutex<HashMap<String, Arc<DatacenterConnection>>>,
+    tasks: Tasks,
+}
+
+impl Datacenters {
+    /// Creates connections to the datacenters in this WAN pool. Without a pool, no other datacenter is known.
+    #[must_use]
+    pub fn new(wan: Option<Pool>, ask: impl RemoteServers, tasks: &Tasks) -> Self {
+        Self::of(Directory::of_pool(wan), ask, tasks)
+    }
+
+    fn of(directory: Directory, ask: impl RemoteServers, tasks: &Tasks) -> Self {
+        let inner = Inner { directory, ask: Box::new(ask), gates: Mutex::default(), tasks: tasks.clone() };
+        Self { inner: Arc::new(inner) }
+    }
+
+    /// Sends a request to a server of `fetch.datacenter`. Dropping the future cancels the request there, too.
+    ///
+    /// # Errors
+    /// [`BackendError::NoPath`] if no server of the datacenter is known, [`BackendError::DatacenterUnavailable`] if
+    /// none answers or too many requests are in flight.
+    pub async fn fetch(&self, fetch: Fetch) -> Result<Fetched, BackendError> {
+        let servers = self.inner.directory.servers(&fetch.datacenter);
+        if servers.is_empty() {
+            return Err(BackendError::NoPath);
+        }
+        let gate = self.inner.gate(&fetch.datacenter);
+        let refused = |reason| {
+            DATACENTER_REQUESTS.count(REFUSED);
+            BackendError::DatacenterUnavailable { datacenter: gate.datacenter.clone(), reason }
+        };
+        if let Some(reason) = gate.breaker().refusal(Instant::now()) {
+            return Err(refused(reason));
+        }
+        let place = gate.places.clone().try_acquire_owned();
+        let place =
+            place.map_err(|_| refused(format!("the limit of {MAX_REQUESTS} concurrent requests is reached")))?;
+        let fetch = Fetch { crossed: true, ..fetch };
+        let limit = fetch.limit;
+        match timeout(limit, gate.fetch(&*self.inner.ask, &servers, &fetch)).await {
+            Err(_) => Err(self.inner.failed(&gate, format!("no response within {limit:?}"))),
+            Ok(Err(NoResponse::Open(reason))) => Err(self.inner.failed(&gate, reason)),
+            Ok(Err(NoResponse::Nobody(reason))) => {
+                let opens = gate.breaker().failed(&reason, Instant::now());
+                if opens {
+                    self.inner.probe_until_reachable(gate.clone(), &reason);
+                }
+                Err(self.inner.failed(&gate, reason))
+            }
+            Ok(Ok(answered)) => {
+                gate.breaker().succeeded();
+                DATACENTER_REQUESTS.count(ANSWERED);
+                Ok(holding(answered?, place))
+            }
+        }
+    }
+}
+
+impl Inner {
+    fn failed(&self, gate: &DatacenterConnection, reason: String) -> BackendError {
+        DATACENTER_REQUESTS.count(FAILED);
+        BackendError::DatacenterUnavailable { datacenter: gate.datacenter.clone(), reason }
+    }
+
+    fn gate(&self, datacenter: &str) -> Arc<DatacenterConnection> {
+        let name = datacenter.to_ascii_lowercase();
+        self.gates().entry(name).or_insert_with_key(|name| Arc::new(DatacenterConnection::new(name))).clone()
+    }
+
+    fn gates(&self) -> MutexGuard<'_, HashMap<String, Arc<DatacenterConnection>>> {
+        self.gates.lock()
+    }
+
+    /// Probes a datacenter until a server answers, or until none is known any more.
+    fn probe_until_reachable(self: &Arc<Self>, gate: Arc<DatacenterConnection>, reason: &str) {
+        let datacenter = &gate.datacenter;
+        tracing::warn!(datacenter, reason, "datacenter unreachable; requests fail until it responds");
+        let held = UNREACHABLE_DATACENTERS.hold();
+        let (inner, stopping) = (self.clone(), self.tasks.stopping());
+        self.tasks.spawn_short(async move {
+            stopping.run_until_cancelled(inner.until_it_answers(&gate)).await;
+            drop(held);
+        });
+    }
+
+    async fn until_it_answers(&self, gate: &DatacenterConnection) {
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        loop {
+            sleep(backoff.pause().mul_f64(rand::random_range(0.75..1.25))).await;
+            let servers = self.directory.servers(&gate.datacenter);
+            let is_gone = servers.is_empty();
+            let answering = look(&*self.ask, &servers, &gate.datacenter).await;
+            if !is_gone && answering.is_empty() {
+                continue;
+            }
+            if is_gone {
+                self.gates().remove(&gate.datacenter);
+            }
+            if let Some(after) = gate.breaker().close(Instant::now()) {
+                let (datacenter, after_s) = (&gate.datacenter, after.as_secs());
+                let now = if is_gone { "datacenter has left" } else { "datacenter reachable again" };
+                tracing::info!(datacenter, after_s, "{now}");
+            }
+            return;
+        }
+    }
+}
+
+/// Keeps the permit until the whole response was read.
+fn holding(fetched: Fetched, place: OwnedSemaphorePermit) -> Fetched {
+    let rest = fetched.rest.map(|rest| {
+        ByteStream::new(rest.map(move |piece| {
+            let _held = &place;
+            piece
+        }))
+    });
+    Fetched { rest, ..fetched }
+}
+
+/// Probes all servers and returns those that answer.
+async fn look(ask: &dyn RemoteServers, servers: &[String], datacenter: &str) -> Vec<String> {
+    let looks = servers.iter().map(async |server| {
+        let is_there = timeout(LOOK_LIMIT, ask.is_there(server, datacenter)).await.unwrap_or(false);
+        is_there.then(|| server.clone())
+    });
+    join_all(looks).await.into_iter().flatten().collect()
+}

@@ -1,0 +1,141 @@
+//! Decides which server gets the requests for the leader: the *target*.
+//!
+//! The target is the leader that the role or a server has named last. If a request stays unanswered, or anything else raises a
+//! doubt, one probe asks all servers for their leader. If the leader does not answer but a follower knows it, that follower
+//! becomes the target and relays. Requests in flight and a sidecar's stream leave a server that the probe has found wanting.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt, future::join_all};
+use tokio::{
+    sync::{Notify, watch},
+    time::{sleep, timeout},
+};
+
+use super::Servers;
+
+/// A request that is unanswered for this long raises a doubt.
+pub(super) const STALL: Duration = Duration::from_millis(300);
+/// A server that does not answer a probe within this time is silent.
+const PROBE_LIMIT: Duration = Duration::from_millis(400);
+/// The shortest pause between two probes.
+const PROBE_PAUSE: Duration = Duration::from_millis(200);
+/// The time until the next probe if the last one has found a server wanting.
+const RECHECK: Duration = Duration::from_secs(5);
+
+/// The result of a probe.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Findings {
+    /// The servers that know a leader.
+    working: Vec<String>,
+    /// Those that know none.
+    leaderless: Vec<String>,
+    /// Those that did not answer, while others did.
+    pub silent: Vec<String>,
+}
+
+impl Findings {
+    /// Whether the server is silent or knows no leader.
+    pub fn is_wanting(&self, server: &String) -> bool {
+        self.silent.contains(server) || self.leaderless.contains(server)
+    }
+
+    /// Whether other servers work, and this one does not.
+    pub fn has_better_than(&self, server: &String) -> bool {
+        !self.working.is_empty() && self.is_wanting(server)
+    }
+}
+
+/// What a node knows about the way to the leader.
+#[derive(Debug, Default)]
+pub struct Router {
+    pub(super) target: watch::Sender<Option<String>>,
+    pub(super) findings: watch::Sender<Findings>,
+    recheck: Notify,
+}
+
+impl Router {
+    /// Starts a probe, or another one after the current.
+    pub fn recheck(&self) {
+        self.recheck.notify_one();
+    }
+
+    /// Waits for a probe that finds `server` silent or without a leader, and returns the servers that work.
+    pub async fn better_than(&self, server: &String) -> Vec<String> {
+        let mut findings = self.findings.subscribe();
+        loop {
+            // The sender is a part of `self`.
+            let _ = findings.changed().await;
+            let findings = findings.borrow_and_update();
+            if findings.has_better_than(server) {
+                return findings.working.clone();
+            }
+        }
+    }
+
+    pub(super) fn set_target(&self, server: String) {
+        // This is later news than the last probe, and no reason to end a request.
+        self.findings.send_if_modified(|findings| {
+            findings.silent.retain(|silent| *silent != server);
+            false
+        });
+        self.target.send_if_modified(|target| target.replace(server.clone()) != Some(server));
+    }
+
+    /// Follows the role's leader, and probes. Never returns.
+    pub(super) async fn run(&self, servers: &impl Servers) {
+        let follow = async {
+            let mut changes = servers.leader_changes();
+            while changes.next().await.is_some() {
+                servers.leader().into_iter().for_each(|leader| self.set_target(leader));
+            }
+        };
+        let probe = async {
+            let mut is_sound = true;
+            loop {
+                tokio::select! {
+                    () = self.recheck.notified() => {}
+                    () = sleep(RECHECK), if !is_sound => {}
+                }
+                is_sound = self.probe(servers).await;
+                sleep(PROBE_PAUSE).await;
+            }
+        };
+        tokio::join!(follow, probe);
+    }
+
+    /// Returns whether nothing needs another look.
+    async fn probe(&self, servers: &impl Servers) -> bool {
+        let (asked, changes) = (servers.to_ask(), self.target.subscribe());
+        let answers = join_all(asked.iter().map(|server| timeout(PROBE_LIMIT, servers.leader_of(server)))).await;
+        let (mut findings, mut leader) = (Findings::default(), None);
+        for (server, answer) in asked.into_iter().zip(answers) {
+            match answer {
+                Ok(Ok(Some(named))) => {
+                    leader = Some(named).filter(|named| *named == server || !servers.is_relayed()).or(leader);
+                    findings.working.push(server);
+                }
+                Ok(Ok(None)) => findings.leaderless.push(server),
+                Ok(Err(_)) | Err(_) => findings.silent.push(server),
+            }
+        }
+        if findings.working.is_empty() && findings.leaderless.is_empty() {
+            // This node may be the slow one.
+            findings.silent.clear();
+        }
+        let needs_relay = leader.is_none() && !findings.working.is_empty();
+        let relay = || {
+            let current = self.target.borrow().clone().filter(|target| findings.working.contains(target));
+            current.or_else(|| Some(findings.working[rand::random_range(0..findings.working.len())].clone()))
+        };
+        // A leader that was named during the probe is the later news.
+        if !changes.has_changed().unwrap_or(false)
+            && let Some(target) = if needs_relay { relay() } else { leader }
+        {
+            self.set_target(target);
+        }
+        let is_sound = !needs_relay && findings.silent.is_empty();
+        self.findings.send_replace(findings);
+        is_sound
+    }
+}

@@ -1,0 +1,79 @@
+//! The interface between a node and the servers.
+//!
+//! Both roles implement it with `forward::Forward`: a server executes requests with its own Raft node if it leads, a
+//! sidecar sends them to a server. Everything else, including every read of the catalog, is answered from the node's own
+//! view.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use lictor_acl::{Credential, Denial};
+use lictor_registry::view::Contact;
+
+use crate::{Request, Response};
+
+/// Why a request to the servers failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BackendError {
+    /// The servers have no leader.
+    #[error("No cluster leader")]
+    NoLeader,
+    /// No server could be reached.
+    #[error("No known Consul servers")]
+    NoServers,
+    /// The request was sent, but no response arrived in time. A write may or may not have been applied.
+    #[error("rpc error: no answer within {0:?}; the write may or may not have happened")]
+    TimedOut(Duration),
+    /// No server of the requested datacenter is known.
+    #[error("No path to datacenter")]
+    NoPath,
+    /// The requested datacenter is known, but was not asked or did not answer.
+    #[error("Datacenter {datacenter:?} is not available: {reason}")]
+    DatacenterUnavailable {
+        /// The datacenter's name.
+        datacenter: String,
+        reason: String,
+    },
+    /// The caller lacks a permission, with the reason.
+    #[error("{0}")]
+    Denied(String),
+    /// This node exceeds the request rate that its servers allow.
+    #[error("RPC rate limit exceeded (limits.rpc_rate)")]
+    RateExceeded,
+    /// The servers get more requests than their operator allows. Nothing was changed.
+    #[error("{}", crate::forward::SHED)]
+    Shed,
+    /// A server rejected the request.
+    #[error("rpc error: {0}")]
+    Failed(String),
+    /// The request was refused and nothing was changed, with the reason.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl From<Denial> for BackendError {
+    fn from(denial: Denial) -> Self {
+        match denial {
+            Denial::Unknown(_) => Self::Refused(denial.to_string()),
+            Denial::NotFound | Denial::Missing { .. } => Self::Denied(denial.to_string()),
+        }
+    }
+}
+
+/// A node's access to the servers.
+///
+/// Callers use the typed methods of `dyn Backend` in `request.rs`, for example `backend.write(command, by)`.
+#[async_trait]
+pub trait Backend: Send + Sync + 'static {
+    /// Sends a request to the servers. The server that executes it authorizes it with the credential `by`.
+    async fn send(&self, request: Request, by: &Credential) -> Result<Response, BackendError>;
+
+    /// Returns how current this node's view is.
+    fn contact(&self) -> Contact;
+
+    /// The leader's RPC address, `ip:port`, if known.
+    fn leader(&self) -> Option<String>;
+
+    /// The RPC addresses of all voting servers, sorted.
+    fn peers(&self) -> Vec<String>;
+}

@@ -1,0 +1,27 @@
+//! How a node reaches the servers.
+//!
+//! [`Backend`] is the interface that servers and sidecars implement, and [`Request`] lists all requests. [`forward`]
+//! finds the leader, retries and shares identical requests, for both. `write_batches` combines concurrent writes.
+//! `copy` waits for parts of the catalog that a sidecar does not have yet, [`datacenters`] connects servers to other
+//! datacenters, and [`prepared`] executes prepared queries.
+
+pub mod coalesce;
+mod copy;
+pub mod datacenters;
+#[cfg(any(test, feature = "fake"))]
+pub mod fake;
+pub mod forward;
+mod interface;
+mod local_interface;
+mod measured_backend;
+mod messages;
+pub mod prepared;
+mod rate_limited_backend;
+mod request;
+pub mod tokens;
+pub mod write_batches;
+
+pub use self::{
+    interface::*, local_interface::*, measured_backend::MeasuredBackend, messages::*,
+    rate_limited_backend::RateLimitedBackend, request::*,
+};

@@ -1,0 +1,226 @@
+//! The data of requests to the servers and of their responses.
+
+use std::{
+    fmt,
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt, stream, stream::BoxStream};
+use http::HeaderMap;
+use lictor_acl::Credential;
+use lictor_base::time::Time;
+use lictor_registry::{
+    model::{Index, NodeName},
+    view::Contact,
+};
+use uuid::Uuid;
+
+use crate::BackendError;
+
+/// The servers, as their leader sees them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ServersReport {
+    /// All servers, voting or not.
+    pub servers: Vec<ServerReport>,
+    /// The index of the last entry in the leader's log.
+    pub last_index: Index,
+}
+
+/// One server, as the leader sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ServerReport {
+    /// The node's name.
+    pub name: NodeName,
+    pub node_id: Uuid,
+    /// Its RPC address, `ip:port`.
+    pub address: String,
+    /// Whether it votes.
+    pub voter: bool,
+    pub leader: bool,
+    /// Time since the server last answered the leader: zero for the leader, `None` if it never answered.
+    pub last_contact: Option<Duration>,
+    /// The term of the last log entry that the server is known to have.
+    pub last_term: u64,
+    /// The index of that entry.
+    pub last_index: Index,
+    /// When the server became reachable or unreachable; its state has not changed since.
+    pub stable_since: Time,
+}
+
+/// An HTTP request that a server answers on behalf of this node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Fetch {
+    /// The HTTP method.
+    pub method: String,
+    /// The request target as received, still percent-encoded.
+    pub path_and_query: String,
+    /// The complete body.
+    pub body: Bytes,
+    /// The caller's credential.
+    pub token: Credential,
+    /// Whether any server may answer, with possibly stale data.
+    pub any_server: bool,
+    /// Time limit for the response.
+    pub limit: Duration,
+    /// The datacenter whose servers answer; empty for the local one.
+    pub datacenter: String,
+    /// Whether the request must be executed at most once. It is then retried only if it certainly did not arrive.
+    pub once: bool,
+    /// Whether the request came from another datacenter. It is then not forwarded to a third one.
+    pub crossed: bool,
+}
+
+impl Fetch {
+    /// Whether it is a blocking query, which a working server may hold for minutes.
+    #[must_use]
+    pub fn is_blocking(&self) -> bool {
+        let mut parameters = self.path_and_query.split(['?', '&']).skip(1);
+        parameters.any(|parameter| parameter.strip_prefix("index=").is_some_and(|index| index != "0"))
+    }
+}
+
+/// The response to a [`Fetch`].
+#[derive(Debug, Default)]
+pub struct Fetched {
+    pub status: u16,
+    pub headers: HeaderMap,
+    /// The complete body, or its first part.
+    pub body: Bytes,
+    /// The remaining body, if it is streamed.
+    pub rest: Option<ByteStream>,
+    /// The length of `rest` in bytes.
+    pub rest_bytes: u64,
+}
+
+impl Fetched {
+    /// Collects the complete body.
+    ///
+    /// # Errors
+    /// The stream fails, or the body exceeds `limit` bytes.
+    pub async fn whole(self, limit: usize) -> Result<Bytes, BackendError> {
+        let Some(mut rest) = self.rest else { return Ok(self.body) };
+        let mut whole = self.body.to_vec();
+        while let Some(piece) = rest.next().await {
+            whole.extend_from_slice(&piece?);
+            if whole.len() > limit {
+                return Err(BackendError::Failed(format!("the response exceeds {limit} bytes")));
+            }
+        }
+        Ok(whole.into())
+    }
+}
+
+/// A stream of bytes. The data is complete only if the stream ends without an error.
+pub struct ByteStream(BoxStream<'static, Result<Bytes, BackendError>>);
+
+impl ByteStream {
+    /// Wraps a stream.
+    #[must_use]
+    pub fn new(pieces: impl Stream<Item = Result<Bytes, BackendError>> + Send + 'static) -> Self {
+        Self(pieces.boxed())
+    }
+}
+
+impl Default for ByteStream {
+    /// Creates an empty stream.
+    fn default() -> Self {
+        Self::new(stream::empty())
+    }
+}
+
+impl fmt::Debug for ByteStream {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("pieces")
+    }
+}
+
+impl Stream for ByteStream {
+    type Item = Result<Bytes, BackendError>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.poll_next_unpin(context)
+    }
+}
+
+/// How the registry is saved.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SaveOptions {
+    /// Whether any server may respond, from its own state, even if it is not the leader.
+    pub any_server: bool,
+    /// Whether the file is for Consul. It then contains the secrets of tokens.
+    pub for_consul: bool,
+}
+
+/// The whole registry as a file, for backups.
+pub struct Archive {
+    /// The index of the archived state.
+    pub index: Index,
+    /// How current the archived state is.
+    pub contact: Contact,
+    /// What the file lacks, as sentences for the operator.
+    pub warnings: Vec<String>,
+    /// The content of the file.
+    pub pieces: ByteStream,
+}
+
+impl fmt::Debug for Archive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Archive").field("index", &self.index).finish_non_exhaustive()
+    }
+}
+
+/// The result of a restore.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Restored {
+    /// The registry's index after the restore.
+    pub index: Index,
+    /// Signs that it was the wrong archive, as sentences for the operator.
+    pub warnings: Vec<String>,
+    /// `None` if the leader has no data directory, or an earlier version.
+    pub previous: Option<PreviousArchive>,
+}
+
+/// The location of the archive of the state that a restore has replaced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PreviousArchive {
+    /// The node name of the server that has the file.
+    pub server: String,
+    /// The file's path on that server.
+    pub path: String,
+}
+
+impl fmt::Display for PreviousArchive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} on the server {}", self.path, self.server)
+    }
+}
+
+/// A server, as an operator identifies it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ServerName {
+    /// The node's ID, as text.
+    Id(String),
+    /// Its RPC address, `ip:port`.
+    Address(String),
+}
+
+impl fmt::Display for ServerName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Id(id) => write!(f, "id {id:?}"),
+            Self::Address(address) => write!(f, "address {address:?}"),
+        }
+    }
+}
+
+/// A change to the set of servers, requested by an operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ServersChange {
+    /// Transfer the leadership to this server, or to the most suitable one.
+    TransferLeader(Option<ServerName>),
+    /// Remove this server from the cluster.
+    Remove(ServerName),
+}

@@ -1,0 +1,164 @@
+//! Executes a prepared query on one snapshot. Pure, except that the caller provides the random
+//! generator. HTTP and DNS both use this module.
+//!
+//! Instances are returned in random order. If the query or the caller names a node to measure from, they are sorted by
+//! distance, and those on that node itself come first.
+//!
+//! If no instance is found, `http::failover` may ask other datacenters.
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use lictor_acl::Rights;
+use lictor_base::duration;
+use lictor_registry::{
+    model::{Check, Key, Meta, PreparedQuery, ServiceQuery, Status},
+    state::{Instance, Protection, State},
+};
+use rand::{Rng, seq::SliceRandom};
+use smol_str::SmolStr;
+
+/// The value of `near` that means the node of the agent that received the query.
+pub const OWN_NODE: &str = "_agent";
+/// The value of `near` that means the node with the client's address.
+pub const ASKER: &str = "_ip";
+/// Followed by an address, the value of `near` that means the node with that address.
+const ADDRESS: &str = "_ip:";
+
+/// The parameters of an execution that are not part of the query.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ExecutionOptions<'a> {
+    /// The node to measure distances from, which overrides the query's setting; empty: use the query's setting.
+    pub near: &'a str,
+    /// The node of the agent that received the query.
+    pub own_node: &'a str,
+    /// The client's address, if known.
+    pub asker: Option<IpAddr>,
+    /// Return passing instances only, whatever the query says.
+    pub passing: bool,
+    /// Return the service's mesh proxies and the instances that need none, whatever the query says.
+    pub connect: bool,
+    /// Limit on the number of instances; 0: no limit.
+    pub limit: usize,
+    /// When the instances of vanished nodes are served nevertheless.
+    pub protection: Option<Protection>,
+    /// The caller's permissions; `None`: no restriction.
+    pub rights: Option<&'a Rights>,
+}
+
+/// Returns the instances that match the query, in order.
+#[must_use]
+pub fn execute<'s>(
+    state: &'s State,
+    query: &PreparedQuery,
+    asked: &ExecutionOptions<'_>,
+    random: &mut impl Rng,
+) -> Vec<&'s Arc<Instance>> {
+    let service = &query.service;
+    let mut instances = healthy(state, service, asked);
+    let tags = Tags::new(&service.tags);
+    let has = |pairs: &Meta, wanted: &Meta| wanted.iter().all(|(key, value)| pairs.get(key) == Some(value));
+    instances.retain(|instance| {
+        tags.match_those_of(instance)
+            && has(&instance.node.meta, &service.node_meta)
+            && has(&instance.service.meta, &service.service_meta)
+            && asked.rights.is_none_or(|rights| rights.sees_instance(&instance.node.name, &instance.service.name))
+    });
+    instances.shuffle(random);
+    let near = if asked.near.is_empty() { &service.near } else { asked.near };
+    if let Some(node) = reference_node(state, near, asked) {
+        instances = sorted(state, &node, instances);
+    }
+    if asked.limit > 0 {
+        instances.truncate(asked.limit);
+    }
+    instances
+}
+
+/// The TTL of DNS records for this query, if it sets one.
+#[must_use]
+pub fn dns_ttl(query: &PreparedQuery) -> Option<Duration> {
+    if query.dns_ttl.is_empty() { None } else { duration::parse(&query.dns_ttl).ok() }
+}
+
+/// Whether the result depends on the client's address.
+#[must_use]
+pub fn depends_on_asker(query: &PreparedQuery) -> bool {
+    query.service.near == ASKER
+}
+
+/// The value of `near` that stands for [`ASKER`] in a forwarded request, whose receiver does not know the client.
+#[must_use]
+pub fn near_address(asker: IpAddr) -> String {
+    format!("{ADDRESS}{asker}")
+}
+
+fn healthy<'s>(state: &'s State, service: &ServiceQuery, asked: &ExecutionOptions<'_>) -> Vec<&'s Arc<Instance>> {
+    let worst = if asked.passing || service.only_passing { Status::Passing } else { Status::Warning };
+    let counts = |check: &&Arc<Check>| service.ignored_checks.iter().all(|ignored| ignored.key() != check.id.key());
+    if asked.connect || service.connect {
+        let mut instances = state.connect_instances(&service.service);
+        instances.retain(|instance| instance.checks.iter().filter(counts).all(|check| check.status <= worst));
+        return instances;
+    }
+    let served = state.served(&service.service, worst, asked.protection);
+    if service.ignored_checks.is_empty() {
+        return served;
+    }
+    let mut served = served.into_iter().peekable();
+    let instances = state.instances(&service.service).filter(|instance| {
+        // Both iterators have the same order.
+        let is_served = served.next_if(|next| Arc::ptr_eq(next, instance)).is_some();
+        is_served || instance.checks.iter().filter(counts).all(|check| check.status <= worst)
+    });
+    instances.collect()
+}
+
+/// The required and the excluded tags of a query.
+struct Tags<'q> {
+    wanted: Vec<&'q str>,
+    unwanted: Vec<&'q str>,
+}
+
+impl<'q> Tags<'q> {
+    fn new(tags: &'q [SmolStr]) -> Self {
+        let (mut wanted, mut unwanted) = (Vec::new(), Vec::new());
+        for tag in tags {
+            match tag.strip_prefix('!') {
+                Some(tag) => unwanted.push(tag),
+                None => wanted.push(tag.as_str()),
+            }
+        }
+        Self { wanted, unwanted }
+    }
+
+    fn match_those_of(&self, instance: &Instance) -> bool {
+        self.wanted.iter().all(|tag| instance.has_tag(tag)) && !self.unwanted.iter().any(|tag| instance.has_tag(tag))
+    }
+}
+
+/// The node to measure distances from.
+fn reference_node(state: &State, near: &str, asked: &ExecutionOptions<'_>) -> Option<Key> {
+    let node_at = |address: IpAddr| {
+        let address = address.to_canonical().to_string();
+        state.nodes().find(|node| node.address == address).map(|node| node.name.key())
+    };
+    if let Some(address) = near.strip_prefix(ADDRESS) {
+        return node_at(address.parse().ok()?);
+    }
+    match near {
+        "" => None,
+        OWN_NODE => Some(Key::new(asked.own_node)),
+        ASKER => node_at(asked.asker?),
+        name => Some(Key::new(name)),
+    }
+}
+
+/// Sorts instances by distance from `node`, with those on `node` itself first. The sort is stable.
+fn sorted<'s>(state: &State, node: &Key, instances: Vec<&'s Arc<Instance>>) -> Vec<&'s Arc<Instance>> {
+    let mut instances = state.nearest_first(node.as_str(), instances, |instance| &instance.node.name);
+    instances.sort_by_key(|instance| instance.node.name.key() != *node);
+    instances
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,83 @@
+//! Asks the servers or the primary datacenter about tokens that this node does not have.
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use lictor_acl::{Credential, TokenRows, TokenSource};
+use lictor_registry::view::{Contact, Reader};
+use tokio::time::timeout;
+
+use crate::{Backend, BackendError, Fetch};
+
+/// The path of the request. Its body is a JSON list of secrets. Only other nodes can send it.
+pub const PATH: &str = "/v1/acl/internal/tokens";
+/// Time limit for each step. A client waits for the result.
+const LIMIT: Duration = Duration::from_secs(2);
+/// The same while no leader is known. A node that has just started gets the full time.
+const LEADERLESS_LIMIT: Duration = Duration::from_millis(500);
+/// Size limit of a response in bytes.
+const RESPONSE_BYTES: usize = 15 << 20;
+
+/// The source of tokens of a node.
+pub struct ServerTokens {
+    /// The node's access to the servers.
+    pub backend: Arc<dyn Backend>,
+    /// Its view.
+    pub reader: Reader,
+}
+
+impl ServerTokens {
+    fn limit(&self) -> Duration {
+        if self.backend.contact().is_lost_for(LIMIT) { LEADERLESS_LIMIT } else { LIMIT }
+    }
+}
+
+#[async_trait]
+impl TokenSource for ServerTokens {
+    fn contact(&self) -> Contact {
+        self.backend.contact()
+    }
+
+    async fn catch_up(&self) -> Result<(), String> {
+        if self.reader.is_withheld() {
+            return Err("the servers do not accept this agent's token".into());
+        }
+        let caught_up = async {
+            let index = self.backend.barrier().await?;
+            self.reader.reach(index).await;
+            Ok(())
+        };
+        let caught_up = timeout(self.limit(), caught_up).await.unwrap_or(Err(BackendError::NoLeader));
+        caught_up.map_err(|error| error.to_string())
+    }
+
+    async fn look_up(&self, datacenter: &str, secrets: &[Credential]) -> Result<Vec<Option<TokenRows>>, String> {
+        let texts: Vec<&str> = secrets.iter().map(Credential::expose).collect();
+        let body = serde_json::to_vec(&texts).map_err(|error| error.to_string())?;
+        // A server may have to ask the primary datacenter in turn.
+        let limit = if datacenter.is_empty() { 2 * self.limit() } else { LIMIT };
+        let fetch = Fetch {
+            method: "POST".into(),
+            path_and_query: PATH.into(),
+            body: body.into(),
+            datacenter: datacenter.to_owned(),
+            any_server: true,
+            limit,
+            ..Fetch::default()
+        };
+        let answered = async {
+            let fetched = self.backend.fetch(fetch).await?;
+            Ok((fetched.status, fetched.whole(RESPONSE_BYTES).await?))
+        };
+        let answered: Result<_, BackendError> = timeout(limit, answered).await.unwrap_or(Err(BackendError::NoServers));
+        match answered.map_err(|error| error.to_string())? {
+            (200, body) => {
+                let found: Vec<_> =
+                    serde_json::from_slice(&body).map_err(|error| format!("invalid response: {error}"))?;
+                if found.len() == secrets.len() { Ok(found) } else { Err("invalid response: wrong length".into()) }
+            }
+            (404, _) => Err("the server that has the token is of an earlier version: upgrade it".into()),
+            (_, body) => Err(String::from_utf8_lossy(&body).into_owned()),
+        }
+    }
+}

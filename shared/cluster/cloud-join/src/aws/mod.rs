@@ -1,0 +1,169 @@
+//! `provider=aws`: the addresses of running EC2 instances or ECS tasks with a tag.
+
+mod credentials;
+mod ec2;
+mod ecs;
+mod signature;
+#[cfg(test)]
+mod tests;
+
+use async_trait::async_trait;
+use http::{
+    HeaderName, Method, Uri,
+    header::{AUTHORIZATION, HOST},
+};
+use lictor_base::time::Time;
+use serde::Deserialize;
+
+use self::{
+    credentials::{CredentialSources, Credentials, MetadataSource},
+    ec2::AddressType,
+    ecs::Tasks,
+    signature::Signable,
+};
+use super::{
+    DiscoveryError, Provider,
+    arguments::Arguments,
+    client::{Client, Reply, Request},
+};
+
+pub const KEYS: [&str; 11] = [
+    "tag_key",
+    "tag_value",
+    "region",
+    "addr_type",
+    "access_key_id",
+    "secret_access_key",
+    "session_token",
+    "endpoint",
+    "service",
+    "ecs_cluster",
+    "ecs_family",
+];
+
+/// The instances or tasks to join.
+pub struct Aws {
+    tag: Tag,
+    members: Members,
+    region: Region,
+    endpoint: Option<String>,
+    credentials: CredentialSources,
+}
+
+struct Tag {
+    key: String,
+    value: String,
+}
+
+enum Members {
+    Instances(AddressType),
+    Tasks(Tasks),
+}
+
+/// How to find the region.
+enum Region {
+    Known(String),
+    /// The region of the own ECS task, from the metadata service at this URL.
+    OfTask(String),
+    OfInstance(MetadataSource),
+}
+
+impl Aws {
+    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, String> {
+        let address = AddressType::open(arguments);
+        let members = match arguments.get("service").as_deref() {
+            None | Some("ec2") => Members::Instances(address),
+            Some("ecs") => {
+                Members::Tasks(Tasks { cluster: arguments.get("ecs_cluster"), family: arguments.get("ecs_family") })
+            }
+            Some(_) => {
+                arguments.warn("service is unknown, ec2 is used (write ec2 or ecs)".into());
+                Members::Instances(address)
+            }
+        };
+        let region = arguments.get("region").or_else(|| arguments.variable("AWS_REGION")).map(Region::Known);
+        let of_task = || arguments.variable("ECS_CONTAINER_METADATA_URI_V4").map(Region::OfTask);
+        let of_instance = || MetadataSource::of(arguments).map(Region::OfInstance);
+        let region = region.or_else(of_task).or_else(of_instance).ok_or("region is missing (add region=REGION)")?;
+        Ok(Self {
+            tag: Tag { key: arguments.required("tag_key")?, value: arguments.required("tag_value")? },
+            members,
+            region,
+            endpoint: arguments.get("endpoint"),
+            credentials: CredentialSources::open(arguments)?,
+        })
+    }
+}
+
+#[async_trait]
+impl Provider for Aws {
+    async fn addresses(&self, client: &Client) -> Result<Vec<String>, DiscoveryError> {
+        let region = self.region.find(client).await?;
+        let credentials = self.credentials.find(client, &region).await?;
+        let service = match self.members {
+            Members::Instances(_) => "ec2",
+            Members::Tasks(_) => "ecs",
+        };
+        let url = self.endpoint.clone().unwrap_or_else(|| client.endpoints.aws(service, &region));
+        let api = Api { client, credentials, service, region, url };
+        match &self.members {
+            Members::Instances(address) => ec2::instances(&api, &self.tag, *address).await,
+            Members::Tasks(tasks) => tasks.addresses(&api, &self.tag).await,
+        }
+    }
+}
+
+impl Region {
+    async fn find(&self, client: &Client) -> Result<String, DiscoveryError> {
+        match self {
+            Self::Known(region) => Ok(region.clone()),
+            Self::OfTask(url) => {
+                let reply = client.send(&Request::metadata(Method::GET, format!("{url}/task"))).await?;
+                let task: OwnTask = reply.json()?;
+                // arn:aws:ecs:REGION:ACCOUNT:task/CLUSTER/ID
+                let region = task.arn.split(':').nth(3).filter(|region| !region.is_empty());
+                region.map(str::to_owned).ok_or_else(|| reply.invalid(&"no region in the ARN of the task"))
+            }
+            Self::OfInstance(source) => source.open(client).await.get("/latest/meta-data/placement/region").await,
+        }
+    }
+}
+
+/// The used field of a task's own metadata.
+#[derive(Deserialize)]
+struct OwnTask {
+    #[serde(rename = "TaskARN")]
+    arn: String,
+}
+
+/// The API of a service in a region.
+struct Api<'a> {
+    client: &'a Client,
+    credentials: Credentials,
+    service: &'static str,
+    region: String,
+    url: String,
+}
+
+impl Api<'_> {
+    /// Sends a signed request. `target` is the operation, if the service expects it in a header.
+    async fn send(&self, content_type: &str, target: Option<&str>, body: &str) -> Result<Reply, DiscoveryError> {
+        let uri: Uri = self.url.parse().map_err(|error| format!("endpoint: {error} (write a URL)"))?;
+        let host = uri.authority().map_or("", |authority| authority.as_str());
+        let headers = [("content-type", content_type), ("host", host)];
+        let headers: Vec<_> = headers.into_iter().chain(target.map(|target| ("x-amz-target", target))).collect();
+        let (region, service) = (self.region.as_str(), self.service);
+        let signable = Signable { region, service, time: Time::now(), headers: &headers, body };
+        let mut request = Request::post(&self.url, content_type, body.into())
+            .header(HOST, host)
+            .header(HeaderName::from_static("x-amz-date"), signable.date())
+            .header(AUTHORIZATION, signable.authorization(&self.credentials));
+        if let Some(token) = &self.credentials.session_token {
+            request = request.header(HeaderName::from_static("x-amz-security-token"), token);
+        }
+        if let Some(target) = target {
+            request = request.header(HeaderName::from_static("x-amz-target"), target);
+        }
+        self.client.send(&request).await
+    }
+}

@@ -1,0 +1,120 @@
+//! Gets an access token for Google's APIs: for the service account or the user of a credentials file, otherwise for the
+//! service account of the instance.
+
+use std::path::PathBuf;
+
+use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
+use http::{HeaderName, Method};
+use lictor_base::{query, time::Time};
+use ring::{rand::SystemRandom, rsa::KeyPair, signature::RSA_PKCS1_SHA256};
+use rustls::pki_types::{PrivatePkcs8KeyDer, pem::PemObject};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::super::{
+    DiscoveryError,
+    arguments::Arguments,
+    client::{Client, Request},
+};
+
+/// Required by the metadata service.
+pub const METADATA_FLAVOR: HeaderName = HeaderName::from_static("metadata-flavor");
+const SCOPE: &str = "https://www.googleapis.com/auth/compute.readonly";
+const FORM: &str = "application/x-www-form-urlencoded";
+/// How long the assertion for a token is valid, in seconds.
+const VALID: u64 = 600;
+
+/// Where to look for credentials.
+pub struct CredentialSource {
+    /// A file that must exist.
+    given: Option<PathBuf>,
+    /// The file of the command-line tool, if it exists.
+    default: Option<PathBuf>,
+}
+
+#[derive(Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+enum CredentialsFile {
+    ServiceAccount {
+        client_email: String,
+        private_key: String,
+        private_key_id: Option<String>,
+        token_uri: Option<String>,
+    },
+    AuthorizedUser {
+        client_id: String,
+        client_secret: String,
+        refresh_token: String,
+    },
+}
+
+#[derive(Deserialize)]
+struct Token {
+    access_token: String,
+}
+
+impl CredentialSource {
+    pub fn open(arguments: &Arguments<'_>) -> Self {
+        let given = arguments.get("credentials_file").or_else(|| arguments.variable("GOOGLE_APPLICATION_CREDENTIALS"));
+        let tool = |home| PathBuf::from(home).join(".config/gcloud/application_default_credentials.json");
+        Self { given: given.map(PathBuf::from), default: arguments.variable("HOME").map(tool) }
+    }
+
+    /// Gets a token.
+    pub async fn token(&self, client: &Client) -> Result<String, DiscoveryError> {
+        if let Some(path) = self.given.as_ref().or(self.default.as_ref()) {
+            match tokio::fs::read(path).await {
+                Ok(text) => {
+                    let file: Result<CredentialsFile, _> = serde_json::from_slice(&text);
+                    let file = file.map_err(|error| format!("{}: unusable credentials: {error}", path.display()))?;
+                    let request = file.request(client).map_err(|problem| format!("{}: {problem}", path.display()))?;
+                    return Ok(client.send(&request).await?.json::<Token>()?.access_token);
+                }
+                Err(error) if self.given.is_some() => {
+                    return Err(format!("cannot read {}: {error}", path.display()).into());
+                }
+                Err(_) => {}
+            }
+        }
+        let metadata = &client.endpoints.google_metadata;
+        let url = format!("{metadata}/computeMetadata/v1/instance/service-accounts/default/token");
+        let request = Request::metadata(Method::GET, url).header(METADATA_FLAVOR, "Google");
+        Ok(client.send(&request).await?.json::<Token>()?.access_token)
+    }
+}
+
+impl CredentialsFile {
+    /// The request for a token (RFC 7523, section 2.1; RFC 6749, section 6).
+    fn request(self, client: &Client) -> Result<Request, String> {
+        let default = &client.endpoints.google_token;
+        Ok(match self {
+            Self::ServiceAccount { client_email, private_key, private_key_id, token_uri } => {
+                let url = token_uri.unwrap_or_else(|| default.clone());
+                let assertion = assertion(&client_email, &private_key, private_key_id.as_deref(), &url)?;
+                let grant = query::encode("urn:ietf:params:oauth:grant-type:jwt-bearer");
+                Request::post(url, FORM, format!("grant_type={grant}&assertion={assertion}"))
+            }
+            Self::AuthorizedUser { client_id, client_secret, refresh_token } => {
+                let [id, secret, token] = [client_id, client_secret, refresh_token].map(|value| query::encode(&value));
+                let body =
+                    format!("grant_type=refresh_token&client_id={id}&client_secret={secret}&refresh_token={token}");
+                Request::post(default, FORM, body)
+            }
+        })
+    }
+}
+
+/// A signed statement that this program is the service account.
+fn assertion(account: &str, key: &str, key_id: Option<&str>, audience: &str) -> Result<String, String> {
+    let key = PrivatePkcs8KeyDer::from_pem_slice(key.as_bytes()).map_err(|error| format!("private_key: {error}"))?;
+    let key = KeyPair::from_pkcs8(key.secret_pkcs8_der()).map_err(|error| format!("private_key: {error}"))?;
+    let now = Time::now().0 / 1000;
+    let header = json!({"alg": "RS256", "typ": "JWT", "kid": key_id});
+    let claims = json!({"iss": account, "scope": SCOPE, "aud": audience, "iat": now, "exp": now + VALID});
+    let part = |part: &serde_json::Value| BASE64_URL_SAFE_NO_PAD.encode(part.to_string());
+    let text = format!("{}.{}", part(&header), part(&claims));
+    let mut signature = vec![0; key.public().modulus_len()];
+    let signed = key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), text.as_bytes(), &mut signature);
+    signed.map_err(|_| "private_key: cannot sign")?;
+    Ok(format!("{text}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature)))
+}

@@ -1,0 +1,149 @@
+//! `provider=gce`: the internal addresses of Compute Engine instances with a network tag or a label.
+
+mod credentials;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use http::Method;
+use lictor_base::query;
+use regex::Regex;
+use serde::Deserialize;
+
+use self::credentials::{CredentialSource, METADATA_FLAVOR};
+use super::{
+    DiscoveryError, Provider,
+    arguments::Arguments,
+    client::{Client, Request},
+};
+
+pub const KEYS: [&str; 6] =
+    ["project_name", "tag_value", "label_key", "label_value", "zone_pattern", "credentials_file"];
+/// The number of instances in a response.
+const PAGE: u32 = 500;
+
+/// The instances to join.
+pub struct Gce {
+    /// `None`: the own project.
+    project: Option<String>,
+    tag: Option<String>,
+    label: Option<(String, String)>,
+    /// Matches the whole name of a zone.
+    zones: Option<Regex>,
+    credentials: CredentialSource,
+}
+
+impl Gce {
+    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, String> {
+        let tag = arguments.get("tag_value");
+        let label = match (arguments.get("label_key"), arguments.get("label_value")) {
+            (Some(key), Some(value)) => Some((key, value)),
+            (None, None) => None,
+            _ => return Err("label_key and label_value belong together (add the other, or remove both)".into()),
+        };
+        if tag.is_none() && label.is_none() {
+            return Err("tag_value is missing (add tag_value=TAG, or label_key and label_value)".into());
+        }
+        let zones = arguments.get("zone_pattern").map(|pattern| Regex::new(&format!("^(?:{pattern})$"))).transpose();
+        Ok(Self {
+            project: arguments.get("project_name"),
+            tag,
+            label,
+            zones: zones
+                .map_err(|_| "zone_pattern is not a valid regular expression (write one, such as us-west1-.*)")?,
+            credentials: CredentialSource::open(arguments),
+        })
+    }
+
+    /// The filter of the request, which keeps responses small. The API has refused filters by tag, so [`Self::has`] selects those.
+    fn filter(&self) -> String {
+        self.label.as_ref().map(|(key, value)| format!("(labels.{key}=\"{value}\")")).unwrap_or_default()
+    }
+
+    fn has_zone(&self, scope: &str) -> bool {
+        let zone = scope.strip_prefix("zones/").unwrap_or(scope);
+        self.zones.as_ref().is_none_or(|pattern| pattern.is_match(zone))
+    }
+
+    fn has(&self, instance: &Instance) -> bool {
+        instance.status == "RUNNING"
+            && self.tag.as_ref().is_none_or(|tag| instance.tags.items.contains(tag))
+            && self.label.as_ref().is_none_or(|(key, value)| instance.labels.get(key) == Some(value))
+    }
+}
+
+#[async_trait]
+impl Provider for Gce {
+    async fn addresses(&self, client: &Client) -> Result<Vec<String>, DiscoveryError> {
+        let project = match &self.project {
+            Some(project) => project.clone(),
+            None => {
+                let url = format!("{}/computeMetadata/v1/project/project-id", client.endpoints.google_metadata);
+                let request = Request::metadata(Method::GET, url).header(METADATA_FLAVOR, "Google");
+                client.send(&request).await?.text()?.trim().to_owned()
+            }
+        };
+        let token = self.credentials.token(client).await?;
+        let url = format!(
+            "{}/compute/v1/projects/{}/aggregated/instances?returnPartialSuccess=true&maxResults={PAGE}&filter={}",
+            client.endpoints.google_compute,
+            query::encode(&project),
+            query::encode(&self.filter())
+        );
+        let (mut found, mut next) = (Vec::new(), String::new());
+        loop {
+            let page: Page = client.send(&Request::get(format!("{url}{next}")).bearer(&token)).await?.json()?;
+            let scopes = page.items.into_iter().filter(|(scope, _)| self.has_zone(scope));
+            let instances = scopes.flat_map(|(_, scope)| scope.instances).filter(|instance| self.has(instance));
+            let addresses = instances.filter_map(|instance| instance.network_interfaces.into_iter().next()?.network_ip);
+            found.extend(addresses);
+            match page.next_page_token {
+                Some(token) if !token.is_empty() => next = format!("&pageToken={}", query::encode(&token)),
+                _ => return Ok(found),
+            }
+        }
+    }
+}
+
+/// The used fields of an `InstanceAggregatedList`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Page {
+    #[serde(default)]
+    items: BTreeMap<String, Scope>,
+    next_page_token: Option<String>,
+}
+
+/// The instances of a zone. Empty zones have a warning instead.
+#[derive(Deserialize)]
+struct Scope {
+    #[serde(default)]
+    instances: Vec<Instance>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Instance {
+    #[serde(default)]
+    status: String,
+    #[serde(default)]
+    tags: Tags,
+    #[serde(default)]
+    labels: BTreeMap<String, String>,
+    #[serde(default)]
+    network_interfaces: Vec<Interface>,
+}
+
+#[derive(Default, Deserialize)]
+struct Tags {
+    #[serde(default)]
+    items: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct Interface {
+    #[serde(rename = "networkIP")]
+    network_ip: Option<String>,
+}

@@ -1,0 +1,104 @@
+//! Finds the API server and the credentials for it: the service account of the own pod, or a kubeconfig file. The files
+//! are read for each lookup, because Kubernetes replaces their tokens.
+
+use std::path::{Path, PathBuf};
+
+use http::header::AUTHORIZATION;
+use lictor_net::outbound::Outbound;
+use rustls::{
+    RootCertStore,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+};
+
+use super::{
+    super::{
+        DiscoveryError,
+        client::{Client, Reply, Request},
+    },
+    kubeconfig::Kubeconfig,
+};
+
+/// Where the credentials are.
+pub enum Access {
+    /// A kubeconfig file, or several that are separated by colons.
+    Kubeconfig(PathBuf),
+    /// The service account of the own pod, for the API server with this URL.
+    InCluster(String),
+}
+
+/// An API server, with the credentials for it.
+pub struct ApiServer {
+    pub client: Client,
+    /// Without a slash at the end.
+    pub url: String,
+    /// The value of the `Authorization` header.
+    pub authorization: Option<String>,
+}
+
+impl ApiServer {
+    /// Sends a `GET` request.
+    pub async fn get(&self, target: &str) -> Result<Reply, DiscoveryError> {
+        let request = Request::get(format!("{}{target}", self.url));
+        let request = match &self.authorization {
+            Some(credentials) => request.header(AUTHORIZATION, credentials),
+            None => request,
+        };
+        self.client.send(&request).await
+    }
+}
+
+impl Access {
+    /// Reads the files.
+    pub async fn open(&self, client: &Client) -> Result<ApiServer, DiscoveryError> {
+        match self {
+            Self::Kubeconfig(list) => {
+                let within =
+                    |path: &Path, DiscoveryError(problem)| DiscoveryError(format!("{}: {problem}", path.display()));
+                let present: Vec<PathBuf> = std::env::split_paths(list).filter(|path| path.exists()).collect();
+                let mut merged = Kubeconfig::default();
+                // Missing files of a list are skipped. If there is none, reading says why.
+                for path in if present.is_empty() || list.exists() { std::slice::from_ref(list) } else { &present } {
+                    let text = String::from_utf8(read(path).await?);
+                    let text = text.map_err(|_| format!("{} is not UTF-8", path.display()))?;
+                    merged.add(&text, path.parent().unwrap_or(Path::new("."))).map_err(|error| within(path, error))?;
+                }
+                merged.api_server(client).await.map_err(|error| within(list, error))
+            }
+            Self::InCluster(url) => {
+                let account = &client.endpoints.service_account;
+                let token = bearer(&read(&account.join("token")).await?);
+                let outbound = Outbound::trusting(roots(&read(&account.join("ca.crt")).await?)?);
+                let client = client.with_tls(Some(outbound), false);
+                Ok(ApiServer { client, url: url.clone(), authorization: Some(token) })
+            }
+        }
+    }
+}
+
+/// The `Authorization` header for the token in a file.
+pub fn bearer(file: &[u8]) -> String {
+    format!("Bearer {}", String::from_utf8_lossy(file).trim())
+}
+
+/// Reads a file.
+pub async fn read(path: &Path) -> Result<Vec<u8>, DiscoveryError> {
+    tokio::fs::read(path).await.map_err(|error| format!("cannot read {}: {error}", path.display()).into())
+}
+
+/// Parses the certificates of trusted CAs.
+pub fn roots(pem: &[u8]) -> Result<RootCertStore, DiscoveryError> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates(pem)?);
+    if roots.is_empty() { Err("no usable CA certificate".to_owned().into()) } else { Ok(roots) }
+}
+
+/// Parses certificates.
+pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, DiscoveryError> {
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    found.map_err(|error| format!("invalid certificate: {error}").into())
+}
+
+/// Parses a private key.
+pub fn key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, DiscoveryError> {
+    PrivateKeyDer::from_pem_slice(pem).map_err(|error| format!("invalid private key: {error}").into())
+}

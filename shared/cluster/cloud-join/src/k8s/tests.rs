@@ -1,0 +1,208 @@
+//! A mock server with the responses of the Kubernetes API (`PodList`, `Status`).
+
+use std::{fs, path::Path, sync::Arc, time::Duration};
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedKey, IsCa, Issuer, KeyPair};
+use rustls::{ServerConfig, crypto::ring, server::WebPkiClientVerifier};
+use serde_json::{Value, json};
+
+use super::access::{key, roots};
+use crate::{
+    client::Client,
+    endpoints::Endpoints,
+    mock::{Mock, ok, source},
+};
+
+/// A file as `kubectl config` writes it.
+const KUBECONFIG: &str = r#"apiVersion: v1
+clusters:
+- cluster:
+    server: SERVER/
+  name: local
+contexts:
+- context:
+    cluster: local
+    user: lictor
+  name: test
+current-context: test
+kind: Config
+preferences: {}
+users:
+- name: lictor
+  user:
+    token: "5ecre7-token"
+"#;
+
+/// Writes a kubeconfig file for the server.
+fn kubeconfig(folder: &Path, server: &str) -> String {
+    let path = folder.join("config");
+    fs::write(&path, KUBECONFIG.replace("SERVER", server)).unwrap();
+    path.display().to_string()
+}
+
+fn pod(ip: &str, change: impl FnOnce(&mut Value)) -> Value {
+    let mut pod = json!({
+        "metadata": {"name": "server", "namespace": "default", "annotations": {"other": "1"}},
+        "spec": {"containers": [
+            {"name": "a", "ports": [{"containerPort": 8500, "protocol": "TCP"}]},
+            {"name": "b", "ports": [{"name": "serf", "containerPort": 8301, "hostPort": 9301}]},
+            {"name": "c"},
+        ]},
+        "status": {
+            "phase": "Running", "podIP": ip, "hostIP": "10.9.9.9",
+            "conditions": [{"type": "Initialized", "status": "True"}, {"type": "Ready", "status": "True"}],
+        },
+    });
+    change(&mut pod);
+    pod
+}
+
+fn list(items: &[Value], next: &str) -> Value {
+    json!({"kind": "PodList", "metadata": {"resourceVersion": "7", "continue": next}, "items": items})
+}
+
+#[tokio::test]
+async fn running_pods_of_all_pages() {
+    let port = |port: &'static str| {
+        move |pod: &mut Value| pod["metadata"]["annotations"]["consul.hashicorp.com/auto-join-port"] = port.into()
+    };
+    let first = [
+        pod("10.0.0.1", |_| {}),
+        pod("10.0.0.2", |pod| pod["status"]["phase"] = "Pending".into()),
+        pod("10.0.0.3", |pod| pod["status"]["conditions"][1]["status"] = "False".into()),
+        pod("10.0.0.4", |pod| pod["status"] = json!({"phase": "Running"})),
+        pod("10.0.0.5", port("serf")),
+    ];
+    let second = [pod("fd00::6", port("8399")), pod("10.0.0.7", port("missing"))];
+    let mock = Mock::in_order(vec![ok(list(&first, "a+b")), ok(list(&second, ""))]).await;
+    let folder = tempfile::tempdir().unwrap();
+    let entry = format!("provider=k8s kubeconfig={} ", kubeconfig(folder.path(), &mock.url()));
+    let found = mock.addresses(&(entry.clone() + "namespace=x label_selector=\"app=lictor,role=server\""), &[]).await;
+    assert_eq!(found.unwrap(), ["10.0.0.1", "10.0.0.5:8301", "[fd00::6]:8399"]);
+    let selected = "GET /api/v1/namespaces/x/pods?limit=250&labelSelector=app%3Dlictor%2Crole%3Dserver";
+    assert_eq!(mock.lines(), [selected.to_owned(), format!("{selected}&continue=a%2Bb")]);
+    assert!(mock.received().iter().all(|request| request.header("authorization") == "Bearer 5ecre7-token"));
+
+    let mock = Mock::in_order(vec![ok(list(&first, ""))]).await;
+    kubeconfig(folder.path(), &mock.url());
+    let found = mock.addresses(&(entry + "host_network=true field_selector=a=b"), &[]).await;
+    assert_eq!(found.unwrap(), ["10.9.9.9", "10.9.9.9:9301"]);
+    assert_eq!(mock.lines(), ["GET /api/v1/namespaces/default/pods?limit=250&fieldSelector=a%3Db"]);
+}
+
+#[tokio::test]
+async fn the_files_of_a_list_are_merged() {
+    let (mock, folder) =
+        (Mock::in_order(vec![ok(list(&[pod("10.0.0.1", |_| {})], ""))]).await, tempfile::tempdir().unwrap());
+    let second = kubeconfig(folder.path(), &mock.url());
+    let user = fs::read_to_string(&second).unwrap().replace("5ecre7-token", "first");
+    let user = format!("users:{}", user.split_once("users:").unwrap().1);
+    let first = folder.path().join("first");
+    fs::write(&first, user).unwrap();
+    let list = format!("{}:/missing:{second}", first.display());
+    assert_eq!(mock.addresses("provider=k8s", &[("KUBECONFIG", &list)]).await.unwrap(), ["10.0.0.1"]);
+    assert_eq!(mock.received()[0].header("authorization"), "Bearer first");
+}
+
+#[tokio::test]
+async fn expired_tokens_are_read_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let refused = json!({"kind": "Status", "status": "Failure", "message": "Unauthorized", "code": 401}).to_string();
+    let mock = Mock::start(move |request| match request.header("authorization") {
+        "Bearer new-5ecre7" => ok(list(&[pod("10.0.0.1", |_| {})], "")),
+        _ => (401, Vec::new(), refused.clone()),
+    });
+    let mock = mock.await;
+    let path = kubeconfig(folder.path(), &mock.url());
+    let text = fs::read_to_string(&path).unwrap().replace("token: \"5ecre7-token\"", "tokenFile: token");
+    fs::write(&path, text).unwrap();
+    fs::write(folder.path().join("token"), "old-5ecre7\n").unwrap();
+    let source = source("provider=k8s", &[("KUBECONFIG", &path), ("KUBERNETES_SERVICE_HOST", "127.0.0.1")]);
+    let error = source.addresses(&mock.client()).await.unwrap_err().to_string();
+    assert!(error.ends_with("pods?limit=250\": 401: Unauthorized") && !error.contains("5ecre7"), "{error}");
+    fs::write(folder.path().join("token"), "new-5ecre7\n").unwrap();
+    assert_eq!(source.addresses(&mock.client()).await.unwrap(), ["10.0.0.1"]);
+}
+
+/// A CA with a certificate for 127.0.0.1 and one for a client.
+struct Certificates {
+    ca: String,
+    server: CertifiedKey<KeyPair>,
+    client: CertifiedKey<KeyPair>,
+}
+
+impl Certificates {
+    fn new() -> Self {
+        let mut parameters = CertificateParams::default();
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let key = KeyPair::generate().unwrap();
+        let ca = parameters.self_signed(&key).unwrap().pem();
+        let issuer = Issuer::new(parameters, key);
+        let issue = |name: &str| {
+            let signing_key = KeyPair::generate().unwrap();
+            let parameters = CertificateParams::new([name.to_owned()]).unwrap();
+            CertifiedKey { cert: parameters.signed_by(&signing_key, &issuer).unwrap(), signing_key }
+        };
+        Self { ca, server: issue("127.0.0.1"), client: issue("lictor") }
+    }
+
+    /// The settings of a server that requires the client's certificate.
+    fn server(&self, requires_certificate: bool) -> ServerConfig {
+        let provider = Arc::new(ring::default_provider());
+        let roots = Arc::new(roots(self.ca.as_bytes()).unwrap());
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone()).build().unwrap();
+        let builder = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
+        let builder = match requires_certificate {
+            true => builder.with_client_cert_verifier(verifier),
+            false => builder.with_no_client_auth(),
+        };
+        let private = key(self.server.signing_key.serialize_pem().as_bytes()).unwrap();
+        builder.with_single_cert(vec![self.server.cert.der().clone()], private).unwrap()
+    }
+}
+
+#[tokio::test]
+async fn client_certificates() {
+    let certificates = Certificates::new();
+    let mock = Mock::start_tls(certificates.server(true), |_| ok(list(&[pod("10.0.0.1", |_| {})], ""))).await;
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("config");
+    let write = |user: Value| {
+        let cluster =
+            json!({"server": mock.url(), "certificate-authority-data": BASE64_STANDARD.encode(&certificates.ca)});
+        let access = json!({
+            "current-context": "a", "contexts": [{"name": "a", "context": {"cluster": "b", "user": "c"}}],
+            "clusters": [{"name": "b", "cluster": cluster}], "users": [{"name": "c", "user": user}],
+        });
+        fs::write(&path, access.to_string()).unwrap();
+    };
+    fs::write(folder.path().join("key.pem"), certificates.client.signing_key.serialize_pem()).unwrap();
+    let chain = BASE64_STANDARD.encode(certificates.client.cert.pem());
+    write(json!({"client-certificate-data": chain, "client-key": "key.pem"}));
+    let source = source(&format!("provider=k8s kubeconfig={}", path.display()), &[]);
+    assert_eq!(source.addresses(&mock.client()).await.unwrap(), ["10.0.0.1"]);
+
+    write(json!({}));
+    source.addresses(&mock.client()).await.unwrap_err();
+    write(json!({"exec": {"command": "aws"}}));
+    let error = source.addresses(&mock.client()).await.unwrap_err().to_string();
+    assert!(error.ends_with("user c: exec and auth-provider are not supported (use a token or a client certificate)"));
+}
+
+#[tokio::test]
+async fn service_account_of_a_pod() {
+    let certificates = Certificates::new();
+    let mock = Mock::start_tls(certificates.server(false), |request| match request.header("authorization") {
+        "Bearer 5ecre7" => ok(list(&[pod("10.0.0.1", |_| {})], "")),
+        _ => (401, Vec::new(), String::new()),
+    });
+    let (mock, folder) = (mock.await, tempfile::tempdir().unwrap());
+    fs::write(folder.path().join("token"), "5ecre7").unwrap();
+    fs::write(folder.path().join("ca.crt"), &certificates.ca).unwrap();
+    let endpoints = Endpoints { service_account: folder.path().into(), ..Endpoints::at("") };
+    let port = mock.address.port().to_string();
+    let variables = [("KUBERNETES_SERVICE_HOST", "127.0.0.1"), ("KUBERNETES_SERVICE_PORT", &port)];
+    let found = source("provider=k8s", &variables).addresses(&Client::new(endpoints, Duration::ZERO)).await;
+    assert_eq!(found.unwrap(), ["10.0.0.1"]);
+}

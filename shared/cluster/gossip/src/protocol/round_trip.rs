@@ -1,0 +1,134 @@
+//! Measures round trips with a small request and response, which also exchange the network coordinates of both ends.
+//!
+//! Foca's probes are not suitable: their responses may be relayed by other members and do not identify the sender.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    net::SocketAddr,
+    time::Duration,
+};
+
+use foca_rand::RngExt;
+use lictor_base::coordinate::Coordinate;
+use lictor_telemetry::metrics::consul::COORDINATE_ADJUSTMENT;
+use serde::{Deserialize, Serialize};
+
+use super::{Presence, Protocol};
+use crate::{
+    coordinate::{LATENCY_WINDOW, Vivaldi},
+    envelope::Kind,
+    identity::Identity,
+};
+
+/// Number of probe periods between two measurements.
+const PROBE_PERIODS: u32 = 2;
+
+/// A message of this module.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RoundTrip {
+    /// A request, to be answered immediately.
+    Question { from: Identity, number: u64, coordinate: Coordinate },
+    /// The response, with the number of the request.
+    Answer { from: Identity, number: u64, coordinate: Coordinate },
+    /// Confirms a request to help with a probe (`health_score`).
+    Receipt { from: Identity },
+}
+
+/// The known coordinates. Peers without a record in the member table are removed.
+#[derive(Debug, Default)]
+pub(crate) struct RoundTrips {
+    vivaldi: Vivaldi,
+    peers: HashMap<SocketAddr, Peer>,
+    /// The pending request: its number, the peer, and when it was sent.
+    asked: Option<(u64, SocketAddr, Duration)>,
+    pub next_at: Duration,
+}
+
+#[derive(Debug, Default)]
+struct Peer {
+    coordinate: Coordinate,
+    latest_s: VecDeque<f64>,
+}
+
+impl RoundTrips {
+    /// This node's coordinate.
+    pub fn own(&self) -> Coordinate {
+        self.vivaldi.coordinate()
+    }
+
+    /// The last coordinate that the peer at this address has sent.
+    pub fn of(&self, address: SocketAddr) -> Option<Coordinate> {
+        self.peers.get(&address).map(|peer| peer.coordinate)
+    }
+
+    /// Removes the peers for which `known` is false.
+    pub fn retain(&mut self, known: impl Fn(SocketAddr) -> bool) {
+        self.peers.retain(|address, _| known(*address));
+    }
+}
+
+impl Protocol {
+    /// Sends a request to a random alive member if it is time.
+    pub(crate) fn start_due_round_trip(&mut self, now: Duration) {
+        if self.round_trips.next_at > now {
+            return;
+        }
+        self.round_trips.next_at = now + self.jittered(self.timing.probe_period * PROBE_PERIODS);
+        let own = *self.foca.identity();
+        // Foca's list is faster to search than the table, and this happens constantly on all members.
+        let members = self.foca.num_members();
+        if members == 0 {
+            return;
+        }
+        let place = self.random.random_range(0..members);
+        let Some(address) = self.foca.iter_members().nth(place).map(|member| member.id().address) else { return };
+        let number = self.random.random();
+        self.round_trips.asked = Some((number, address, now));
+        self.send_trip(address, RoundTrip::Question { from: own, number, coordinate: self.round_trips.own() });
+    }
+
+    /// Handles a packet of [`Kind::RoundTrip`]. Packets from unknown senders are ignored.
+    pub(crate) fn take_trip(&mut self, now: Duration, payload: &[u8]) {
+        let Ok(trip) = postcard::from_bytes::<RoundTrip>(payload) else { return };
+        let (from, coordinate) = match trip {
+            RoundTrip::Receipt { from } => return self.health.receipt(from.address),
+            RoundTrip::Question { from, coordinate, .. } | RoundTrip::Answer { from, coordinate, .. } => {
+                (from, coordinate)
+            }
+        };
+        let known = from.is_plausible() && self.table.is_at(from) && from.address != self.foca.identity().address;
+        if self.presence != Presence::Present || !known || !coordinate.is_valid() {
+            return;
+        }
+        self.round_trips.peers.entry(from.address).or_default().coordinate = coordinate;
+        match trip {
+            RoundTrip::Question { number, .. } => {
+                let answer =
+                    RoundTrip::Answer { from: *self.foca.identity(), number, coordinate: self.round_trips.own() };
+                self.send_trip(from.address, answer);
+            }
+            RoundTrip::Answer { number, .. } => self.take_answer(now, from.address, number),
+            RoundTrip::Receipt { .. } => {}
+        }
+    }
+
+    fn take_answer(&mut self, now: Duration, from: SocketAddr, number: u64) {
+        let asked = self.round_trips.asked.take_if(|(asked, address, _)| (*asked, *address) == (number, from));
+        let (Some((_, _, since)), Some(peer)) = (asked, self.round_trips.peers.get_mut(&from)) else { return };
+        peer.latest_s.push_back(now.saturating_sub(since).as_secs_f64());
+        if peer.latest_s.len() > LATENCY_WINDOW {
+            peer.latest_s.pop_front();
+        }
+        let (before, random) = (self.round_trips.vivaldi.coordinate(), &mut self.random);
+        self.round_trips
+            .vivaldi
+            .observe(&peer.coordinate, peer.latest_s.make_contiguous(), || random.random_range(-1.0..1.0));
+        let moved_s = before.distance_s(&self.round_trips.own());
+        COORDINATE_ADJUSTMENT.observe(Duration::try_from_secs_f64(moved_s).unwrap_or_default());
+    }
+
+    pub(crate) fn send_trip(&mut self, to: SocketAddr, trip: RoundTrip) {
+        let sealed = self.envelope.seal(Kind::RoundTrip, &crate::wire::encode(&trip));
+        self.output.packets.push((to, sealed));
+    }
+}

@@ -1,0 +1,88 @@
+//! Probes over TCP, for networks that lose or block UDP packets: a member that answers on a stream is alive.
+//!
+//! Foca probes with UDP packets, directly and through other members. If the direct response is late, this module also
+//! requests the member's description over TCP, in parallel with the indirect probes. If the response comes from the
+//! same identity, foca receives it as the response to its probe. This module never declares a member failed.
+
+use std::net::SocketAddr;
+
+use foca::{Codec, Header, Message, ProbeNumber};
+
+use super::Protocol;
+use crate::{
+    identity::{CheckedCodec, Identity},
+    wire::{Knowledge, Request},
+};
+
+/// The current probe.
+#[derive(Debug, Default)]
+pub(crate) struct TcpProbe {
+    /// The member and the probe number, until a packet answers the probe.
+    unanswered: Option<(Identity, ProbeNumber)>,
+    /// The same, once a request over TCP was sent.
+    asked: Option<(Identity, ProbeNumber)>,
+    probing: bool,
+}
+
+impl TcpProbe {
+    /// Records a packet that foca sends. Returns true if it is a probe.
+    pub fn sent(&mut self, to: Identity, header: &Header<Identity>) -> bool {
+        let Message::Ping(number) = header.message else { return false };
+        self.unanswered = Some((to, number));
+        self.probing = true;
+        true
+    }
+
+    /// Records a packet that foca receives.
+    pub fn heard(&mut self, mut packet: &[u8]) {
+        let Ok(header) = CheckedCodec.decode_header(&mut packet) else { return };
+        let answered = match header.message {
+            Message::Ack(number) => Some((header.src, number)),
+            Message::ForwardedAck { origin, probe_number } => Some((origin, probe_number)),
+            _ => None,
+        };
+        if answered.is_some() && answered == self.unanswered {
+            self.unanswered = None;
+        }
+    }
+
+    /// Ends the current probe. Returns whether it was answered, or `None` if there was none.
+    pub fn end(&mut self) -> Option<bool> {
+        let probing = std::mem::take(&mut self.probing);
+        probing.then(|| self.unanswered.take().is_none())
+    }
+
+    /// Whether the probe of `member` is still unanswered.
+    pub fn waits_for(&self, member: Identity) -> bool {
+        self.unanswered.is_some_and(|(probed, _)| probed == member)
+    }
+}
+
+impl Protocol {
+    /// Sends a request over TCP because the direct response is late.
+    pub(crate) fn probe_by_stream(&mut self, member: Identity) {
+        self.fallback.asked = self.fallback.unanswered;
+        self.start_exchange(member.address, Request::Describe);
+    }
+
+    /// Handles the response over TCP. It counts if it comes from the probed identity while the probe is still pending.
+    pub(crate) fn take_stream_answer(&mut self, address: SocketAddr, theirs: &Knowledge) {
+        let asked = self.fallback.asked.take_if(|(probed, _)| probed.address == address);
+        let Some((probed, number)) = asked.filter(|asked| self.fallback.unanswered == Some(*asked)) else { return };
+        if theirs.records.first().is_none_or(|record| record.identity != probed) {
+            return;
+        }
+        let held = self.foca.iter_membership_state().find(|member| *member.id() == probed);
+        let Some(src_incarnation) = held.map(foca::Member::incarnation) else { return };
+        let header = Header { src: probed, src_incarnation, dst: *self.foca.identity(), message: Message::Ack(number) };
+        let mut packet = Vec::new();
+        let given = CheckedCodec
+            .encode_header(&header, &mut packet)
+            .map_err(|error| error.to_string())
+            .and_then(|()| self.foca.handle_data(&packet, &mut self.events).map_err(|error| error.to_string()));
+        self.fallback.unanswered = None;
+        if let Err(error) = given {
+            tracing::debug!(%error, "probe response over TCP ignored");
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Connects [`Protocol`] to sockets and the clock.
+//!
+//! The protocol is protected by a lock that is held for single calls only, never across an await, so handles can use it
+//! directly. One task receives packets and runs the timers, another one accepts streams. Each stream and each exchange
+//! started by this node is a short task; their numbers are limited.
+
+use std::{
+    convert::Infallible,
+    io,
+    net::SocketAddr,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use lictor_base::{cluster::OwnCluster, tasks::Tasks};
+use lictor_telemetry::metrics::consul::{GOSSIP_SENDING, GOSSIP_TCP_ACCEPT, GOSSIP_UDP_RECEIVED, GOSSIP_UDP_SENT};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::{
+    net::{TcpListener, TcpStream, UdpSocket},
+    sync::{Notify, OwnedSemaphorePermit, Semaphore, broadcast, watch},
+    time::{Instant, sleep, sleep_until},
+};
+
+use super::{
+    envelope::Envelope,
+    limits::{MAX_CLAIMS, MAX_INCOMING_STREAMS, MAX_PACKETS_PER_TURN, MAX_WAITING_EVENTS},
+    protocol::{Output, Protocol},
+    transport,
+    user_event::UserEvent,
+    wire::Request,
+};
+
+/// Pause after a system error, such as a lack of buffers or file descriptors.
+const ERROR_PAUSE: Duration = Duration::from_millis(100);
+
+/// The data that the handles and tasks of a pool share.
+pub(super) struct Shared {
+    protocol: Mutex<Protocol>,
+    started: Instant,
+    pub local_address: SocketAddr,
+    pub envelope: Envelope,
+    /// The version of the member table, updated after each change.
+    pub revision: watch::Sender<u64>,
+    /// Tells the packet task to check its deadline again.
+    wake: Notify,
+    /// Distributes received user events.
+    pub events: broadcast::Sender<Arc<UserEvent>>,
+    /// Notified after each turn of the packet task.
+    pub progress: Notify,
+    /// Permits for joins in [`Shared::settle_claim`].
+    pub claims: Semaphore,
+    /// The node's cluster, if the pool has the tag for it.
+    pub cluster: Option<OwnCluster>,
+    /// Locked during a join while the node knows no cluster.
+    pub first_joins: tokio::sync::Mutex<()>,
+    /// A weak reference: the port is released when the tasks end, even if handles remain.
+    socket: Weak<UdpSocket>,
+    tasks: Tasks,
+}
+
+impl Shared {
+    /// Starts the tasks of a pool.
+    pub fn start(
+        protocol: Protocol,
+        cluster: Option<OwnCluster>,
+        socket: UdpSocket,
+        listener: TcpListener,
+        tasks: &Tasks,
+    ) -> io::Result<Arc<Self>> {
+        let socket = Arc::new(socket);
+        let shared = Arc::new(Self {
+            started: Instant::now(),
+            local_address: socket.local_addr()?,
+            envelope: protocol.envelope.clone(),
+            revision: watch::Sender::new(protocol.table.version()),
+            protocol: Mutex::new(protocol),
+            wake: Notify::new(),
+            events: broadcast::Sender::new(MAX_WAITING_EVENTS),
+            progress: Notify::new(),
+            claims: Semaphore::new(MAX_CLAIMS),
+            cluster,
+            first_joins: tokio::sync::Mutex::default(),
+            socket: Arc::downgrade(&socket),
+            tasks: tasks.clone(),
+        });
+        tasks.spawn("gossip packets", run_packets(Arc::clone(&shared), socket));
+        tasks.spawn("gossip streams", run_streams(Arc::clone(&shared), listener));
+        if let Some(cluster) = shared.cluster.clone() {
+            tasks.spawn("gossip cluster", publish_cluster(Arc::clone(&shared), cluster));
+        }
+        Ok(shared)
+    }
+
+    /// Locks the protocol for reading.
+    pub fn lock(&self) -> MutexGuard<'_, Protocol> {
+        // A panic during a call has already ended its task with an error. The state is still the best available.
+        self.protocol.lock()
+    }
+
+    /// Lets `call` change the protocol, and executes the resulting actions.
+    pub fn with<R>(self: &Arc<Self>, call: impl FnOnce(&mut Protocol, Duration) -> R) -> R {
+        let result = self.turn(call);
+        self.wake.notify_one();
+        result
+    }
+
+    fn turn<R>(self: &Arc<Self>, call: impl FnOnce(&mut Protocol, Duration) -> R) -> R {
+        let now = self.started.elapsed();
+        let (result, output, version) = {
+            let mut protocol = self.lock();
+            let result = call(&mut protocol, now);
+            (result, protocol.take_output(), protocol.table.version())
+        };
+        self.carry_out(output);
+        self.revision.send_if_modified(|revision| {
+            let newer = version > *revision;
+            *revision = version.max(*revision);
+            newer
+        });
+        self.progress.notify_waiters();
+        result
+    }
+
+    fn carry_out(self: &Arc<Self>, output: Output) {
+        if let Some(socket) = self.socket.upgrade() {
+            let _timer = (!output.packets.is_empty()).then(|| GOSSIP_SENDING.time());
+            for (address, packet) in output.packets {
+                GOSSIP_UDP_SENT.add(0, packet.len() as u64);
+                // UDP is unreliable anyway, so a full send buffer needs no special handling.
+                if let Err(error) = socket.try_send_to(&packet, address) {
+                    tracing::debug!(%address, %error, "cannot send gossip packet");
+                }
+            }
+        }
+        for event in output.events {
+            // An error means that there is no subscriber.
+            let _ = self.events.send(event);
+        }
+        for (address, request) in output.exchanges {
+            let (shared, stopping) = (Arc::clone(self), self.tasks.stopping());
+            self.tasks.spawn_short(async move {
+                tokio::select! {
+                    () = stopping.cancelled() => {}
+                    () = exchange(&shared, address, request) => {}
+                }
+            });
+        }
+    }
+}
+
+/// Runs one exchange that the protocol requested.
+async fn exchange(shared: &Arc<Shared>, address: SocketAddr, request: Request) {
+    let answer = transport::ask(address, &shared.envelope, &request).await;
+    if let Err(error) = &answer {
+        tracing::debug!(%error, "gossip exchange failed");
+    }
+    shared.with(|protocol, now| protocol.finish_exchange(now, address, answer.ok()));
+}
+
+/// Passes each change of the node's cluster to the protocol.
+async fn publish_cluster(shared: Arc<Shared>, cluster: OwnCluster) -> Result<(), Infallible> {
+    let (stopping, mut changes) = (shared.tasks.stopping(), cluster.changes());
+    loop {
+        if let Some(id) = cluster.get() {
+            shared.with(|protocol, now| protocol.set_cluster(now, id));
+        }
+        if stopping.run_until_cancelled(changes.changed()).await.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+/// Receives packets and runs the timers.
+async fn run_packets(shared: Arc<Shared>, socket: Arc<UdpSocket>) -> io::Result<()> {
+    let stopping = shared.tasks.stopping();
+    // One byte more than the maximum, to detect packets that are too long.
+    let mut buffer = [0_u8; super::limits::MAX_PACKET_BYTES + 1];
+    // `try_send_to` fails until the socket was once reported writable.
+    socket.writable().await?;
+    loop {
+        let deadline = shared.started + shared.lock().next_deadline();
+        tokio::select! {
+            () = stopping.cancelled() => return Ok(()),
+            () = shared.wake.notified() => {}
+            () = sleep_until(deadline) => {}
+            readable = socket.readable() => readable?,
+        }
+        // Read packets before running timers: after a stall, responses that arrived in time must count.
+        for _ in 0..MAX_PACKETS_PER_TURN {
+            match socket.try_recv_from(&mut buffer) {
+                Ok((length, _)) => {
+                    GOSSIP_UDP_RECEIVED.add(0, length as u64);
+                    shared.turn(|protocol, now| protocol.packet(now, &buffer[..length]));
+                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot receive gossip packet");
+                    sleep(ERROR_PAUSE).await;
+                    break;
+                }
+            }
+        }
+        shared.turn(|protocol, now| protocol.advance(now));
+    }
+}
+
+/// Accepts streams, up to the limit on concurrent ones.
+async fn run_streams(shared: Arc<Shared>, listener: TcpListener) -> Result<(), Infallible> {
+    let stopping = shared.tasks.stopping();
+    let permits = Arc::new(Semaphore::new(MAX_INCOMING_STREAMS));
+    loop {
+        let accepted = async {
+            let permit = Arc::clone(&permits).acquire_owned().await.map_err(io::Error::other)?;
+            let (stream, peer) = listener.accept().await?;
+            Ok::<_, io::Error>((permit, stream, peer))
+        };
+        tokio::select! {
+            () = stopping.cancelled() => return Ok(()),
+            accepted = accepted => match accepted {
+                Ok((permit, stream, peer)) => {
+                    GOSSIP_TCP_ACCEPT.increment();
+                    let (shared, stopping) = (Arc::clone(&shared), stopping.clone());
+                    shared.tasks.clone().spawn_short(async move {
+                        tokio::select! {
+                            () = stopping.cancelled() => {}
+                            () = serve(shared, stream, peer, permit) => {}
+                        }
+                    });
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept gossip connection");
+                    sleep(ERROR_PAUSE).await;
+                }
+            },
+        }
+    }
+}
+
+async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: SocketAddr, _permit: OwnedSemaphorePermit) {
+    let shared = &shared;
+    let answer = |request| async move {
+        shared.settle_claim(&request).await;
+        shared.with(|protocol, now| protocol.answer(now, request))
+    };
+    if let Err(error) = transport::serve(stream, &shared.envelope, answer).await {
+        tracing::debug!(%peer, %error, "gossip connection dropped");
+    }
+}

@@ -1,0 +1,125 @@
+//! The tags of pool members: Consul's tags, and Lictor's own, which start with `_` and are hidden in all interfaces.
+
+use std::{collections::BTreeMap, net::SocketAddr};
+
+use lictor_base::{cluster::ClusterId, consul_version::ConsulVersion};
+use uuid::Uuid;
+
+use crate::Member;
+
+/// The tag with the version of Consul that the member reports, and Lictor's.
+pub const BUILD: &str = "build";
+/// The tags with a server's gRPC ports, without and with TLS.
+pub const GRPC_PORTS: [&str; 2] = ["grpc_port", "grpc_tls_port"];
+/// The tag with the member's role.
+const ROLE: &str = "role";
+/// Consul's value for a server.
+const SERVER: &str = "consul";
+/// Consul's value for a client, here a sidecar.
+const CLIENT: &str = "node";
+
+/// The tag with the member's datacenter.
+pub(crate) const DATACENTER: &str = "dc";
+/// The tag with the ID of the member's cluster. Empty until the member knows it; earlier versions do not have the tag.
+pub const CLUSTER: &str = "_cluster";
+/// The tag that marks a server that is a member of a cluster.
+pub const FORMED: &str = "_formed";
+
+/// The tag with a server's port in the WAN pool.
+pub const WAN_PORT: &str = "wan_join_port";
+
+/// The tag for access control: `0` is disabled, `1` enabled.
+pub const ACCESS_CONTROL: &str = "acls";
+
+/// The tags of a node with default settings. `server` has the RPC port and the WAN pool's port of a server.
+#[must_use]
+pub fn own(datacenter: &str, id: Uuid, server: Option<(u16, u16)>) -> BTreeMap<String, String> {
+    let role = if server.is_some() { SERVER } else { CLIENT };
+    let build = build(ConsulVersion::default());
+    let id = id.to_string();
+    let all = [
+        (ROLE, role),
+        (ACCESS_CONTROL, "0"),
+        (BUILD, &build),
+        (DATACENTER, datacenter),
+        ("id", &id),
+        ("segment", ""),
+        ("vsn", "2"),
+        ("vsn_max", "3"),
+        ("vsn_min", "2"),
+    ];
+    let mut tags: BTreeMap<String, String> = all.into_iter().map(|(k, v)| (k.into(), v.into())).collect();
+    if let Some((rpc, wan)) = server {
+        let more = [
+            ("port", rpc.to_string()),
+            ("raft_vsn", "3".into()),
+            ("ft_fs", "1".into()),
+            ("ft_si", "1".into()),
+            (WAN_PORT, wan.to_string()),
+        ];
+        tags.extend(more.into_iter().map(|(k, v)| (k.to_string(), v)));
+    }
+    tags
+}
+
+/// The value of [`BUILD`].
+#[must_use]
+pub fn build(version: ConsulVersion) -> String {
+    format!("{}:lictor-{}", version.number(), env!("CARGO_PKG_VERSION"))
+}
+
+/// Whether the tag is internal to Lictor.
+#[must_use]
+pub fn is_internal(tag: &str) -> bool {
+    tag.starts_with('_')
+}
+
+/// Whether the member belongs to this datacenter.
+#[must_use]
+pub fn is_of(member: &Member, datacenter: &str) -> bool {
+    self::datacenter(member) == Some(datacenter)
+}
+
+/// The member's datacenter.
+#[must_use]
+pub fn datacenter(member: &Member) -> Option<&str> {
+    member.tags.get(DATACENTER).map(String::as_str)
+}
+
+/// Whether the member is a server.
+#[must_use]
+pub fn is_server(member: &Member) -> bool {
+    has_server_role(&member.tags)
+}
+
+pub(crate) fn has_server_role(tags: &BTreeMap<String, String>) -> bool {
+    tags.get(ROLE).map(String::as_str) == Some(SERVER)
+}
+
+/// The member's cluster, if it knows one.
+#[must_use]
+pub fn cluster(member: &Member) -> Option<ClusterId> {
+    member.tags.get(CLUSTER)?.parse().ok()
+}
+
+/// The RPC address of a member, if it is a server of this datacenter.
+#[must_use]
+pub fn server_address(member: &Member, datacenter: &str) -> Option<SocketAddr> {
+    if !is_server(member) || !is_of(member, datacenter) {
+        return None;
+    }
+    let port = member.tags.get("port")?.parse().ok()?;
+    Some(SocketAddr::new(member.address.ip(), port))
+}
+
+/// The member's API level, which is its `build` tag without Lictor's version.
+#[must_use]
+pub fn version(member: &Member) -> &str {
+    member.tags.get(BUILD).map_or("", |build| build.split(':').next().unwrap_or(build))
+}
+
+/// The node ID of a member.
+#[must_use]
+pub fn id(member: &Member) -> Option<Uuid> {
+    member.tags.get("id").and_then(|id| Uuid::parse_str(id).ok())
+}

@@ -1,0 +1,4 @@
+//! Tests of a whole pool: with sockets, and in simulated time.
+
+mod pool;
+mod simulation;

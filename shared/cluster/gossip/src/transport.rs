@@ -1,0 +1,135 @@
+//! Sockets: binds UDP and TCP to one port, and transfers frames on streams with limits on size and time.
+//!
+//! [`Envelope`] encrypts and decrypts everything here. This module does not interpret the content.
+
+use std::{io, net::SocketAddr};
+
+use lictor_telemetry::{
+    metrics::{
+        GOSSIP_DROPPED,
+        consul::{GOSSIP_TCP_CONNECT, GOSSIP_TCP_SENT},
+    },
+    refusals,
+};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream, UdpSocket},
+    time::timeout,
+};
+
+use super::{
+    envelope::{Envelope, Kind},
+    error::{ExchangeError, PoolError},
+    key_rounds,
+    limits::{CONNECT_LIMIT, FIRST_BYTES_LIMIT, MAX_FRAME_BYTES, STREAM_LIMIT},
+    wire::{self, Knowledge, Reply, Request},
+};
+use crate::protocol::clusters;
+
+/// Attempts to find a port that is free for both protocols, if the port is 0.
+const PORT_ATTEMPTS: usize = 32;
+
+/// Binds UDP and TCP to the same port.
+pub(super) async fn bind(address: SocketAddr) -> Result<(UdpSocket, TcpListener), PoolError> {
+    let mut attempts = if address.port() == 0 { PORT_ATTEMPTS } else { 1 };
+    loop {
+        let listener = TcpListener::bind(address).await.map_err(|error| listen_error("tcp", address, error))?;
+        let bound = listener.local_addr().map_err(|error| listen_error("tcp", address, error))?;
+        attempts -= 1;
+        match UdpSocket::bind(bound).await {
+            Ok(socket) => return Ok((socket, listener)),
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && attempts > 0 => {}
+            Err(error) => return Err(listen_error("udp", bound, error)),
+        }
+    }
+}
+
+fn listen_error(protocol: &'static str, address: SocketAddr, reason: io::Error) -> PoolError {
+    if reason.kind() == io::ErrorKind::AddrInUse {
+        PoolError::AddressInUse { protocol, address }
+    } else {
+        PoolError::Listen { protocol, address, reason }
+    }
+}
+
+/// Sends a request to the peer at `address` and returns its response.
+pub(super) async fn ask(
+    address: SocketAddr,
+    envelope: &Envelope,
+    request: &Request,
+) -> Result<Knowledge, ExchangeError> {
+    let connected = timeout(CONNECT_LIMIT, TcpStream::connect(address)).await;
+    let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    let mut stream = connected.map_err(|reason| ExchangeError::Connect { address, reason })?;
+    GOSSIP_TCP_CONNECT.increment();
+    let question = envelope.seal(Kind::Exchange, &wire::encode(request));
+    let nonce = Envelope::nonce_of(&question);
+    let exchange = async {
+        write_frame(&mut stream, question).await?;
+        read_frame(&mut stream, MAX_FRAME_BYTES).await
+    };
+    let frame = match timeout(STREAM_LIMIT, exchange).await {
+        Ok(frame) => frame.map_err(|reason| ExchangeError::Stream { address, reason })?,
+        Err(_) => return Err(ExchangeError::TimedOut { address, limit: STREAM_LIMIT }),
+    };
+    let protocol = |reason: String| ExchangeError::Protocol { address, reason };
+    let opened = envelope.open_as(Kind::Reply, nonce, &frame).map_err(|error| protocol(error.to_string()))?;
+    match wire::decode(&opened.payload).map_err(|error| protocol(error.to_string()))? {
+        Reply::Known(knowledge) => Ok(knowledge),
+        Reply::Refused(reason) => {
+            if clusters::is_refusal(&reason) {
+                refusals::report(refusals::Protocol::Gossip, address, &reason);
+            }
+            Err(ExchangeError::Refused { address, reason })
+        }
+    }
+}
+
+/// Reads one request from an accepted stream and sends the response that `answer` returns. Ends after one
+/// exchange, an invalid frame or a timeout.
+pub(super) async fn serve<Answer: Future<Output = Reply>>(
+    mut stream: TcpStream,
+    envelope: &Envelope,
+    answer: impl FnOnce(Request) -> Answer,
+) -> io::Result<()> {
+    let exchange = async {
+        let frame = read_frame(&mut stream, MAX_FRAME_BYTES).await?;
+        if Kind::of(&frame) == Some(Kind::Keys) {
+            return key_rounds::serve(&mut stream, envelope, &frame).await;
+        }
+        let (request, nonce) = match envelope.open(Kind::Exchange, &frame) {
+            Ok(opened) => (wire::decode(&opened.payload).map_err(|error| error.to_string()), opened.nonce),
+            Err(error) => {
+                GOSSIP_DROPPED.count(error.reason() as usize);
+                (Err(error.to_string()), None)
+            }
+        };
+        drop(frame);
+        let reply = match request {
+            Ok(request) => answer(request).await,
+            Err(reason) => Reply::Refused(reason),
+        };
+        write_frame(&mut stream, envelope.seal_as(Kind::Reply, nonce, &wire::encode(&reply))).await
+    };
+    timeout(STREAM_LIMIT, exchange).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+}
+
+pub(super) async fn write_frame(stream: &mut TcpStream, sealed: Vec<u8>) -> io::Result<()> {
+    let length = u32::try_from(sealed.len()).map_err(|_| io::Error::other("the frame is too large"))?;
+    stream.write_all(&length.to_be_bytes()).await?;
+    stream.write_all(&sealed).await?;
+    GOSSIP_TCP_SENT.add(0, 4 + u64::from(length));
+    Ok(())
+}
+
+/// Reads one frame without decrypting it. Memory grows with the received data, not with the announced length.
+pub(super) async fn read_frame(stream: &mut TcpStream, limit: usize) -> io::Result<Vec<u8>> {
+    let length = timeout(FIRST_BYTES_LIMIT, stream.read_u32()).await.map_err(|_| io::ErrorKind::TimedOut)??;
+    let length = usize::try_from(length).unwrap_or(usize::MAX);
+    if length > limit {
+        return Err(io::Error::other(format!("the announced frame of {length} bytes exceeds the limit of {limit}")));
+    }
+    let mut sealed = Vec::new();
+    stream.take(length as u64).read_to_end(&mut sealed).await?;
+    if sealed.len() == length { Ok(sealed) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+}

@@ -1,0 +1,84 @@
+//! HCL version 1, the language of Consul's configuration files. Parsed into the same tree as equivalent JSON.
+//!
+//! ```text
+//! body  := { item [","] }
+//! item  := key { key } ( "=" value | object )          keys may be quoted; more keys than one are labels
+//! value := string | heredoc | number | bool | list | object
+//! ```
+//!
+//! `lexer` creates tokens, `text` parses quoted strings and heredocs, `parser` builds the tree, `repeats` combines
+//! repeated keys, and `print` writes a tree.
+//!
+//! As in HCL 1's own decoder, several objects with the same key become a list, a label becomes
+//! an object around its block, and `${...}` in a string stays as it is. A body that starts with `{` is JSON.
+//!
+//! HCL 2 (expressions, functions, `for`) is not supported. This
+//! module does not interpret settings: `super::decode` does.
+
+mod lexer;
+mod parser;
+mod print;
+mod repeats;
+#[cfg(test)]
+mod tests;
+mod text;
+
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+
+pub use self::print::Printed;
+use self::repeats::Repeats;
+
+/// Maximum nesting depth of objects and lists.
+pub const DEPTH_MAX: usize = 64;
+
+/// A syntax error and its position.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{line}:{column}: {problem}")]
+pub struct SyntaxError {
+    /// The line, from 1.
+    pub line: usize,
+    /// The character in the line, from 1.
+    pub column: usize,
+    /// The problem and the remedy.
+    pub problem: String,
+}
+
+/// Parses a body: the settings of one file.
+///
+/// # Errors
+/// The first syntax error, or nesting deeper than [`DEPTH_MAX`].
+pub fn parse(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+    parser::Parser::new(text, Repeats::LastCounts).body()
+}
+
+/// As [`parse`], but no value replaces another: the values of a repeated key become one list, also in JSON.
+///
+/// # Errors
+/// As [`parse`].
+pub fn parse_with_repeats(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+    parser::Parser::new(text, Repeats::AllCount).body()
+}
+
+/// Parses JSON as people write it: with comments, and with commas after last items.
+///
+/// # Errors
+/// The first syntax error.
+pub fn parse_commented_json(text: &str) -> Result<Value, SyntaxError> {
+    // They are replaced by spaces, so positions stay the same. The parser explains a comment or a string without an end.
+    let mut plain = text.to_owned();
+    parse_json(if json_strip_comments::strip(&mut plain).is_ok() { &plain } else { text })
+}
+
+/// Parses JSON, with the same type of errors.
+///
+/// # Errors
+/// The first syntax error.
+pub fn parse_json<T: DeserializeOwned>(text: &str) -> Result<T, SyntaxError> {
+    serde_json::from_str(text.strip_prefix('\u{feff}').unwrap_or(text)).map_err(|error| {
+        let message = error.to_string();
+        // The message ends in the position, which `SyntaxError` has already.
+        let problem = message.rsplit_once(" at line ").map_or(message.as_str(), |(problem, _)| problem);
+        SyntaxError { line: error.line(), column: error.column(), problem: format!("not JSON: {problem}") }
+    })
+}

@@ -1,0 +1,18 @@
+//! What every crate of a node uses: text formats, durable files, tasks and child processes. It knows nothing about the
+//! registry.
+
+pub mod backoff;
+pub mod boolean;
+pub mod cluster;
+pub mod consul_version;
+pub mod coordinate;
+pub mod durable_files;
+pub mod duration;
+pub mod hcl;
+pub mod network;
+pub mod process;
+pub mod query;
+pub mod reason;
+pub mod suggestion;
+pub mod tasks;
+pub mod time;

@@ -1,0 +1,86 @@
+//! The client side of HTTPS for commands that connect to an agent, with a custom CA or the system's,
+//! and an optional client certificate.
+
+use std::{path::PathBuf, sync::Arc};
+
+use rustls::{ClientConfig, crypto::ring, pki_types::ServerName};
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsConnector, client::TlsStream};
+
+use super::{
+    files::{self, TlsError},
+    settings::{Interface, Pair, Source},
+    verify::{Accepted, ServerVerifier},
+};
+use crate::outbound::system_roots;
+
+/// The TLS settings for connecting to an agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClientTlsSettings {
+    /// A file with CA certificates. If neither this nor `ca_path` is set, the system's CAs are used.
+    pub ca_file: Option<Source>,
+    /// A directory of such files.
+    pub ca_path: Option<Source>,
+    /// The client certificate.
+    pub pair: Option<Pair>,
+    /// The expected name in the agent's certificate; `None`: the host.
+    pub server_name: Option<String>,
+    /// Accept any certificate.
+    pub accept_any: bool,
+}
+
+/// Why a TLS connection to an agent failed.
+#[derive(Debug, thiserror::Error)]
+pub enum AskingError {
+    /// A file is invalid.
+    #[error(transparent)]
+    File(#[from] TlsError),
+    /// The handshake failed.
+    #[error("tls: {0}")]
+    Handshake(String),
+}
+
+impl Source {
+    /// A file that a flag or an environment variable names.
+    #[must_use]
+    pub fn new(key: &str, path: impl Into<PathBuf>) -> Self {
+        Self { key: key.into(), path: path.into() }
+    }
+}
+
+impl ClientTlsSettings {
+    /// Performs the handshake with the agent at `host`.
+    pub async fn connect(&self, stream: TcpStream, host: &str) -> Result<TlsStream<TcpStream>, AskingError> {
+        let failed = |error: &dyn std::fmt::Display| AskingError::Handshake(error.to_string());
+        let name = self.server_name.as_deref().unwrap_or(host).to_owned();
+        let name = ServerName::try_from(name).map_err(|error| failed(&error))?;
+        let config = Arc::new(self.config().await?);
+        TlsConnector::from(config).connect(name, stream).await.map_err(|error| failed(&error))
+    }
+
+    async fn config(&self) -> Result<ClientConfig, AskingError> {
+        let provider = Arc::new(ring::default_provider());
+        let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
+        let builder = builder.map_err(|error| AskingError::Handshake(error.to_string()))?;
+        let builder = if self.accept_any {
+            let algorithms = provider.signature_verification_algorithms;
+            let verifier = ServerVerifier { accepted: Accepted::Any, algorithms };
+            builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
+        } else if self.ca_file.is_some() || self.ca_path.is_some() {
+            let (ca_file, ca_path) = (self.ca_file.clone(), self.ca_path.clone());
+            builder
+                .with_root_certificates(files::authorities(&Interface { ca_file, ca_path, ..Interface::default() })?.0)
+        } else {
+            builder.with_root_certificates(system_roots().await)
+        };
+        let mut config = match &self.pair {
+            None => builder.with_no_client_auth(),
+            Some(Pair { certificate, key }) => {
+                let own = builder.with_client_auth_cert(files::certificates(certificate)?, files::key(key)?);
+                own.map_err(|error| TlsError::new(key, format!("cannot be used with the certificate: {error}")))?
+            }
+        };
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(config)
+    }
+}

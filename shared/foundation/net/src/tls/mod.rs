@@ -1,0 +1,288 @@
+//! TLS with rustls and ring, between nodes and on the interfaces for clients.
+//!
+//! - `settings` holds the configuration, `files` reads certificates and keys, and
+//!   `configs` builds the rustls configurations.
+//! - `incoming` is an incoming connection, [`Tls::connect`] opens one to a server, and
+//!   `client_settings` is the HTTPS client of commands.
+//! - `issued` has the certificates that a node uses in addition to its files.
+//! - `names` determines a peer's role from its certificate ([`Peer`]), and `verify` verifies servers' certificates.
+//! - `rejections` counts and logs rejected connections, `watch` monitors files and expiry.
+//!
+//! A node has one [`Tls`]. When files change, its content is replaced as a whole. Existing connections continue, and
+//! new ones use the new files. Whether an interface has TLS is fixed at startup.
+//!
+//! This module does not decide which calls a peer may make; `grpc/peer_authorization.rs` in the server crate does. Health
+//! checks of services have their own TLS client (`outbound`).
+
+pub mod client_settings;
+mod configs;
+mod files;
+mod incoming;
+mod issued;
+mod names;
+mod peer;
+mod rejections;
+pub mod settings;
+#[cfg(test)]
+mod tests;
+mod validity;
+pub(crate) mod verify;
+mod watch;
+
+use std::{fmt, io, sync::Arc};
+
+use arc_swap::ArcSwap;
+use lictor_base::tasks::Tasks;
+use parking_lot::{Mutex, MutexGuard};
+use rustls::{ServerConfig, pki_types::CertificateDer};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+use self::{
+    configs::{CertificateInUse, TlsConfigs},
+    files::Stamp,
+    names::Names,
+};
+pub use self::{
+    files::TlsError,
+    incoming::IncomingConnection,
+    issued::{Issued, OwnCertificate, fingerprint},
+    peer::{Peer, PeerCell},
+    rejections::TlsRejection,
+    settings::Settings,
+};
+pub use tokio_rustls::client::TlsStream;
+
+/// A port that may use TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Port {
+    /// The servers' RPC port.
+    Rpc,
+    Https,
+    /// The gRPC port for applications.
+    Grpc,
+    /// DNS over TLS.
+    DnsTls,
+    /// DNS over HTTPS.
+    DnsHttps,
+}
+
+impl Port {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Rpc => "rpc",
+            Self::Https => "https",
+            Self::Grpc => "grpc",
+            Self::DnsTls | Self::DnsHttps => "dns",
+        }
+    }
+}
+
+/// The TLS state of a node.
+pub struct Tls {
+    material: ArcSwap<TlsConfigs>,
+    names: Names,
+    read: Mutex<Read>,
+}
+
+/// The files as last read.
+#[derive(Default)]
+struct Read {
+    settings: Settings,
+    issued: Arc<Issued>,
+    /// The stamps of the files last checked, even if those were invalid.
+    stamps: Vec<Stamp>,
+}
+
+impl fmt::Debug for Tls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tls").field("names", &self.names).finish_non_exhaustive()
+    }
+}
+
+impl Default for Tls {
+    /// Without TLS.
+    fn default() -> Self {
+        Self { material: ArcSwap::default(), names: Names::default(), read: Mutex::default() }
+    }
+}
+
+/// Loaded files that are not in use yet.
+pub struct Fresh {
+    material: TlsConfigs,
+    read: Read,
+}
+
+impl Fresh {
+    fn read(settings: &Settings, issued: Arc<Issued>) -> Result<Self, TlsError> {
+        // Take the stamps before reading the files, so that a concurrent change is detected later.
+        let stamps = configs::stamps(settings);
+        let material = TlsConfigs::read(settings, &issued)?;
+        Ok(Self { material, read: Read { settings: settings.clone(), issued, stamps } })
+    }
+}
+
+impl Tls {
+    /// Reads the files in the settings.
+    ///
+    /// # Errors
+    /// [`TlsError`]: a file cannot be read or is invalid, or a key does not match its certificate.
+    pub fn open(settings: &Settings) -> Result<Arc<Self>, TlsError> {
+        Self::open_issued(settings, Issued::default())
+    }
+
+    /// As [`Self::open`], for a sidecar with issued certificates.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn open_issued(settings: &Settings, issued: Issued) -> Result<Arc<Self>, TlsError> {
+        let Fresh { material, read } = Fresh::read(settings, Arc::new(issued))?;
+        let names = Names::new(&read.settings);
+        Ok(Arc::new(Self { material: ArcSwap::from_pointee(material), names, read: Mutex::new(read) }))
+    }
+
+    /// Reads the files again without using them yet.
+    ///
+    /// # Errors
+    /// As [`Tls::open`].
+    pub fn read(&self, settings: &Settings) -> Result<Fresh, TlsError> {
+        let issued = self.last().issued.clone();
+        Fresh::read(settings, issued)
+    }
+
+    /// Uses other issued certificates for new handshakes.
+    ///
+    /// # Errors
+    /// As [`Tls::open`]. The previous certificates remain in use.
+    pub fn set_issued(&self, issued: Issued) -> Result<(), TlsError> {
+        let mut read = self.last();
+        let fresh = Fresh::read(&read.settings, Arc::new(issued))?;
+        self.replace(&mut read, fresh);
+        Ok(())
+    }
+
+    /// Uses these files for new handshakes. Interfaces with TLS keep it, and others do not get it.
+    pub fn take(&self, fresh: Fresh) {
+        let mut read = self.last();
+        // The issued certificates may have changed since the files were read. The result is the same for the files.
+        let is_current = Arc::ptr_eq(&read.issued, &fresh.read.issued);
+        let again = (!is_current).then(|| Fresh::read(&fresh.read.settings, read.issued.clone()).ok());
+        self.replace(&mut read, again.flatten().unwrap_or(fresh));
+    }
+
+    fn replace(&self, read: &mut Read, fresh: Fresh) {
+        *read = fresh.read;
+        let material = fresh.material.replacing_old(&self.material.load());
+        self.material.store(Arc::new(material));
+    }
+
+    /// Monitors the files until the tasks stop.
+    pub fn start(self: &Arc<Self>, tasks: &Tasks) {
+        watch::start(self.clone(), tasks);
+    }
+
+    /// Reloads files that have changed. Invalid files are reported once and not used.
+    fn look(&self) {
+        let settings = {
+            let mut read = self.last();
+            let stamps = configs::stamps(&read.settings);
+            if stamps == read.stamps {
+                return;
+            }
+            read.stamps = stamps;
+            read.settings.clone()
+        };
+        match self.read(&settings) {
+            Ok(fresh) => {
+                self.take(fresh);
+                tracing::info!("TLS: reloaded changed certificates");
+            }
+            Err(error) => {
+                tracing::error!(%error, "TLS: changed certificates are invalid; keeping the previous ones");
+            }
+        }
+    }
+
+    fn last(&self) -> MutexGuard<'_, Read> {
+        self.read.lock()
+    }
+
+    /// Whether any interface uses TLS.
+    #[must_use]
+    pub fn is_on(&self) -> bool {
+        let material = self.material.load();
+        material.rpc.is_some()
+            || material.asking.is_some()
+            || material.https.is_some()
+            || material.grpc.is_some()
+            || material.dns_tls.is_some()
+    }
+
+    /// Whether the servers' port accepts TLS.
+    #[must_use]
+    pub fn secures_rpc(&self) -> bool {
+        self.material.load().rpc.is_some()
+    }
+
+    /// Whether the servers' port requires a client certificate.
+    #[must_use]
+    pub fn rpc_verifies(&self) -> bool {
+        self.material.load().rpc_verifies
+    }
+
+    /// Whether connections to servers use TLS.
+    #[must_use]
+    pub fn asks_by_tls(&self) -> bool {
+        self.material.load().asking.is_some()
+    }
+
+    /// The CAs of the certificates of servers, from the files.
+    #[must_use]
+    pub fn server_authorities(&self) -> Vec<CertificateDer<'static>> {
+        self.material.load().rpc_authorities.clone()
+    }
+
+    /// The name in the certificates of a datacenter's servers.
+    #[must_use]
+    pub fn server_name(&self, datacenter: &str) -> String {
+        self.names.server(datacenter)
+    }
+
+    /// Performs the handshake with a server of this datacenter. The caller sets the timeout.
+    ///
+    /// # Errors
+    /// The peer is not a server of this datacenter, or rejects this node. The error is counted and logged. Always fails
+    /// if connections to servers do not use TLS.
+    pub async fn connect(&self, stream: TcpStream, datacenter: &str) -> io::Result<TlsStream<TcpStream>> {
+        let config = self.material.load().asking.clone();
+        let config = config.ok_or_else(|| io::Error::other("TLS is disabled for connections to servers"))?;
+        let name = self.names.to_ask_for(datacenter).map_err(io::Error::other)?;
+        let server = stream.peer_addr().ok();
+        let connected = TlsConnector::from(config).connect(name, stream).await;
+        connected.inspect_err(|error| {
+            if let Some(refusal) = TlsRejection::of(error) {
+                refusal.count("outgoing", server, error);
+            }
+        })
+    }
+
+    /// The configuration for DNS over QUIC, which has its own handshake; `None`: disabled.
+    #[must_use]
+    pub fn dns_quic(&self) -> Option<Arc<ServerConfig>> {
+        self.material.load().dns_quic.clone()
+    }
+
+    /// The peer of a handshake that used `configs`.
+    fn peer(&self, configs: &TlsConfigs, port: Port, chain: Option<&[CertificateDer<'_>]>) -> Peer {
+        match chain.and_then(<[_]>::split_first) {
+            None => Peer::Anonymous,
+            // Every former server's disk has that CA's key, so the names in its certificates prove nothing.
+            Some((own, others)) if port == Port::Rpc && configs.is_issued(own, others) => self.names.own_client(),
+            Some((own, _)) => self.names.peer(own),
+        }
+    }
+
+    fn certificates(&self) -> Vec<CertificateInUse> {
+        self.material.load().certificates.clone()
+    }
+}

@@ -1,0 +1,113 @@
+//! The validated TLS settings. The files are not read here.
+//!
+//! `config/src/sections/tls.rs` creates them from the old and the new form of Consul's keys. `configs` reads the files.
+
+use std::path::PathBuf;
+
+/// All TLS settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings {
+    /// The node's datacenter, which is part of the names in certificates.
+    pub datacenter: String,
+    /// The domain of these names, in lower case and without a trailing dot.
+    pub domain: String,
+    /// For connections between servers, and from sidecars to servers.
+    pub internal_rpc: Interface,
+    /// For the HTTPS interface; `None`: disabled.
+    pub https: Option<Interface>,
+    /// For the gRPC interface for applications with TLS; `None`: disabled.
+    pub grpc: Option<Interface>,
+    /// For DNS over TLS, HTTPS and QUIC; `None`: disabled.
+    pub dns: Option<Interface>,
+    /// Whether the certificate of a server must have a server's name.
+    pub verify_server_hostname: bool,
+    /// Whether the servers issue this node's certificate. Interfaces without their own use it.
+    pub has_issued_certificate: bool,
+}
+
+/// The settings of one interface.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Interface {
+    /// A file with trusted CA certificates.
+    pub ca_file: Option<Source>,
+    /// A directory of such files.
+    pub ca_path: Option<Source>,
+    /// This node's own certificate.
+    pub pair: Option<Pair>,
+    /// Whether clients must present a certificate.
+    pub verify_incoming: bool,
+    /// Whether this node uses TLS for outgoing connections and requires a certificate of the peer.
+    pub verify_outgoing: bool,
+    /// The minimum TLS version.
+    pub min_version: MinVersion,
+}
+
+/// A file or directory, with its configuration key for error messages.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Source {
+    /// The configuration key: `tls.https.cert_file`, or `cert_file` if that is the one in effect.
+    pub key: String,
+    pub path: PathBuf,
+}
+
+/// A certificate with its private key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pair {
+    /// The certificate, including intermediate ones.
+    pub certificate: Source,
+    /// The private key.
+    pub key: Source,
+}
+
+/// The minimum TLS version. Versions before 1.2 are never used (RFC 8996).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MinVersion {
+    /// 1.2 (RFC 5246).
+    #[default]
+    Tls12,
+    /// 1.3 (RFC 8446).
+    Tls13,
+}
+
+impl Interface {
+    /// Whether a CA is configured, which is required to verify certificates.
+    #[must_use]
+    pub fn has_ca(&self) -> bool {
+        self.ca_file.is_some() || self.ca_path.is_some()
+    }
+}
+
+impl Settings {
+    /// Whether the RPC port accepts TLS, or connections to servers use it.
+    #[must_use]
+    pub fn secures_rpc(&self) -> bool {
+        self.internal_rpc.pair.is_some() || self.asks_by_tls()
+    }
+
+    /// The files and directories of all interfaces.
+    pub fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        let interfaces = [&self.https, &self.grpc, &self.dns].into_iter().flatten().chain([&self.internal_rpc]);
+        let sources = interfaces.flat_map(|interface| {
+            let pair = interface.pair.iter().flat_map(|pair| [&pair.certificate, &pair.key]);
+            pair.chain(&interface.ca_file).chain(&interface.ca_path)
+        });
+        sources.map(|source| &source.path)
+    }
+
+    /// Whether changing these settings to `other` requires a restart.
+    #[must_use]
+    pub fn needs_restart(&self, other: &Self) -> bool {
+        let ways = |settings: &Self| (settings.internal_rpc.pair.is_some(), settings.asks_by_tls());
+        ways(self) != ways(other)
+    }
+
+    /// Whether connections to servers use TLS. A node that verifies incoming
+    /// connections expects the same of other servers.
+    #[must_use]
+    pub fn asks_by_tls(&self) -> bool {
+        self.internal_rpc.verify_outgoing
+            || self.internal_rpc.verify_incoming
+            || self.verify_server_hostname
+            || self.has_issued_certificate
+    }
+}

@@ -1,0 +1,145 @@
+//! Monitors the certificates of a running node: reloads changed files and warns before certificates expire.
+
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
+
+use lictor_base::{tasks::Tasks, time::Time};
+use lictor_telemetry::metrics;
+use tokio_util::sync::CancellationToken;
+
+use super::{OwnCertificate, Tls, configs::CertificateInUse};
+
+/// Interval between checks of the files.
+const LOOK_EVERY: Duration = Duration::from_secs(60);
+const DAY_S: i64 = 86_400;
+/// How long before its expiry a certificate is reported, once a day.
+const WARN_BEFORE_S: i64 = 30 * DAY_S;
+/// The same for a certificate that the servers have issued. It is renewed 36 hours before its expiry.
+const WARN_BEFORE_ISSUED_S: i64 = DAY_S;
+
+/// Starts the monitoring if any interface uses TLS.
+pub(super) fn start(tls: Arc<Tls>, tasks: &Tasks) {
+    if tls.is_on() {
+        tasks.spawn("certificates", run(tls, tasks.stopping()));
+    }
+}
+
+async fn run(tls: Arc<Tls>, stopping: CancellationToken) -> Result<(), std::convert::Infallible> {
+    let mut reported = ReportedCertificates::default();
+    loop {
+        let certificates = tls.certificates();
+        tell(&certificates);
+        for (path, expiry) in reported.due(&certificates, now()) {
+            expiry.say(&path);
+        }
+        if stopping.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await.is_none() {
+            return Ok(());
+        }
+        tls.look();
+    }
+}
+
+/// Exports the certificates as metrics.
+fn tell(certificates: &[CertificateInUse]) {
+    let shown = certificates.iter().map(|dated| {
+        let kind = if dated.is_ca { "ca" } else { "own" };
+        (dated.interface, kind, dated.path.display().to_string(), dated.validity.not_after)
+    });
+    metrics::set_certificates(shown.collect());
+}
+
+fn now() -> i64 {
+    i64::try_from(Time::now().0 / 1000).unwrap_or(i64::MAX)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Expiry {
+    /// The certificate expires in this many days.
+    Soon {
+        days: i64,
+        is_ca: bool,
+    },
+    Over {
+        is_ca: bool,
+    },
+}
+
+impl Expiry {
+    fn say(self, path: &std::path::Path) {
+        let path = path.display();
+        match self {
+            Self::Soon { days, is_ca: false } => {
+                tracing::warn!(%path, days, "this node's certificate expires soon (renew it and reload)");
+            }
+            Self::Soon { days, is_ca: true } => {
+                tracing::warn!(%path, days, "CA certificate expires soon; the certificates that it issued become \
+                    invalid");
+            }
+            Self::Over { is_ca: false } => {
+                tracing::error!(%path, "this node's certificate has EXPIRED: other nodes reject it (renew it and \
+                    reload)");
+            }
+            Self::Over { is_ca: true } => {
+                tracing::error!(%path, "CA certificate has EXPIRED: the certificates that it issued are rejected");
+            }
+        }
+    }
+}
+
+/// When each certificate was last reported. Renewed certificates are removed.
+#[derive(Default)]
+struct ReportedCertificates(BTreeMap<(PathBuf, i64), i64>);
+
+impl ReportedCertificates {
+    /// The warnings to log now, at most one per certificate and day.
+    fn due(&mut self, certificates: &[CertificateInUse], now: i64) -> Vec<(PathBuf, Expiry)> {
+        let mut due = Vec::new();
+        let mut reported = BTreeMap::new();
+        for dated in certificates {
+            let left = dated.validity.not_after.saturating_sub(now);
+            let is_issued = dated.path == OwnCertificate::source().path;
+            if left > if is_issued { WARN_BEFORE_ISSUED_S } else { WARN_BEFORE_S } {
+                continue;
+            }
+            let certificate = (dated.path.clone(), dated.validity.not_after);
+            let last = reported.get(&certificate).or_else(|| self.0.get(&certificate)).copied();
+            let again = last.is_none_or(|last| now - last >= DAY_S);
+            if again {
+                let is_ca = dated.is_ca;
+                let expiry = if left < 0 { Expiry::Over { is_ca } } else { Expiry::Soon { days: left / DAY_S, is_ca } };
+                due.push((dated.path.clone(), expiry));
+            }
+            reported.insert(certificate, if again { now } else { last.unwrap_or(now) });
+        }
+        self.0 = reported;
+        due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::validity::Validity, *};
+
+    #[test]
+    fn expiring_certificates_are_logged_daily() {
+        let dated = |path: &str, not_after, is_ca| CertificateInUse {
+            interface: "internal_rpc",
+            is_ca,
+            path: path.into(),
+            validity: Validity { not_before: 0, not_after },
+        };
+        let soon = |path: &str, days| (PathBuf::from(path), Expiry::Soon { days, is_ca: false });
+        let mut reported = ReportedCertificates::default();
+        assert!(reported.due(&[dated("issued by the servers", 2 * DAY_S, false)], 0).is_empty());
+        let all = [dated("a", 40 * DAY_S, false), dated("b", 10 * DAY_S, false), dated("ca", -1, true)];
+        let over = (PathBuf::from("ca"), Expiry::Over { is_ca: true });
+        assert_eq!(reported.due(&all, 0), [soon("b", 10), over.clone()]);
+        assert_eq!(reported.due(&all, DAY_S / 2), []);
+        assert_eq!(reported.due(&all, DAY_S), [soon("b", 9), over]);
+        // A certificate that is used by two interfaces is reported once. A renewed one is not
+        // reported, and its previous entry is removed.
+        let both = [dated("b", 12 * DAY_S, false), dated("b", 12 * DAY_S, false)];
+        assert_eq!(reported.due(&both, DAY_S + 1), [soon("b", 10)]);
+        assert_eq!(reported.due(&[dated("b", 400 * DAY_S, false)], DAY_S + 2), []);
+        assert!(reported.0.is_empty());
+    }
+}

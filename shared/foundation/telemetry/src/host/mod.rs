@@ -1,0 +1,167 @@
+//! Information about this host and this process from `/proc`. Nothing is cached. A missing file or an unexpected format
+//! gives zeros and empty texts, because this information is for display only.
+//!
+//! `parse` parses the files, whose format depends on the system.
+
+mod parse;
+
+use std::{
+    fs,
+    path::Path,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+pub use self::parse::{Cpu, Memory};
+
+/// Clock ticks per second in `/proc`. This is the same on every Linux system (`USER_HZ`).
+const TICKS: f64 = 100.0;
+
+fn read(path: impl AsRef<Path>) -> String {
+    fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
+}
+
+/// The operating system and the machine.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct System {
+    /// The host's name.
+    pub hostname: String,
+    /// The boot time in seconds since 1970.
+    pub booted_s: u64,
+    /// The uptime in seconds.
+    pub uptime_s: u64,
+    /// The number of processes.
+    pub processes: u64,
+    /// The distribution (`debian`).
+    pub distribution: String,
+    /// The distribution it is derived from (`debian`), if specified.
+    pub family: String,
+    pub version: String,
+    /// The kernel's release.
+    pub kernel: String,
+    pub machine_id: String,
+}
+
+/// Reads the host's name.
+#[must_use]
+pub fn name() -> String {
+    read("/proc/sys/kernel/hostname").trim().into()
+}
+
+/// Reads the system information.
+#[must_use]
+pub fn system() -> System {
+    let release = read("/etc/os-release");
+    let field = |name| parse::assignment(&release, name);
+    let distribution = field("ID");
+    let family = field("ID_LIKE");
+    let uptime = read("/proc/uptime");
+    let uptime = uptime.split('.').next().and_then(|seconds| seconds.parse().ok());
+    System {
+        hostname: name(),
+        booted_s: parse::number_after(&read("/proc/stat"), "btime"),
+        uptime_s: uptime.unwrap_or_default(),
+        processes: processes(),
+        family: if family.is_empty() { distribution.clone() } else { family },
+        distribution,
+        version: field("VERSION_ID"),
+        kernel: read("/proc/sys/kernel/osrelease").trim().into(),
+        machine_id: read("/etc/machine-id").trim().into(),
+    }
+}
+
+fn processes() -> u64 {
+    let Ok(entries) = fs::read_dir("/proc") else { return 0 };
+    let is_process = |name: &str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_digit());
+    let found = entries.filter_map(Result::ok).filter(|entry| entry.file_name().to_str().is_some_and(is_process));
+    found.map(|_| 1).sum()
+}
+
+/// Reads the host's memory usage.
+#[must_use]
+pub fn memory() -> Memory {
+    Memory::parse(&read("/proc/meminfo"))
+}
+
+/// Reads the host's processors.
+#[must_use]
+pub fn cpus() -> Vec<Cpu> {
+    Cpu::parse_all(&read("/proc/cpuinfo"))
+}
+
+/// The usage of a file system.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Disk {
+    /// Its size in bytes.
+    pub total: u64,
+    /// The free space for unprivileged processes, in bytes.
+    pub free: u64,
+    /// The used space in bytes.
+    pub used: u64,
+    /// The total number of inodes.
+    pub inodes_total: u64,
+    /// The number of free inodes.
+    pub inodes_free: u64,
+}
+
+/// Reads the usage of the file system that contains `path`. May block on the disk.
+pub fn disk(path: &Path) -> std::io::Result<Disk> {
+    let answer = rustix::fs::statvfs(path)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(answer.f_frsize);
+    Ok(Disk {
+        total: bytes(answer.f_blocks),
+        free: bytes(answer.f_bavail),
+        used: bytes(answer.f_blocks.saturating_sub(answer.f_bfree)),
+        inodes_total: answer.f_files,
+        inodes_free: answer.f_ffree,
+    })
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Process {
+    /// Its resident memory in bytes.
+    pub resident_bytes: u64,
+    /// The number of its open file descriptors.
+    pub open_files: usize,
+    /// Its CPU time.
+    pub processor: Duration,
+    /// Its start time since 1970.
+    pub started: Duration,
+}
+
+impl Process {
+    /// The time since its start.
+    #[must_use]
+    pub fn uptime(&self) -> Duration {
+        SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(self.started)
+    }
+}
+
+/// Reads the information about this process.
+#[must_use]
+pub fn process() -> Process {
+    let [processor, started] = parse::process_ticks(&read("/proc/self/stat"))
+        .map(|ticks| Duration::try_from_secs_f64(crate::metrics::as_f64(ticks) / TICKS).unwrap_or_default());
+    Process {
+        resident_bytes: parse::number_after(&read("/proc/self/status"), "VmRSS:").saturating_mul(1024),
+        open_files: fs::read_dir("/proc/self/fd").map(Iterator::count).unwrap_or_default(),
+        processor,
+        started: started + Duration::from_secs(parse::number_after(&read("/proc/stat"), "btime")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn this_host_can_be_read() {
+        let (system, memory, process) = (system(), memory(), process());
+        assert!(!system.hostname.is_empty() && system.booted_s > 0 && system.processes > 0, "{system:?}");
+        assert!(memory.total > memory.available && memory.available > 0, "{memory:?}");
+        assert!(!cpus().is_empty());
+        assert!(disk(Path::new("/")).unwrap().total > 0);
+        assert!(disk(Path::new("/nothing/here")).is_err());
+        assert!(process.resident_bytes > 0 && process.open_files > 0, "{process:?}");
+        assert!(process.uptime() < Duration::from_secs(24 * 3600), "{process:?}");
+    }
+}

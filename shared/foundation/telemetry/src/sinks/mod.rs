@@ -1,0 +1,114 @@
+//! Sends metrics under Consul's names to statsd, statsite and DogStatsD.
+//!
+//! One task reads the metrics periodically and sends what has changed. No request waits for it. While a sink cannot be
+//! reached, its metrics are lost. This is logged once and shown in `lictor_unreachable_metric_sinks`, and the task tries
+//! to connect again after a pause.
+
+mod connection;
+mod lines;
+
+use std::{convert::Infallible, io, time::Duration};
+
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+pub use self::{connection::Address, lines::Dialect};
+use self::{connection::Connection, lines::Changes};
+use super::metrics::{Series, UNREACHABLE_SINKS, consul::Naming};
+
+/// The times in use, except in tests.
+const PACE: Pace = Pace { interval: Duration::from_secs(5), retry: Duration::from_secs(15) };
+/// The number of successive reports after which a lost sink counts as reachable. UDP reports a closed port only when the
+/// next packet is sent.
+const REPORTS_TO_RECOVER: u32 = 2;
+
+/// A server that receives metrics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sink {
+    /// Its name in the log.
+    pub name: &'static str,
+    pub address: Address,
+    /// Its text format.
+    pub dialect: Dialect,
+}
+
+#[derive(Clone, Copy)]
+struct Pace {
+    /// The time between two reports.
+    interval: Duration,
+    /// The time between two attempts to reach a lost sink.
+    retry: Duration,
+}
+
+/// Reports the metrics of `read`, which have Consul's names, to the sinks. Never returns.
+pub async fn report(sinks: Vec<Sink>, naming: Naming, read: impl Fn() -> Vec<Series> + Send) -> Infallible {
+    report_at(PACE, sinks, naming, read).await
+}
+
+async fn report_at(pace: Pace, sinks: Vec<Sink>, naming: Naming, read: impl Fn() -> Vec<Series> + Send) -> Infallible {
+    let mut links: Vec<Link> = sinks.into_iter().map(Link::new).collect();
+    let mut changes = Changes::default();
+    let mut ticks = interval(pace.interval);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let series = read();
+        let changed = changes.since_last(&series);
+        for link in &mut links {
+            if Instant::now() < link.retry_at {
+                continue;
+            }
+            let sent = link.send(&lines::packets(&changed, &link.sink.dialect, &naming)).await;
+            link.note(sent, pace.retry);
+        }
+        UNREACHABLE_SINKS.set(links.iter().filter(|link| link.is_lost).count());
+    }
+}
+
+/// The connection to a sink, and whether it works.
+struct Link {
+    sink: Sink,
+    connection: Option<Connection>,
+    is_lost: bool,
+    /// Successive reports without an error.
+    sent: u32,
+    /// When to connect again after an error.
+    retry_at: Instant,
+}
+
+impl Link {
+    fn new(sink: Sink) -> Self {
+        Self { sink, connection: None, is_lost: false, sent: 0, retry_at: Instant::now() }
+    }
+
+    async fn send(&mut self, packets: &[String]) -> io::Result<()> {
+        let connection = match &mut self.connection {
+            Some(connection) => connection,
+            none => none.insert(Connection::open(&self.sink.address).await?),
+        };
+        connection.send(packets).await
+    }
+
+    /// Records the result of a report, and logs the beginning and the end of an outage.
+    fn note(&mut self, sent: io::Result<()>, retry: Duration) {
+        let (sink, address) = (self.sink.name, &self.sink.address);
+        match sent {
+            Ok(()) => {
+                self.sent += 1;
+                if self.is_lost && self.sent >= REPORTS_TO_RECOVER {
+                    self.is_lost = false;
+                    tracing::info!(sink, %address, "metrics are sent again");
+                }
+            }
+            Err(error) => {
+                if !self.is_lost {
+                    tracing::warn!(sink, %address, %error, "cannot send metrics; retrying");
+                }
+                (self.connection, self.is_lost, self.sent) = (None, true, 0);
+                self.retry_at = Instant::now() + retry;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

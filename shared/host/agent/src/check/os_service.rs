@@ -1,0 +1,109 @@
+//! OS service checks: a run asks systemd whether a unit is active.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use lictor_registry::model::{CheckDefinition, Status};
+use smol_str::SmolStr;
+
+use super::{
+    CheckKind,
+    runner::Runner,
+    script::{self, UnkilledCommand},
+};
+
+const SYSTEMCTL: &str = "systemctl";
+
+/// Queries the init system.
+pub(super) struct OsService;
+
+impl CheckKind for OsService {
+    fn name(&self) -> &'static str {
+        "os_service"
+    }
+
+    fn is_selected(&self, definition: &CheckDefinition) -> bool {
+        !definition.os_service.is_empty()
+    }
+
+    fn run<'a>(&self, runner: &'a Runner) -> BoxFuture<'a, ()> {
+        Box::pin(runner.repeat_command(probe))
+    }
+}
+
+/// Asks about the unit of `definition`.
+async fn probe(definition: &CheckDefinition, limit: Duration, stuck: &mut Option<UnkilledCommand>) -> (Status, String) {
+    ask(SYSTEMCTL, definition, limit, stuck).await
+}
+
+async fn ask(
+    program: &str,
+    definition: &CheckDefinition,
+    limit: Duration,
+    stuck: &mut Option<UnkilledCommand>,
+) -> (Status, String) {
+    let unit = &definition.os_service;
+    let command: [SmolStr; 4] = [program.into(), "is-active".into(), "--".into(), unit.clone()];
+    match script::run(&command, definition, limit, stuck).await {
+        Ok((_, output)) => {
+            let state = output.trim();
+            (judge(state), describe(unit, state))
+        }
+        Err(failure) => (Status::Critical, failure),
+    }
+}
+
+/// Judges a value of `ActiveState` from systemd's D-Bus interface.
+fn judge(state: &str) -> Status {
+    match state {
+        "active" => Status::Passing,
+        "activating" | "deactivating" | "reloading" | "refreshing" | "maintenance" => Status::Warning,
+        _ => Status::Critical,
+    }
+}
+
+/// Describes the output of `systemctl`. More than one word is an error message, for example if systemd does not run.
+fn describe(unit: &str, state: &str) -> String {
+    match state.split_whitespace().count() {
+        0 => format!("{unit} is unknown"),
+        1 => format!("{unit} is {state}"),
+        _ => format!("{unit}: {SYSTEMCTL}: {state}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_state_of_the_unit_decides() {
+        let directory = tempfile::tempdir().unwrap();
+        let program = directory.path().join("systemctl");
+        std::fs::write(
+            &program,
+            "#!/bin/sh\n[ \"$1 $2\" = 'is-active --' ] || exit 9\necho \"$3\"\n[ \"$3\" = active ]\n",
+        )
+        .unwrap();
+        std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).unwrap();
+        let limit = Duration::from_secs(30);
+        for (unit, expected) in [
+            ("active", Status::Passing),
+            ("reloading", Status::Warning),
+            ("failed", Status::Critical),
+            ("--version", Status::Critical),
+        ] {
+            let definition = CheckDefinition { os_service: unit.into(), ..CheckDefinition::default() };
+            let (status, output) = ask(program.to_str().unwrap(), &definition, limit, &mut None).await;
+            assert_eq!((status, output), (expected, format!("{unit} is {unit}")));
+        }
+        let no_systemd = CheckDefinition { os_service: "Can't operate.".into(), ..CheckDefinition::default() };
+        let told = ask(program.to_str().unwrap(), &no_systemd, limit, &mut None).await;
+        assert_eq!(told, (Status::Critical, "Can't operate.: systemctl: Can't operate.".into()));
+        let definition = CheckDefinition { os_service: "x".into(), ..CheckDefinition::default() };
+        let (status, output) = ask("/nonexistent/systemctl", &definition, limit, &mut None).await;
+        assert_eq!(status, Status::Critical);
+        assert!(output.starts_with("fork/exec /nonexistent/systemctl: "), "{output}");
+    }
+}

@@ -1,0 +1,118 @@
+//! The task of a check: runs it at each interval and records the results, from its registration until it is removed.
+
+use std::time::Duration;
+
+use lictor_base::tasks::Tasks;
+use lictor_net::outbound::Outbound;
+use lictor_registry::model::{CheckDefinition, Key, Status};
+use lictor_telemetry::metrics::CHECK_RUNS;
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::{Interval, MissedTickBehavior},
+};
+
+use crate::{Agent, local_table::Local, proof};
+
+/// Default timeout of a request, as in Consul.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Default timeout of a command, as in Consul.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Minimum interval between two runs.
+const INTERVAL_MIN: Duration = Duration::from_millis(10);
+
+/// Starts a runner for every check that needs one. A runner ends when its check is replaced or deregistered.
+pub(crate) fn start(agent: &Agent, tasks: &Tasks, local: &mut Local) {
+    for key in local.take_to_start() {
+        let Some(check) = local.checks.get_mut(&key) else { continue };
+        let (Some(kind), Some(definition)) = (check.kind, check.definition().map(proof::plain)) else { continue };
+        let cancelled = tasks.stopping().child_token();
+        check.runner = Some(cancelled.clone().drop_guard());
+        let runner = Runner { agent: agent.clone(), key, run: check.run, definition };
+        tasks.spawn_short(async move {
+            tokio::select! {
+                () = cancelled.cancelled() => {}
+                () = kind.run(&runner) => {}
+            }
+        });
+    }
+}
+
+/// A registered check, as its kind sees it.
+///
+/// Its methods take a probe: a function that does one run and returns the status and the output. The
+/// probe enforces the timeout, because the output includes the data received until then.
+pub(crate) struct Runner {
+    pub(super) agent: Agent,
+    pub(super) key: Key,
+    run: u64,
+    pub(super) definition: CheckDefinition,
+}
+
+impl Runner {
+    /// Calls `probe` at each interval. Its last argument opens connections.
+    pub(super) async fn repeat_request(
+        &self,
+        probe: impl AsyncFn(&CheckDefinition, Duration, &Outbound) -> (Status, String),
+    ) {
+        let inner = &self.agent.inner;
+        let mut schedule = self.schedule(&inner.turns).await;
+        while let Some(turn) = schedule.next().await {
+            let result = Box::pin(probe(&self.definition, self.timeout(REQUEST_TIMEOUT), &inner.outbound)).await;
+            self.finish(turn, result);
+        }
+    }
+
+    /// Calls `probe`, which starts a process on this host or in a container, at each interval. It gets the
+    /// definition, the timeout and an `L`, in which it remembers the processes that it could not stop.
+    pub(super) async fn repeat_command<L: Default + Send>(
+        &self,
+        probe: impl AsyncFn(&CheckDefinition, Duration, &mut L) -> (Status, String),
+    ) {
+        let mut schedule = self.schedule(&self.agent.inner.process_turns).await;
+        let mut leftover = L::default();
+        while let Some(turn) = schedule.next().await {
+            let result = Box::pin(probe(&self.definition, self.timeout(COMMAND_TIMEOUT), &mut leftover)).await;
+            self.finish(turn, result);
+        }
+    }
+
+    /// Records a result.
+    pub(super) fn record(&self, status: Status, output: &str) {
+        self.agent.record(&self.key, self.run, status, output);
+    }
+
+    fn finish(&self, turn: SemaphorePermit<'_>, (status, output): (Status, String)) {
+        drop(turn);
+        CHECK_RUNS.count(status as usize);
+        self.record(status, &output);
+    }
+
+    fn timeout(&self, default: Duration) -> Duration {
+        if self.definition.timeout.is_zero() { default } else { self.definition.timeout }
+    }
+
+    /// Waits for the first run, which is at a random time within the interval. This spreads checks registered together.
+    async fn schedule<'a>(&self, turns: &'a Semaphore) -> Schedule<'a> {
+        let interval = self.definition.interval.max(INTERVAL_MIN);
+        tokio::time::sleep(interval.mul_f64(rand::random_range(0.0..1.0))).await;
+        let mut ticks = tokio::time::interval(interval);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        Schedule { ticks, turns }
+    }
+}
+
+/// The times of a check's runs. If a run takes longer than the interval,
+/// the missed runs are skipped and the schedule stays the same.
+struct Schedule<'a> {
+    ticks: Interval,
+    /// Limits the number of concurrent runs.
+    turns: &'a Semaphore,
+}
+
+impl<'a> Schedule<'a> {
+    /// Waits until the next run may start. `None` never occurs, because the semaphores are never closed.
+    async fn next(&mut self) -> Option<SemaphorePermit<'a>> {
+        self.ticks.tick().await;
+        self.turns.acquire().await.ok()
+    }
+}

@@ -1,0 +1,100 @@
+//! What the agent remembers about its registrations, in the file `agent.json` of the data directory: the key that proves
+//! them (`proof`), and whether a stored state of the registry has them all.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use lictor_base::durable_files;
+use lictor_registry::model::Index;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+use uuid::Uuid;
+
+use crate::proof::Leniency;
+
+const FILE_NAME: &str = "agent.json";
+/// Every version has written one of these.
+const SIGNS_OF_USE: [&str; 3] = ["node-id", "server.json", "gossip"];
+
+/// Which states of the registry have all of the agent's registrations.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Registered {
+    /// Those with at least this index.
+    Until(Index),
+    /// That is not known: the agent is changing them.
+    #[default]
+    Changing,
+}
+
+/// The content of the file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Content {
+    pub key: String,
+    #[serde(default)]
+    pub leniency: Leniency,
+    #[serde(default)]
+    pub registered: Registered,
+}
+
+/// The file, and its content.
+pub(super) struct HostFile {
+    path: PathBuf,
+    /// Locked while the file is written.
+    content: Mutex<Content>,
+}
+
+/// Whether an agent of any version has run with this data directory. Call it before anything is written there. Blocks.
+#[must_use]
+pub fn was_used(directory: &Path) -> bool {
+    SIGNS_OF_USE.iter().any(|name| directory.join(name).exists())
+}
+
+impl HostFile {
+    /// Reads or creates the file. A damaged one is replaced. Blocks.
+    ///
+    /// # Errors
+    /// It cannot be read or written.
+    pub fn open(directory: &Path, was_used: bool) -> io::Result<(Self, Content)> {
+        let path = directory.join(FILE_NAME);
+        let new = |leniency, registered| {
+            let key = format!("{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple());
+            let content = Content { key, leniency, registered };
+            durable_files::create_directory(directory)?;
+            write(&path, &content).map(|()| content)
+        };
+        let content = match fs::read(&path).map(|bytes| serde_json::from_slice(&bytes)) {
+            Ok(Ok(content)) => content,
+            Ok(Err(_)) => new(Leniency::NewKey, Registered::Changing)?,
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Err(_) if was_used => new(Leniency::Upgrade, Registered::Until(Index(1)))?,
+            Err(_) => new(Leniency::NewKey, Registered::Until(Index(0)))?,
+        };
+        Ok((Self { path, content: Mutex::new(content.clone()) }, content))
+    }
+
+    /// Changes the content. Durable on return; a failure is logged.
+    pub async fn update(&self, change: impl FnOnce(&mut Content)) {
+        let mut content = self.content.lock().await;
+        let mut changed = content.clone();
+        change(&mut changed);
+        if changed != *content {
+            content.clone_from(&changed);
+            let path = self.path.clone();
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || write(&path, &changed)).await {
+                report(&self.path, &error);
+            }
+        }
+    }
+}
+
+/// Logs that the file or its directory cannot be used.
+pub(super) fn report(path: &Path, error: &io::Error) {
+    tracing::warn!(path = %path.display(), %error, "cannot store the key for checks; a restart may not restore all of them");
+}
+
+fn write(path: &Path, content: &Content) -> io::Result<()> {
+    durable_files::replace(path, serde_json::to_vec(content)?)
+}

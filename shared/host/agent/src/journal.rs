@@ -1,0 +1,258 @@
+//! A file with this agent's registrations that the servers may not have yet.
+//!
+//! Each line is one change to a *group*: a service with its checks, or the node with its own checks. A line
+//! has the CRC-32 of the JSON in eight hexadecimal digits, a space, and the JSON of an [`Entry`]. The last
+//! line of a group counts. Lines are appended and synced. The file is rewritten when most of it is outdated,
+//! after an error, and at the first change after a start. A line cut off by a crash was never acknowledged.
+//!
+//! The functions here block.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File},
+    io::{self, Write},
+    path::PathBuf,
+};
+
+use lictor_base::durable_files;
+use lictor_registry::model::{Check, Key, Service};
+use serde::{Deserialize, Serialize};
+
+/// The file's name in the data directory.
+pub(super) const FILE_NAME: &str = "registrations.journal";
+/// Maximum size of the outdated lines, in bytes, before the file
+/// is rewritten. It may be larger if the current lines are.
+const OUTDATED_MAX: usize = 1 << 20;
+
+/// The registrations of a group, or the information that the servers have them.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Entry {
+    /// The service's ID; empty: the node.
+    pub(super) group: Key,
+    /// `None`: the servers have the group.
+    pub(super) wanted: Option<JournaledGroup>,
+}
+
+/// The registrations of a group over HTTP.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct JournaledGroup {
+    pub(super) service: Option<Service>,
+    pub(super) checks: Vec<Check>,
+    /// Whether the group has no other registrations: if the registry has more, they were deregistered.
+    /// An agent that has not received the registry's state since its start does not know this.
+    pub(super) complete: bool,
+    /// Deregistered services and checks. Only set if `complete` is false.
+    pub(super) forgotten: Vec<(Key, Key)>,
+    /// Services and checks of the group that are known from an earlier state only: the registry may have lost them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) provisional: Vec<(Key, Key)>,
+    /// The token for writing the group to the registry; empty: none.
+    pub(super) token: String,
+    /// Whether these tags replace those in the registry (`enable_tag_override`).
+    pub(super) sets_tags: bool,
+}
+
+/// The open file.
+#[derive(Debug)]
+pub(super) struct Journal {
+    path: PathBuf,
+    /// `None`: the next write must replace the file.
+    file: Option<File>,
+    bytes: usize,
+    /// Whether the last write failed, so that the file does not have the current lines.
+    is_behind: bool,
+    /// The current line of each group that the servers may not have.
+    lines: BTreeMap<Key, Vec<u8>>,
+}
+
+impl Journal {
+    /// Opens the journal in `directory` and returns the registrations in it. Damaged lines are skipped and logged.
+    ///
+    /// # Errors
+    /// The file exists and cannot be read.
+    pub(super) fn open(directory: PathBuf) -> io::Result<(Self, Vec<(Key, JournaledGroup)>)> {
+        let path = directory.join(FILE_NAME);
+        let content = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            content => content?,
+        };
+        let mut wanted = BTreeMap::new();
+        let mut lines = BTreeMap::new();
+        let mut damaged = 0_usize;
+        for line in content.split_inclusive(|byte| *byte == b'\n') {
+            match decode(line) {
+                Some(Entry { group, wanted: Some(entry) }) => {
+                    lines.insert(group.clone(), line.to_vec());
+                    wanted.insert(group, entry);
+                }
+                Some(Entry { group, wanted: None }) => {
+                    lines.remove(&group);
+                    wanted.remove(&group);
+                }
+                // The last line is incomplete if the process was killed during a write.
+                None if !line.ends_with(b"\n") => {}
+                None => damaged += 1,
+            }
+        }
+        if damaged > 0 {
+            tracing::error!(path = %path.display(), damaged, "registration journal has damaged lines: register the \
+             affected services again");
+        }
+        Ok((Self { path, file: None, bytes: 0, is_behind: false, lines }, wanted.into_iter().collect()))
+    }
+
+    /// The groups in the file.
+    pub(super) fn groups(&self) -> BTreeSet<Key> {
+        self.lines.keys().cloned().collect()
+    }
+
+    /// Writes entries and syncs the file.
+    ///
+    /// # Errors
+    /// The operating system's error. The next call rewrites the file.
+    pub(super) fn write(&mut self, entries: &[Entry]) -> io::Result<()> {
+        let mut appended = Vec::new();
+        for entry in entries {
+            let line = encode(entry)?;
+            match entry.wanted {
+                Some(_) => _ = self.lines.insert(entry.group.clone(), line.clone()),
+                None if self.lines.remove(&entry.group).is_none() => continue,
+                None => {}
+            }
+            appended.extend(line);
+        }
+        if appended.is_empty() && !self.is_behind {
+            return Ok(());
+        }
+        self.is_behind = true;
+        let live: usize = self.lines.values().map(Vec::len).sum();
+        let outdated = (self.bytes + appended.len()).saturating_sub(live);
+        match self.file.take() {
+            Some(mut file) if outdated <= OUTDATED_MAX.max(live) && !self.lines.is_empty() => {
+                file.write_all(&appended)?;
+                file.sync_data()?;
+                self.bytes += appended.len();
+                self.file = Some(file);
+            }
+            _ => {
+                let content: Vec<u8> = self.lines.values().flatten().copied().collect();
+                if let Some(directory) = self.path.parent() {
+                    durable_files::create_directory(directory)?;
+                }
+                durable_files::replace(&self.path, &content)?;
+                self.file = Some(durable_files::options().append(true).open(&self.path)?);
+                self.bytes = content.len();
+            }
+        }
+        self.is_behind = false;
+        Ok(())
+    }
+}
+
+fn encode(entry: &Entry) -> io::Result<Vec<u8>> {
+    let json = serde_json::to_vec(entry)?;
+    let mut line = format!("{:08x} ", crc32fast::hash(&json)).into_bytes();
+    line.extend(json);
+    line.push(b'\n');
+    Ok(line)
+}
+
+fn decode(line: &[u8]) -> Option<Entry> {
+    let (sum, json) = line.strip_suffix(b"\n")?.split_at_checked(9)?;
+    let sum = u32::from_str_radix(std::str::from_utf8(sum.strip_suffix(b" ")?).ok()?, 16).ok()?;
+    if sum == crc32fast::hash(json) { serde_json::from_slice(json).ok() } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(group: &str, port: Option<u16>) -> Entry {
+        let service = port.map(|port| Service { id: group.into(), name: group.into(), port, ..Service::default() });
+        Entry { group: Key::new(group), wanted: Some(JournaledGroup { service, ..JournaledGroup::default() }) }
+    }
+
+    fn committed(group: &str) -> Entry {
+        Entry { group: Key::new(group), wanted: None }
+    }
+
+    fn ports(directory: &std::path::Path) -> Vec<(String, Option<u16>)> {
+        let (_, wanted) = Journal::open(directory.to_owned()).unwrap();
+        wanted.into_iter().map(|(group, wanted)| (group.to_string(), wanted.service.map(|s| s.port))).collect()
+    }
+
+    #[test]
+    fn last_entry_of_a_group_counts() {
+        let directory = tempfile::tempdir().unwrap();
+        let (mut journal, none) = Journal::open(directory.path().to_owned()).unwrap();
+        assert_eq!(none, []);
+        journal.write(&[entry("a", Some(1)), entry("b", Some(1))]).unwrap();
+        journal.write(&[entry("a", Some(2)), committed("b"), entry("gone", None)]).unwrap();
+        journal.write(&[committed("never there")]).unwrap();
+        assert_eq!(ports(directory.path()), [("a".into(), Some(2)), ("gone".into(), None)]);
+        assert_eq!(journal.groups(), [Key::new("a"), Key::new("gone")].into());
+
+        let (mut journal, _) = Journal::open(directory.path().to_owned()).unwrap();
+        journal.write(&[committed("a"), committed("gone")]).unwrap();
+        assert_eq!(fs::read(directory.path().join(FILE_NAME)).unwrap(), b"");
+    }
+
+    #[test]
+    fn next_call_writes_a_failed_removal() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("data");
+        let (mut journal, _) = Journal::open(path.clone()).unwrap();
+        journal.write(&[entry("a", Some(1))]).unwrap();
+        // The file cannot be replaced while a directory has its name.
+        fs::rename(&path, directory.path().join("away")).unwrap();
+        fs::write(&path, "").unwrap();
+        journal.write(&[committed("a")]).unwrap_err();
+        fs::remove_file(&path).unwrap();
+        fs::rename(directory.path().join("away"), &path).unwrap();
+        journal.write(&[committed("a")]).unwrap();
+        assert_eq!(ports(&path), []);
+    }
+
+    #[test]
+    fn file_stays_small_while_groups_change() {
+        let directory = tempfile::tempdir().unwrap();
+        let (mut journal, _) = Journal::open(directory.path().to_owned()).unwrap();
+        for port in 0..1000 {
+            let mut entry = entry("a", Some(port));
+            let checks = vec![Check { output: "x".repeat(4096).into(), ..Check::default() }];
+            entry.wanted.as_mut().unwrap().checks = checks;
+            journal.write(&[entry]).unwrap();
+        }
+        assert!(fs::metadata(directory.path().join(FILE_NAME)).unwrap().len() < 2 * OUTDATED_MAX as u64);
+        assert_eq!(ports(directory.path()), [("a".into(), Some(999))]);
+    }
+
+    #[test]
+    fn torn_and_damaged_lines_lose_only_themselves() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(FILE_NAME);
+        let lines = [entry("a", Some(1)), entry("b", Some(2)), entry("c", Some(3))].map(|e| encode(&e).unwrap());
+        for cut in 0..lines[2].len() {
+            fs::write(&path, [&lines[0][..], &lines[1], &lines[2][..cut]].concat()).unwrap();
+            assert_eq!(ports(directory.path()).len(), 2, "cut after {cut} bytes");
+        }
+        for position in 0..lines[1].len() - 1 {
+            let mut damaged = lines.concat();
+            damaged[lines[0].len() + position] ^= 0x15;
+            fs::write(&path, damaged).unwrap();
+            assert_eq!(ports(directory.path()), [("a".into(), Some(1)), ("c".into(), Some(3))], "byte {position}");
+        }
+    }
+
+    /// A line written by the first release. Never change it: later releases must read such files.
+    #[test]
+    fn entry_of_the_first_format_is_read() {
+        let line = include_bytes!("tests/registrations-1.journal");
+        let entry = decode(line).unwrap();
+        let wanted = entry.wanted.unwrap();
+        assert_eq!((entry.group.as_str(), &*wanted.token), ("web-1", "secret"));
+        assert_eq!(wanted.service.unwrap().port, 8080);
+        assert_eq!(&*wanted.checks[0].id, "web-alive");
+    }
+}

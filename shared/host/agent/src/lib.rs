@@ -1,0 +1,531 @@
+//! This host's agent: it keeps the services and checks that are
+//! registered here, runs the checks, and keeps the registry up to date.
+//!
+//! [`definition`] decodes definitions of services and checks. `local_table` is the table of what should be
+//! registered. `difference` compares it with a view of the registry, and `sync` writes the differences
+//! (anti-entropy). [`check`] runs the checks. `clock` expires TTLs and deregisters services that were
+//! critical for too long. `maintenance` excludes services from lookups. [`Agent`] is the handle to all of it.
+//!
+//! After a restart, the agent reads the configuration files again and restores HTTP registrations
+//! from the registry (or, until the servers respond, from the last state that this node received).
+//! Only changes that the servers may not have are stored on disk (`acknowledgement`, `journal`). While the
+//! registry cannot be written, this node's view includes the pending changes. A check from the
+//! registry runs only with a `proof` that it was registered here.
+
+mod acknowledgement;
+pub mod check;
+mod clock;
+pub mod definition;
+mod difference;
+pub mod events;
+mod host_file;
+mod journal;
+mod local_table;
+mod maintenance;
+mod proof;
+pub mod sidecar;
+mod sync;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::BTreeSet,
+    ops::RangeInclusive,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use lictor_acl::{Authority, Credential};
+use lictor_backend::Backend;
+use lictor_base::tasks::Tasks;
+use lictor_net::outbound::Outbound;
+use lictor_registry::{
+    model::{Check, CheckId, Key, Node, Origin, Service, ServiceId, Status},
+    view::Reader,
+};
+use parking_lot::{Mutex, MutexGuard};
+use smol_str::SmolStr;
+use tokio::{
+    sync::{Notify, Semaphore, oneshot, watch},
+    time::{Instant, timeout_at},
+};
+
+pub use self::check::ScriptChecks;
+pub use self::host_file::was_used;
+pub use self::local_table::{LOCAL_ROWS_MAX, OUTPUT_MAX};
+pub use self::maintenance::is_maintenance;
+use self::{
+    acknowledgement::Durable,
+    definition::{CheckRegistration, ServiceDefinition},
+    host_file::{HostFile, Registered},
+    local_table::{CommitOutcome, Local},
+    proof::Prover,
+};
+
+/// Maximum number of services with changes that could not yet be sent to the servers. More are rejected.
+pub const UNSENT_GROUPS_MAX: usize = 1024;
+/// Maximum number of checks that run concurrently. It is high because most of them only wait for a peer.
+const RUNS_AT_ONCE: usize = 1024;
+/// Maximum number of concurrent checks that start a process.
+const PROCESSES_AT_ONCE: usize = 64;
+
+/// How long after its start the agent lets callers wait for the registrations of an earlier process.
+const LOAD_LIMIT: Duration = Duration::from_secs(3);
+
+/// What to do with a registration while the servers cannot be reached.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OfflineRegistrations {
+    /// Accept it, show it in this node's view immediately, and write it when the servers are back.
+    #[default]
+    Queue,
+    /// Reject it.
+    Refuse,
+}
+
+/// The configuration of an agent.
+#[derive(Clone, Debug)]
+pub struct AgentSettings {
+    /// The node: its name, ID, address, and the configured tagged addresses and meta. The agent adds the default ones.
+    pub node: Node,
+    pub datacenter: SmolStr,
+    /// Whether the leader keeps a `consul` service on this node.
+    pub is_server: bool,
+    /// How long to delay a write if only a check's output changed; zero: no delay. Consul's default: 5 minutes.
+    pub check_update_interval: Duration,
+    /// Which commands may be run as checks.
+    pub script_checks: ScriptChecks,
+    /// The interval between full comparisons with the registry. Consul's default: 1 minute.
+    pub sync_interval: Duration,
+    /// What to do with registrations while the servers cannot be reached.
+    pub without_servers: OfflineRegistrations,
+    /// The ports for proxies that are registered with a service and specify none. Empty: they must specify one.
+    pub sidecar_ports: RangeInclusive<u16>,
+}
+
+/// Why the agent rejects a request. `Display` is the message for the client.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AgentError {
+    /// The check's service is not registered here.
+    #[error("ServiceID \"{0}\" does not exist")]
+    UnknownService(ServiceId),
+    /// No service with that ID is registered here.
+    #[error("No service registered with ID \"{0}\"")]
+    NoService(ServiceId),
+    /// The check is not a TTL check, so it accepts no reports.
+    #[error("CheckID \"{0}\" does not have associated TTL")]
+    NoTtl(CheckId),
+    /// This agent cannot run the check. Has its kind and a remedy.
+    #[error("{0}")]
+    Unsupported(String),
+    /// An error in a check from a configuration file.
+    #[error("{file}: check {name:?}: {error}")]
+    InFile {
+        file: SmolStr,
+        /// The check's name.
+        name: SmolStr,
+        error: Box<AgentError>,
+    },
+    /// The proxy specifies no port, and all ports in this range are in use.
+    #[error("Invalid SidecarService: no port provided for sidecar_service and {}", sidecar::no_port(.0))]
+    NoSidecarPort(RangeInclusive<u16>),
+    /// The table is full.
+    #[error("This agent has reached its limit of {0} services or checks: deregister some first")]
+    TooMany(usize),
+    /// The servers cannot be reached, and the configuration rejects registrations in that case.
+    #[error("No cluster leader: this agent rejects registrations until there is one")]
+    NoServers,
+    /// The servers cannot be reached, and too many changes are pending already.
+    #[error("No cluster leader, and changes of {0} services are already queued: try again when there is one")]
+    TooManyUnsent(usize),
+    /// The servers do not have the change, and it cannot be written to the data directory.
+    #[error(
+        "The servers have not confirmed this change, and it cannot be saved locally ({0}): check data_dir and send \
+         it again"
+    )]
+    NotSaved(String),
+    /// The servers did not commit the change in time, and there is no data directory.
+    #[error("The servers have not confirmed this change within {0:?}: it is lost if this agent stops before they do")]
+    NotCommitted(Duration),
+    /// The agent has restarted, and does not know all of its registrations.
+    #[error("This agent has not loaded its registrations from the servers yet: try again when there is a leader")]
+    NotLoaded,
+}
+
+impl AgentError {
+    /// Adds the check's name and file, if it is defined in a file.
+    fn of(self, check: &CheckRegistration) -> Self {
+        let (file, name) = (check.file.clone(), check.name.clone());
+        if file.is_empty() { self } else { Self::InFile { file, name, error: Box::new(self) } }
+    }
+}
+
+/// This host's agent. Cheap to clone; all clones are the same agent.
+#[derive(Clone)]
+pub struct Agent {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    node: Node,
+    datacenter: SmolStr,
+    sync_interval: Duration,
+    without_servers: OfflineRegistrations,
+    /// The number of groups with changes that could not be sent to the servers.
+    unsent: AtomicUsize,
+    /// The groups with a change that is acknowledged before its commit. `sync` takes them, and shows them in the view.
+    overdue: Mutex<BTreeSet<Key>>,
+    reader: Reader,
+    backend: Arc<dyn Backend>,
+    authority: Arc<Authority>,
+    local: Mutex<Local>,
+    /// Wakes `sync`.
+    changed: Notify,
+    /// Wakes `clock`.
+    deadlines: Notify,
+    adopted: watch::Sender<bool>,
+    /// `None`: there is no data directory.
+    durable: OnceLock<Durable>,
+    /// With what it said at the start.
+    host_file: OnceLock<(HostFile, Registered)>,
+    started: Instant,
+    tasks: OnceLock<Tasks>,
+    script_checks: ScriptChecks,
+    turns: Semaphore,
+    process_turns: Semaphore,
+    outbound: Arc<Outbound>,
+}
+
+impl Inner {
+    fn overdue(&self) -> MutexGuard<'_, BTreeSet<Key>> {
+        self.overdue.lock()
+    }
+
+    fn local(&self) -> MutexGuard<'_, Local> {
+        self.local.lock()
+    }
+}
+
+impl Agent {
+    /// Creates an agent that accepts registrations but does not
+    /// run checks or write to the registry until [`Agent::start`].
+    #[must_use]
+    pub fn new(settings: AgentSettings, reader: Reader, backend: Arc<dyn Backend>, authority: Arc<Authority>) -> Self {
+        Self::with_outbound(settings, reader, backend, authority, Outbound::default())
+    }
+
+    fn with_outbound(
+        settings: AgentSettings,
+        reader: Reader,
+        backend: Arc<dyn Backend>,
+        authority: Arc<Authority>,
+        outbound: Outbound,
+    ) -> Self {
+        let node = completed(settings.node);
+        let mut local = Local::new(
+            node.clone(),
+            settings.is_server,
+            settings.check_update_interval,
+            settings.script_checks,
+            Prover::new(authority.clone()),
+        );
+        local.sidecar_ports = settings.sidecar_ports;
+        Self {
+            inner: Arc::new(Inner {
+                node,
+                datacenter: settings.datacenter,
+                sync_interval: settings.sync_interval,
+                without_servers: settings.without_servers,
+                unsent: AtomicUsize::new(0),
+                overdue: Mutex::default(),
+                reader,
+                backend,
+                authority,
+                local: Mutex::new(local),
+                changed: Notify::new(),
+                deadlines: Notify::new(),
+                adopted: watch::Sender::new(false),
+                durable: OnceLock::new(),
+                host_file: OnceLock::new(),
+                started: Instant::now(),
+                tasks: OnceLock::new(),
+                script_checks: settings.script_checks,
+                turns: Semaphore::new(RUNS_AT_ONCE),
+                process_turns: Semaphore::new(PROCESSES_AT_ONCE),
+                outbound: Arc::new(outbound),
+            }),
+        }
+    }
+
+    /// Starts the checks and the writes to the registry, until `tasks` stop. Call it once, inside a runtime,
+    /// after the first [`Agent::load_files`], so that files take precedence over restored registrations.
+    pub fn start(&self, tasks: &Tasks) {
+        if self.inner.tasks.set(tasks.clone()).is_ok() {
+            tasks.spawn("agent sync", sync::run(self.clone(), tasks.stopping()));
+            tasks.spawn("agent clock", clock::run(self.clone(), tasks.stopping()));
+            self.change(|_| ());
+        }
+    }
+
+    /// Resolves when the registrations of an earlier process have been restored.
+    pub async fn adopted(&self) {
+        // Cannot fail: the sender lives as long as the agent.
+        let _ = self.inner.adopted.subscribe().wait_for(|adopted| *adopted).await;
+    }
+
+    /// Returns when the agent knows all of its services and checks. Only then does a missing one not exist.
+    pub async fn loaded(&self) -> Result<(), AgentError> {
+        let inner = &self.inner;
+        if inner.tasks.get().is_none() || timeout_at(inner.started + LOAD_LIMIT, self.adopted()).await.is_ok() {
+            return Ok(());
+        }
+        match inner.host_file.get() {
+            Some((_, Registered::Until(index))) if inner.reader.base().index() >= *index => Ok(()),
+            _ => Err(AgentError::NotLoaded),
+        }
+    }
+
+    /// This node's row, with the default tagged addresses and meta.
+    #[must_use]
+    pub fn node(&self) -> &Node {
+        &self.inner.node
+    }
+
+    #[must_use]
+    pub fn datacenter(&self) -> &str {
+        &self.inner.datacenter
+    }
+
+    /// The client for connections to other hosts. The agent's parts share it.
+    #[must_use]
+    pub fn outbound(&self) -> Arc<Outbound> {
+        self.inner.outbound.clone()
+    }
+
+    /// The services registered here, by ID. Their indexes are 0 or outdated.
+    #[must_use]
+    pub fn services(&self) -> Vec<Arc<Service>> {
+        self.inner.local().services.values().cloned().collect()
+    }
+
+    /// The service registered here with that ID, in any letter case.
+    #[must_use]
+    pub fn service(&self, id: &str) -> Option<Arc<Service>> {
+        self.inner.local().services.get(&Key::new(id)).cloned()
+    }
+
+    /// The check registered here with that ID, in any letter case.
+    #[must_use]
+    pub fn check(&self, id: &str) -> Option<Arc<Check>> {
+        self.inner.local().checks.get(&Key::new(id)).map(|check| check.row.clone())
+    }
+
+    /// The checks registered here, by ID, with their current status and output. Their indexes are 0 or outdated.
+    #[must_use]
+    pub fn checks(&self) -> Vec<Arc<Check>> {
+        self.inner.local().checks.values().map(|check| check.row.clone()).collect()
+    }
+
+    /// Registers a service with its checks, replacing one with the same ID. Checks of that
+    /// service that the definition does not have are kept, unless `replace_existing_checks`.
+    /// On return, the change is durable (see `acknowledgement`) and visible in this node's view.
+    ///
+    /// # Errors
+    /// One of the checks cannot be run here, the table is full, or the servers cannot be reached and the configuration
+    /// rejects registrations in that case; then nothing is changed. With [`AgentError::NotSaved`] and
+    /// [`AgentError::NotCommitted`], the change was made but is not durable.
+    pub async fn register_service(
+        &self,
+        definition: ServiceDefinition,
+        replace_existing_checks: bool,
+        by: &Credential,
+    ) -> Result<(), AgentError> {
+        self.refuse_unsupported(definition.with_sidecar().flat_map(|service| &service.checks), Origin::Agent)?;
+        self.refuse_unsent()?;
+        let now = Instant::now();
+        let fates = self.change(|local| {
+            local.put_service(&definition, Origin::Agent, replace_existing_checks, by, now)?;
+            let groups = definition.with_sidecar().map(|service| (service.service.id.key(), service.token.or(by)));
+            let fates = groups.map(|(group, by)| {
+                local.set_token(&group, by);
+                (local.fate_of(&group), group)
+            });
+            Ok(fates.collect::<Vec<_>>())
+        })?;
+        self.acknowledge_all(fates).await
+    }
+
+    /// Deregisters a service with its checks; durable on return. Does nothing if the service does not exist.
+    ///
+    /// # Errors
+    /// As [`Agent::register_service`].
+    pub async fn deregister_service(&self, id: &ServiceId) -> Result<(), AgentError> {
+        self.refuse_unsent()?;
+        let fates = self.change(|local| {
+            let groups = local.remove_service(id).into_iter();
+            groups.map(|group| (local.fate_of(&group), group)).collect()
+        });
+        self.acknowledge_all(fates).await
+    }
+
+    /// Registers a check, replacing one with the same ID; durable on return.
+    ///
+    /// # Errors
+    /// The check's service is not registered here. Also the errors of [`Agent::register_service`].
+    pub async fn register_check(&self, registration: CheckRegistration, by: &Credential) -> Result<(), AgentError> {
+        self.refuse_unsupported([&registration], Origin::Agent)?;
+        self.refuse_unsent()?;
+        let now = Instant::now();
+        let (group, by) = (registration.service_id.key(), registration.token.or(by));
+        let fate = self.change(|local| {
+            local.put_check(&registration, &by, now)?;
+            local.offer_token(&group, by);
+            Ok(local.fate_of(&group))
+        })?;
+        self.acknowledge(&group, fate).await
+    }
+
+    /// Deregisters a check; durable on return. Does nothing if the check does not exist.
+    ///
+    /// # Errors
+    /// As [`Agent::register_service`].
+    pub async fn deregister_check(&self, id: &CheckId) -> Result<(), AgentError> {
+        self.refuse_unsent()?;
+        let state = self.inner.reader.load_full();
+        let (group, fate) = self.change(|local| {
+            let group = local.remove_check(id, &state);
+            let fate = local.fate_of(&group);
+            (group, fate)
+        });
+        self.acknowledge(&group, fate).await
+    }
+
+    /// Records a report for a TTL check: its status and output. A new status is durable on
+    /// return; a change of the output alone is written later (`check_update_interval`).
+    ///
+    /// # Errors
+    /// There is no TTL check with that ID. Also the errors of [`Agent::register_service`].
+    pub async fn report(&self, id: &CheckId, status: Status, output: &str) -> Result<(), AgentError> {
+        let has_journal = self.inner.durable.get().is_some();
+        let changed = self.change(|local| {
+            let (group, is_due) = local.report(id, status, output, Instant::now())?;
+            // A repeated report does not confirm a status that could not be saved.
+            let waits = is_due || (has_journal && local.is_unsaved(&group));
+            Ok(waits.then(|| (local.fate_of(&group), group)))
+        })?;
+        match changed {
+            Some((fate, group)) => self.acknowledge(&group, fate).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Replaces all services and checks from configuration files by these: adds new ones, replaces
+    /// changed ones (their checks keep their state) and deregisters missing ones. Does not wait.
+    ///
+    /// # Errors
+    /// A check cannot be run here or refers to an unknown service, or there are too many; then nothing is changed.
+    pub fn load_files(&self, services: &[ServiceDefinition], checks: &[CheckRegistration]) -> Result<(), AgentError> {
+        let nested = services.iter().flat_map(ServiceDefinition::with_sidecar).flat_map(|service| &service.checks);
+        self.refuse_unsupported(nested.chain(checks), Origin::File)?;
+        self.change(|local| local.replace_files(services, checks, Instant::now()))
+    }
+
+    async fn acknowledge_all(&self, fates: Vec<(oneshot::Receiver<CommitOutcome>, Key)>) -> Result<(), AgentError> {
+        for (fate, group) in fates {
+            self.acknowledge(&group, fate).await?;
+        }
+        Ok(())
+    }
+
+    /// Fails if the servers cannot be reached and the change may not wait for them.
+    fn refuse_unsent(&self) -> Result<(), AgentError> {
+        let inner = &self.inner;
+        if inner.backend.contact().known_leader {
+            return Ok(());
+        }
+        let unsent = inner.unsent.load(Ordering::Relaxed) + inner.local().dirty_count();
+        match inner.without_servers {
+            OfflineRegistrations::Refuse => Err(AgentError::NoServers),
+            OfflineRegistrations::Queue if unsent >= UNSENT_GROUPS_MAX => {
+                Err(AgentError::TooManyUnsent(UNSENT_GROUPS_MAX))
+            }
+            OfflineRegistrations::Queue => Ok(()),
+        }
+    }
+
+    fn refuse_unsupported<'a>(
+        &self,
+        checks: impl IntoIterator<Item = &'a CheckRegistration>,
+        origin: Origin,
+    ) -> Result<(), AgentError> {
+        refuse_unsupported(checks, origin, self.inner.script_checks)
+    }
+
+    /// Records the result of a run. Wakes `sync` and `clock` only if it affects them.
+    fn record(&self, key: &Key, run: u64, status: Status, output: &str) {
+        let mut local = self.inner.local();
+        if local.record(key, run, status, output, Instant::now()) {
+            self.inner.changed.notify_one();
+        }
+        if local.take_new_deadline() {
+            self.inner.deadlines.notify_one();
+        }
+    }
+
+    /// Changes the local table, starts new checks, and wakes `sync` and `clock`.
+    fn change<T>(&self, change: impl FnOnce(&mut Local) -> T) -> T {
+        let mut local = self.inner.local();
+        let result = change(&mut local);
+        if let Some(tasks) = self.inner.tasks.get() {
+            check::start(self, tasks, &mut local);
+        }
+        drop(local);
+        self.inner.changed.notify_one();
+        self.inner.deadlines.notify_one();
+        result
+    }
+}
+
+/// Validates the definitions in configuration files as [`Agent::load_files`] does at the start of an agent.
+///
+/// # Errors
+/// This agent cannot run a check, or the check's service is not defined.
+pub fn validate_files(
+    services: &[ServiceDefinition],
+    checks: &[CheckRegistration],
+    scripts: ScriptChecks,
+) -> Result<(), AgentError> {
+    let nested = services.iter().flat_map(ServiceDefinition::with_sidecar).flat_map(|service| &service.checks);
+    refuse_unsupported(nested.chain(checks), Origin::File, scripts)?;
+    let is_there = |id: &ServiceId| services.iter().any(|definition| definition.service.id.key() == id.key());
+    match checks.iter().find(|check| !check.service_id.is_empty() && !is_there(&check.service_id)) {
+        Some(check) => Err(AgentError::UnknownService(check.service_id.clone()).of(check)),
+        None => Ok(()),
+    }
+}
+
+fn refuse_unsupported<'a>(
+    checks: impl IntoIterator<Item = &'a CheckRegistration>,
+    origin: Origin,
+    scripts: ScriptChecks,
+) -> Result<(), AgentError> {
+    checks.into_iter().try_for_each(|check| match check::runnable_kind(&check.definition, origin, scripts) {
+        Ok(_) => Ok(()),
+        Err(reason) => Err(AgentError::Unsupported(reason).of(check)),
+    })
+}
+
+/// Adds the tagged addresses and the meta that every Consul node has.
+fn completed(mut node: Node) -> Node {
+    for (scope, family) in [("lan", ["lan_ipv4", "lan_ipv6"]), ("wan", ["wan_ipv4", "wan_ipv6"])] {
+        let address = node.tagged_addresses.entry(scope.into()).or_insert_with(|| node.address.clone()).clone();
+        match address.parse::<std::net::IpAddr>() {
+            Ok(ip) => node.tagged_addresses.entry(family[usize::from(ip.is_ipv6())].into()).or_insert(address),
+            Err(_) => continue,
+        };
+    }
+    node.meta.entry("consul-network-segment".into()).or_default();
+    node
+}

@@ -1,0 +1,183 @@
+//! Restores the registrations of an earlier process of this agent
+//! from the registry, the last known state and the journal.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use lictor_acl::Credential;
+use lictor_registry::{
+    model::{Check, Key, NodeName, Origin, SERF_HEALTH, Service, Status},
+    state::State,
+};
+use tokio::time::Instant;
+
+use super::{Local, group_of};
+use crate::{check, journal::JournaledGroup, proof};
+
+impl Local {
+    /// Restores changes that an earlier process acknowledged and that the servers may not have. Files take precedence.
+    pub(crate) fn restore(&mut self, journal: Vec<(Key, JournaledGroup)>, now: Instant) {
+        for (group, wanted) in journal {
+            if let Some(service) = wanted.service.filter(|_| !self.services.contains_key(&group)) {
+                self.services.insert(group.clone(), Arc::new(Service { node: self.node.name.clone(), ..service }));
+                self.set_token(&group, Credential::new(&wanted.token));
+                if wanted.sets_tags {
+                    self.own_tags.insert(group.clone());
+                }
+            }
+            let bound = group.as_str().is_empty() || self.services.contains_key(&group);
+            for check in wanted.checks.into_iter().filter(|_| bound) {
+                if !self.checks.contains_key(&check.id.key()) {
+                    self.adopt_check(&check, true, now);
+                }
+            }
+            self.forgotten.extend(wanted.forgotten);
+            self.provisional.extend(wanted.provisional);
+            self.mark(group.clone());
+            if wanted.complete {
+                self.restored.insert(group);
+            }
+        }
+    }
+
+    /// Restores the registrations of an earlier process from the registry's
+    /// current state. Registrations made since the start take precedence.
+    pub(crate) fn adopt(&mut self, state: &State, now: Instant) {
+        self.adopted = true;
+        if state.replacements() > 0 {
+            // The registry has lost what the last known state had. That is no sign of a deregistration.
+            self.provisional.clear();
+        }
+        self.confirm_provisional(state);
+        self.take_up(state, now);
+        self.forgotten.clear();
+        self.restored.clear();
+        // Their entries in the journal still have the deregistrations that adoption has just applied.
+        self.unjournaled.extend(self.uncommitted.iter().cloned());
+    }
+
+    /// Restores the registrations of an earlier process from the last state
+    /// that this node received. [`Local::adopt`] corrects them later.
+    pub(crate) fn adopt_last_known(&mut self, state: &State, now: Instant) {
+        let had = |local: &Self| {
+            let services = local.services.keys().map(|service| (service.clone(), Key::default()));
+            let checks = local.checks.keys().map(|check| (Key::default(), check.clone()));
+            services.chain(checks).collect::<BTreeSet<_>>()
+        };
+        let before = had(self);
+        self.take_up(state, now);
+        self.provisional.extend(had(self).difference(&before).cloned());
+    }
+
+    fn take_up(&mut self, state: &State, now: Instant) {
+        self.take_up_from(&self.node.name.clone(), state, now);
+        // The host was renamed, and the registry still has its old name.
+        let former = self.node.id.and_then(|id| state.node_by_id(id));
+        if let Some(former) = former.filter(|former| former.name.key() != self.node.name.key()) {
+            self.take_up_from(&former.name, state, now);
+        }
+    }
+
+    fn take_up_from(&mut self, node: &NodeName, state: &State, now: Instant) {
+        for service in state.node_services(node) {
+            let key = service.id.key();
+            let is_forgotten = |key: Key| self.forgotten.contains(&(key, Key::default()));
+            let forgotten = self.restored.contains(&key)
+                || is_forgotten(key.clone())
+                || service.sidecar_of().is_some_and(is_forgotten);
+            if service.origin == Origin::Agent && !forgotten && !self.services.contains_key(&key) {
+                let service = Service { node: self.node.name.clone(), ..Service::clone(service) };
+                self.services.insert(key, Arc::new(service));
+            }
+        }
+        for check in state.node_checks(node) {
+            let key = check.id.key();
+            if let Some(local) = self.checks.get_mut(&key) {
+                let same = proof::runs_the_same(&local.row, check) && group_of(&local.row) == group_of(check);
+                if same && !local.known {
+                    local.set(check.status, check.output.clone());
+                    local.has_result = had_result(check);
+                    local.known = self.adopted;
+                }
+                continue;
+            }
+            let about = check.service_id.key();
+            let bound = check.service_id.is_empty() || self.services.contains_key(&about);
+            let ours = check.origin == Origin::Agent && &*check.id != SERF_HEALTH;
+            let forgotten = self.restored.contains(&about)
+                || self.forgotten.contains(&(Key::default(), key))
+                || self.forgotten.contains(&(about, Key::default()));
+            if ours && bound && !forgotten {
+                // A status that may be outdated is replaced by the registry's at adoption.
+                match self.prover.verifies(check) {
+                    true => self.adopt_check(check, self.adopted, now),
+                    // Without its definition, so that the journal cannot restore it either.
+                    false => self.refuse_check(
+                        Check { runs: None, ..Check::clone(check) },
+                        "it has no proof that it was registered here",
+                        now,
+                    ),
+                }
+            }
+        }
+    }
+
+    /// Replaces rows restored from a possibly outdated state by the registry's current ones, or removes them.
+    fn confirm_provisional(&mut self, state: &State) {
+        let node = self.node.name.clone();
+        for (service, check) in std::mem::take(&mut self.provisional) {
+            if check.as_str().is_empty() {
+                if !self.services.contains_key(&service) {
+                    continue;
+                }
+                match state.node_service(&node, service.as_str()).filter(|found| found.origin == Origin::Agent) {
+                    Some(found) => _ = self.services.insert(service, found.clone()),
+                    None => {
+                        self.services.remove(&service);
+                        self.remove_checks_of(&service, |_| true);
+                    }
+                }
+                continue;
+            }
+            let Some(local) = self.checks.get_mut(&check) else { continue };
+            let found = state.node_check(&node, check.as_str()).filter(|found| {
+                found.origin == Origin::Agent
+                    && proof::runs_the_same(found, &local.row)
+                    && group_of(found) == group_of(&local.row)
+            });
+            match found {
+                Some(found) => {
+                    let Check { status, output, runs, .. } = Check::clone(&local.row);
+                    local.row = Arc::new(Check { status, output, runs, ..Check::clone(found) });
+                }
+                None => _ = self.remove_check_entry(&check),
+            }
+        }
+    }
+
+    /// Restores a check of an earlier process. If `known`, its status takes precedence over the registry's.
+    fn adopt_check(&mut self, check: &Check, known: bool, now: Instant) {
+        let mut row = Check { node: self.node.name.clone(), ..check.clone() };
+        let runs = row.runs.as_deref().map(|runs| check::runnable_kind(runs, Origin::Agent, self.script_checks));
+        let kind = match runs {
+            None => None,
+            Some(Ok(kind)) => Some(kind),
+            Some(Err(_)) => return self.refuse_check(row, "this agent may not run its kind", now),
+        };
+        self.prover.sign(&mut row);
+        self.start(row, kind, known, now).has_result = had_result(check);
+    }
+
+    /// Keeps a check of an earlier process as a critical one that does not run.
+    fn refuse_check(&mut self, check: Check, reason: &str, now: Instant) {
+        tracing::warn!(check = %check.id, kind = %check.kind, reason, "check not restored from the registry");
+        let output =
+            format!("This {} check is not restored from the registry, because {reason}: register it again", check.kind)
+                .into();
+        self.start(Check { node: self.node.name.clone(), status: Status::Critical, output, ..check }, None, true, now);
+    }
+}
+
+/// Whether the status in the registry is the result of a run: a critical check without output has not run yet.
+fn had_result(check: &Check) -> bool {
+    check.status != Status::Critical || !check.output.is_empty()
+}

@@ -1,0 +1,515 @@
+//! The local table: the services and checks that this agent
+//! wants in the registry, and the current results of the checks.
+//!
+//! Plain data behind a mutex that is held only briefly. It does no I/O and reads no clock. Each change marks
+//! its *group* (a service with its checks, or the node with its own checks) as dirty; `difference` compares
+//! groups with a view, and `sync` writes the differences. `results` updates the status of checks, `commit`
+//! tracks what the servers have committed, and `adoption` restores the registrations of an earlier process.
+
+mod adoption;
+mod commit;
+mod results;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+    sync::Arc,
+    time::Duration,
+};
+
+use lictor_acl::Credential;
+use lictor_base::duration;
+use lictor_registry::{
+    model::{Check, CheckDefinition, CheckId, Key, Node, Origin, Service, ServiceId, Status, mesh::SIDECAR_SUFFIX},
+    state::State,
+};
+use smol_str::SmolStr;
+use tokio::{sync::oneshot, time::Instant};
+use tokio_util::sync::DropGuard;
+
+use super::{
+    AgentError,
+    check::{self, CheckKind, ScriptChecks},
+    definition::{CheckRegistration, ServiceDefinition},
+    proof::{self, Prover},
+    sidecar::SIDECAR_PORTS,
+};
+
+/// Maximum number of services, and of checks, of one agent.
+pub const LOCAL_ROWS_MAX: usize = 65_536;
+/// Maximum size of a check's output in bytes, unless its definition sets another. As in Consul.
+pub const OUTPUT_MAX: usize = 4096;
+
+/// The result of writing a change to the servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CommitOutcome {
+    /// The servers have committed the change.
+    Committed,
+    /// The servers reject the change; the agent keeps trying.
+    Refused,
+}
+
+/// The local table. See the module documentation.
+pub(super) struct Local {
+    pub(super) node: Node,
+    pub(super) is_server: bool,
+    pub(super) services: BTreeMap<Key, Arc<Service>>,
+    pub(super) checks: BTreeMap<Key, LocalCheck>,
+    /// The group and ID of each check, to find the checks of a group.
+    bound: BTreeSet<(Key, Key)>,
+    /// Services and checks deregistered before adoption, which must not restore them.
+    forgotten: BTreeSet<(Key, Key)>,
+    /// Groups that the journal has completely and in a newer version than the registry. Adoption skips them.
+    restored: BTreeSet<Key>,
+    pub(super) adopted: bool,
+    /// Services and checks restored from a state that may be
+    /// outdated. They are removed if the registry does not have them.
+    provisional: BTreeSet<(Key, Key)>,
+    /// Services whose tags must be written to the registry, even if other clients may change the tags afterwards.
+    own_tags: BTreeSet<Key>,
+    /// The token for each group, if a client has sent one. The agent's own tokens may be used as well.
+    tokens: BTreeMap<Key, Credential>,
+    /// Groups changed since the last [`Local::take_dirty`].
+    dirty: BTreeSet<Key>,
+    /// Groups with changes that the servers may not have committed.
+    uncommitted: BTreeSet<Key>,
+    /// Groups changed since the journal was last written.
+    unjournaled: BTreeSet<Key>,
+    /// Callers that wait for the fate of a group's changes.
+    waiting: BTreeMap<Key, Vec<oneshot::Sender<CommitOutcome>>>,
+    new_deadline: bool,
+    to_start: BTreeSet<Key>,
+    last_run: u64,
+    output_delay: Duration,
+    script_checks: ScriptChecks,
+    pub(super) prover: Prover,
+    pub(super) sidecar_ports: RangeInclusive<u16>,
+}
+
+/// A check as this agent wants it in the registry, and its local state.
+pub(super) struct LocalCheck {
+    pub(super) row: Arc<Check>,
+    /// `None` if this agent cannot run the check.
+    pub(super) kind: Option<&'static dyn CheckKind>,
+    /// The number of the current run. Results of earlier runs are dropped.
+    pub(super) run: u64,
+    pub(super) runner: Option<DropGuard>,
+    /// The credential that has registered it. `None` if that was with an earlier process.
+    pub(super) registrant: Option<Credential>,
+    /// Whether the status was given at registration or found by a run, rather than assumed.
+    pub(super) known: bool,
+    /// When to write a change of the output alone.
+    pub(super) output_due: Option<Instant>,
+    /// When the current series of critical results began. The status before the first result does not count.
+    critical_since: Option<Instant>,
+    ttl_ends: Option<Instant>,
+    /// Whether a result has set the status since the registration. After that, the thresholds apply.
+    has_result: bool,
+    successes: u32,
+    failures: u32,
+}
+
+impl LocalCheck {
+    /// What the check runs; `None` if it was registered without a definition.
+    pub(super) fn definition(&self) -> Option<&CheckDefinition> {
+        self.row.runs.as_deref()
+    }
+
+    /// When to deregister the service if the check stays critical.
+    fn reap_at(&self) -> Option<Instant> {
+        let after = self.definition()?.removes_service_after().filter(|_| !self.row.service_id.is_empty())?;
+        self.critical_since?.checked_add(after)
+    }
+
+    fn set(&mut self, status: Status, output: SmolStr) {
+        let row = Arc::make_mut(&mut self.row);
+        row.status = status;
+        row.output = output;
+        self.known = true;
+    }
+}
+
+/// The group of a check: its service, or the node (the empty key).
+pub(super) fn group_of(check: &Check) -> Key {
+    check.service_id.key()
+}
+
+impl Local {
+    pub(super) fn new(
+        node: Node,
+        is_server: bool,
+        output_delay: Duration,
+        script_checks: ScriptChecks,
+        prover: Prover,
+    ) -> Self {
+        Self {
+            node,
+            is_server,
+            services: BTreeMap::new(),
+            checks: BTreeMap::new(),
+            bound: BTreeSet::new(),
+            forgotten: BTreeSet::new(),
+            restored: BTreeSet::new(),
+            adopted: false,
+            provisional: BTreeSet::new(),
+            own_tags: BTreeSet::new(),
+            tokens: BTreeMap::new(),
+            dirty: BTreeSet::new(),
+            uncommitted: BTreeSet::new(),
+            unjournaled: BTreeSet::new(),
+            waiting: BTreeMap::new(),
+            new_deadline: false,
+            to_start: BTreeSet::new(),
+            last_run: 0,
+            output_delay,
+            script_checks,
+            prover,
+            sidecar_ports: SIDECAR_PORTS,
+        }
+    }
+
+    /// Sets the token for writing a group; none removes it.
+    pub(super) fn set_token(&mut self, group: &Key, by: Credential) {
+        if by.is_none() {
+            self.tokens.remove(group);
+        } else {
+            self.tokens.insert(group.clone(), by);
+        }
+    }
+
+    /// Sets the token for writing a group, unless it has one.
+    pub(super) fn offer_token(&mut self, group: &Key, by: Credential) {
+        if !by.is_none() {
+            self.tokens.entry(group.clone()).or_insert(by);
+        }
+    }
+
+    /// The token for writing a group.
+    pub(super) fn token(&self, group: &Key) -> Credential {
+        self.tokens.get(group).cloned().unwrap_or_default()
+    }
+
+    /// Whether the group is a service from a configuration file.
+    pub(super) fn is_from_file(&self, group: &Key) -> bool {
+        self.services.get(group).is_some_and(|service| service.origin == Origin::File)
+    }
+
+    /// Marks a group as changed, so that it is written to the servers.
+    fn mark(&mut self, group: Key) {
+        self.uncommitted.insert(group.clone());
+        self.unjournaled.insert(group.clone());
+        self.dirty.insert(group);
+    }
+
+    /// Whether a group was changed since the last [`Local::take_dirty`].
+    pub(super) fn is_dirty(&self, group: &Key) -> bool {
+        self.dirty.contains(group)
+    }
+
+    /// The number of groups changed since the last [`Local::take_dirty`].
+    pub(super) fn dirty_count(&self) -> usize {
+        self.dirty.len()
+    }
+
+    /// The groups changed since the last call.
+    pub(super) fn take_dirty(&mut self) -> BTreeSet<Key> {
+        std::mem::take(&mut self.dirty)
+    }
+
+    /// The checks that need a new runner.
+    pub(super) fn take_to_start(&mut self) -> BTreeSet<Key> {
+        std::mem::take(&mut self.to_start)
+    }
+
+    /// Adds or replaces a service with its checks and its proxy. Checks that exist already keep their state.
+    pub(super) fn put_service(
+        &mut self,
+        definition: &ServiceDefinition,
+        origin: Origin,
+        replace_checks: bool,
+        by: &Credential,
+        now: Instant,
+    ) -> Result<(), AgentError> {
+        let services = self.with_sidecars(std::slice::from_ref(definition))?;
+        let new = services.iter().filter(|new| !self.services.contains_key(&new.service.id.key())).count();
+        let checks = services.iter().flat_map(|service| &service.checks);
+        let new_checks = checks.filter(|check| !self.checks.contains_key(&check.id.key())).count();
+        self.refuse_too_many(new, new_checks)?;
+        services.iter().for_each(|service| self.insert_service(service, origin, replace_checks, by, now));
+        Ok(())
+    }
+
+    fn insert_service(
+        &mut self,
+        definition: &ServiceDefinition,
+        origin: Origin,
+        replace_checks: bool,
+        by: &Credential,
+        now: Instant,
+    ) {
+        let key = definition.service.id.key();
+        let service = Service { node: self.node.name.clone(), origin, ..definition.service.clone() };
+        if origin == Origin::File {
+            self.set_token(&key, definition.token.clone());
+        }
+        let before = self.services.insert(key.clone(), Arc::new(service));
+        // Reading an unchanged file again must not overwrite tags that other clients have changed.
+        let has_own_tags =
+            origin == Origin::Agent || before.is_some_and(|before| before.tags != definition.service.tags);
+        if definition.service.enable_tag_override && has_own_tags {
+            self.own_tags.insert(key.clone());
+        }
+        self.provisional.remove(&(key.clone(), Key::default()));
+        self.mark(key.clone());
+        if replace_checks {
+            let kept: BTreeSet<Key> = definition.checks.iter().map(|check| check.id.key()).collect();
+            self.remove_checks_of(&key, |id| !kept.contains(id));
+        }
+        for check in &definition.checks {
+            self.insert_check(check, origin, &definition.token.or(by), true, now);
+        }
+        self.rename_checks_of(&key);
+    }
+
+    /// Adds or replaces a check that a client registers.
+    pub(super) fn put_check(
+        &mut self,
+        registration: &CheckRegistration,
+        by: &Credential,
+        now: Instant,
+    ) -> Result<(), AgentError> {
+        let about = &registration.service_id;
+        if !about.is_empty() && !self.services.contains_key(&about.key()) {
+            return Err(AgentError::UnknownService(about.clone()));
+        }
+        self.refuse_too_many(0, usize::from(!self.checks.contains_key(&registration.id.key())))?;
+        self.insert_check(registration, Origin::Agent, by, registration.status.is_none(), now);
+        Ok(())
+    }
+
+    fn refuse_too_many(&self, services: usize, checks: usize) -> Result<(), AgentError> {
+        let fits = self.services.len() + services <= LOCAL_ROWS_MAX && self.checks.len() + checks <= LOCAL_ROWS_MAX;
+        if fits { Ok(()) } else { Err(AgentError::TooMany(LOCAL_ROWS_MAX)) }
+    }
+
+    fn insert_check(
+        &mut self,
+        registration: &CheckRegistration,
+        origin: Origin,
+        by: &Credential,
+        keep_state: bool,
+        now: Instant,
+    ) {
+        let (mut row, by) = (self.row(registration, origin), registration.token.or(by));
+        if let Some(definition) = row.runs.as_mut().filter(|_| origin == Origin::Agent) {
+            self.prover.attribute(definition, &by);
+            self.prover.sign(&mut row);
+        }
+        let key = row.id.key();
+        self.provisional.remove(&(Key::default(), key.clone()));
+        self.mark(group_of(&row));
+        let mut known = registration.status.is_some();
+        if let Some(was) = self.checks.get(&key).map(|old| group_of(&old.row)) {
+            self.bound.remove(&(was.clone(), key.clone()));
+            self.bound.insert((group_of(&row), key.clone()));
+            self.mark(was);
+        }
+        if let Some(old) = self.checks.get_mut(&key) {
+            if keep_state {
+                row.status = old.row.status;
+                row.output = old.row.output.clone();
+                known = old.known;
+            }
+            if proof::runs_the_same(&old.row, &row) && old.kind.is_some() {
+                (old.row, old.registrant) = (Arc::new(row), Some(by));
+                old.known = known;
+                // A new registration gives the service time to recover.
+                old.critical_since = None;
+                return;
+            }
+        }
+        let kind = check::runnable_kind(&registration.definition, origin, self.script_checks).ok();
+        self.start(row, kind, known, now).registrant = Some(by);
+    }
+
+    fn row(&self, registration: &CheckRegistration, origin: Origin) -> Check {
+        let shown = |span: Duration| match (registration.nested, span.is_zero()) {
+            (true, true) => SmolStr::default(),
+            _ => duration::show(span).into(),
+        };
+        let definition = &registration.definition;
+        let service = self.services.get(&registration.service_id.key());
+        Check {
+            node: self.node.name.clone(),
+            id: registration.id.clone(),
+            name: registration.name.clone(),
+            status: registration.status.unwrap_or_default(),
+            notes: registration.notes.clone(),
+            service_id: registration.service_id.clone(),
+            service_name: service.map(|service| service.name.clone()).unwrap_or_default(),
+            kind: check::kind_name(definition).into(),
+            interval: shown(definition.interval),
+            timeout: shown(definition.timeout),
+            runs: Some(Box::new(definition.clone())),
+            origin,
+            ..Check::default()
+        }
+    }
+
+    fn start(
+        &mut self,
+        row: Check,
+        kind: Option<&'static dyn CheckKind>,
+        known: bool,
+        now: Instant,
+    ) -> &mut LocalCheck {
+        self.last_run += 1;
+        let key = row.id.key();
+        let is_reported = kind.is_some_and(CheckKind::is_reported);
+        let ttl = row.runs.as_ref().filter(|_| is_reported).map(|runs| runs.ttl);
+        let check = LocalCheck {
+            row: Arc::new(row),
+            kind,
+            run: self.last_run,
+            runner: None,
+            registrant: None,
+            known,
+            output_due: None,
+            critical_since: None,
+            ttl_ends: ttl.and_then(|ttl| now.checked_add(ttl)),
+            has_result: false,
+            successes: 0,
+            failures: 0,
+        };
+        if kind.is_some() && !is_reported {
+            self.to_start.insert(key.clone());
+        }
+        self.bound.insert((group_of(&check.row), key.clone()));
+        self.checks.remove(&key);
+        self.checks.entry(key).or_insert(check)
+    }
+
+    /// Signs the checks again, after the agent's token has changed.
+    pub(super) fn renew_proofs(&mut self) {
+        let signed = self.checks.values_mut().filter(|check| check.kind.is_some() && check.row.origin == Origin::Agent);
+        let changed =
+            signed.filter_map(|check| self.prover.sign(Arc::make_mut(&mut check.row)).then(|| group_of(&check.row)));
+        self.dirty.extend(changed);
+    }
+
+    /// Adds a check that has its final status and is not run.
+    pub(super) fn add_reported_check(&mut self, row: Check, now: Instant) {
+        self.mark(group_of(&row));
+        self.start(row, None, true, now);
+    }
+
+    /// Whether this service's tags must be written to the registry, even if other clients may change them afterwards.
+    pub(super) fn gives_tags(&self, group: &Key) -> bool {
+        self.own_tags.contains(group)
+    }
+
+    /// The checks of a group.
+    pub(super) fn checks_of<'a>(&'a self, group: &'a Key) -> impl Iterator<Item = &'a LocalCheck> {
+        let bound = self.bound.range((group.clone(), Key::default())..).take_while(move |(about, _)| about == group);
+        bound.filter_map(|(_, check)| self.checks.get(check))
+    }
+
+    /// Updates the service name in a service's checks.
+    fn rename_checks_of(&mut self, service: &Key) {
+        let Some(name) = self.services.get(service).map(|service| service.name.clone()) else { return };
+        let stale = self.checks_of(service).filter(|check| check.row.service_name != name);
+        let stale: Vec<Key> = stale.map(|check| check.row.id.key()).collect();
+        for check in stale {
+            if let Some(check) = self.checks.get_mut(&check) {
+                Arc::make_mut(&mut check.row).service_name = name.clone();
+            }
+        }
+    }
+
+    fn remove_checks_of(&mut self, group: &Key, gone: impl Fn(&Key) -> bool) {
+        let checks: Vec<Key> = self.checks_of(group).map(|check| check.row.id.key()).filter(gone).collect();
+        checks.iter().for_each(|check| _ = self.remove_check_entry(check));
+    }
+
+    /// Removes a check, which stops its runner, and returns its group.
+    fn remove_check_entry(&mut self, key: &Key) -> Option<Key> {
+        let group = self.checks.remove(key).map(|check| group_of(&check.row))?;
+        self.bound.remove(&(group.clone(), key.clone()));
+        self.forget((Key::default(), key.clone()));
+        self.mark(group.clone());
+        Some(group)
+    }
+
+    /// Keeps adoption from restoring a deregistered service or check.
+    fn forget(&mut self, row: (Key, Key)) {
+        if !self.adopted && self.forgotten.len() < LOCAL_ROWS_MAX {
+            self.forgotten.insert(row);
+        }
+    }
+
+    /// Removes a service with its checks, and the proxy registered with it.
+    /// Does nothing if the service does not exist. Returns the changed groups.
+    pub(super) fn remove_service(&mut self, id: &ServiceId) -> Vec<Key> {
+        let (key, sidecar) = (id.key(), Key::new(&format!("{id}{SIDECAR_SUFFIX}")));
+        let has_sidecar = self.services.get(&sidecar).is_some_and(|found| found.sidecar_of().as_ref() == Some(&key));
+        let groups: Vec<Key> = std::iter::once(key).chain(has_sidecar.then_some(sidecar)).collect();
+        groups.iter().for_each(|group| self.remove_service_entry(group.clone()));
+        groups
+    }
+
+    fn remove_service_entry(&mut self, key: Key) {
+        self.services.remove(&key);
+        self.own_tags.remove(&key);
+        self.remove_checks_of(&key, |_| true);
+        self.forget((key.clone(), Key::default()));
+        self.mark(key);
+    }
+
+    /// Removes a check and returns its group. Does nothing if the check does not exist.
+    pub(super) fn remove_check(&mut self, id: &CheckId, state: &State) -> Key {
+        let key = id.key();
+        let known = self.remove_check_entry(&key);
+        let group = known.or_else(|| state.node_check(&self.node.name, id).map(|check| group_of(check)));
+        self.forget((Key::default(), key));
+        let group = group.unwrap_or_default();
+        self.mark(group.clone());
+        group
+    }
+
+    /// Replaces all services and checks from configuration files by these. On an error, nothing is changed.
+    pub(super) fn replace_files(
+        &mut self,
+        services: &[ServiceDefinition],
+        checks: &[CheckRegistration],
+        now: Instant,
+    ) -> Result<(), AgentError> {
+        let services = &self.with_sidecars(services)?;
+        let service_keys: BTreeSet<Key> = services.iter().map(|definition| definition.service.id.key()).collect();
+        let stays = |key: &Key| {
+            service_keys.contains(key) || self.services.get(key).is_some_and(|old| old.origin != Origin::File)
+        };
+        if let Some(check) = checks.iter().find(|c| !c.service_id.is_empty() && !stays(&c.service_id.key())) {
+            return Err(AgentError::UnknownService(check.service_id.clone()).of(check));
+        }
+        let nested = services.iter().flat_map(|definition| &definition.checks);
+        let check_keys: BTreeSet<Key> = nested.chain(checks).map(|check| check.id.key()).collect();
+        self.refuse_too_many(service_keys.len(), check_keys.len())?;
+
+        let gone = self.services.values().filter(|s| s.origin == Origin::File && !service_keys.contains(&s.id.key()));
+        let gone: Vec<ServiceId> = gone.map(|service| service.id.clone()).collect();
+        for id in gone {
+            self.remove_service(&id);
+        }
+        let gone =
+            self.checks.iter().filter(|(id, check)| check.row.origin == Origin::File && !check_keys.contains(*id));
+        let gone: Vec<Key> = gone.map(|(id, _)| id.clone()).collect();
+        gone.iter().for_each(|check| _ = self.remove_check_entry(check));
+        for definition in services {
+            self.insert_service(definition, Origin::File, false, &Credential::none(), now);
+        }
+        for registration in checks {
+            self.insert_check(registration, Origin::File, &Credential::none(), true, now);
+        }
+        Ok(())
+    }
+}

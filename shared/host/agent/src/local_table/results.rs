@@ -1,0 +1,145 @@
+//! Updates the table with the results of checks, and when a deadline passes.
+
+use std::collections::BTreeSet;
+
+use lictor_registry::model::{CheckId, Key, ServiceId, Status};
+use tokio::time::Instant;
+
+use super::{Local, LocalCheck, group_of};
+use crate::{AgentError, check, local_table::OUTPUT_MAX};
+
+/// The result of [`Local::tick`].
+pub(crate) struct TickResult {
+    /// Services deregistered because a check was critical for too long.
+    pub(crate) reaped: Vec<ServiceId>,
+    /// The time of the next deadline.
+    pub(crate) next: Option<Instant>,
+}
+
+impl LocalCheck {
+    /// Computes the status after a result, from the thresholds in the definition.
+    fn judge(&mut self, found: Status) -> Status {
+        let Some(definition) = self.row.runs.as_deref() else { return found };
+        let critical_after = definition.failures_before_critical;
+        let warning_after = match definition.failures_before_warning {
+            0 => critical_after,
+            failures => failures,
+        };
+        if !std::mem::replace(&mut self.has_result, true) {
+            return found;
+        }
+        if found == Status::Critical {
+            (self.successes, self.failures) = (0, self.failures.saturating_add(1));
+        } else {
+            (self.successes, self.failures) = (self.successes.saturating_add(1), 0);
+        }
+        match found {
+            Status::Critical if self.failures >= critical_after => Status::Critical,
+            Status::Critical if self.failures >= warning_after => Status::Warning,
+            Status::Passing | Status::Warning if self.successes >= definition.success_before_passing => found,
+            _ => self.row.status,
+        }
+    }
+}
+
+impl Local {
+    /// Records a report for a TTL check. Returns its group, and whether the registry must be updated now.
+    pub(crate) fn report(
+        &mut self,
+        id: &CheckId,
+        status: Status,
+        output: &str,
+        now: Instant,
+    ) -> Result<(Key, bool), AgentError> {
+        let check = self.checks.get_mut(&id.key()).filter(|check| check.kind.is_some_and(|kind| kind.is_reported()));
+        let Some(check) = check else { return Err(AgentError::NoTtl(id.clone())) };
+        let ttl = check.definition().map(|definition| definition.ttl).unwrap_or_default();
+        check.ttl_ends = now.checked_add(ttl);
+        let captured = check.definition().map_or(OUTPUT_MAX, check::output::captured);
+        let cut = (0..=captured.min(output.len())).rev().find(|end| output.is_char_boundary(*end)).unwrap_or(0);
+        let note = || format!("{} ... (captured {cut} of {} bytes)", &output[..cut], output.len());
+        let output = if cut < output.len() { &note() } else { output };
+        let group = group_of(&check.row);
+        let is_due = self.settle(&id.key(), status, output, now);
+        Ok((group, is_due))
+    }
+
+    /// Whether a critical check has set a new deadline for the removal of its service since the last call.
+    pub(crate) fn take_new_deadline(&mut self) -> bool {
+        std::mem::take(&mut self.new_deadline)
+    }
+
+    /// Records the result of a run. The first result sets the status; later ones change it when
+    /// the definition's thresholds are reached. Returns whether the registry must be updated now.
+    pub(crate) fn record(&mut self, key: &Key, run: u64, found: Status, output: &str, now: Instant) -> bool {
+        let Some(check) = self.checks.get_mut(key).filter(|check| check.run == run) else { return false };
+        let status = check.judge(found);
+        self.settle(key, status, output, now)
+    }
+
+    fn settle(&mut self, key: &Key, status: Status, output: &str, now: Instant) -> bool {
+        let Some(check) = self.checks.get_mut(key) else { return false };
+        let limit = check::output::limit(check.definition());
+        let limit = (0..=limit.min(output.len())).rev().find(|end| output.is_char_boundary(*end)).unwrap_or(0);
+        let output = &output[..limit];
+        let begins = status == Status::Critical && check.critical_since.is_none();
+        check.critical_since = (status == Status::Critical).then(|| check.critical_since.unwrap_or(now));
+        self.new_deadline |= begins && check.reap_at().is_some();
+        let (new_status, new_output) = (status != check.row.status, output != check.row.output);
+        if !new_status && !new_output && check.known {
+            return false;
+        }
+        if new_status {
+            tracing::info!(check = %check.row.id, service = %check.row.service_id, output, "Check is now {status}");
+        }
+        // The output tells the leader that a critical check has run (`removes_service_after`).
+        let first_failure = status == Status::Critical && check.row.output.is_empty() && check.reap_at().is_some();
+        check.set(status, output.into());
+        if first_failure {
+            check.output_due = Some(now);
+        } else if new_output && check.output_due.is_none_or(|due| due <= now) {
+            check.output_due = now.checked_add(self.output_delay);
+        }
+        let tells = new_status || (new_output && (first_failure || self.output_delay.is_zero()));
+        if tells {
+            let group = group_of(&check.row);
+            self.mark(group);
+        }
+        tells
+    }
+
+    /// Handles deadlines that have passed: expired TTLs, and services that were critical for too long.
+    pub(crate) fn tick(&mut self, now: Instant) -> TickResult {
+        let ended: Vec<Key> = self.due(now, |check| check.ttl_ends).map(|(key, _)| key.clone()).collect();
+        for key in ended {
+            if let Some(check) = self.checks.get_mut(&key) {
+                check.ttl_ends = None;
+                let output = match check.row.output.as_str() {
+                    "" => "TTL expired".to_string(),
+                    output => format!("TTL expired (last output before timeout follows): {output}"),
+                };
+                self.settle(&key, Status::Critical, &output, now);
+            }
+        }
+        let reaped: BTreeSet<ServiceId> =
+            self.due(now, LocalCheck::reap_at).map(|(_, check)| check.row.service_id.clone()).collect();
+        for service in &reaped {
+            self.remove_service(service);
+        }
+        let next = self.checks.values().flat_map(|check| [check.ttl_ends, check.reap_at()]).flatten().min();
+        TickResult { reaped: reaped.into_iter().collect(), next }
+    }
+
+    fn due(
+        &self,
+        now: Instant,
+        when: impl Fn(&LocalCheck) -> Option<Instant>,
+    ) -> impl Iterator<Item = (&Key, &LocalCheck)> {
+        self.checks.iter().filter(move |(_, check)| when(check).is_some_and(|when| when <= now))
+    }
+
+    /// When the next change of an output alone must be written.
+    pub(crate) fn next_output_due(&self, now: Instant) -> Option<Instant> {
+        self.checks.values().filter_map(|check| check.output_due).filter(|due| *due > now).min()
+    }
+}

@@ -1,0 +1,98 @@
+//! Maintenance mode: an operator excludes a service, or the whole node, from lookups.
+//!
+//! It is a critical check that is not run and stays until the mode ends. As a row of the registry, it
+//! survives a restart of the agent. Its ID, name and type are Consul's, because clients recognise it by them.
+
+use lictor_registry::model::{Check, CheckId, MAINTENANCE, Origin, Service, ServiceId, Status};
+use smol_str::{SmolStr, format_smolstr};
+use tokio::time::Instant;
+
+use super::{
+    Agent, AgentError,
+    local_table::{LOCAL_ROWS_MAX, Local},
+};
+
+const NODE_CHECK: &str = "_node_maintenance";
+const SERVICE_CHECK_PREFIX: &str = "_service_maintenance:";
+const NO_REASON_SERVICE: &str =
+    "Maintenance mode is enabled for this service, but no reason was provided. This is a default message.";
+const NO_REASON_NODE: &str =
+    "Maintenance mode is enabled for this node, but no reason was provided. This is a default message.";
+
+impl Agent {
+    /// Enables maintenance mode for a service with a reason (empty: a default text), or disables it with
+    /// `None`. The change is durable on return. If the mode is enabled already, the first reason stays.
+    ///
+    /// # Errors
+    /// No service with that ID is registered here, or the table
+    /// is full. Also the errors of [`Agent::register_service`].
+    pub async fn set_service_maintenance(&self, id: &ServiceId, reason: Option<&str>) -> Result<(), AgentError> {
+        let service = self.service(id).ok_or_else(|| AgentError::NoService(id.clone()))?;
+        let row = Check {
+            id: CheckId(format_smolstr!("{SERVICE_CHECK_PREFIX}{}", service.id)),
+            name: "Service Maintenance Mode".into(),
+            notes: notes(reason, NO_REASON_SERVICE),
+            service_id: service.id.clone(),
+            service_name: service.name.clone(),
+            ..Check::default()
+        };
+        self.set_maintenance(row, Some(&service), reason.is_some()).await
+    }
+
+    /// Does the same for the whole node: none of its services is healthy in this mode.
+    ///
+    /// # Errors
+    /// The table is full. Also the errors of [`Agent::register_service`].
+    pub async fn set_node_maintenance(&self, reason: Option<&str>) -> Result<(), AgentError> {
+        let row = Check {
+            id: NODE_CHECK.into(),
+            name: "Node Maintenance Mode".into(),
+            notes: notes(reason, NO_REASON_NODE),
+            ..Check::default()
+        };
+        self.set_maintenance(row, None, reason.is_some()).await
+    }
+
+    async fn set_maintenance(&self, row: Check, about: Option<&Service>, on: bool) -> Result<(), AgentError> {
+        let (id, group) = (row.id.clone(), row.service_id.key());
+        if on {
+            let fate = self.change(|local| {
+                local.enter_maintenance(row, about, Instant::now())?;
+                Ok(local.fate_of(&group))
+            })?;
+            self.acknowledge(&group, fate).await?;
+        } else {
+            self.deregister_check(&id).await?;
+        }
+        tracing::info!(service = about.map(|service| service.id.as_str()), on, "maintenance mode");
+        Ok(())
+    }
+}
+
+/// Whether a check represents maintenance mode. Like Consul's clients, it goes by the ID.
+#[must_use]
+pub fn is_maintenance(check: &Check) -> bool {
+    &*check.id == NODE_CHECK || check.id.starts_with(SERVICE_CHECK_PREFIX)
+}
+
+fn notes(reason: Option<&str>, none: &'static str) -> SmolStr {
+    reason.filter(|reason| !reason.is_empty()).unwrap_or(none).into()
+}
+
+impl Local {
+    fn enter_maintenance(&mut self, row: Check, about: Option<&Service>, now: Instant) -> Result<(), AgentError> {
+        if let Some(service) = about.filter(|service| !self.services.contains_key(&service.id.key())) {
+            return Err(AgentError::NoService(service.id.clone()));
+        }
+        if self.checks.contains_key(&row.id.key()) {
+            return Ok(());
+        }
+        if self.checks.len() >= LOCAL_ROWS_MAX {
+            return Err(AgentError::TooMany(LOCAL_ROWS_MAX));
+        }
+        let node = self.node.name.clone();
+        let row = Check { node, kind: MAINTENANCE.into(), status: Status::Critical, origin: Origin::Agent, ..row };
+        self.add_reported_check(row, now);
+        Ok(())
+    }
+}

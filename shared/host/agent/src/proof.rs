@@ -1,0 +1,136 @@
+//! Proves that a check in the registry was registered with this agent. Anybody who may write a service can put a definition
+//! there, for any node, and a restarted agent must not run it.
+//!
+//! The agent adds two HMACs to each definition that it runs: one with the key in its data directory, and one with its token.
+//! They are entries of the definition's HTTP headers, which servers of every version keep, and are never sent by a check.
+//!
+//! | the agent's data directory | restored definitions |
+//! |---|---|
+//! | has a key | those with its HMAC |
+//! | is new, or there is none | no commands; others with the token's HMAC, or all if the agent has no token |
+//! | is from a version without keys | all, until they are signed |
+
+use std::sync::Arc;
+
+use base64::{Engine, prelude::BASE64_STANDARD_NO_PAD as BASE64};
+use lictor_acl::{Authority, Credential};
+use lictor_registry::model::{Check, CheckDefinition};
+use ring::hmac;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use uuid::Uuid;
+
+/// The header with the HMACs.
+const PROOF: &str = "Lictor-Proof";
+/// The header with the accessor ID of the token that has registered an alias check.
+const REGISTRANT: &str = "Lictor-Registrant";
+
+/// Which definitions are restored without the HMAC of the host's key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Leniency {
+    /// None.
+    #[default]
+    Strict,
+    /// The key is new, or missing.
+    NewKey,
+    /// An earlier version has used the data directory.
+    Upgrade,
+}
+
+/// Signs and verifies definitions.
+pub(super) struct Prover {
+    authority: Arc<Authority>,
+    host: Option<hmac::Key>,
+    leniency: Leniency,
+}
+
+impl Prover {
+    /// Creates the prover of an agent without a data directory.
+    pub fn new(authority: Arc<Authority>) -> Self {
+        Self { authority, host: None, leniency: Leniency::NewKey }
+    }
+
+    /// Uses the key of the data directory from now on.
+    pub fn set_key(&mut self, key: &str, leniency: Leniency) {
+        (self.host, self.leniency) = (Some(hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes())), leniency);
+    }
+
+    /// The token whose HMAC new proofs have.
+    pub fn token(&self) -> Credential {
+        let own = self.authority.own();
+        own.agent.or(&own.default)
+    }
+
+    fn token_key(&self) -> Option<hmac::Key> {
+        let token = Some(self.token()).filter(|token| !token.is_none())?;
+        Some(hmac::Key::new(hmac::HMAC_SHA256, token.expose().as_bytes()))
+    }
+
+    /// Records who has registered an alias check, in place of what the client has sent.
+    pub fn attribute(&self, definition: &mut CheckDefinition, by: &Credential) {
+        definition.header.remove(REGISTRANT);
+        let is_alias = !definition.alias_node.is_empty() || !definition.alias_service.is_empty();
+        if is_alias && let Some(accessor) = self.authority.recall(by).and_then(|caller| caller.accessor) {
+            definition.header.insert(REGISTRANT.into(), vec![accessor.to_string().into()]);
+        }
+    }
+
+    /// Replaces the proof of a check. Returns whether that changes it.
+    pub fn sign(&self, check: &mut Check) -> bool {
+        let Some(message) = message(check) else { return false };
+        let keys = self.host.clone().into_iter().chain(self.token_key());
+        let proof: Vec<_> = keys.map(|key| BASE64.encode(hmac::sign(&key, &message)).into()).collect();
+        let Some(definition) = &mut check.runs else { return false };
+        match proof.is_empty() {
+            true => definition.header.remove(PROOF).is_some(),
+            false => definition.header.insert(PROOF.into(), proof.clone()) != Some(proof),
+        }
+    }
+
+    /// Whether this agent may run a check that it has found in the registry.
+    pub fn verifies(&self, check: &Check) -> bool {
+        let (Some(message), Some(definition)) = (message(check), &check.runs) else { return true };
+        let tags =
+            || definition.header.get(PROOF).into_iter().flatten().filter_map(|tag| BASE64.decode(tag.as_str()).ok());
+        let has = |key: &hmac::Key| tags().any(|tag| hmac::verify(key, &message, &tag).is_ok());
+        self.host.as_ref().is_some_and(has)
+            || match self.leniency {
+                Leniency::Strict => false,
+                Leniency::NewKey => definition.script_args.is_empty() && self.token_key().as_ref().is_none_or(has),
+                Leniency::Upgrade => true,
+            }
+    }
+}
+
+/// The definition as the client has registered it.
+pub(super) fn plain(definition: &CheckDefinition) -> CheckDefinition {
+    let mut plain = definition.clone();
+    plain.header.retain(|name, _| name != PROOF && name != REGISTRANT);
+    plain
+}
+
+/// Whether two checks run the same.
+pub(super) fn runs_the_same(one: &Check, other: &Check) -> bool {
+    one.runs.as_deref().map(plain) == other.runs.as_deref().map(plain)
+}
+
+/// The accessor ID of the token that has registered an alias check. An earlier version has not recorded it.
+pub(super) fn registrant(definition: &CheckDefinition) -> Option<Uuid> {
+    definition.header.get(REGISTRANT)?.first()?.parse().ok()
+}
+
+/// What is signed. `None` for a check that runs nothing. Fields with their defaults are left out, so that a later version with
+/// more fields gets the same bytes.
+fn message(check: &Check) -> Option<Vec<u8>> {
+    let mut definition = check.runs.as_deref().filter(|runs| !crate::check::is_reported(runs))?.clone();
+    definition.header.remove(PROOF);
+    let fields = |definition: &CheckDefinition| match serde_json::to_value(definition) {
+        Ok(Value::Object(fields)) => fields,
+        _ => Map::new(),
+    };
+    let (mut given, defaults) = (fields(&definition), fields(&CheckDefinition::default()));
+    given.retain(|name, value| defaults.get(name) != Some(value));
+    given.sort_keys();
+    Some(serde_json::json!([check.id.key(), check.service_id.key(), given]).to_string().into_bytes())
+}

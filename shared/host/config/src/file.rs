@@ -1,0 +1,121 @@
+//! Reads configuration files: the given files, and all `.json` and `.hcl` files of the given
+//! directories, ordered by name. Files with other extensions are ignored unless a format is given.
+//!
+//! This module finds and reads the files. `hcl` and `serde_json`
+//! parse them, and `decode` converts the result to settings.
+
+use std::{
+    borrow::Cow,
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use lictor_base::hcl;
+use serde_json::Value;
+use smol_str::SmolStr;
+
+use super::{decode::decode, error::ConfigError, layer::Partial};
+
+/// Maximum size of a file, in bytes.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// What to do about a file with another extension.
+pub const UNREAD_REMEDY: &str = "the file name must end in .json or .hcl: rename it, or set -config-format";
+
+/// The format of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    Json,
+    /// HCL, version 1.
+    Hcl,
+}
+
+impl Format {
+    /// The format with this name, which is also the file extension.
+    pub fn of(word: &str) -> Option<Self> {
+        match word {
+            "json" => Some(Self::Json),
+            "hcl" => Some(Self::Hcl),
+            _ => None,
+        }
+    }
+
+    fn of_file(path: &Path) -> Option<Self> {
+        path.extension().and_then(|ending| ending.to_str()).and_then(Self::of)
+    }
+}
+
+/// Reads a file, or the files of a directory ordered by name. If a format is given, it overrides the file extension.
+pub fn read(path: &Path, format: Option<Format>) -> Result<Vec<Partial>, ConfigError> {
+    let files = list(path, format)?;
+    if files.is_empty() && !path.is_dir() {
+        let warnings = vec![format!("{}: not read ({UNREAD_REMEDY})", path.display())];
+        return Ok(vec![Partial { warnings, unread_files: vec![path.into()], ..Partial::default() }]);
+    }
+    files.iter().map(|(file, format)| read_file(file, *format)).collect()
+}
+
+/// The files that [`read`] reads, with their formats.
+pub fn list(path: &Path, format: Option<Format>) -> Result<Vec<(PathBuf, Format)>, ConfigError> {
+    let unreadable = |reason| ConfigError::Unreadable { path: path.into(), reason };
+    // Files with other extensions belong to other programs.
+    let ours = |file: PathBuf| format.or(Format::of_file(&file)).map(|format| (file, format));
+    if !fs::metadata(path).map_err(unreadable)?.is_dir() {
+        return Ok(ours(path.into()).into_iter().collect());
+    }
+    let entries = fs::read_dir(path).and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(unreadable)?;
+    // Keep entries whose type cannot be determined, so that reading
+    // them fails: their settings must not be ignored silently.
+    let may_be_file = |path: &PathBuf| fs::metadata(path).map_or(true, |metadata| metadata.is_file());
+    let mut files: Vec<PathBuf> = entries.into_iter().map(|entry| entry.path()).filter(may_be_file).collect();
+    files.sort();
+    Ok(files.into_iter().filter_map(ours).collect())
+}
+
+/// Decodes the settings that the servers have issued to this node.
+pub fn read_issued(settings: &Value) -> Result<Partial, ConfigError> {
+    decode(settings).map_err(|error| ConfigError::setting("auto_config", error.explain()))
+}
+
+/// Parses settings given on the command line. `name` is used in errors.
+pub fn read_text(name: &str, text: &str) -> Result<Partial, ConfigError> {
+    settings(Path::new(name), Format::Hcl, text)
+}
+
+fn read_file(path: &Path, format: Format) -> Result<Partial, ConfigError> {
+    let unreadable = |reason| ConfigError::Unreadable { path: path.into(), reason };
+    if fs::metadata(path).map_err(unreadable)?.len() > FILE_BYTES_MAX {
+        let problem = format!("larger than {} MiB", FILE_BYTES_MAX >> 20);
+        return Err(ConfigError::File { path: path.into(), problem });
+    }
+    let bytes = fs::read(path).map_err(unreadable)?;
+    let text = String::from_utf8_lossy(&bytes);
+    let mut partial = settings(path, format, &text)?;
+    if matches!(text, Cow::Owned(_)) {
+        let warning = "not UTF-8, invalid characters are replaced with \u{fffd} (save the file as UTF-8)";
+        partial.warnings.push(format!("{}: {warning}", path.display()));
+    }
+    Ok(partial)
+}
+
+fn settings(path: &Path, format: Format, text: &str) -> Result<Partial, ConfigError> {
+    let wrong = |problem| ConfigError::File { path: path.into(), problem };
+    if text.trim().is_empty() {
+        return Ok(Partial::default());
+    }
+    let value = match format {
+        Format::Hcl => hcl::parse(text).map(Value::Object),
+        Format::Json => hcl::parse_commented_json(text),
+    };
+    let value = value.map_err(|error| ConfigError::Syntax { path: path.into(), error })?;
+    if !value.is_object() {
+        return Err(wrong("expected an object of settings, such as {\"node_name\": \"n1\"}".into()));
+    }
+    let mut partial = decode(&value).map_err(|error| wrong(error.explain()))?;
+    let name: SmolStr = path.to_string_lossy().into();
+    partial.warnings.iter_mut().for_each(|warning| *warning = format!("{name}: {warning}"));
+    let nested = partial.services.iter_mut().flat_map(|definition| &mut definition.checks);
+    nested.chain(&mut partial.checks).for_each(|check| check.file = name.clone());
+    partial.services.iter_mut().for_each(|definition| definition.file = name.clone());
+    Ok(partial)
+}

@@ -1,0 +1,297 @@
+//! Fills in defaults and validates the merged settings.
+
+use std::{path::PathBuf, time::Duration};
+
+use lictor_agent::{OfflineRegistrations, ScriptChecks};
+use lictor_base::consul_version::{Change, ConsulVersion, UnknownVersion};
+use lictor_cloud_join::Source;
+use lictor_reads::{MAX_CACHED_SERVICES, RemoteService};
+use lictor_registry::{model::Locality, state::Protection};
+use uuid::Uuid;
+
+use super::{Config, Join, Log, LogFile, RoleConfig, error::ConfigError, host::Host, layer::Partial, warnings};
+use crate::sections::{
+    acl, audit, catalog_copy,
+    dns::dns_settings,
+    enrollment, gossip, http, limits,
+    listen::{advertise, bind_address, listen, sidecar_ports, tagged_addresses},
+    providers, syslog, telemetry, tls, traces,
+};
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+const PROTECTION_WINDOW: Duration = Duration::from_secs(60);
+/// Maximum length of a node name, in bytes. Names that do not fit into
+/// a DNS label (RFC 1035, section 2.3.4) cannot be looked up over DNS.
+const NAME_BYTES_MAX: usize = 128;
+pub(super) const LOG_ROTATE_AFTER: Duration = Duration::from_secs(24 * 3600);
+/// The file name that Consul's own tools expect in a log directory.
+const LOG_FILE_NAME: &str = "consul.log";
+const RAFT_MULTIPLIER_MAX: u32 = 10;
+const REJOIN_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+
+pub(super) type Resolved<T> = Result<T, ConfigError>;
+
+/// Creates a configuration from the merged settings.
+pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
+    let dev = given.dev.unwrap_or(false);
+    let role = role(&given, dev)?;
+    let is_server = role != RoleConfig::Sidecar;
+    let bind = bind_address(&given, dev, host)?;
+    let node_name = node_name(&given)?;
+    let datacenter = datacenter(&given)?;
+    let listen = listen(&given, bind, is_server, host)?;
+    let dns = dns_settings(&given, &datacenter, &node_name, &listen, host)?;
+    let in_wan_pool = is_server && listen.serf_wan > 0;
+    let (ignored, warnings) =
+        (warnings::ignored(&given, in_wan_pool), warnings::warnings(&given, &listen, &node_name, host));
+    let (rpc_timeouts, request_limits) = (limits::rpc_timeouts(&given), limits::requests(&given)?);
+    let (http_limits, rpc_limits, rpc_rate) = (limits::http(&given)?, limits::rpc(&given), limits::rpc_rate(&given)?);
+    let (grpc_limits, grpc_streams_per_client) = (limits::grpc(&given), limits::grpc_streams(&given));
+    Ok(Config {
+        values: given.values(),
+        node_id: node_id(&given)?,
+        locality: Locality::new(given.region.clone().unwrap_or_default(), given.zone.clone().unwrap_or_default()),
+        consul_version: dns.consul_version,
+        rejoin_age_max: rejoin_age_max(&given, dns.consul_version),
+        role,
+        advertise: advertise(&given, bind, host)?,
+        tagged_addresses: tagged_addresses(&given, host)?,
+        sidecar_ports: sidecar_ports(&given)?,
+        script_checks: script_checks(&given),
+        without_servers: without_servers(&given)?,
+        protection: protection(&given)?,
+        tls: tls::settings(&given, &datacenter, &dns.domain.to_string(), &listen)?,
+        enrollment: enrollment::enrollment(&given, is_server, host)?,
+        dns,
+        gossip: gossip::gossip(&given)?,
+        acl: acl::acl(&given, &datacenter, &node_name, is_server)?,
+        audit: audit::audit(&given)?,
+        telemetry: telemetry::telemetry(&given),
+        traces: traces::traces(&given)?,
+        listen,
+        http_access: http::access(&given)?,
+        page: http::page(&given, dev)?,
+        remote_copies: remote_copies(&given, &datacenter)?,
+        catalog_copy: catalog_copy::catalog_copy(&given)?,
+        log: log(&given)?,
+        join: join(
+            ["-join", "-retry-join"],
+            [&given.start_join, &given.retry_join],
+            given.retry_interval,
+            given.retry_max,
+            host,
+        )?,
+        join_wan: join_wan(&given, in_wan_pool, host)?,
+        pid_file: given.pid_file,
+        enable_debug: given.enable_debug.unwrap_or(dev),
+        node_name,
+        node_meta: given.node_meta,
+        datacenter,
+        data_dir: if dev { None } else { given.data_dir },
+        http_limits,
+        rpc_limits,
+        rpc_rate,
+        rpc_timeouts,
+        request_limits,
+        grpc_limits,
+        grpc_streams_per_client,
+        services: given.services,
+        checks: given.checks,
+        watches: given.watches,
+        leave_on_terminate: given.leave_on_terminate.unwrap_or(!is_server),
+        skip_leave_on_interrupt: given.skip_leave_on_interrupt.unwrap_or(is_server),
+        ignored,
+        warnings,
+        unread_files: given.unread_files,
+    })
+}
+
+pub(super) fn consul_version(given: &Partial) -> Resolved<ConsulVersion> {
+    let parsed = given.consul_version.as_deref().map_or(Ok(ConsulVersion::default()), str::parse);
+    parsed.map_err(|error: UnknownVersion| ConfigError::setting("consul_version", error.to_string()))
+}
+
+fn rejoin_age_max(given: &Partial, version: ConsulVersion) -> Option<Duration> {
+    let default = version.has(Change::RejoinAgeLimited).then_some(REJOIN_AGE_MAX);
+    given.server_rejoin_age_max.or(default).filter(|age| !age.is_zero())
+}
+
+/// The services in `cache.remote`, each written as `DATACENTER:SERVICE`.
+fn remote_copies(given: &Partial, own: &str) -> Resolved<Vec<RemoteService>> {
+    let wrong = |problem: String| ConfigError::setting("cache.remote", problem);
+    if given.cache_remote.len() > MAX_CACHED_SERVICES {
+        return Err(wrong(format!("{} services, more than {MAX_CACHED_SERVICES}", given.cache_remote.len())));
+    }
+    let service = |text: &String| match text.split_once(':') {
+        Some((datacenter, service)) if !datacenter.is_empty() && !service.is_empty() && !service.contains(':') => {
+            if datacenter.eq_ignore_ascii_case(own) {
+                return Err(wrong(format!("{text:?} is in this datacenter, which is always copied (remove it)")));
+            }
+            Ok(RemoteService { datacenter: datacenter.into(), service: service.into() })
+        }
+        _ => Err(wrong(format!("invalid value {text:?} (write DATACENTER:SERVICE, such as \"dc2:payments\")"))),
+    };
+    given.cache_remote.iter().map(service).collect()
+}
+
+pub(super) fn protection(given: &Partial) -> Resolved<Option<Protection>> {
+    let Some(threshold) = given.protection_threshold else { return Ok(None) };
+    if !(0.0..1.0).contains(&threshold) {
+        let problem = format!("{threshold} is out of range (give 0 to less than 1, such as 0.5)");
+        return Err(ConfigError::setting("discovery_protection.threshold", problem));
+    }
+    let window = given.protection_window.unwrap_or(PROTECTION_WINDOW);
+    Ok(Some(Protection { threshold, window }))
+}
+
+fn without_servers(given: &Partial) -> Resolved<OfflineRegistrations> {
+    match given.local_registrations.as_deref() {
+        None | Some("queue") => Ok(OfflineRegistrations::Queue),
+        Some("refuse") => Ok(OfflineRegistrations::Refuse),
+        Some(other) => {
+            let problem = format!("invalid value {other:?} (give \"queue\" or \"refuse\")");
+            Err(ConfigError::setting("local_registrations_without_servers", problem))
+        }
+    }
+}
+
+fn script_checks(given: &Partial) -> ScriptChecks {
+    match (given.enable_script_checks.unwrap_or(false), given.enable_local_script_checks.unwrap_or(false)) {
+        (true, _) => ScriptChecks::Everywhere,
+        (false, true) => ScriptChecks::FromFiles,
+        (false, false) => ScriptChecks::Off,
+    }
+}
+
+fn role(given: &Partial, dev: bool) -> Resolved<RoleConfig> {
+    let bootstrap = given.bootstrap.unwrap_or(false);
+    let expect = given.bootstrap_expect.unwrap_or(0);
+    if !given.server.unwrap_or(dev) {
+        let problem = "only a server can form a cluster (add -server)";
+        return match (bootstrap, expect) {
+            (true, _) => Err(ConfigError::setting("-bootstrap", problem)),
+            (_, 1..) => Err(ConfigError::setting("-bootstrap-expect", problem)),
+            _ => Ok(RoleConfig::Sidecar),
+        };
+    }
+    if bootstrap && expect > 1 {
+        return Err(ConfigError::setting(
+            "-bootstrap",
+            format!("cannot be combined with -bootstrap-expect={expect} (give only one)"),
+        ));
+    }
+    let raft_multiplier = given.raft_multiplier.unwrap_or(1);
+    if !(1..=RAFT_MULTIPLIER_MAX).contains(&raft_multiplier) {
+        let problem = format!("{raft_multiplier} is not between 1 and {RAFT_MULTIPLIER_MAX}");
+        return Err(ConfigError::setting("performance.raft_multiplier", problem));
+    }
+    if !dev && given.data_dir.is_none() {
+        return Err(ConfigError::setting("-data-dir", "a server needs a data directory (or -dev to store nothing)"));
+    }
+    let expect = if bootstrap || (dev && expect == 0) { 1 } else { expect };
+    // Zero selects the default, as in Consul.
+    let snapshot_entries = given.raft_snapshot_threshold.filter(|entries| *entries > 0);
+    Ok(RoleConfig::Server { expect, raft_multiplier, snapshot_entries, kept_entries: given.raft_trailing_logs })
+}
+
+fn node_name(given: &Partial) -> Resolved<String> {
+    let name = match &given.node_name {
+        Some(name) => name.trim().to_string(),
+        None => host_name().ok_or_else(|| ConfigError::setting("-node", "the host has no name (give one)"))?,
+    };
+    let printable = |c: char| c == ' ' || !(c.is_control() || c.is_whitespace());
+    if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.chars().all(printable) {
+        let problem =
+            format!("invalid node name {name:?} (1 to {NAME_BYTES_MAX} bytes on one line: letters, digits, dashes)");
+        return Err(ConfigError::setting("-node", problem));
+    }
+    Ok(name)
+}
+
+fn host_name() -> Option<String> {
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
+    let name = name.trim();
+    (!name.is_empty()).then(|| name.to_string())
+}
+
+fn datacenter(given: &Partial) -> Resolved<String> {
+    let name = given.datacenter.as_deref().unwrap_or("dc1").to_lowercase();
+    let allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+    if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.chars().all(allowed) {
+        let problem = format!("invalid datacenter name {name:?} (letters, digits, dashes and underscores)");
+        return Err(ConfigError::setting("-datacenter", problem));
+    }
+    Ok(name)
+}
+
+fn node_id(given: &Partial) -> Resolved<Option<Uuid>> {
+    let Some(text) = &given.node_id else { return Ok(None) };
+    let id = Uuid::parse_str(text);
+    id.map(Some)
+        .map_err(|_| ConfigError::setting("-node-id", format!("invalid UUID {text:?} (omit it to get a new one)")))
+}
+
+/// Only servers are in the WAN pool. On other nodes `start_join_wan` is an error, as in Consul, and `retry_join_wan` is
+/// ignored.
+fn join_wan(given: &Partial, in_pool: bool, host: Host) -> Resolved<Join> {
+    if !in_pool && !given.start_join_wan.is_empty() {
+        let problem = "only servers with a WAN port join the WAN pool (add -server, or remove this)";
+        return Err(ConfigError::setting("-join-wan", problem));
+    }
+    if !in_pool {
+        return Ok(Join::default());
+    }
+    let targets = [&given.start_join_wan, &given.retry_join_wan];
+    join(["-join-wan", "-retry-join-wan"], targets, given.retry_interval_wan, given.retry_max_wan, host)
+}
+
+fn join(
+    settings: [&'static str; 2],
+    [start, retry]: [&Vec<String>; 2],
+    interval: Option<Duration>,
+    max: Option<u32>,
+    host: Host,
+) -> Resolved<Join> {
+    let targets = |setting: &'static str, given: &[String]| {
+        let mut targets = Vec::new();
+        for text in given.iter().filter(|text| !Source::is_source(text)) {
+            targets.extend(host.expand(setting, text)?.split_whitespace().map(String::from));
+        }
+        Ok(targets)
+    };
+    Ok(Join {
+        start: targets(settings[0], start)?,
+        retry: targets(settings[1], retry)?,
+        providers: providers::sources(retry, host),
+        interval: interval.unwrap_or(RETRY_INTERVAL).max(Duration::from_secs(1)),
+        max: max.unwrap_or(0),
+    })
+}
+
+fn log(given: &Partial) -> Resolved<Log> {
+    let level = given.log_level.as_deref().unwrap_or("info").to_lowercase();
+    if !["trace", "debug", "info", "warn", "err", "error"].contains(&level.as_str()) {
+        let problem = format!("invalid log level {level:?} (give trace, debug, info, warn or err)");
+        return Err(ConfigError::setting("-log-level", problem));
+    }
+    let json = given.log_json.unwrap_or(false);
+    Ok(Log { level: level.into(), json, file: log_file(given)?, syslog: syslog::syslog(given)? })
+}
+
+/// The log file, as in Consul: a directory gets a file with a fixed name, and a name without an extension gets `.log`.
+fn log_file(given: &Partial) -> Resolved<Option<LogFile>> {
+    let Some(written) = given.log_file.as_deref() else { return Ok(None) };
+    let mut path = PathBuf::from(written);
+    if written.ends_with('/') || path.is_dir() {
+        path.push(LOG_FILE_NAME);
+    } else if path.extension().is_none() {
+        path.set_extension("log");
+    }
+    let rotate_bytes = given.log_rotate_bytes.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or(0);
+    let keep = match given.log_rotate_max_files.unwrap_or(0) {
+        0 => None,
+        count => Some(usize::try_from(count).unwrap_or(0)),
+    };
+    let rotate_after = given.log_rotate_duration.filter(|after| !after.is_zero()).unwrap_or(LOG_ROTATE_AFTER);
+    Ok(Some(LogFile { path, rotate_bytes, rotate_after, keep }))
+}

@@ -1,0 +1,196 @@
+//! The settings of the DNS server.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use hickory_proto::rr::Name;
+use lictor_base::{consul_version::ConsulVersion, network::Network};
+use lictor_net::limits::Rate;
+use lictor_registry::state::Protection;
+use smol_str::SmolStr;
+
+pub use super::recursors::{InvalidRecursor, Recursor, RecursorStrategy};
+use super::{limits, recursors};
+use crate::{
+    Listen,
+    error::ConfigError,
+    host::Host,
+    layer::Partial,
+    resolve::{Resolved, consul_version, protection},
+};
+
+/// The settings of the DNS interface. [`Settings::default`] has Consul's defaults.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// The domain this interface is authoritative for; see [`domain`].
+    pub domain: Name,
+    /// A second domain with the same content.
+    pub alt_domain: Option<Name>,
+    /// The local datacenter.
+    pub datacenter: SmolStr,
+    /// This agent's node, from which prepared queries with `_agent` measure distances.
+    pub node_name: SmolStr,
+    /// The TTL of node and address records.
+    pub node_ttl: Duration,
+    /// The TTLs of service records, by lower-case service name. A key that ends in `*` matches by prefix. An exact
+    /// match wins, then the longest prefix; without a match the TTL is 0.
+    pub service_ttl: BTreeMap<SmolStr, Duration>,
+    /// Limit on the answer records over UDP if the client did not announce (by EDNS)
+    /// that it accepts more than 512 bytes.
+    pub udp_answer_limit: usize,
+    /// Limit on the address records of a response over any transport; 0: no limit.
+    pub a_record_limit: usize,
+    /// Set TC in responses with removed records. If this is off, clients use the partial
+    /// response and do not retry over TCP.
+    pub enable_truncate: bool,
+    /// Omit instances in the warning state, too.
+    pub only_passing: bool,
+    /// When the instances of vanished nodes are served nevertheless; `None`: never.
+    pub protection: Option<Protection>,
+    /// The version of Consul whose answers apply.
+    pub consul_version: ConsulVersion,
+    /// Add TXT records with the node's metadata to answers that name a node.
+    pub node_meta_txt: bool,
+    /// Write all names uncompressed.
+    pub disable_compression: bool,
+    /// The timers in SOA records.
+    pub soa: Soa,
+    /// The servers for names outside our domain; empty: such queries are refused.
+    pub recursors: Vec<Recursor>,
+    /// The networks whose clients may use the recursors.
+    pub recursion_networks: Vec<Network>,
+    /// The rate limit of UDP responses to each network other than this host; `None`: no limit.
+    pub responses: Option<Rate>,
+    /// Timeout of a query to one recursor.
+    pub recursor_timeout: Duration,
+    /// The order in which recursors are tried.
+    pub recursor_strategy: RecursorStrategy,
+}
+
+/// The timers in SOA records (RFC 1035, section 3.3.13), in seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Soa {
+    /// Interval at which a secondary server checks for changes.
+    pub refresh: u32,
+    /// Interval between retries after a failed check.
+    pub retry: u32,
+    /// Time without a successful check after which the zone expires.
+    pub expire: u32,
+    /// TTL of negative answers (RFC 2308) and of the SOA record itself.
+    pub min_ttl: u32,
+}
+
+impl Default for Soa {
+    fn default() -> Self {
+        Self { refresh: 3600, retry: 600, expire: 86_400, min_ttl: 0 }
+    }
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            domain: domain("consul.").expect("a valid domain"),
+            alt_domain: None,
+            datacenter: "dc1".into(),
+            node_name: SmolStr::default(),
+            node_ttl: Duration::ZERO,
+            service_ttl: BTreeMap::new(),
+            udp_answer_limit: 3,
+            a_record_limit: 0,
+            enable_truncate: false,
+            only_passing: false,
+            protection: None,
+            consul_version: ConsulVersion::default(),
+            node_meta_txt: true,
+            disable_compression: false,
+            soa: Soa::default(),
+            recursors: Vec::new(),
+            recursion_networks: ["127.0.0.0/8", "::1/128"].iter().filter_map(|text| text.parse().ok()).collect(),
+            responses: None,
+            recursor_timeout: Duration::from_secs(2),
+            recursor_strategy: RecursorStrategy::default(),
+        }
+    }
+}
+
+impl Settings {
+    /// The TTL of a service's records, in seconds.
+    #[must_use]
+    pub fn service_ttl(&self, service: &str) -> u32 {
+        if self.service_ttl.is_empty() {
+            return 0;
+        }
+        let service = service.to_ascii_lowercase();
+        let by_prefix = || {
+            let prefixes = self.service_ttl.iter().filter_map(|(key, ttl)| Some((key.strip_suffix('*')?, ttl)));
+            prefixes.filter(|(prefix, _)| service.starts_with(prefix)).max_by_key(|(prefix, _)| prefix.len())
+        };
+        self.service_ttl.get(service.as_str()).or_else(|| by_prefix().map(|(_, ttl)| ttl)).map_or(0, seconds)
+    }
+}
+
+/// A TTL in seconds.
+#[must_use]
+pub fn seconds(ttl: &Duration) -> u32 {
+    // RFC 2181, section 8: at most 2^31 - 1.
+    u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX).min(i32::MAX as u32)
+}
+
+/// A text that is not a domain name (RFC 1035, section 2.3.4), or is the root.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "domain: invalid domain name {0:?}: labels of 1 to 63 characters separated by dots, at most 255 in total (try \
+     \"consul.\")"
+)]
+pub struct InvalidDomain(String);
+
+/// Parses a domain name and converts it to lower case; a trailing dot is optional.
+pub fn domain(text: &str) -> Result<Name, InvalidDomain> {
+    let mut labels = text.strip_suffix('.').unwrap_or(text).split('.');
+    let name = labels.try_fold(Name::root(), |name, label| name.append_label(label.as_bytes()));
+    name.map(|name| name.to_lowercase()).map_err(|_| InvalidDomain(text.into()))
+}
+
+/// The settings, with defaults for those that are not given.
+pub(crate) fn dns_settings(
+    given: &Partial,
+    datacenter: &str,
+    node_name: &str,
+    listen: &Listen,
+    host: Host,
+) -> Resolved<Settings> {
+    let default = Settings::default();
+    let domain = |setting, text: &Option<SmolStr>| match text {
+        None => Ok(None),
+        Some(text) => self::domain(text).map(Some).map_err(|error| ConfigError::setting(setting, error.to_string())),
+    };
+    let alt_domain = domain("-alt-domain", &given.alt_domain)?;
+    let domain = domain("-domain", &given.domain)?.unwrap_or(default.domain);
+    let recursors = recursors::recursors(given, &Vec::from_iter(alt_domain.iter().chain([&domain])), listen, host)?;
+    Ok(Settings {
+        domain,
+        alt_domain,
+        datacenter: datacenter.into(),
+        node_name: node_name.into(),
+        node_ttl: given.node_ttl.unwrap_or(default.node_ttl),
+        service_ttl: given.service_ttl.clone(),
+        udp_answer_limit: given.udp_answer_limit.unwrap_or(default.udp_answer_limit),
+        a_record_limit: given.a_record_limit.unwrap_or(default.a_record_limit),
+        enable_truncate: given.enable_truncate.unwrap_or(default.enable_truncate),
+        only_passing: given.only_passing.unwrap_or(default.only_passing),
+        protection: protection(given)?,
+        consul_version: consul_version(given)?,
+        node_meta_txt: given.node_meta_txt.unwrap_or(default.node_meta_txt),
+        disable_compression: given.disable_compression.unwrap_or(default.disable_compression),
+        recursors,
+        recursion_networks: limits::recursion_networks(given)?,
+        responses: limits::dns_responses(given),
+        recursor_timeout: given.recursor_timeout.unwrap_or(default.recursor_timeout),
+        recursor_strategy: recursors::strategy(given)?,
+        soa: Soa {
+            refresh: given.soa_refresh.unwrap_or(default.soa.refresh),
+            retry: given.soa_retry.unwrap_or(default.soa.retry),
+            expire: given.soa_expire.unwrap_or(default.soa.expire),
+            min_ttl: given.soa_min_ttl.unwrap_or(default.soa.min_ttl),
+        },
+    })
+}

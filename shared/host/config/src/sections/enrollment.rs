@@ -1,0 +1,154 @@
+//! How sidecars get certificates and settings from the servers: Consul's stanzas `auto_encrypt` and `auto_config`.
+
+use std::{net::IpAddr, path::PathBuf};
+
+use lictor_acl::{Credential, login::Introductions};
+use lictor_cloud_join::Source;
+
+use super::providers;
+use crate::{error::ConfigError, host::Host, layer::Partial};
+
+/// The environment variable with the introduction.
+const INTRO_TOKEN: &str = "CONSUL_INTRO_TOKEN";
+/// Limit on the additional names and addresses in a certificate, each.
+const MAX_NAMES: usize = 64;
+
+/// What a sidecar requests from the servers, and what servers issue.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Enrollment {
+    /// What a sidecar requests; `None`: nothing.
+    pub request: Option<EnrollmentRequest>,
+    /// Whether a server issues certificates to sidecars without an introduction.
+    pub issues_certificates: bool,
+    /// The introductions that a server accepts; `None`: none.
+    pub introductions: Option<Introductions>,
+}
+
+/// What a sidecar requests from the servers before it joins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EnrollmentRequest {
+    /// Its introduction, for which it also gets settings; `None`: it requests only a certificate.
+    pub introduction: Option<Introduction>,
+    /// Additional DNS names in the certificate.
+    pub dns_names: Vec<String>,
+    /// Additional IP addresses in the certificate.
+    pub ip_addresses: Vec<IpAddr>,
+}
+
+/// The introduction of a sidecar.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Introduction {
+    /// The servers that accept it, as `HOST` or `HOST:PORT`.
+    pub servers: Vec<String>,
+    /// The cloud providers of further servers.
+    pub providers: Vec<Source>,
+    /// The JWT.
+    pub token: IntroToken,
+}
+
+/// The JWT that introduces a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum IntroToken {
+    /// The JWT itself.
+    Text(Credential),
+    /// A file that contains it.
+    File(PathBuf),
+}
+
+/// Whether a sidecar gets its certificate from the servers.
+pub(crate) fn requests_certificate(given: &Partial) -> bool {
+    given.requests_certificate == Some(true) || given.requests_settings == Some(true)
+}
+
+/// Resolves the settings.
+pub(crate) fn enrollment(given: &Partial, is_server: bool, host: Host) -> Result<Enrollment, ConfigError> {
+    let (certificate, settings) = (given.requests_certificate == Some(true), given.requests_settings == Some(true));
+    let key = if settings { "auto_config.enabled" } else { "auto_encrypt.tls" };
+    if is_server && (certificate || settings) {
+        return Err(ConfigError::setting(key, "only sidecars request certificates from the servers (remove it)"));
+    }
+    if certificate && settings {
+        let problem = "cannot be combined with auto_config.enabled, which includes it (remove one of them)";
+        return Err(ConfigError::setting("auto_encrypt.tls", problem));
+    }
+    let introductions = given.introductions.clone().filter(|_| given.accepts_introductions == Some(true));
+    let request = || {
+        Ok(EnrollmentRequest {
+            introduction: settings.then(|| introduction(given, host)).transpose()?,
+            dns_names: dns_names(given)?,
+            ip_addresses: ip_addresses(given)?,
+        })
+    };
+    Ok(Enrollment {
+        request: (certificate || settings).then(request).transpose()?,
+        issues_certificates: is_server && given.issues_certificates == Some(true),
+        introductions: introductions.filter(|_| is_server),
+    })
+}
+
+fn introduction(given: &Partial, host: Host) -> Result<Introduction, ConfigError> {
+    let text = (host.variable)(INTRO_TOKEN).filter(|text| !text.is_empty());
+    let text = text.or_else(|| given.intro_token.as_ref().map(ToString::to_string));
+    let token = text.map(|text| IntroToken::Text(Credential::new(text.trim())));
+    let token = token.or_else(|| given.intro_token_file.clone().map(IntroToken::File));
+    let missing = || {
+        let problem = "requires an introduction (set intro_token, intro_token_file or CONSUL_INTRO_TOKEN)";
+        ConfigError::setting("auto_config.enabled", problem)
+    };
+    let token = token.ok_or_else(missing)?;
+    if given.enrollment_servers.is_empty() {
+        return Err(ConfigError::setting(
+            "auto_config.enabled",
+            "requires the addresses of servers (server_addresses)",
+        ));
+    }
+    let servers = given.enrollment_servers.iter().filter(|text| !Source::is_source(text)).cloned().collect();
+    Ok(Introduction { servers, providers: providers::sources(&given.enrollment_servers, host), token })
+}
+
+fn dns_names(given: &Partial) -> Result<Vec<String>, ConfigError> {
+    let names = &given.certificate_names;
+    check_count("auto_encrypt.dns_san", names.len())?;
+    if let Some(name) =
+        names.iter().find(|name| name.is_empty() || !name.is_ascii() || name.contains(char::is_whitespace))
+    {
+        return Err(ConfigError::setting("auto_encrypt.dns_san", format!("invalid DNS name {name:?}")));
+    }
+    Ok(names.iter().map(|name| name.to_lowercase()).collect())
+}
+
+fn ip_addresses(given: &Partial) -> Result<Vec<IpAddr>, ConfigError> {
+    check_count("auto_encrypt.ip_san", given.certificate_addresses.len())?;
+    let address = |text: &smol_str::SmolStr| {
+        let invalid = |_| ConfigError::setting("auto_encrypt.ip_san", format!("invalid IP address {text:?}"));
+        text.parse().map_err(invalid)
+    };
+    given.certificate_addresses.iter().map(address).collect()
+}
+
+fn check_count(key: &'static str, count: usize) -> Result<(), ConfigError> {
+    if count > MAX_NAMES {
+        return Err(ConfigError::setting(key, format!("{count} items, more than {MAX_NAMES}")));
+    }
+    Ok(())
+}
+
+/// Settings of a server without effect, one sentence each.
+pub(crate) fn warnings(given: &Partial, has_certificate: bool) -> Vec<String> {
+    let issues = [
+        (given.issues_certificates, "auto_encrypt.allow_tls"),
+        (given.accepts_introductions, "auto_config.authorization.enabled"),
+    ];
+    let is_server = given.server.unwrap_or(given.dev.unwrap_or(false));
+    let enabled = issues.into_iter().filter(|(enabled, _)| is_server && *enabled == Some(true));
+    let problem = "has no effect without a CA and a certificate of this server (set ca_file, cert_file and key_file)";
+    let mut warnings: Vec<String> =
+        enabled.filter(|_| !has_certificate).map(|(_, key)| format!("{key}: {problem}")).collect();
+    if is_server && given.accepts_introductions == Some(true) && given.introductions.is_none() {
+        let key = "auto_config.authorization.enabled";
+        warnings.push(format!(
+            "{key}: has no effect without auto_config.authorization.static, which selects introductions"
+        ));
+    }
+    warnings
+}

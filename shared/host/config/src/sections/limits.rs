@@ -1,0 +1,246 @@
+//! Limits for clients: the `limits` stanza and related settings. The types
+//! that enforce them document their meaning (`http::Limits`, `lictor_net::limits`).
+
+use std::time::Duration;
+
+use lictor_backend::forward::Timeouts;
+use lictor_base::network::Network;
+use lictor_net::limits::{Connections, Rate};
+
+use crate::{error::ConfigError, http::Limits, layer::Partial, resolve::Resolved};
+
+/// Upper bound for the maximum size of a value or transaction, in bytes: half of the maximum size of a log entry.
+const LARGEST_REQUEST_BYTES: usize = 4 << 20;
+/// Upper bound for the maximum size of headers, in bytes. Longer headers are rejected before this limit is checked.
+const LARGEST_HEADERS_BYTES: usize = 60 << 10;
+/// Connections per address to the servers' port, as in Consul. A sidecar has two or three.
+const RPC_CONNECTIONS_PER_CLIENT: usize = 100;
+/// How long a peer may take until its first message, as in Consul.
+const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
+/// The burst of requests to the servers if their rate is limited, as in Consul.
+const RPC_BURST: u32 = 1000;
+/// How long a gRPC client may take until its first message.
+const APPLICATION_FIRST_WORDS: Duration = Duration::from_secs(10);
+/// Connections per address to the gRPC interface: a quarter of all, because nearly all clients are on the host itself.
+const GRPC_CONNECTIONS_PER_CLIENT: usize = 256;
+/// Watch streams per address: half of all, for the same reason.
+const GRPC_STREAMS_PER_CLIENT: usize = 2048;
+/// UDP responses per second to one network outside this host. This is more than a
+/// resolver for thousands of hosts needs, and too little for an amplification attack.
+const DNS_RESPONSES_PER_SECOND: f64 = 5000.0;
+/// The default networks that may use recursion: this host, and addresses that are not routed on the
+/// internet (RFC 1918, 3927, 4193, 4291, 6598). Containers and hosts in private networks can then
+/// use an agent that listens on all addresses as their resolver. An agent that is reachable from
+/// the internet does not become an open resolver, which attackers could use for amplification.
+const RECURSION_NETWORKS: [&str; 9] = [
+    "127.0.0.0/8",
+    "::1/128",
+    "10.0.0.0/8",
+    "172.16.0.0/12",
+    "192.168.0.0/16",
+    "100.64.0.0/10",
+    "169.254.0.0/16",
+    "fc00::/7",
+    "fe80::/10",
+];
+
+pub(crate) fn http(given: &Partial) -> Resolved<Limits> {
+    let usual = Limits::default();
+    let kv_value_bytes = given.kv_max_value_size.unwrap_or(usual.kv_value_bytes);
+    // As in Consul, a transaction may be as large as a value.
+    let transaction_bytes = given.txn_max_req_len.unwrap_or(usual.transaction_bytes).max(kv_value_bytes);
+    // Zero selects the default, as in Consul.
+    let headers_bytes = given.http_max_header_bytes.filter(|bytes| *bytes > 0).unwrap_or(usual.headers_bytes);
+    Ok(Limits {
+        connections_per_client: of_client(given.http_max_conns_per_client, usual.connections_per_client),
+        kv_value_bytes: kv_value_bytes.min(LARGEST_REQUEST_BYTES),
+        transaction_bytes: transaction_bytes.min(LARGEST_REQUEST_BYTES),
+        transaction_operations: given.txn_max_ops.unwrap_or(usual.transaction_operations),
+        headers_bytes: headers_bytes.min(LARGEST_HEADERS_BYTES),
+        watches_per_client: given.http_max_watches_per_client.filter(|count| *count > 0),
+        rate_per_client: rate(
+            ["limits.http_rate_per_client", "limits.http_burst_per_client"],
+            given.http_rate_per_client,
+            given.http_burst_per_client,
+        )?,
+        rate_per_token: rate(
+            ["limits.http_rate_per_token", "limits.http_burst_per_token"],
+            given.http_rate_per_token,
+            given.http_burst_per_token,
+        )?,
+        ..usual
+    })
+}
+
+/// Warns about sizes above the supported maximum, which is used instead.
+pub(crate) fn warnings(given: &Partial) -> impl Iterator<Item = String> {
+    let bounded = [
+        ("limits.kv_max_value_size", given.kv_max_value_size, LARGEST_REQUEST_BYTES),
+        ("limits.txn_max_req_len", given.txn_max_req_len, LARGEST_REQUEST_BYTES),
+        ("http_config.max_header_bytes", given.http_max_header_bytes, LARGEST_HEADERS_BYTES),
+    ];
+    bounded.into_iter().filter_map(|(setting, given, most)| {
+        let bytes = given.filter(|bytes| *bytes > most && *bytes != usize::MAX)?;
+        Some(format!("{setting}: {bytes} bytes exceed the maximum; using {most}"))
+    })
+}
+
+/// A limit per client. 0 means no limit, as in Consul.
+fn of_client(given: Option<usize>, usual: usize) -> usize {
+    if given == Some(0) { usize::MAX } else { given.unwrap_or(usual) }
+}
+
+/// A rate and its burst. The default burst is the number of requests in two seconds.
+fn rate(
+    [setting, burst_setting]: [&'static str; 2],
+    per_second: Option<f64>,
+    burst: Option<u32>,
+) -> Resolved<Option<Rate>> {
+    let Some(per_second) = per_second.filter(|per_second| *per_second > 0.0) else { return Ok(None) };
+    if burst == Some(0) {
+        return Err(ConfigError::setting(burst_setting, "0 would block everything (give 1 or more)"));
+    }
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a float beyond it becomes the largest")]
+    let burst = burst.unwrap_or((per_second * 2.0).ceil() as u32);
+    let rate = Rate::per_second(per_second, burst);
+    rate.map(Some).ok_or_else(|| {
+        ConfigError::setting(setting, format!("{per_second} is not a valid number of requests per second"))
+    })
+}
+
+pub(crate) fn rpc(given: &Partial) -> Connections {
+    Connections {
+        per_client: of_client(given.rpc_max_conns_per_client, RPC_CONNECTIONS_PER_CLIENT),
+        first_words: given.rpc_handshake_timeout.filter(|limit| !limit.is_zero()).unwrap_or(HANDSHAKE_LIMIT),
+    }
+}
+
+pub(crate) fn rpc_rate(given: &Partial) -> Resolved<Option<Rate>> {
+    let burst = given.rpc_max_burst.filter(|burst| *burst > 0).unwrap_or(RPC_BURST);
+    rate(["limits.rpc_rate", "limits.rpc_max_burst"], given.rpc_rate, Some(burst))
+}
+
+pub(crate) fn rpc_timeouts(given: &Partial) -> Timeouts {
+    // A longer time would overflow a deadline.
+    let (usual, longest) = (Timeouts::default(), Duration::from_secs(365 * 24 * 3600));
+    Timeouts {
+        hold: given.rpc_hold_timeout.unwrap_or(usual.hold).min(longest),
+        response: given.rpc_client_timeout.filter(|limit| !limit.is_zero()).unwrap_or(usual.response).min(longest),
+    }
+}
+
+/// The rates beyond which a server sheds load.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RequestLimits {
+    /// Whether the excess is refused, and not only counted.
+    pub is_enforced: bool,
+    /// The reads that other nodes send.
+    pub reads: Option<Rate>,
+    /// The writes at the leader.
+    pub writes: Option<Rate>,
+}
+
+pub(crate) fn requests(given: &Partial) -> Resolved<RequestLimits> {
+    let is_enforced = match given.request_limits_mode.as_deref() {
+        None | Some("disabled") => return Ok(RequestLimits::default()),
+        Some("permissive") => false,
+        Some("enforcing") => true,
+        Some(other) => {
+            let problem = format!("invalid value {other:?} (give \"disabled\", \"permissive\" or \"enforcing\")");
+            return Err(ConfigError::setting("limits.request_limits.mode", problem));
+        }
+    };
+    let reads = rate(["limits.request_limits.read_rate"; 2], given.request_limits_read_rate, None)?;
+    let writes = rate(["limits.request_limits.write_rate"; 2], given.request_limits_write_rate, None)?;
+    Ok(RequestLimits { is_enforced, reads, writes })
+}
+
+pub(crate) fn grpc(given: &Partial) -> Connections {
+    Connections {
+        per_client: of_client(given.grpc_max_conns_per_client, GRPC_CONNECTIONS_PER_CLIENT),
+        first_words: APPLICATION_FIRST_WORDS,
+    }
+}
+
+pub(crate) fn grpc_streams(given: &Partial) -> usize {
+    of_client(given.grpc_max_streams_per_client, GRPC_STREAMS_PER_CLIENT)
+}
+
+/// The limit on UDP responses to one network outside this host; `None`: no limit.
+pub(crate) fn dns_responses(given: &Partial) -> Option<Rate> {
+    let per_second = given.dns_response_rate_limit.unwrap_or(DNS_RESPONSES_PER_SECOND);
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a float beyond it becomes the largest")]
+    Rate::per_second(per_second, per_second.ceil() as u32)
+}
+
+pub(crate) fn recursion_networks(given: &Partial) -> Resolved<Vec<Network>> {
+    let networks: Vec<&str> = match &given.recursion_networks[..] {
+        [] => RECURSION_NETWORKS.to_vec(),
+        // This host may always use recursion.
+        given => RECURSION_NETWORKS[..2].iter().copied().chain(given.iter().map(|text| text.as_str())).collect(),
+    };
+    let read = |text: &str| text.parse().map_err(|error| wrong(&error));
+    networks.into_iter().map(read).collect()
+}
+
+fn wrong(error: &lictor_base::network::NoNetwork) -> ConfigError {
+    ConfigError::setting("dns_config.recursion_networks", error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rates_are_off_unless_they_are_asked_for() {
+        let usual = http(&Partial::default()).unwrap();
+        assert_eq!((usual.rate_per_client, usual.rate_per_token, usual.watches_per_client), (None, None, None));
+        assert_eq!(rpc_rate(&Partial::default()).unwrap(), None);
+        let given = Partial { http_rate_per_client: Some(100.0), rpc_rate: Some(-1.0), ..Partial::default() };
+        assert_eq!(http(&given).unwrap().rate_per_client, Rate::per_second(100.0, 200));
+        assert_eq!(rpc_rate(&given).unwrap(), None, "as Consul writes that there is no limit");
+        let given = Partial { http_rate_per_token: Some(1.0), http_burst_per_token: Some(0), ..Partial::default() };
+        assert!(http(&given).unwrap_err().to_string().contains("limits.http_burst_per_token"));
+    }
+
+    #[test]
+    fn sizes_above_the_maximum_are_reduced_with_a_warning() {
+        let given = Partial {
+            http_max_header_bytes: Some(1 << 20),
+            kv_max_value_size: Some(10 << 20),
+            txn_max_req_len: Some(usize::MAX),
+            ..Partial::default()
+        };
+        let limits = http(&given).unwrap();
+        assert_eq!(
+            (limits.kv_value_bytes, limits.transaction_bytes, limits.headers_bytes),
+            (4 << 20, 4 << 20, 60 << 10)
+        );
+        let warnings: Vec<String> = warnings(&given).collect();
+        assert_eq!(warnings.len(), 2, "-1 asks for the maximum: {warnings:?}");
+        assert!(warnings[0].starts_with("limits.kv_max_value_size: 10485760 bytes"), "{warnings:?}");
+    }
+
+    #[test]
+    fn recursion_by_client_network() {
+        let may =
+            |networks: &[Network], text: &str| networks.iter().any(|network| network.contains(text.parse().unwrap()));
+        let usual = recursion_networks(&Partial::default()).unwrap();
+        for (address, allowed) in [
+            ("127.0.0.1", true),
+            ("172.17.0.2", true),
+            ("::ffff:10.0.0.1", true),
+            ("fd00::1", true),
+            ("8.8.8.8", false),
+            ("2001:db8::1", false),
+        ] {
+            assert_eq!(may(&usual, address), allowed, "{address}");
+        }
+        let given = Partial { recursion_networks: vec!["10.1.0.0/16".into()], ..Partial::default() };
+        let given = recursion_networks(&given).unwrap();
+        assert!(may(&given, "10.1.0.1") && may(&given, "127.0.0.1") && !may(&given, "10.2.0.1"));
+        let given = Partial { recursion_networks: vec!["10.1".into()], ..Partial::default() };
+        assert!(recursion_networks(&given).unwrap_err().to_string().contains("dns_config.recursion_networks"));
+        assert_eq!(dns_responses(&Partial { dns_response_rate_limit: Some(0.0), ..Partial::default() }), None);
+    }
+}

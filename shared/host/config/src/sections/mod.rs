@@ -1,0 +1,18 @@
+//! The resolved settings by subject: their types, defaults and validation.
+
+pub mod acl;
+pub mod audit;
+pub mod catalog_copy;
+pub mod definitions;
+pub mod dns;
+pub mod enrollment;
+pub mod gossip;
+pub mod http;
+pub mod limits;
+pub mod listen;
+pub mod providers;
+mod recursors;
+pub mod syslog;
+pub mod telemetry;
+pub mod tls;
+pub mod traces;

@@ -1,0 +1,612 @@
+//! The table of the simple settings. Each row defines a setting: its field in a layer, how it is read from files and
+//! flags, and its documentation. `CONTRIBUTING.md` describes how to add one.
+//!
+//! ```text
+//! /// The description.
+//! field: type = default, "keys" "-flag", KIND, RELOAD or RESTART, documented default;
+//! ```
+//!
+//! - `field: type`: the field in a layer, which is an `Option`, a list or a map.
+//! - `= default`: for settings that are used as written. Code reads them from `Config::values`. The other settings are
+//!   validated, or depend on each other: `resolve` and the modules for their subjects fill in their defaults.
+//! - `"keys"`: the key in files, with dots for stanzas, followed by older names.
+//! - `"-flag"`: optional. `AgentFlags` has a field with the same name as the field here.
+//! - `KIND`: the format of the value, from `kinds`.
+//! - `RELOAD`: a reload applies a change. `RESTART`: the setting is read only at the start.
+//! - The documented default is only for settings without `= default`: `words`, or `of`, which reads it from a
+//!   configuration without any settings.
+//!
+//! `others` are the fields that other modules read, such as `tls`.
+
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+
+use lictor_acl::login::Introductions;
+use lictor_agent::definition::{CheckRegistration, ServiceDefinition};
+use lictor_registry::{fields::DefinitionError, model::Meta};
+use smol_str::SmolStr;
+
+#[cfg(test)]
+use super::page::*;
+use super::{from_flag::FromFlag, kinds::*};
+use crate::{
+    error::ConfigError,
+    flags::AgentFlags,
+    layer::{Field, if_default, settings},
+    stanzas::Stanzas,
+};
+
+settings! {
+    section NODE {
+        /// The name of the node, at most 128 bytes. DNS finds only names of letters, digits and dashes with up to 63
+        /// bytes.
+        node_name: Option<SmolStr>, "node_name" "-node", TEXT, RESTART, words("the host's name");
+        /// The ID of the node.
+        node_id: Option<SmolStr>, "node_id" "-node-id", UUID, RESTART,
+            words("stored in `data_dir`; without one, a sidecar derives it from the host's ID and its name");
+        /// Key-value pairs about the node, for use in filters. The flag takes one pair, `KEY:VALUE`, and can be
+        /// repeated.
+        node_meta: Meta, "node_meta" "-node-meta", PAIRS, RESTART;
+        /// The node's datacenter. The name consists of letters, digits, dashes and underscores, and is converted to
+        /// lower case.
+        datacenter: Option<SmolStr>, "datacenter" "-datacenter", TEXT, RESTART, of(|config| code(&config.datacenter));
+        /// The version of Consul that the agent reports, and follows where [the two
+        /// contradict each other](differences.md#two-versions). Set `"1.21"` on all agents of a new cluster.
+        consul_version: Option<SmolStr>, "consul_version", TEXT.shown("`\"1.10\"` or `\"1.21\"`", "\"1.21\""), RESTART,
+            words("`\"1.10\"`");
+        /// The region of the node, and of its services that have none.
+        region: Option<SmolStr>, "locality.region", TEXT, RESTART;
+        /// The zone, likewise.
+        zone: Option<SmolStr>, "locality.zone", TEXT, RESTART;
+        /// The directory for persistent data: a server's log and snapshots, a sidecar's last valid copy of the catalog,
+        /// and the keyrings and tokens of both. Servers require it. With `-dev`, nothing is stored.
+        data_dir: Option<PathBuf>, "data_dir" "-data-dir", PATH, RESTART;
+        /// Run as a server, which takes part in Raft. Otherwise, the node is a sidecar.
+        server: Option<bool>, "server" "-server", SWITCH, RESTART, words("`false`; with `-dev` `true`");
+        /// Form a cluster with this server alone, like `bootstrap_expect = 1`.
+        bootstrap: Option<bool>, "bootstrap" "-bootstrap", SWITCH, RESTART, OFF;
+        /// Form a cluster as soon as this many servers have found each other. Servers with the value 0 count, too, so
+        /// setting it on one server is enough. If a cluster exists, the servers wait to be added to it. With `-dev`,
+        /// the default is 1.
+        bootstrap_expect: Option<usize>, "bootstrap_expect" "-bootstrap-expect", number(), RESTART,
+            of(|config| at_servers(config, |expect, _| expect.to_string()));
+        /// A factor for all Raft timeouts, 1 to 10. A higher factor tolerates slower disks and networks, but delays the
+        /// detection of a failed leader.
+        raft_multiplier: Option<u32>, "performance.raft_multiplier", number(), RESTART,
+            of(|config| at_servers(config, |_, factor| factor.to_string()));
+        /// The number of log entries after which a server writes the changes of the registry to its database. 0 or less:
+        /// the default.
+        raft_snapshot_threshold: Option<u64>, "raft_snapshot_threshold", limit(), RESTART, words("`16384`");
+        /// The number of log entries before that which a server keeps for servers that are slightly behind.
+        raft_trailing_logs: Option<u64>, "raft_trailing_logs", number(), RESTART, words("`4096`");
+        /// A server does not start if it has not run for this long, so that a forgotten one does not return to its cluster.
+        /// `0s`: no limit.
+        server_rejoin_age_max: Option<Duration>, "server_rejoin_age_max", TIME, RESTART,
+            words("`168h` with `consul_version = \"1.21\"`, otherwise no limit");
+        /// Reload when a configuration file, a certificate or its key has changed, within a few seconds.
+        auto_reload_config: Option<bool> = false, "auto_reload_config" "-auto-reload-config", SWITCH, RELOAD;
+        /// On SIGTERM, leave the cluster, which removes the node's services from the registry. Otherwise, the agent
+        /// only stops.
+        leave_on_terminate: Option<bool>, "leave_on_terminate", SWITCH, RELOAD,
+            of(|config| code(config.leave_on_terminate));
+        /// On SIGINT, stop without leaving the cluster.
+        skip_leave_on_interrupt: Option<bool>, "skip_leave_on_interrupt", SWITCH, RELOAD,
+            of(|config| code(config.skip_leave_on_interrupt));
+        /// A file for the process ID. The agent does not start while another running agent uses the same file.
+        pid_file: Option<PathBuf>, "pid_file" "-pid-file", PATH, RESTART;
+        /// Allow every client of the HTTP port to take [profiles](operations/profiles.md). With access control, this
+        /// setting has no effect, and clients need `operator:read`.
+        enable_debug: Option<bool>, "enable_debug", SWITCH, RESTART, words("`false`; with `-dev` `true`");
+    }
+
+    section ADDRESSES {
+        /// The address for the cluster's own ports: gossip and, on servers, RPC. The environment variable
+        /// `CONSUL_BIND_INTERFACE` selects a network interface instead, and takes precedence over files.
+        bind_addr: Option<SmolStr>, "bind_addr" "-bind", IP, RESTART,
+            of(|config| format!("{}; with `-dev` `127.0.0.1`", code(config.listen.bind)));
+        /// The address that the node advertises to other nodes. Required if `bind_addr` is `0.0.0.0` and the host has
+        /// several private addresses.
+        advertise_addr: Option<SmolStr>, "advertise_addr" "-advertise", IP, RESTART,
+            words("`bind_addr`; for `0.0.0.0` the host's only private IPv4 address");
+        /// The address that the node advertises to other datacenters: the tagged address `wan`.
+        advertise_addr_wan: Option<SmolStr>, "advertise_addr_wan" "-advertise-wan", IP, RESTART,
+            words("`advertise_addr`");
+        /// The tagged address `lan_ipv4`.
+        advertise_addr_ipv4: Option<SmolStr>, "advertise_addr_ipv4", IP, RESTART;
+        /// The tagged address `lan_ipv6`.
+        advertise_addr_ipv6: Option<SmolStr>, "advertise_addr_ipv6", IP, RESTART;
+        /// The tagged address `wan_ipv4`.
+        advertise_addr_wan_ipv4: Option<SmolStr>, "advertise_addr_wan_ipv4", IP, RESTART;
+        /// The tagged address `wan_ipv6`.
+        advertise_addr_wan_ipv6: Option<SmolStr>, "advertise_addr_wan_ipv6", IP, RESTART;
+        /// Addresses of the node by network. The five keys above take precedence over the same names here.
+        tagged_addresses: Meta, "tagged_addresses",
+            PAIRS.shown("map of addresses", "{\"wan\": \"127.0.0.3\"}"), RESTART;
+        /// In responses about other datacenters, replace the addresses of nodes and services with their `wan`
+        /// addresses.
+        translate_wan_addrs: Option<bool>, "translate_wan_addrs", SWITCH, RESTART, OFF;
+        /// The addresses for HTTP, HTTPS, DNS and gRPC, separated by spaces. The environment variable
+        /// `CONSUL_CLIENT_INTERFACE` selects a network interface instead, and takes precedence over files.
+        client_addr: Option<SmolStr>, "client_addr" "-client", IPS, RESTART, words("`127.0.0.1`");
+        /// The addresses for HTTP. `unix:///PATH` is a Unix socket.
+        http_addr: Option<SmolStr>, "addresses.http", IPS, RESTART, words("`client_addr`");
+        /// The addresses for HTTPS.
+        https_addr: Option<SmolStr>, "addresses.https", IPS, RESTART, words("`client_addr`");
+        /// The addresses for DNS, over UDP and TCP.
+        dns_addr: Option<SmolStr>, "addresses.dns", IPS, RESTART, words("`client_addr`");
+        /// The addresses for encrypted DNS.
+        dns_encrypted_addr: Option<SmolStr>, "addresses.dns_encrypted", IPS, RESTART, words("`client_addr`");
+        /// The addresses for gRPC.
+        grpc_addr: Option<SmolStr>, "addresses.grpc", IPS, RESTART, words("`client_addr`");
+        /// The addresses for gRPC over TLS.
+        grpc_tls_addr: Option<SmolStr>, "addresses.grpc_tls", IPS, RESTART, words("`client_addr`");
+        /// The address for LAN gossip, within the datacenter.
+        serf_lan_addr: Option<SmolStr>, "serf_lan" "-serf-lan-bind", IP, RESTART, words("`bind_addr`");
+        /// The address for WAN gossip between datacenters, on servers.
+        serf_wan_addr: Option<SmolStr>, "serf_wan" "-serf-wan-bind", IP, RESTART, words("`bind_addr`");
+        /// The owner of the Unix sockets. This stanza has no effect without Unix sockets.
+        unix_user: Option<SmolStr>, "unix_sockets.user", ID, RESTART;
+        /// The group of the Unix sockets.
+        unix_group: Option<SmolStr>, "unix_sockets.group", ID, RESTART;
+        /// The permissions of the Unix sockets, such as `"0660"`.
+        unix_mode: Option<SmolStr>, "unix_sockets.mode", TEXT.shown("octal digits", "\"0660\""), RESTART;
+    }
+
+    section PORTS {
+        /// HTTP.
+        http_port: Option<i32>, "ports.http" "-http-port", PORT, RESTART,
+            of(|config| code(config.listen.http[0].port()));
+        /// HTTPS. Without a certificate (`tls.https.cert_file`), the port stays closed.
+        https_port: Option<i32>, "ports.https" "-https-port", PORT, RESTART, words("`-1`");
+        /// DNS, over UDP and TCP.
+        dns_port: Option<i32>, "ports.dns" "-dns-port", PORT, RESTART, of(|config| code(config.listen.dns[0].port()));
+        /// DNS over TLS; clients expect it at port 853. Without a certificate (`tls.dns.cert_file`), the port stays
+        /// closed.
+        dns_tls_port: Option<i32>, "ports.dns_tls", PORT, RESTART, words("`-1`");
+        /// DNS over HTTPS, at the path `/dns-query`; clients expect it at port 443. Without a certificate
+        /// (`tls.dns.cert_file`), the port stays closed.
+        dns_https_port: Option<i32>, "ports.dns_https", PORT, RESTART, words("`-1`");
+        /// DNS over QUIC, over UDP; clients expect it at port 853. Without a certificate (`tls.dns.cert_file`), the
+        /// port stays closed.
+        dns_quic_port: Option<i32>, "ports.dns_quic", PORT, RESTART, words("`-1`");
+        /// gRPC, for applications that subscribe to changes. If neither this port nor `addresses.grpc` is set and the
+        /// default port is in use, the agent runs without gRPC.
+        grpc_port: Option<i32>, "ports.grpc" "-grpc-port", PORT, RESTART,
+            of(|config| code(config.listen.grpc[0].port()));
+        /// gRPC over TLS. Without a certificate (`tls.grpc.cert_file`), the port stays closed.
+        grpc_tls_port: Option<i32>, "ports.grpc_tls" "-grpc-tls-port", PORT, RESTART, of(|_| {
+            let config = with(r#"server = true data_dir = "/x" cert_file = "c" key_file = "k""#);
+            format!("{} on servers with a certificate for it, otherwise `-1`", code(config.listen.grpc_tls[0].port()))
+        });
+        /// A server's port for Raft, writes and watch streams.
+        server_port: Option<i32>, "ports.server" "-server-port", PORT, RESTART, of(|config| code(config.listen.server));
+        /// LAN gossip, within the datacenter, over UDP and TCP.
+        serf_lan_port: Option<i32>, "ports.serf_lan" "-serf-lan-port", PORT, RESTART,
+            of(|config| code(config.listen.serf_lan));
+        /// WAN gossip between the servers of all datacenters, over UDP and TCP. If it is disabled, the datacenter is
+        /// not connected to others.
+        serf_wan_port: Option<i32>, "ports.serf_wan" "-serf-wan-port", PORT, RESTART,
+            of(|config| code(config.listen.serf_wan));
+        /// The lowest port for proxies that are registered by `connect.sidecar_service` without a port.
+        sidecar_min_port: Option<i32>, "ports.sidecar_min_port", PORT, RESTART,
+            of(|config| code(config.sidecar_ports.start()));
+        /// The highest port for these proxies. If either of the two is disabled, each proxy must specify its port.
+        sidecar_max_port: Option<i32>, "ports.sidecar_max_port", PORT, RESTART,
+            of(|config| code(config.sidecar_ports.end()));
+    }
+
+    section JOINING {
+        /// Members to join once, at startup. If none of them answers, the agent exits.
+        start_join: Vec<String>, "start_join" "-join", HOSTS, RESTART;
+        /// Members to join, retried until one answers, and again when all servers are lost. `provider=…` finds them at a
+        /// [cloud provider](operations/cloud-discovery.md).
+        retry_join: Vec<String>, "retry_join" "-retry-join", HOSTS, RESTART;
+        /// The longest pause between two attempts. The first pause is 250 ms, and each one is twice as long as the
+        /// previous one.
+        retry_interval: Option<Duration>, "retry_interval" "-retry-interval", TIME, RESTART,
+            of(|config| time(config.join.interval));
+        /// The number of attempts after which the agent exits. 0 or less: no limit.
+        retry_max: Option<u32>, "retry_max" "-retry-max", limit(), RESTART, of(|config| code(config.join.max));
+        /// Servers of other datacenters to join once, at startup. An error on sidecars.
+        start_join_wan: Vec<String>, "start_join_wan" "-join-wan", HOSTS, RESTART;
+        /// Servers of other datacenters to join, retried until one answers. `provider=…` works as in `retry_join`. No
+        /// effect on sidecars.
+        retry_join_wan: Vec<String>, "retry_join_wan" "-retry-join-wan", HOSTS, RESTART;
+        /// The longest pause between two attempts.
+        retry_interval_wan: Option<Duration>, "retry_interval_wan" "-retry-interval-wan", TIME, RESTART,
+            of(|_| time(wan().interval));
+        /// The number of attempts after which the agent exits. 0 or less: no limit.
+        retry_max_wan: Option<u32>, "retry_max_wan" "-retry-max-wan", limit(), RESTART, of(|_| code(wan().max));
+    }
+
+    section GOSSIP {
+        /// The key for gossip encryption: 16 or 32 bytes in base64, created with `lictor keygen`. It applies until
+        /// `data_dir` contains a keyring; after that, keys are changed with `lictor keyring`.
+        encrypt: Option<SmolStr>, "encrypt" "-encrypt", TEXT.shown("key", "\"MDEyMzQ1Njc4OWFiY2RlZg==\""), RESTART;
+        /// Refuse unencrypted messages if there is a key. Disable this only while a key is being rolled out.
+        encrypt_verify_incoming: Option<bool>, "encrypt_verify_incoming", SWITCH, RESTART,
+            of(|config| code(config.gossip.verify_incoming));
+        /// Encrypt messages if there is a key. If this is disabled, members with `encrypt_verify_incoming` refuse the
+        /// messages of this node.
+        encrypt_verify_outgoing: Option<bool>, "encrypt_verify_outgoing", SWITCH, RESTART,
+            of(|config| code(config.gossip.verify_outgoing));
+        /// Keep the keys in memory only.
+        disable_keyring_file: Option<bool>, "disable_keyring_file" "-disable-keyring-file", SWITCH, RESTART,
+            of(|config| code(!config.gossip.keeps_keyring));
+        /// How long the node remembers a failed member and tries to reach it. After that, the member must join again.
+        /// `0s`: the default.
+        reconnect_timeout: Option<Duration>, "reconnect_timeout", TIME, RESTART,
+            of(|config| time(config.gossip.reconnect_timeout));
+        /// The same for the WAN pool, the servers of all datacenters.
+        reconnect_timeout_wan: Option<Duration>, "reconnect_timeout_wan", TIME, RESTART,
+            of(|config| time(config.gossip.reconnect_timeout_wan));
+        /// How long the node remembers a member that has left; at least 1 hour.
+        left_timeout: Option<Duration>, "left_timeout", TIME, RESTART, of(|config| time(config.gossip.left_timeout));
+        /// The share of all nodes that may turn critical within 10 seconds because gossip reports them as failed. If
+        /// more fail together, the cause is rarely the nodes themselves. 1: no limit. The leader's setting applies.
+        failing_nodes_share: Option<f64>, "failing_nodes_share", SHARE, RESTART,
+            of(|config| code(config.gossip.failing_nodes_share));
+    }
+
+    section DNS {
+        /// The domain that the agent answers for. The names in node certificates use it, too.
+        domain: Option<SmolStr>, "domain" "-domain", TEXT, RESTART, of(|config| code(&config.dns.domain));
+        /// A second domain with the same content.
+        alt_domain: Option<SmolStr>, "alt_domain" "-alt-domain", TEXT, RESTART;
+        /// DNS servers that resolve all other names, each as `ADDRESS` or `ADDRESS:PORT`. `tls://` and `DOMAIN=` may precede
+        /// it ([Other names](interfaces.md#other-names)). Without recursors, queries for other names are refused.
+        recursors: Vec<SmolStr>, "recursors" "-recursor", TEXTS.shown("list of addresses", "[\"127.0.0.3\"]"), RESTART;
+        /// An additional recursor.
+        recursor: Option<SmolStr>, "recursor", IP, RESTART;
+        /// The timeout of a query to one recursor.
+        recursor_timeout: Option<Duration>, "dns_config.recursor_timeout", TIME, RESTART,
+            of(|config| time(config.dns.recursor_timeout));
+        /// The order in which recursors are tried: as configured, random for each query, or by their recent response
+        /// times. Recursors that failed recently are tried last.
+        recursor_strategy: Option<SmolStr>, "dns_config.recursor_strategy",
+            TEXT.shown("`sequential`, `random` or `fastest`", "\"random\""), RESTART, words("`sequential`");
+        /// Networks whose clients may use the recursors. This host always may.
+        recursion_networks: Vec<SmolStr>, "dns_config.recursion_networks", NETWORKS, RESTART,
+            words("loopback, private and link-local networks");
+        /// The TTL of answers about nodes.
+        node_ttl: Option<Duration>, "dns_config.node_ttl", TIME, RESTART, of(|config| time(config.dns.node_ttl));
+        /// The TTL of answers about services, by service name. A name that ends in `*` matches by prefix. An exact
+        /// match takes precedence, then the longest prefix.
+        service_ttl: BTreeMap<SmolStr, Duration>, "dns_config.service_ttl", SERVICE_TTL, RESTART, words("`0s` for all");
+        /// Omit instances in the state `warning`. Critical ones are always omitted.
+        only_passing: Option<bool>, "dns_config.only_passing", SWITCH, RESTART,
+            of(|config| code(config.dns.only_passing));
+        /// Mark shortened UDP responses as truncated, so that clients retry over TCP.
+        enable_truncate: Option<bool>, "dns_config.enable_truncate", SWITCH, RESTART,
+            of(|config| code(config.dns.enable_truncate));
+        /// The maximum number of answer records over UDP, for clients that do not announce a larger message size
+        /// (EDNS).
+        udp_answer_limit: Option<usize>, "dns_config.udp_answer_limit", number(), RESTART,
+            of(|config| code(config.dns.udp_answer_limit));
+        /// The maximum number of addresses in a response, over UDP and TCP. 0: no limit.
+        a_record_limit: Option<usize>, "dns_config.a_record_limit", number(), RESTART,
+            of(|config| code(config.dns.a_record_limit));
+        /// Write every name in full, without DNS name compression.
+        disable_compression: Option<bool>, "dns_config.disable_compression", SWITCH, RESTART,
+            of(|config| code(config.dns.disable_compression));
+        /// Add the `node_meta` of a node as TXT records to responses that name the node.
+        node_meta_txt: Option<bool>, "dns_config.enable_additional_node_meta_txt", SWITCH, RESTART,
+            of(|config| code(config.dns.node_meta_txt));
+        /// In SOA records: the time after which a secondary server checks for changes.
+        soa_refresh: Option<u32>, "dns_config.soa.refresh", SECONDS, RESTART, of(|config| code(config.dns.soa.refresh));
+        /// In SOA records: the time after which it retries a failed check.
+        soa_retry: Option<u32>, "dns_config.soa.retry", SECONDS, RESTART, of(|config| code(config.dns.soa.retry));
+        /// In SOA records: the time after which it gives up.
+        soa_expire: Option<u32>, "dns_config.soa.expire", SECONDS, RESTART, of(|config| code(config.dns.soa.expire));
+        /// In SOA records: the TTL of the answer that a name does not exist.
+        soa_min_ttl: Option<u32>, "dns_config.soa.min_ttl", SECONDS, RESTART, of(|config| code(config.dns.soa.min_ttl));
+        /// The maximum rate of UDP responses to each network outside this host. It prevents queries with forged
+        /// addresses from flooding a victim. 0: no limit.
+        dns_response_rate_limit: Option<f64>, "dns_config.response_rate_limit", DNS_RATE, RESTART,
+            of(|config| code(config.dns.responses.map_or(0.0, |rate| rate.interval.as_secs_f64().recip().round())));
+    }
+
+    section HTTP {
+        /// Networks that may send requests that change something. Clients of a Unix socket do not belong to any
+        /// network.
+        http_write_from: Vec<SmolStr>, "http_config.allow_write_http_from" "-allow-write-http-from", NETWORKS, RESTART,
+            words("all networks");
+        /// Requests are refused with status 403 if their path begins with one of these.
+        http_block_endpoints: Vec<String>, "http_config.block_endpoints",
+            STRINGS.shown("list of paths", "[\"/v1/x\"]"), RESTART;
+        /// Headers to add to every response. `Access-Control-Allow-Origin` also lets web pages of that origin write.
+        http_response_headers: Meta, "http_config.response_headers http_api_response_headers", PAIRS, RESTART;
+        /// The maximum total size of a request's headers, up to 61440. 0 or less: the default.
+        http_max_header_bytes: Option<usize>, "http_config.max_header_bytes",
+            limit().shown("number of bytes", "4096"), RESTART, of(|config| code(config.http_limits.headers_bytes));
+    }
+
+    section PAGE {
+        /// Serve the web page.
+        ui: Option<bool>, "ui_config.enabled ui" "-ui", SWITCH, RESTART, words("`false`; with `-dev` `true`");
+        /// The path of the web page.
+        ui_path: Option<SmolStr>, "ui_config.content_path ui_content_path" "-ui-content-path", PATH_TEXT, RESTART,
+            of(|config| code(&config.page.path));
+        /// `service` is the URL of a service's dashboard in another program; `{{Service.Name}}` and `{{Datacenter}}`
+        /// are replaced. Other keys have no effect.
+        ui_dashboards: Meta, "ui_config.dashboard_url_templates",
+            PAIRS.shown("map of texts", "{\"service\": \"https://x/\"}"), RESTART;
+    }
+
+    section ENROLLMENT {
+        /// On a sidecar: request a certificate from the servers, and connect to them over TLS.
+        requests_certificate: Option<bool>, "auto_encrypt.tls", SWITCH, RESTART, OFF;
+        /// On a server: issue certificates to sidecars that request them with `auto_encrypt.tls`.
+        issues_certificates: Option<bool>, "auto_encrypt.allow_tls", SWITCH, RESTART, OFF;
+        /// On a sidecar: request settings, a certificate, the gossip key and a token from the servers. Requires
+        /// `server_addresses` and an introduction.
+        requests_settings: Option<bool>, "auto_config.enabled", SWITCH, RESTART, OFF;
+        /// The servers to request them from, with the port of servers. The cloud providers of `retry_join` work here,
+        /// too.
+        enrollment_servers: Vec<String>, "auto_config.server_addresses",
+            HOSTS, RESTART;
+        /// The introduction: a JWT that the servers accept. The environment variable `CONSUL_INTRO_TOKEN` takes
+        /// precedence.
+        intro_token: Option<SmolStr>, "auto_config.intro_token", TEXT, RESTART;
+        /// A file with the introduction, which is read for each request.
+        intro_token_file: Option<PathBuf>, "auto_config.intro_token_file", PATH, RESTART;
+        /// Additional DNS names in the requested certificate. Names of nodes and services in the cluster's domain are
+        /// refused.
+        certificate_names: Vec<SmolStr>, "auto_encrypt.dns_san auto_config.dns_sans",
+            TEXTS.shown("list of names", "[\"host-a.example\"]"), RESTART;
+        /// Additional IP addresses in the requested certificate.
+        certificate_addresses: Vec<SmolStr>, "auto_encrypt.ip_san auto_config.ip_sans",
+            TEXTS.shown("list of addresses", "[\"127.0.0.7\"]"), RESTART;
+        /// On a server: accept introductions.
+        accepts_introductions: Option<bool>, "auto_config.authorization.enabled", SWITCH, RESTART, OFF;
+        /// Which introductions a server accepts: the fields of [`Config` of a `jwt` auth
+        /// method](operations/access-control.md#logins-with-external-identities), and `claim_assertions`, a list of conditions such as
+        /// `value.node == "${node}"`, all of which must hold.
+        introductions: Option<Introductions>, "auto_config.authorization.static", INTRODUCTIONS, RESTART;
+    }
+
+    section ACCESS {
+        /// Enable access control. Otherwise, every client may do everything. The older key `acl_datacenter` enables it,
+        /// too.
+        acl_enabled: Option<bool>, "acl.enabled", SWITCH, RESTART, of(|config| code(config.acl.settings.enabled));
+        /// Whether requests that no rule covers are allowed.
+        acl_default_policy: Option<SmolStr>, "acl.default_policy acl_default_policy",
+            TEXT.shown("`allow` or `deny`", "\"deny\""), RESTART,
+            of(|config| code(if config.acl.settings.allowed_otherwise { "allow" } else { "deny" }));
+        /// The rules of a sidecar that has had no contact with a leader for `policy_ttl`. `extend-cache`: use the last
+        /// known tokens and policies. `allow`: allow everything except access control operations. `deny`: deny
+        /// everything. `async-cache` means `extend-cache`.
+        acl_down_policy: Option<SmolStr>, "acl.down_policy acl_down_policy",
+            TEXT.shown("`extend-cache`, `allow` or `deny`", "\"deny\""), RESTART,
+            of(|config| code(config.acl.settings.down_policy.as_str()));
+        /// The time without contact to a leader after which `down_policy` applies on a sidecar. The lowest value of the
+        /// first three keys takes precedence over `acl_ttl`.
+        acl_policy_ttl: Option<Duration>, "acl.policy_ttl acl.token_ttl acl.role_ttl acl_ttl", TIME, RESTART,
+            of(|config| time(config.acl.settings.policy_ttl));
+        /// Require the permission `list` to list keys, not only `read`.
+        acl_key_list_policy: Option<bool>, "acl.enable_key_list_policy acl_enable_key_list_policy", SWITCH, RESTART,
+            of(|config| code(config.acl.settings.key_list_policy));
+        /// Store tokens that are set at runtime (`lictor acl set-agent-token`) in `data_dir`. They take precedence over
+        /// tokens in configuration files.
+        acl_token_persistence: Option<bool>, "acl.enable_token_persistence", SWITCH, RESTART,
+            of(|config| code(config.acl.keeps_tokens));
+        /// On servers outside the primary datacenter, replicate global tokens, and not only policies and roles.
+        acl_token_replication: Option<bool>, "acl.enable_token_replication enable_acl_replication", SWITCH, RESTART,
+            of(|config| code(config.acl.replicates_tokens));
+        /// The datacenter that manages policies, roles and global tokens.
+        primary_datacenter: Option<SmolStr>, "primary_datacenter acl_datacenter", TEXT, RESTART,
+            words("the node's own");
+        /// The secret of a token with full access, which the first leader adds to the registry. It can be any text; a
+        /// UUID is hard to guess.
+        acl_initial_management: Option<SmolStr>, "acl.tokens.initial_management acl.tokens.master acl_master_token",
+            TEXT, RESTART;
+        /// The secret for requests without a token.
+        acl_default_token: Option<SmolStr>, "acl.tokens.default acl_token", TEXT, RELOAD;
+        /// The secret for the agent's own operations, such as registering its node.
+        acl_agent_token: Option<SmolStr>, "acl.tokens.agent acl_agent_token", TEXT, RELOAD;
+        /// A secret with full access to this agent and read access to all nodes. It is always valid, regardless of the
+        /// servers.
+        acl_recovery_token: Option<SmolStr>, "acl.tokens.agent_recovery acl.tokens.agent_master acl_agent_master_token",
+            TEXT, RELOAD;
+        /// The secret with which a server replicates data from the primary datacenter.
+        acl_replication_token: Option<SmolStr>, "acl.tokens.replication acl_replication_token", TEXT, RELOAD;
+        /// The secret for registering services and checks from configuration files that have no `token`.
+        acl_registration_token: Option<SmolStr>, "acl.tokens.config_file_service_registration", TEXT, RELOAD,
+            words("`acl.tokens.default`");
+        /// The secret for DNS queries, instead of `default`.
+        acl_dns_token: Option<SmolStr>, "acl.tokens.dns", TEXT, RELOAD;
+    }
+
+    section LIMITS {
+        /// Concurrent HTTP connections from one address. Further ones get status 429. 0: no limit.
+        http_max_conns_per_client: Option<usize>, "limits.http_max_conns_per_client", limit(), RESTART,
+            of(|config| code(config.http_limits.connections_per_client));
+        /// Concurrent blocking queries from one address. Further ones get status 429. 0: no limit.
+        http_max_watches_per_client: Option<usize>, "limits.http_max_watches_per_client", limit(), RESTART,
+            words("no limit");
+        /// Requests from one address. Further ones get status 429. All programs on a host share its address. 0 or less:
+        /// no limit.
+        http_rate_per_client: Option<f64>, "limits.http_rate_per_client", RATE, RESTART, words("no limit");
+        /// The number of requests allowed in a burst after a pause.
+        http_burst_per_client: Option<u32>, "limits.http_burst_per_client", number(), RESTART, words("twice the rate");
+        /// Requests with one token. Further ones get status 429.
+        http_rate_per_token: Option<f64>, "limits.http_rate_per_token", RATE, RESTART, words("no limit");
+        /// The number of requests allowed in a burst after a pause.
+        http_burst_per_token: Option<u32>, "limits.http_burst_per_token", number(), RESTART, words("twice the rate");
+        /// The maximum size of a key's value, up to 4194304. -1: the highest possible value.
+        kv_max_value_size: Option<usize>, "limits.kv_max_value_size", SIZE, RESTART,
+            of(|config| code(config.http_limits.kv_value_bytes));
+        /// The maximum size of a transaction's body, up to 4194304. -1: the highest possible value. Values below
+        /// `kv_max_value_size` are raised to it.
+        txn_max_req_len: Option<usize>, "limits.txn_max_req_len", SIZE.shown("number of bytes", "1048576"), RESTART,
+            of(|config| code(config.http_limits.transaction_bytes));
+        /// The maximum number of operations in a transaction.
+        txn_max_ops: Option<usize>, "limits.txn_max_ops", number(), RESTART,
+            of(|config| code(config.http_limits.transaction_operations));
+        /// Concurrent gRPC connections from one address. 0: no limit.
+        grpc_max_conns_per_client: Option<usize>, "limits.grpc_max_conns_per_client", limit(), RESTART,
+            of(|config| code(config.grpc_limits.per_client));
+        /// Concurrent gRPC watch streams from one address. 0: no limit.
+        grpc_max_streams_per_client: Option<usize>, "limits.grpc_max_streams_per_client", limit(), RESTART,
+            of(|config| code(config.grpc_streams_per_client));
+        /// Concurrent connections from one address to a server's port. 0: no limit.
+        rpc_max_conns_per_client: Option<usize>, "limits.rpc_max_conns_per_client", limit(), RESTART,
+            of(|config| code(config.rpc_limits.per_client));
+        /// The time limit for the first data on a new connection to a server's port, including the TLS handshake. `0s`:
+        /// the default.
+        rpc_handshake_timeout: Option<Duration>, "limits.rpc_handshake_timeout", TIME, RESTART,
+            of(|config| time(config.rpc_limits.first_words));
+        /// Requests from this agent to the servers. 0 or less: no limit.
+        rpc_rate: Option<f64>, "limits.rpc_rate", RATE, RESTART, words("no limit");
+        /// The number of requests allowed in a burst after a pause, if `rpc_rate` is set. 0: the default.
+        rpc_max_burst: Option<u32>, "limits.rpc_max_burst", limit(), RESTART,
+            of(|_| code(with("limits { rpc_rate = 1 }").rpc_rate.map_or(0, |rate| rate.burst)));
+        /// How long a request to the servers waits while they have no leader, or none can be reached. A lookup waits for
+        /// two seconds at most, and then uses the agent's copy.
+        rpc_hold_timeout: Option<Duration>, "performance.rpc_hold_timeout", TIME, RESTART,
+            of(|config| time(config.rpc_timeouts.hold));
+        /// How long a write waits for its response in total. After that its outcome is unknown. `0s`: the default.
+        rpc_client_timeout: Option<Duration>, "limits.rpc_client_timeout", TIME, RESTART,
+            of(|config| time(config.rpc_timeouts.response));
+        /// What a server does with requests beyond the next two rates. `enforcing`: it refuses them with 429.
+        /// `permissive`: it only counts them in `lictor_refused_total`.
+        request_limits_mode: Option<SmolStr>, "limits.request_limits.mode",
+            TEXT.shown("`disabled`, `permissive` or `enforcing`", "\"enforcing\""), RELOAD, words("`disabled`");
+        /// The reads that other nodes send to this server, with a burst of two seconds: of keys, and the lookups that a
+        /// sidecar cannot answer from its copy. Blocking queries and transactions do not count. 0 or less: no limit.
+        request_limits_read_rate: Option<f64>, "limits.request_limits.read_rate", RATE, RELOAD, words("no limit");
+        /// The same for the writes at the leader. The registrations and checks of agents, deletions, the renewal and end of
+        /// sessions, the release of locks, and access control are never refused.
+        request_limits_write_rate: Option<f64>, "limits.request_limits.write_rate", RATE, RELOAD, words("no limit");
+    }
+
+    section WITHOUT_SERVERS {
+        /// How long after the last contact with a leader the agent still answers catalog, health and DNS requests from
+        /// its copy. `0s`: never without a leader.
+        discovery_max_stale: Option<Duration> = hours(72), "discovery_max_stale", TIME, RESTART;
+        /// What happens to a service that is registered at this agent while no server answers. `queue`: the agent
+        /// serves it immediately and registers it with the servers later. `refuse`: the registration fails.
+        local_registrations: Option<SmolStr>, "local_registrations_without_servers",
+            TEXT.shown("`queue` or `refuse`", "\"refuse\""), RESTART, words("`queue`");
+        /// If more than this share of a service's instances disappear together with their nodes within the window, they
+        /// are still returned. Instances whose own checks fail are not.
+        protection_threshold: Option<f64>, "discovery_protection.threshold", THRESHOLD, RESTART, of(|config| {
+            let protection = with("discovery_protection {}").protection;
+            let threshold = protection.map_or(0.0, |protection| protection.threshold);
+            assert!(config.protection.is_none(), "it is off");
+            format!("off; {} if the stanza exists", code(threshold))
+        });
+        /// The time window for `threshold`.
+        protection_window: Option<Duration>, "discovery_protection.window", TIME, RESTART, of(|_| {
+            with("discovery_protection {}").protection.map(|protection| time(protection.window)).unwrap_or_default()
+        });
+        /// Services of other datacenters, each as `DATACENTER:SERVICE`. The agent keeps a copy of them for the time
+        /// when the other datacenter is unreachable.
+        cache_remote: Vec<String>, "cache.remote", STRINGS.shown("list of texts", "[\"dc2:web\"]"), RESTART,
+            of(|_| format!("none; at most {}", lictor_reads::MAX_CACHED_SERVICES));
+        /// What a sidecar copies of the catalog: `all` of it, only the services and nodes that are `used` on its host, or
+        /// `auto`: all of it up to 20,000 instances, the used ones above. See [Large
+        /// registries](concepts.md#large-registries).
+        catalog_copy_mode: Option<SmolStr>, "catalog_copy.mode", TEXT.shown("`auto`, `all` or `used`", "\"used\""), RESTART,
+            words("`auto`");
+        /// Services that a sidecar copies even if nobody uses them. A name that ends in `*` matches all services that
+        /// begin with it.
+        catalog_copy_prefetch: Vec<SmolStr>, "catalog_copy.prefetch", TEXTS.shown("list of names", "[\"payments\", \"db-*\"]"),
+            RESTART;
+    }
+
+    section CHECKS {
+        /// Allow all checks to run commands, including those registered over HTTP. Every client that may register a
+        /// check can then run any command as the agent's user.
+        enable_script_checks: Option<bool>, "enable_script_checks" "-enable-script-checks", SWITCH, RESTART, OFF;
+        /// Allow checks from configuration files to run commands.
+        enable_local_script_checks: Option<bool>, "enable_local_script_checks" "-enable-local-script-checks",
+            SWITCH, RESTART, OFF;
+        /// The maximum delay before a check's new output is written to the registry if its status is the same. Status
+        /// changes are written immediately.
+        check_update_interval: Option<Duration> = minutes(5), "check_update_interval", TIME, RESTART;
+    }
+
+    section LOG {
+        /// The minimum level of the messages to log.
+        log_level: Option<SmolStr>, "log_level" "-log-level",
+            TEXT.shown("`trace`, `debug`, `info`, `warn` or `err`", "\"debug\""), RELOAD,
+            of(|config| code(&config.log.level));
+        /// Write each line as a JSON object.
+        log_json: Option<bool>, "log_json" "-log-json", SWITCH, RESTART, of(|config| code(config.log.json));
+        /// A file to which the log is also written. A name without an extension gets `.log`. In a directory, which ends
+        /// in `/`, the file is `consul.log`. The names of rotated files contain the time.
+        log_file: Option<SmolStr>, "log_file" "-log-file", PATH_TEXT, RESTART;
+        /// The log is rotated before the file exceeds this size. 0 or less: no limit.
+        log_rotate_bytes: Option<i64>, "log_rotate_bytes" "-log-rotate-bytes",
+            number().shown("number of bytes", "4096"), RESTART, words("`0`");
+        /// The log is rotated after this time.
+        log_rotate_duration: Option<Duration>, "log_rotate_duration" "-log-rotate-duration", TIME, RESTART,
+            of(|_| time(crate::resolve::LOG_ROTATE_AFTER));
+        /// The number of rotated files to keep. 0: all; -1: none.
+        log_rotate_max_files: Option<i64>, "log_rotate_max_files" "-log-rotate-max-files", number(), RESTART,
+            words("`0`");
+        /// Also send the log to the local syslog.
+        enable_syslog: Option<bool>, "enable_syslog" "-syslog", SWITCH, RESTART, OFF;
+        /// The facility of the messages for syslog, such as `DAEMON` or `LOCAL7`.
+        syslog_facility: Option<SmolStr>, "syslog_facility", TEXT.shown("facility", "\"DAEMON\""), RESTART,
+            words("`LOCAL0`");
+        /// The datagram socket of syslog.
+        syslog_socket: Option<PathBuf>, "syslog_socket", PATH, RESTART, words("`/dev/log`");
+    }
+
+    section TELEMETRY {
+        /// The address of statsd, which receives metrics over UDP.
+        statsd_address: Option<SmolStr>, "telemetry.statsd_address statsd_addr", METRIC_SINK, RESTART;
+        /// The address of statsite, which receives metrics over TCP.
+        statsite_address: Option<SmolStr>, "telemetry.statsite_address statsite_addr", METRIC_SINK, RESTART;
+        /// The address of DogStatsD, which receives metrics over UDP, or the path of its datagram socket:
+        /// `unix:///PATH`.
+        dogstatsd_addr: Option<SmolStr>, "telemetry.dogstatsd_addr dogstatsd_addr", METRIC_SINK, RESTART;
+        /// Tags that all metrics for DogStatsD have, each as `NAME:VALUE`.
+        dogstatsd_tags: Vec<SmolStr>, "telemetry.dogstatsd_tags dogstatsd_tags",
+            TEXTS.shown("list of texts", "[\"env:prod\"]"), RESTART;
+        /// If this is not `0s`, the metrics for Prometheus include those with Consul's names. They do not expire.
+        prometheus_retention_time: Option<Duration> = Duration::ZERO, "telemetry.prometheus_retention_time", TIME,
+            RESTART;
+        /// The first part of Consul's names.
+        metrics_prefix: Option<SmolStr>, "telemetry.metrics_prefix statsite_prefix", TEXT, RESTART, words("`consul`");
+        /// Do not add the host's name to the names of gauges. Statsd and statsite get `consul.HOST.runtime.alloc_bytes`
+        /// otherwise, and Prometheus gets both names.
+        disable_hostname: Option<bool>, "telemetry.disable_hostname", SWITCH, RESTART, OFF;
+        /// Which of Consul's names to report: `+PREFIX` includes the names with this prefix, `-PREFIX` excludes them.
+        /// The longest matching prefix applies.
+        prefix_filter: Vec<SmolStr>, "telemetry.prefix_filter",
+            TEXTS.shown("list of rules", "[\"-consul.http\", \"+consul.http.GET\"]"), RESTART;
+        /// Whether names are reported that no rule in `prefix_filter` matches.
+        filter_default: Option<bool>, "telemetry.filter_default", SWITCH, RESTART, words("`true`");
+    }
+
+    section TRACES {
+        /// The collector that receives traces by gRPC: `http://HOST:PORT`, or `https` if the system trusts its
+        /// certificate. Without a collector, the agent records no traces.
+        otlp_endpoint: Option<SmolStr>, "traces.otlp_endpoint",
+            TEXT.shown("address", "\"http://127.0.0.1:4317\""), RESTART;
+        /// The share of requests to trace, of those that arrive without a trace context. If the client sends one
+        /// (`traceparent`), the client's decision applies.
+        trace_ratio: Option<f64>, "traces.sample_ratio", TRACE_RATIO, RESTART, words("`1`");
+        /// Headers to send to the collector, such as the credentials for a hosted service.
+        otlp_headers: Meta, "traces.headers", PAIRS, RESTART;
+    }
+
+    others {
+        dev: Option<bool>,
+        audit_enabled: Option<bool>,
+        audit_path: Option<PathBuf>,
+        audit_rotate_bytes: Option<i64>,
+        audit_rotate_duration: Option<Duration>,
+        audit_rotate_max_files: Option<i64>,
+        acl_datacenter: Option<bool>,
+        tls: BTreeMap<String, SmolStr>,
+        services: Vec<ServiceDefinition>,
+        checks: Vec<CheckRegistration>,
+        watches: Vec<lictor_watch::Definition>,
+        ignored: Vec<String>,
+        warnings: Vec<String>,
+        unread_files: Vec<PathBuf>,
+    }
+}

@@ -1,0 +1,112 @@
+//! Follows the changes of a subject with consecutive blocking queries.
+//!
+//! The first response counts as a change. After a failure, the query is repeated after a pause that grows with the
+//! square of the number of consecutive failures, as in Consul.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::subject::Subject;
+
+/// Maximum duration of a blocking query without a change, in minutes.
+pub const WAIT_MINUTES: u64 = 5;
+/// The pause after the first failure.
+const FIRST_PAUSE: Duration = Duration::from_secs(5);
+/// The longest pause.
+const PAUSE_MAX: Duration = Duration::from_secs(180);
+
+/// Executes the queries.
+pub trait Source: Send + Sync {
+    /// Returns the response for a path with its parameters. Implementations set a timeout.
+    ///
+    /// # Errors
+    /// The request failed. A missing resource (404) is a regular response.
+    fn get(&self, path: &str) -> impl Future<Output = Result<Seen, String>> + Send;
+}
+
+impl<S: Source> Source for std::sync::Arc<S> {
+    fn get(&self, path: &str) -> impl Future<Output = Result<Seen, String>> + Send {
+        S::get(self, path)
+    }
+}
+
+/// A response.
+#[derive(Clone, Debug)]
+pub struct Seen {
+    /// Whether the resource exists.
+    pub found: bool,
+    /// Its index, if it has one.
+    pub index: Option<u64>,
+    /// The complete body.
+    pub body: Bytes,
+}
+
+/// A state that differs from the previous one.
+#[derive(Clone, Debug)]
+pub struct Change {
+    pub index: u64,
+    /// The content, as JSON.
+    pub document: Bytes,
+}
+
+/// Follows the changes of one subject.
+pub struct Changes<S> {
+    source: S,
+    subject: Subject,
+    index: u64,
+    last: Option<Bytes>,
+}
+
+impl<S: Source> Changes<S> {
+    /// Creates a follower without sending a query yet.
+    pub fn new(source: S, subject: Subject) -> Self {
+        Self { source, subject, index: 0, last: None }
+    }
+
+    /// Waits for the next change. `complain` is called with a message for each failure.
+    pub async fn next(&mut self, mut complain: impl FnMut(String)) -> Change {
+        let mut failures: u32 = 0;
+        loop {
+            match self.ask().await {
+                Ok(Some(change)) => return change,
+                Ok(None) => failures = 0,
+                Err(error) => {
+                    failures = failures.saturating_add(1);
+                    let pause = FIRST_PAUSE.saturating_mul(failures.saturating_mul(failures)).min(PAUSE_MAX);
+                    complain(format!("Watch (type: {}) errored: {error}, retry in {pause:?}", self.subject.kind));
+                    tokio::time::sleep(pause).await;
+                }
+            }
+        }
+    }
+
+    /// Sends one query. Returns `None` if nothing has changed.
+    async fn ask(&mut self) -> Result<Option<Change>, String> {
+        let path = match self.index {
+            0 => self.subject.path.clone(),
+            index => {
+                let joint = if self.subject.path.contains('?') { '&' } else { '?' };
+                format!("{}{joint}index={index}&wait={WAIT_MINUTES}m", self.subject.path)
+            }
+        };
+        let seen = self.source.get(&path).await?;
+        if !seen.found && !self.subject.may_be_absent() {
+            let reason = String::from_utf8_lossy(&seen.body);
+            return Err(format!("Unexpected response code: 404 ({})", reason.trim()));
+        }
+        // With an index of zero, the next query would return immediately.
+        let index = seen.index.filter(|index| *index != 0).ok_or("the response has no X-Consul-Index")?;
+        if index == self.index {
+            return Ok(None);
+        }
+        let document = self.subject.news(seen.body, self.index).map_err(|error| error.to_string())?;
+        // A lower index means that a new cluster was formed. The next query must not wait for the old index.
+        self.index = if index < self.index && !self.subject.is_event { 0 } else { index };
+        if self.last.as_ref() == Some(&document) {
+            return Ok(None);
+        }
+        self.last = Some(document.clone());
+        Ok(Some(Change { index, document }))
+    }
+}

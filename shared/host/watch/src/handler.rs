@@ -1,0 +1,274 @@
+//! Handles a change: runs a program with the document on its standard input, or sends the document to a server.
+//!
+//! Changes are handled one at a time; the watch continues when the handler has finished.
+
+use std::{collections::BTreeMap, env, process::ExitStatus, str::FromStr, time::Duration};
+
+use bytes::Bytes;
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method,
+    header::{CONTENT_TYPE, USER_AGENT},
+};
+use http_body_util::{BodyExt, Limited};
+use lictor_base::process::{self, ProcessInput};
+use lictor_net::outbound::{HttpUrl, Outbound, Trust, request_timeout, without_passwords};
+use smol_str::SmolStr;
+
+use super::changes::Change;
+
+/// The shell if `SHELL` is not set.
+const DEFAULT_SHELL: &str = "/bin/sh";
+/// Default timeout for sending a change to a server.
+const SEND_LIMIT: Duration = Duration::from_secs(10);
+/// Limit on the bytes read from a server's error response.
+const REFUSAL_BYTES_MAX: usize = 4096;
+/// Limit on the bytes of a program's output in the log.
+const OUTPUT_BYTES_MAX: usize = 4096;
+const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
+
+/// The action for a change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Handler {
+    /// Run this program with its arguments.
+    Program(Vec<String>),
+    /// Send the change to this server.
+    Server(Box<Post>),
+}
+
+/// A request that sends a change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Post {
+    url: HttpUrl,
+    method: Method,
+    headers: HeaderMap,
+    limit: Duration,
+    accept_any: bool,
+}
+
+/// Why handling a change failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HandlerError {
+    /// The program could not be run or has failed.
+    #[error("Error executing handler: {0}")]
+    Program(String),
+    /// The server did not accept the change.
+    #[error("Error posting the change with index {index}: {reason}")]
+    Server {
+        /// The index of the change.
+        index: u64,
+        reason: String,
+    },
+}
+
+/// The program and arguments that run a command in the user's shell.
+#[must_use]
+pub fn shell(line: String) -> Vec<String> {
+    let shell = env::var("SHELL").ok().filter(|shell| !shell.is_empty());
+    vec![shell.unwrap_or_else(|| DEFAULT_SHELL.into()), "-c".into(), line]
+}
+
+impl Handler {
+    /// Handles one change. A program's output is logged at debug level.
+    pub async fn handle(&self, change: &Change, outbound: &Outbound) -> Result<(), HandlerError> {
+        match self {
+            Self::Program(words) => {
+                let finished = process::run(words, given(change), OUTPUT_BYTES_MAX).await;
+                let finished = finished.map_err(HandlerError::Program)?;
+                let program = without_passwords(&format!("{words:?}"));
+                tracing::debug!(program, output = %finished.output, "watch handler finished");
+                judged(finished.status)
+            }
+            Self::Server(post) => post.send(change, outbound).await,
+        }
+    }
+
+    /// Handles one change. A program writes to the output of this process.
+    pub async fn handle_in_terminal(&self, change: &Change, outbound: &Outbound) -> Result<(), HandlerError> {
+        match self {
+            Self::Program(words) => {
+                let status = process::run_in_terminal(words, given(change)).await;
+                judged(status.map_err(HandlerError::Program)?)
+            }
+            Self::Server(post) => post.send(change, outbound).await,
+        }
+    }
+}
+
+/// The input of a program: the document, and its index in a variable.
+fn given(change: &Change) -> ProcessInput {
+    let input = [&change.document[..], b"\n"].concat().into();
+    ProcessInput { input, variables: vec![("CONSUL_INDEX", change.index.to_string())] }
+}
+
+/// Converts an exit status to a result, with Go's error message.
+fn judged(status: ExitStatus) -> Result<(), HandlerError> {
+    let words = || status.code().map_or_else(|| status.to_string(), |code| format!("exit status {code}"));
+    if status.success() { Ok(()) } else { Err(HandlerError::Program(words())) }
+}
+
+impl Post {
+    /// Creates a POST request to this URL.
+    ///
+    /// # Errors
+    /// The text is not an `http://` or `https://` URL.
+    pub fn to(url: &str) -> Result<Self, String> {
+        let wrong = |problem| {
+            let url = without_passwords(url);
+            format!("invalid URL {url:?} (example: http://127.0.0.1:9000/changes): {problem}")
+        };
+        let url = HttpUrl::parse(url).map_err(wrong)?;
+        let mut headers = HeaderMap::new();
+        headers.insert(USER_AGENT, HeaderValue::from_static("Lictor Watch"));
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        Ok(Self { url, method: Method::POST, headers, limit: SEND_LIMIT, accept_any: false })
+    }
+
+    /// Sets the method.
+    ///
+    /// # Errors
+    /// The method is invalid.
+    pub fn with_method(self, method: &str) -> Result<Self, String> {
+        let method = Method::from_str(method).map_err(|_| format!("invalid HTTP method {method:?}"))?;
+        Ok(Self { method, ..self })
+    }
+
+    /// Adds headers.
+    ///
+    /// # Errors
+    /// A header is invalid.
+    pub fn with_headers(mut self, headers: &BTreeMap<SmolStr, Vec<SmolStr>>) -> Result<Self, String> {
+        for (name, values) in headers {
+            let header = HeaderName::from_str(name).map_err(|_| format!("invalid header name {name:?}"))?;
+            self.headers.remove(&header);
+            for value in values {
+                // Omit the value from the message, because it may be a secret.
+                let wrong = |_| format!("header {name}: invalid characters in its value");
+                let mut value = HeaderValue::from_str(value).map_err(wrong)?;
+                value.set_sensitive(true);
+                self.headers.append(&header, value);
+            }
+        }
+        Ok(self)
+    }
+
+    /// Sets the timeout.
+    #[must_use]
+    pub fn with_limit(self, limit: Duration) -> Self {
+        Self { limit, ..self }
+    }
+
+    /// Accepts any server certificate.
+    #[must_use]
+    pub fn accepting_any(self) -> Self {
+        Self { accept_any: true, ..self }
+    }
+
+    async fn send(&self, change: &Change, outbound: &Outbound) -> Result<(), HandlerError> {
+        let sent = tokio::time::timeout(self.limit, self.exchange(change, outbound)).await;
+        let sent = sent.unwrap_or_else(|_| Err(request_timeout(&self.method, &self.url)));
+        sent.map_err(|reason| HandlerError::Server { index: change.index, reason })
+    }
+
+    async fn exchange(&self, change: &Change, outbound: &Outbound) -> Result<(), String> {
+        let mut headers = self.headers.clone();
+        headers.insert(INDEX, change.index.into());
+        let trust = Trust { accept_any: self.accept_any, ..Trust::default() };
+        let answer = outbound.request(&self.method, &self.url, &headers, change.document.clone(), trust).await?;
+        let status = answer.status();
+        if status.is_success() {
+            return Ok(());
+        }
+        let body = Limited::new(answer.into_body(), REFUSAL_BYTES_MAX).collect().await;
+        let body = body.map_or_else(|_| Bytes::new(), http_body_util::Collected::to_bytes);
+        let reason = String::from_utf8_lossy(&body);
+        Err(format!("Unexpected response code: {} ({})", status.as_u16(), reason.trim()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        net::{TcpListener, TcpSocket},
+    };
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_program_gets_the_index_and_the_document() {
+        let change = Change { index: 42, document: "111".into() };
+        let script = r#"test "$CONSUL_INDEX" = 42 && test "$(cat)" = 111"#;
+        let words = |words: &[&str]| Handler::Program(words.iter().map(ToString::to_string).collect());
+        for (handler, expected) in [
+            (Handler::Program(shell(script.into())), None),
+            (words(&["/bin/sh", "-c", script]), None),
+            (Handler::Program(shell("exit 3".into())), Some("Error executing handler: exit status 3")),
+            (words(&["/nonexistent/program"]), Some("/nonexistent/program: no such file")),
+        ] {
+            for handled in [
+                handler.handle(&change, &Outbound::default()).await,
+                handler.handle_in_terminal(&change, &Outbound::default()).await,
+            ] {
+                let error = handled.err().map(|error| error.to_string());
+                assert_eq!(error.is_some(), expected.is_some(), "{error:?}");
+                assert!(
+                    expected.is_none_or(|part| error.as_ref().is_some_and(|message| message.contains(part))),
+                    "{error:?}"
+                );
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_password_is_sent_and_not_shown() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let post = Post::to(&format!("http://user:5ecret@{address}/a")).unwrap();
+        let post = post.with_headers(&[("X-Key".into(), vec!["5ecret".into()])].into()).unwrap();
+        assert!(!format!("{post:?}").contains("5ecret"), "{post:?}");
+        let handler = Handler::Server(Box::new(post));
+        let (change, outbound) = (Change { index: 42, document: "111".into() }, Outbound::default());
+        let server = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut request = String::new();
+            while !request.ends_with("111") {
+                let mut piece = [0; 4096];
+                let length = stream.read(&mut piece).await.unwrap();
+                assert!(length > 0, "{request}");
+                request.push_str(std::str::from_utf8(&piece[..length]).unwrap());
+            }
+            stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+            request
+        };
+        let (request, handled) = tokio::join!(server, handler.handle(&change, &outbound));
+        assert_eq!(handled, Ok(()));
+        let request = request.to_ascii_lowercase();
+        assert!(request.contains("\r\nauthorization: basic dxnlcjo1zwnyzxq=\r\n"), "{request}");
+        assert!(request.contains(&format!("\r\nhost: {address}\r\n")), "{request}");
+        // Nobody listens at a port that is only bound.
+        let bound = TcpSocket::new_v4().unwrap();
+        bound.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = bound.local_addr().unwrap();
+        let handler = Handler::Server(Box::new(Post::to(&format!("http://user:5ecret@{address}/a")).unwrap()));
+        let refused = handler.handle(&change, &outbound).await.unwrap_err().to_string();
+        let expected = format!(
+            "Error posting the change with index 42: Post \"http://user:***@{address}/a\": dial tcp {address}: connect: \
+             connection refused"
+        );
+        assert_eq!(refused, expected);
+    }
+
+    #[test]
+    fn addresses_to_send_to() {
+        for url in ["http://127.0.0.1:1/a/b?c", "http://127.0.0.1:1", "https://a/b"] {
+            assert!(Post::to(url).is_ok(), "{url}");
+        }
+        for wrong in ["127.0.0.1:1", "unix:///a", "http:///b", "ftp://a/", "", "/a", "ftp://a:5ecret@b/"] {
+            let error = Post::to(wrong).unwrap_err();
+            assert!(!error.contains("5ecret"), "{error}");
+        }
+        let post = Post::to("http://a/").unwrap();
+        assert!(post.clone().with_method("P UT").is_err());
+        assert!(post.with_headers(&[("a b".into(), vec![])].into()).is_err());
+    }
+}

@@ -1,0 +1,152 @@
+//! Access limits of the DNS interface: response rate limiting and recursion. This host itself is not limited.
+//!
+//! The source address of a UDP query may be forged, which directs the response to a victim. So the responses to each
+//! network are limited (`dns_config.response_rate_limit`), as with BIND's response rate limiting. Above the limit,
+//! every second query gets a truncated response (TC) that is no longer than the query, and the others get none. A real
+//! client then retries over TCP, which is not limited because its source address cannot be forged.
+
+use std::{
+    net::IpAddr,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Instant,
+};
+
+use lictor_base::network::Network;
+use lictor_config::dns::Settings;
+use lictor_net::limits::{Buckets, masked};
+use lictor_telemetry::metrics::ExceededLimit;
+
+/// Prefix lengths of the networks that share a limit. An attacker can usually forge any address of a network.
+const V4_BITS: u32 = 24;
+const V6_BITS: u32 = 56;
+/// The length of a message header in bytes (RFC 1035, section 4.1.1).
+const HEADER_BYTES: usize = 12;
+
+/// The access limits. See the module documentation.
+#[derive(Debug)]
+pub(super) struct QueryLimiter {
+    buckets: Option<Buckets>,
+    /// Whether the last query above the limit got a truncated response.
+    has_slipped: AtomicBool,
+    networks: Vec<Network>,
+}
+
+/// How to handle a UDP query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum QueryAction {
+    /// Answer it.
+    Yes,
+    /// Send a truncated response.
+    ByTcp,
+    /// Drop it.
+    No,
+}
+
+impl QueryLimiter {
+    /// Creates the limits from the settings.
+    pub fn new(settings: &Settings) -> Self {
+        Self {
+            buckets: settings.responses.map(Buckets::new),
+            has_slipped: AtomicBool::new(false),
+            networks: settings.recursion_networks.clone(),
+        }
+    }
+
+    /// Whether the rate limit can apply to any client of a socket with this address.
+    pub fn limits(&self, local: IpAddr) -> bool {
+        self.buckets.is_some() && !local.to_canonical().is_loopback()
+    }
+
+    /// Decides how to handle a UDP query.
+    pub fn datagram(&self, asker: IpAddr, now: Instant) -> QueryAction {
+        let Some(buckets) = self.buckets.as_ref().filter(|_| !asker.to_canonical().is_loopback()) else {
+            return QueryAction::Yes;
+        };
+        if buckets.take(&masked(asker, V4_BITS, V6_BITS), now).is_ok() {
+            return QueryAction::Yes;
+        }
+        ExceededLimit::DnsResponses.count();
+        if self.has_slipped.fetch_xor(true, Relaxed) { QueryAction::No } else { QueryAction::ByTcp }
+    }
+
+    /// Whether recursion is allowed for this client. A client without an address is on this host.
+    pub fn recurses_for(&self, asker: Option<IpAddr>) -> bool {
+        asker.is_none_or(|asker| self.networks.iter().any(|network| network.contains(asker)))
+    }
+}
+
+/// Writes a truncated response that contains only the header and the question. Writes nothing unless the packet has
+/// exactly one question with an uncompressed name, which is what all clients send.
+pub(super) fn ask_by_tcp(packet: &[u8], answer: &mut Vec<u8>) {
+    if let Some(question) = question(packet) {
+        answer.extend_from_slice(&packet[..question]);
+        // A truncated response (QR, TC) with the query's opcode and RD flag, no error, and no records.
+        answer[2] = 0x80 | (packet[2] & 0x79) | 0x02;
+        answer[3] = 0;
+        answer[6..HEADER_BYTES].fill(0);
+    }
+}
+
+/// The end of a packet's only question.
+fn question(packet: &[u8]) -> Option<usize> {
+    let is_question = packet.get(2)? & 0x80 == 0 && packet.get(4..6)? == [0, 1];
+    let mut at = HEADER_BYTES;
+    loop {
+        match usize::from(*packet.get(at)?) {
+            0 => break,
+            label @ 1..64 => at += 1 + label,
+            _ => return None,
+        }
+    }
+    let end = at + 5;
+    (is_question && end <= packet.len()).then_some(end)
+}
+
+#[cfg(test)]
+mod tests {
+    use hickory_proto::{
+        op::{Message, MessageType, Query},
+        rr::{Name, RecordType},
+    };
+    use lictor_net::limits::Rate;
+
+    use super::*;
+
+    #[test]
+    fn a_network_is_answered_so_often_and_then_asked_to_come_by_tcp() {
+        let settings = Settings { responses: Rate::per_second(10.0, 10), ..Settings::default() };
+        let gate = QueryLimiter::new(&settings);
+        let now = Instant::now();
+        let ask = |text: &str| gate.datagram(text.parse().unwrap(), now);
+        let passes: Vec<QueryAction> = (0..14).map(|host| ask(&format!("192.0.2.{host}"))).collect();
+        assert_eq!(passes[..10], [QueryAction::Yes; 10]);
+        assert_eq!(passes[10..], [QueryAction::ByTcp, QueryAction::No, QueryAction::ByTcp, QueryAction::No]);
+        assert_eq!(ask("198.51.100.1"), QueryAction::Yes, "another network");
+        for _ in 0..100 {
+            assert_eq!(
+                (ask("127.0.0.1"), ask("::1"), ask("::ffff:127.0.0.1")),
+                (QueryAction::Yes, QueryAction::Yes, QueryAction::Yes)
+            );
+        }
+        assert!(gate.limits([0, 0, 0, 0].into()) && !gate.limits([127, 0, 0, 1].into()));
+        assert!(!QueryLimiter::new(&Settings::default()).limits([0, 0, 0, 0].into()));
+    }
+
+    #[test]
+    fn truncated_response_repeats_the_question() {
+        let mut message = Message::query();
+        message.add_query(Query::query(Name::from_ascii("web.service.consul.").unwrap(), RecordType::SRV));
+        let packet = message.to_vec().unwrap();
+        let mut answer = Vec::new();
+        ask_by_tcp(&packet, &mut answer);
+        let read = Message::from_vec(&answer).unwrap();
+        assert_eq!((read.metadata.message_type, read.metadata.truncation), (MessageType::Response, true));
+        assert_eq!((read.queries, read.metadata.id), (message.queries, message.metadata.id));
+        assert!(answer.len() <= packet.len());
+        for broken in [&packet[..packet.len() - 1], &packet[..12], &answer, &[][..], &[0xff; 600][..]] {
+            let mut nothing = Vec::new();
+            ask_by_tcp(broken, &mut nothing);
+            assert!(nothing.is_empty());
+        }
+    }
+}

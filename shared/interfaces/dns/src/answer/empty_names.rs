@@ -1,0 +1,70 @@
+//! Names without records that exist because there are names below them.
+//!
+//! NXDOMAIN means that there are no names below the queried one either (RFC 8020), and a resolver that queries label by
+//! label (RFC 9156) then stops. `question` handles the names that always have others below them. This module handles
+//! those that depend on the catalog: suffixes of names with dots, and `_TAG.service` above `_NAME._TAG.service`. Names
+//! that only a query template would match are not considered.
+
+use rand::Rng;
+
+use super::Search;
+
+/// Whether `name` is `ANYTHING.parent`, in any letter case.
+fn is_below(name: &str, parent: &str) -> bool {
+    let (name, parent) = (name.as_bytes(), parent.as_bytes());
+    let dot = name.len().checked_sub(parent.len() + 1).filter(|dot| *dot > 0);
+    dot.is_some_and(|dot| name[dot] == b'.' && name[dot + 1..].eq_ignore_ascii_case(parent))
+}
+
+impl<R: Rng> Search<'_, R> {
+    pub(super) fn is_above_service(&self, service: &str, tag: Option<&str>) -> bool {
+        match (tag, service.strip_prefix('_')) {
+            (Some(tag), _) => {
+                let mut instances = self.served(service).into_iter();
+                instances.any(|instance| instance.service.tags.iter().any(|longer| is_below(longer, tag)))
+            }
+            (None, Some(tag)) if !tag.is_empty() => {
+                let mut tagged = self.state.all_instances().filter(|instance| instance.has_tag(tag));
+                tagged.any(|instance| self.order.sees(instance))
+            }
+            _ => false,
+        }
+    }
+
+    pub(super) fn is_above_node(&self, node: &str) -> bool {
+        let mut below = self.state.node_names().filter(|name| is_below(name.as_str(), node));
+        below.any(|name| self.state.node(name.as_str()).is_some_and(|node| self.order.sees_node(node)))
+    }
+
+    pub(super) fn is_above_query(&self, name: &str) -> bool {
+        // A suffix of the name and, in `_NAME._ANYTHING.query`, the part before the protocol.
+        let (rest, last) = name.rsplit_once('.').unwrap_or(("", name));
+        let before_protocol = last.starts_with('_').then_some(rest);
+        self.state.queries().any(|query| {
+            let is_below = |parent: &str| query.template.is_none() && is_below(&query.name, parent);
+            is_below(name) || before_protocol.is_some_and(|rest| rest.is_empty() || is_below(rest))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_whole_labels_count() {
+        for (name, parent, below) in [
+            ("a.b", "b", true),
+            ("A.b.C", "B.c", true),
+            ("a.b.c", "c", true),
+            ("a.b", "a.b", false),
+            (".b", "b", false),
+            ("ab", "b", false),
+            ("a.bb", "b", false),
+            ("b", "a.b", false),
+            ("ä.b", "b", true),
+        ] {
+            assert_eq!(is_below(name, parent), below, "{name} {parent}");
+        }
+    }
+}

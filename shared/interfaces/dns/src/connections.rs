@@ -1,0 +1,119 @@
+//! Accepts connections for DNS over TCP, TLS and HTTPS, and limits their number.
+//!
+//! Encrypted connections have limits of their own, so their clients cannot keep others from using plain TCP.
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use lictor_net::{
+    limits::{PermitPool, Port, share},
+    tls::{self, IncomingConnection, Tls},
+};
+use lictor_telemetry::metrics::ExceededLimit;
+use tokio::{
+    net::{TcpListener, TcpStream},
+    time::sleep,
+};
+
+use super::{handler::Transport, https, server::Responder, streams};
+
+/// Limit on concurrent plain TCP connections; one client may have a quarter of them. Further ones are closed
+/// immediately.
+const MAX_PLAIN: usize = 512;
+/// The same for encrypted connections. Clients keep them open, because a new one costs a handshake.
+const MAX_ENCRYPTED: usize = 16 * 1024;
+/// Pause after accepting a connection has failed, usually because no file descriptor is free.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// What clients speak on a port.
+#[derive(Clone, Debug)]
+pub(super) enum Protocol {
+    /// DNS over TCP.
+    Tcp,
+    /// DNS over TLS (RFC 7858).
+    Tls(Arc<Tls>),
+    /// DNS over HTTPS (RFC 8484).
+    Https(Arc<Tls>),
+}
+
+/// The limits on the connections of all ports.
+pub(super) struct ConnectionLimits {
+    plain: PermitPool,
+    encrypted: PermitPool,
+}
+
+impl ConnectionLimits {
+    pub fn new() -> Self {
+        let pool = |places: usize| PermitPool::new(places, (places / 4).max(1));
+        Self { plain: pool(share(Port::Dns, MAX_PLAIN)), encrypted: pool(share(Port::EncryptedDns, MAX_ENCRYPTED)) }
+    }
+
+    fn of(&self, protocol: &Protocol) -> &PermitPool {
+        if matches!(protocol, Protocol::Tcp) { &self.plain } else { &self.encrypted }
+    }
+
+    /// The limit for encrypted connections.
+    pub fn encrypted(&self) -> &PermitPool {
+        &self.encrypted
+    }
+}
+
+/// Accepts connections and serves each in a task, until it is dropped.
+pub(super) async fn accept_all(
+    listener: &TcpListener,
+    protocol: &Protocol,
+    limits: &ConnectionLimits,
+    responder: &Responder,
+) {
+    loop {
+        let (stream, client) = match listener.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::debug!(%error, "DNS: cannot accept connection");
+                sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        let Ok(connection_permit) = limits.of(protocol).connection_permit(Some(client.ip())) else {
+            ExceededLimit::DnsConnections.count();
+            tracing::debug!(%client, "DNS: too many connections");
+            continue;
+        };
+        let (responder, protocol) = (responder.clone(), protocol.clone());
+        responder.tasks.clone().spawn_short(async move {
+            serve(stream, protocol, responder, client.ip()).await;
+            drop(connection_permit);
+        });
+    }
+}
+
+async fn serve(stream: TcpStream, protocol: Protocol, responder: Responder, client: IpAddr) {
+    let stopping = responder.tasks.stopping();
+    // In boxes, because a task would otherwise have space for all of them, and twice for one that can be cancelled.
+    let ended = match protocol {
+        Protocol::Tcp => {
+            let (from, to) = stream.into_split();
+            let serving = Box::pin(streams::serve(from, to, Transport::Tcp, &responder, client));
+            stopping.run_until_cancelled(serving).await
+        }
+        Protocol::Tls(tls) => {
+            let (from, to) = tokio::io::split(encrypted(stream, tls, tls::Port::DnsTls));
+            let serving = Box::pin(streams::serve(from, to, Transport::Encrypted, &responder, client));
+            stopping.run_until_cancelled(serving).await
+        }
+        Protocol::Https(tls) => {
+            Box::pin(https::serve(encrypted(stream, tls, tls::Port::DnsHttps), responder, client)).await;
+            None
+        }
+    };
+    if let Some(Err(error)) = ended {
+        tracing::debug!(%client, %error, "DNS: the connection ended");
+    }
+}
+
+fn encrypted(stream: TcpStream, tls: Arc<Tls>, port: tls::Port) -> IncomingConnection {
+    // A response is one write, so waiting to combine it with another only delays it.
+    if let Err(error) = stream.set_nodelay(true) {
+        tracing::debug!(%error, "TCP_NODELAY");
+    }
+    IncomingConnection::new(stream, tls, port)
+}

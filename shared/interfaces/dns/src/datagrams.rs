@@ -1,0 +1,280 @@
+//! DNS over UDP: several threads share one socket. Each has its own batch of packets
+//! and its own [response cache](DnsResponseCache).
+//!
+//! A thread receives a batch of packets with one system call, answers them, and sends the responses with another. A
+//! cached response needs no allocation and no shared data. A question that needs a recursor continues in its own task;
+//! the number of these tasks is limited.
+//!
+//! After a batch of several packets, a thread pauses briefly, so that the next batch is larger. The cost of a system call
+//! is then shared by more packets, and more answers for the same client leave as one message, which takes less processor
+//! time per answer. A single packet is followed by no pause.
+//!
+//! **Threads.** The first thread blocks in the receiving system call, without a preceding poll and without waking
+//! another thread. A thread that repeatedly receives full batches wakes the next one, which sleeps again when it finds
+//! no packets. Fewer active threads mean larger batches. Runtime tasks with one socket each (`SO_REUSEPORT`) gave a
+//! sixth fewer answers for the same processor time, because all of them handled small batches. They also allowed other
+//! processes of the same user to share the port.
+//!
+//! **Shutdown.** When the task that supervises the threads ends, for whatever reason, it shuts down the socket for
+//! reading, which unblocks the first thread, and wakes the others. It then waits for all of them.
+
+use std::{
+    io::{self, ErrorKind},
+    net::{self, IpAddr, SocketAddr},
+    os::fd::AsFd,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    thread::{self, Thread, available_parallelism},
+    time::{Duration, Instant},
+};
+
+use futures_util::future::{join_all, select_all};
+use lictor_base::tasks::Tasks;
+use lictor_sys::datagrams::{BATCH, Batch, Peer, Waits, tell_local_addresses};
+use lictor_telemetry::metrics::DnsTally;
+use rustix::net::Shutdown;
+use tokio::{runtime::Handle, sync::oneshot};
+
+use super::{
+    Error,
+    access_limits::{QueryAction, ask_by_tcp},
+    freshness::Verdict,
+    handler::{QUESTION_BYTES, Transport},
+    response_cache::{CacheResult, DnsResponseCache, MAX_MESSAGE_BYTES},
+    server::{Outcome, PendingReply, Responder},
+};
+
+/// Limit on the number of threads; there is at most one per processor.
+const MAX_LOOPS: usize = 4;
+/// Number of consecutive full batches after which a thread wakes the next one.
+const FULL_BATCHES: u32 = 4;
+/// Pause after a batch of several packets. The kernel extends it by about 50 microseconds.
+const GATHER_PAUSE: Duration = Duration::from_micros(10);
+/// Pause after the kernel reports a lack of memory for received packets.
+const MEMORY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Binds the UDP socket.
+pub(super) fn bind(address: SocketAddr) -> io::Result<net::UdpSocket> {
+    let socket = net::UdpSocket::bind(address)?;
+    if address.ip().is_unspecified() {
+        tell_local_addresses(socket.as_fd(), address.is_ipv6())?;
+    }
+    Ok(socket)
+}
+
+/// Starts the threads of a socket.
+pub(super) fn serve(socket: net::UdpSocket, address: SocketAddr, responder: &Responder, tasks: &Tasks) {
+    let (responder, stopping) = (responder.clone(), tasks.stopping());
+    tasks.spawn("DNS by UDP", async move {
+        let failed = |reason| Error::Socket { address, protocol: "UDP", reason };
+        let (loops, mut ends) = Loops::start(socket, &responder).map_err(failed)?;
+        tokio::select! {
+            () = stopping.cancelled() => {}
+            (first, ..) = select_all(ends.iter_mut()) => {
+                let panicked = |_| io::Error::other("a thread of it panicked");
+                return first.map_err(panicked).flatten().map_err(failed);
+            }
+        }
+        drop(loops);
+        join_all(ends).await;
+        Ok(())
+    });
+}
+
+/// The threads of a socket. Dropping this value ends them.
+struct Loops {
+    socket: Arc<Socket>,
+    threads: Vec<Thread>,
+}
+
+/// The data that the threads share.
+struct Socket {
+    socket: net::UdpSocket,
+    is_stopping: AtomicBool,
+}
+
+/// Receives the result of a thread, or an error if it panicked.
+type End = oneshot::Receiver<io::Result<()>>;
+
+impl Loops {
+    fn start(socket: net::UdpSocket, responder: &Responder) -> io::Result<(Self, Vec<End>)> {
+        let is_limited = responder.gate.limits(socket.local_addr()?.ip());
+        let socket = Arc::new(Socket { socket, is_stopping: AtomicBool::new(false) });
+        let (mut loops, mut ends) = (Self { socket: socket.clone(), threads: Vec::new() }, Vec::new());
+        let count = available_parallelism().map_or(1, usize::from).min(MAX_LOOPS);
+        // Start the last thread first: each needs a handle to the next one.
+        for place in (0..count).rev() {
+            let (ended, end) = oneshot::channel();
+            let (socket, responder, next) = (socket.clone(), responder.clone(), loops.threads.last().cloned());
+            let runtime = Handle::current();
+            let run = move || {
+                let result = {
+                    // The threads spawn tasks that wait for recursors.
+                    let _entered = runtime.enter();
+                    Datagrams::new(socket, responder, next, (place == 0, is_limited)).run()
+                };
+                // An error means that the runtime is gone and no task waits for the result.
+                let _ = ended.send(result);
+            };
+            let thread = thread::Builder::new().name(format!("dns-{place}")).spawn(run)?;
+            loops.threads.push(thread.thread().clone());
+            ends.push(end);
+        }
+        Ok((loops, ends))
+    }
+}
+
+impl Drop for Loops {
+    fn drop(&mut self) {
+        self.socket.is_stopping.store(true, Relaxed);
+        // Fails with "not connected", but unblocks the receiving thread all the same.
+        let _ = rustix::net::shutdown(&self.socket.socket, Shutdown::Read);
+        self.threads.iter().for_each(Thread::unpark);
+    }
+}
+
+struct Datagrams {
+    socket: Arc<Socket>,
+    responder: Responder,
+    /// The thread to wake when this one is overloaded.
+    next: Option<Thread>,
+    /// Whether this is the first thread, which is always active.
+    is_first: bool,
+    /// Whether the rate limit can apply to any client of this socket.
+    is_limited: bool,
+    ready: DnsResponseCache,
+    verdict: Verdict,
+    batch: Batch,
+    tally: DnsTally,
+}
+
+impl Datagrams {
+    fn new(
+        socket: Arc<Socket>,
+        responder: Responder,
+        next: Option<Thread>,
+        (is_first, is_limited): (bool, bool),
+    ) -> Self {
+        Self {
+            socket,
+            responder,
+            next,
+            is_first,
+            is_limited,
+            ready: DnsResponseCache::default(),
+            verdict: Verdict::default(),
+            batch: Batch::new(usize::from(QUESTION_BYTES), MAX_MESSAGE_BYTES),
+            tally: DnsTally::default(),
+        }
+    }
+
+    fn run(mut self) -> io::Result<()> {
+        let mut full_batches = 0;
+        loop {
+            let received = self.receive()?;
+            if self.socket.is_stopping.load(Relaxed) {
+                return Ok(());
+            }
+            full_batches = if received == BATCH { full_batches + 1 } else { 0 };
+            if let Some(next) = self.next.as_ref().filter(|_| full_batches >= FULL_BATCHES) {
+                full_batches = 0;
+                next.unpark();
+            }
+            let began = Instant::now();
+            self.answer(began);
+            while let Err(error) = self.batch.send(self.socket.socket.as_fd()) {
+                tracing::debug!(%error, "DNS: cannot send response");
+            }
+            self.tally.add_up(began.elapsed());
+            if (2..BATCH).contains(&received) {
+                thread::sleep(GATHER_PAUSE);
+            }
+        }
+    }
+
+    /// Waits for packets and receives a batch. The batch may be empty at shutdown.
+    fn receive(&mut self) -> io::Result<usize> {
+        let waits = if self.is_first { Waits::Yes } else { Waits::No };
+        while !self.socket.is_stopping.load(Relaxed) {
+            let error = match self.batch.receive(self.socket.socket.as_fd(), waits) {
+                Ok(received) => return Ok(received),
+                Err(error) => error,
+            };
+            match error.kind() {
+                ErrorKind::WouldBlock => thread::park(),
+                // Some systems report here that an earlier response could not be delivered.
+                ErrorKind::ConnectionReset
+                | ErrorKind::ConnectionRefused
+                | ErrorKind::HostUnreachable
+                | ErrorKind::NetworkUnreachable
+                | ErrorKind::Interrupted => {}
+                _ if is_lack_of_memory(&error) => {
+                    tracing::warn!(%error, "DNS: cannot receive queries");
+                    thread::sleep(MEMORY_PAUSE);
+                }
+                _ => return Err(error),
+            }
+        }
+        Ok(0)
+    }
+
+    fn answer(&mut self, now: Instant) {
+        let Self { socket, responder, ready, verdict, batch, tally, is_limited, .. } = self;
+        let is_too_old = verdict.is_too_old(&responder.reads, now) || !responder.can_use_view();
+        let state = responder.reader.load();
+        ready.see(&state, responder.rights());
+        for exchange in batch.exchanges() {
+            if *is_limited && let Some(asker) = asker(exchange.peer) {
+                match responder.gate.datagram(asker, now) {
+                    QueryAction::Yes => {}
+                    QueryAction::ByTcp => {
+                        ask_by_tcp(exchange.question, exchange.answer);
+                        continue;
+                    }
+                    QueryAction::No => continue,
+                }
+            }
+            let taken = if is_too_old {
+                CacheResult::Left(responder.without_view(exchange.question, Transport::Udp))
+            } else {
+                ready.evaluate_query(exchange.question, &state, &responder.settings, exchange.answer)
+            };
+            match taken {
+                CacheResult::Answered => tally.count(Some(exchange.answer)),
+                CacheResult::Left(step) => match responder.complete_step(step, Transport::Udp, || asker(exchange.peer))
+                {
+                    Outcome::Now(None) => tally.count(None),
+                    Outcome::Now(Some(message)) => {
+                        tally.count(Some(&message));
+                        *exchange.answer = message;
+                    }
+                    Outcome::PendingReply(later) => {
+                        spawn_reply(socket.clone(), responder, later, exchange.peer.clone())
+                    }
+                },
+            }
+        }
+    }
+}
+
+fn asker(peer: &Peer) -> Option<IpAddr> {
+    peer.address().map(|address| address.ip())
+}
+
+fn is_lack_of_memory(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    [Errno::NOBUFS, Errno::NOMEM].iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
+}
+
+fn spawn_reply(socket: Arc<Socket>, responder: &Responder, later: PendingReply, peer: Peer) {
+    let stopping = responder.tasks.stopping();
+    responder.tasks.spawn_short(async move {
+        if let Some(Some(mut answer)) = stopping.run_until_cancelled(later.reply()).await
+            && let Err(error) = lictor_sys::datagrams::send(socket.socket.as_fd(), &mut answer, &peer)
+        {
+            tracing::debug!(client = ?peer, %error, "DNS: cannot send response");
+        }
+    });
+}

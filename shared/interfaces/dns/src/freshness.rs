@@ -1,0 +1,69 @@
+//! Whether the view is current enough to answer DNS queries. DNS responses cannot state their age, so data
+//! that is too old must not be returned.
+//!
+//! The view is too old if there is no leader and the last
+//! contact with one is longer ago than `discovery_max_stale`. Queries for our names then get SERVFAIL, as before the
+//! first contact. Queries for other names are still sent to the recursors. The settings `allow_stale` and `max_stale`
+//! of `dns_config` concern reads from the leader, which this DNS interface never does.
+
+use std::time::{Duration, Instant};
+
+use lictor_reads::Reads;
+
+/// How long a [`Verdict`] is cached. DNS may answer this much longer than HTTP.
+const VERDICT_LIMIT: Duration = Duration::from_millis(100);
+
+/// Caches the result for a caller that checks often and already knows the time.
+#[derive(Debug, Default)]
+pub(super) struct Verdict {
+    found: Option<(Instant, bool)>,
+}
+
+impl Verdict {
+    /// Whether the view is too old, as determined at most [`VERDICT_LIMIT`] ago.
+    pub fn is_too_old(&mut self, reads: &Reads, now: Instant) -> bool {
+        match self.found {
+            Some((at, is_too_old)) if now.saturating_duration_since(at) < VERDICT_LIMIT => is_too_old,
+            _ => {
+                let is_too_old = reads.is_too_old();
+                self.found = Some((now, is_too_old));
+                is_too_old
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lictor_backend::fake::Fake;
+
+    use super::*;
+
+    fn reads(fake: &std::sync::Arc<Fake>, max_stale: Duration) -> std::sync::Arc<Reads> {
+        let settings = lictor_reads::Settings { max_stale, ..lictor_reads::Settings::new("n", "dc1") };
+        Reads::start(settings, fake.reader(), fake.clone(), fake.authority(), None, &lictor_base::tasks::Tasks::new())
+    }
+
+    #[test]
+    fn only_a_view_without_a_leader_grows_too_old() {
+        let fake = Fake::new();
+        let [none, hour] = [Duration::ZERO, Duration::from_secs(3600)];
+        let freshness = |max_stale| reads(&fake, max_stale);
+        assert!(!freshness(none).is_too_old() && !freshness(hour).is_too_old());
+        for (last_s, strict, lenient) in [(0, true, false), (3599, true, false), (3600, true, true)] {
+            fake.lose_leader(Duration::from_secs(last_s));
+            assert_eq!((freshness(none).is_too_old(), freshness(hour).is_too_old()), (strict, lenient), "{last_s}");
+        }
+    }
+
+    #[test]
+    fn a_verdict_is_good_for_a_moment() {
+        let (fake, now) = (Fake::new(), Instant::now());
+        let (freshness, mut verdict) = (reads(&fake, Duration::ZERO), Verdict::default());
+        assert!(!verdict.is_too_old(&freshness, now));
+        fake.lose_leader(Duration::ZERO);
+        for (after, is_too_old) in [(Duration::ZERO, false), (VERDICT_LIMIT / 2, false), (VERDICT_LIMIT, true)] {
+            assert_eq!(verdict.is_too_old(&freshness, now + after), is_too_old, "{after:?}");
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The DNS interface: services, nodes and addresses of this datacenter, under our domain.
+//!
+//! A question is answered from the snapshot of a [`Reader`](lictor_registry::view::Reader),
+//! without network access, locks or awaiting.
+//!
+//! - `question` parses the name and `answer` finds the records; both are pure.
+//! - `address` selects an address of a host, and `records` builds the record data.
+//! - `truncate` fits the response into the client's buffer, `message` encodes it, and `handler` converts packet to
+//!   packet.
+//! - `datagrams` receives and sends UDP packets in batches, and `response_cache` caches UDP responses.
+//! - `connections` accepts connections, `streams` serves DNS over TCP and TLS, `https` serves DNS over HTTPS, and
+//!   `quic` serves DNS over QUIC.
+//! - `server` binds the sockets and answers the packets from all of them.
+//!
+//! `hickory-proto` parses messages; the socket loops are our own. `hickory-server` spawns a task per packet, accepts
+//! any number of TCP connections, spins when file descriptors run out, allocates by a packet's question count before
+//! reading the questions, and logs two lines at info level per query.
+//!
+//! A prepared query with `_ip` measures distances from the client address that a resolver sends (RFC 7871). The source
+//! address of the packet is not used, since queries usually come from this host.
+//!
+//! Names outside our domain are sent to the configured `recursor`s. Without recursors, or for clients outside
+//! `recursion_networks`, they are refused (`access_limits`, which also implements response rate limiting). If the view
+//! is too old (`freshness`), queries for our names get SERVFAIL.
+//!
+//! Queries for other datacenters (`other_datacenters`) are lookups of [`lictor_reads`]. So are those for data that
+//! this node does not have, if it copies only a part of the catalog (`partial_view`).
+
+mod access_limits;
+mod address;
+mod answer;
+mod connections;
+mod datagrams;
+mod freshness;
+mod handler;
+mod https;
+mod message;
+mod options;
+mod other_datacenters;
+mod partial_view;
+mod question;
+mod quic;
+mod received;
+mod records;
+mod recursor;
+mod response_cache;
+mod server;
+mod streams;
+#[cfg(test)]
+mod tests;
+mod truncate;
+
+use std::net::SocketAddr;
+
+pub use self::{
+    answer::{DnsAnswer, answer},
+    handler::{Transport, answer_packet},
+    partial_view::MissingData,
+    question::{ParsedName, Subject},
+    response_cache::DnsResponseCache,
+    server::{Bound, bind, bind_https, bind_quic, bind_tls, serve},
+};
+
+/// Why the DNS interface cannot start or continue.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// An address could not be bound.
+    #[error(
+        "DNS: cannot listen on {address} ({protocol}): {reason}; stop what uses it or choose another with {setting}"
+    )]
+    Bind {
+        /// The requested address.
+        address: SocketAddr,
+        /// `UDP` or `TCP`.
+        protocol: &'static str,
+        /// The system's error.
+        reason: std::io::Error,
+        /// The settings for another address.
+        setting: &'static str,
+    },
+    /// A port for DNS over QUIC is configured.
+    #[error("ports.dns_quic: this program was built without the feature `quic` (remove the setting)")]
+    WithoutQuic,
+    /// A listening socket stopped working.
+    #[error("DNS: the {protocol} socket {address} failed: {reason}")]
+    Socket {
+        address: SocketAddr,
+        /// `UDP` or `TCP`.
+        protocol: &'static str,
+        /// The system's error.
+        reason: std::io::Error,
+    },
+}

@@ -1,0 +1,444 @@
+//! A cache of UDP responses: a repeated query costs one lookup and one copy.
+//!
+//! The key is the query packet without its ID, with the name in lower case. The value is a set of messages that the
+//! normal path (`handler::evaluate_query`) built for this packet. So the cache need not know which parts of a packet
+//! affect the response. A cached message gets the ID and the letter case of the current query: compressed messages
+//! contain the queried name once, and record owners point to it. (Other names that share its suffix change their case,
+//! too, which is insignificant in DNS, RFC 4343.) Without compression, the letter case is part of the key.
+//!
+//! **Validity.** A response about a service depends on the rows that `State::instances` returned. Rows are
+//! immutable, so the response is valid while the current snapshot returns the same rows, compared by address. This
+//! is checked once per new snapshot. Indexes are not used, because a view may switch to a registry with another
+//! history. A response about a node depends on its row in the same way. Responses that depend on more (negative
+//! ones, aliases, PTR, SOA, NS) are valid for one snapshot. Refusals, responses that need recursors, and SERVFAIL
+//! before the first snapshot are not cached.
+//!
+//! **Order.** The instances of a service must be returned in a new random order each time. So a query has several
+//! cached messages, each with a different instance first, which gives every instance the same share, and the others in
+//! random order. Each response uses a random message, and newly built messages gradually replace the old ones. If a
+//! service has more instances than a query has messages, the replacements put the remaining instances first in turn.
+//!
+//! **Limits.** The number of entries and their size are limited. A query is cached when it is repeated within a short
+//! time, and evicts entries without a hit since they were last examined (second chance). So a flood of distinct queries
+//! does not evict anything, and a flood of repeated ones evicts mainly its own entries.
+//!
+//! Each UDP thread (`datagrams`) has its own cache, so there are no locks. `server` and the recursors do not use it.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    hash::{BuildHasher, RandomState},
+    mem,
+    sync::{Arc, Weak},
+};
+
+use lictor_acl::Rights;
+use lictor_config::dns::Settings;
+use lictor_registry::{
+    model::{Key, Node},
+    state::{Instance, State, Topic},
+};
+use rand::{Rng, SeedableRng, rngs::SmallRng};
+use smol_str::SmolStr;
+
+use super::{
+    answer::{AnswerSource, Order},
+    handler::{Reply, Step, Transport, evaluate_query},
+};
+
+/// Limit on the number of cached queries.
+pub(super) const MAX_QUESTIONS: usize = 4096;
+/// Limit on the size of the cache, in bytes.
+pub(super) const MAX_BYTES: usize = 4 << 20;
+/// Size limit of a cached query in bytes: the longest name and an EDNS record.
+const MAX_QUESTION_BYTES: usize = 288;
+/// Size limit of a cached message in bytes.
+pub(super) const MAX_MESSAGE_BYTES: usize = 4096;
+/// Minimum and maximum number of messages for a query with randomly ordered instances.
+const MESSAGES: std::ops::RangeInclusive<usize> = 32..=128;
+/// Number of responses per instance after which one message is replaced. Building a message then adds at most a
+/// tenth to the cost of the system calls.
+const ANSWERS_PER_DRAW: usize = 8;
+/// As above, for services with more instances than messages: one message is replaced after as many responses as there
+/// are instances, divided by this. Some instances then wait for their turn to come first.
+const INSTANCES_PER_ANSWER: usize = 2;
+/// Number of slots that remember queries seen once.
+const ASKED_ONCE: usize = 1024;
+/// Approximate overhead of an entry in bytes, without its key and messages.
+const ENTRY_BYTES: usize = 256;
+/// Approximate overhead of a message in bytes.
+const MESSAGE_BYTES: usize = 32;
+/// The offset of the question in a message, in bytes (RFC 1035, section 4.1.1).
+const HEADER_BYTES: usize = 12;
+
+/// The response cache of one thread. See the module documentation.
+#[derive(Debug)]
+pub struct DnsResponseCache {
+    entries: HashMap<Arc<[u8]>, Entry>,
+    /// The keys of `entries`, in the order in which they are considered for eviction.
+    queue: VecDeque<Arc<[u8]>>,
+    bytes: usize,
+    asked_once: Box<[u64]>,
+    hasher: RandomState,
+    random: SmallRng,
+    /// The last snapshot. The weak reference keeps its address from being reused.
+    seen: Weak<State>,
+    /// The permissions that cached responses were built with; `None`: no restriction.
+    rights: Option<Arc<Rights>>,
+    /// The number of snapshots seen so far.
+    looks: u64,
+    key: Vec<u8>,
+}
+
+/// The result of [`DnsResponseCache::evaluate_query`].
+#[derive(Debug)]
+pub(super) enum CacheResult {
+    /// The response was written from the cache.
+    Answered,
+    /// The result of the normal path.
+    Left(Option<Step>),
+}
+
+#[derive(Debug)]
+struct Entry {
+    rests_on: Rows,
+    /// The number of the snapshot for which the entry was last validated.
+    look: u64,
+    messages: Vec<Box<[u8]>>,
+    /// The intended number of messages.
+    wanted: usize,
+    /// The number of records in random order.
+    ordered: usize,
+    /// The position of the instance that comes first in the next message.
+    first: usize,
+    /// The index of the message that the next one replaces.
+    oldest: usize,
+    /// The number of responses until the next replacement.
+    until_draw: usize,
+    /// Whether the entry was used since it was last considered for eviction.
+    is_used: bool,
+    bytes: usize,
+}
+
+/// The rows that a response depends on.
+#[derive(Debug)]
+enum Rows {
+    Service { name: SmolStr, instances: Box<[Weak<Instance>]> },
+    Node { name: SmolStr, node: Weak<Node> },
+    State,
+}
+
+impl Rows {
+    fn new(basis: AnswerSource, state: &State) -> Self {
+        match basis {
+            AnswerSource::Service(name) => {
+                Self::Service { instances: state.instances(&name).map(Arc::downgrade).collect(), name }
+            }
+            AnswerSource::Node(name) => {
+                let node = state.node(&name).map(Arc::downgrade).unwrap_or_default();
+                Self::Node { name, node }
+            }
+            AnswerSource::State => Self::State,
+        }
+    }
+
+    /// Whether `state` has the same rows. A row's address is not reused while there is a `Weak` reference to it.
+    fn are_in(&self, state: &State) -> bool {
+        // This also marks the topic as used.
+        let is_covered = self.topic().is_some_and(|topic| state.covers(&topic));
+        if !is_covered {
+            return false;
+        }
+        match self {
+            Self::Service { name, instances } => {
+                state.instances(name).map(Arc::as_ptr).eq(instances.iter().map(Weak::as_ptr))
+            }
+            Self::Node { name, node } => state.node(name).is_some_and(|now| Arc::as_ptr(now) == node.as_ptr()),
+            Self::State => false,
+        }
+    }
+
+    fn topic(&self) -> Option<Topic> {
+        match self {
+            Self::Service { name, .. } => Some(Topic::Service(Key::new(name))),
+            Self::Node { name, .. } => Some(Topic::Node(Key::new(name))),
+            Self::State => None,
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Service { instances, .. } => mem::size_of_val(&**instances),
+            Self::Node { .. } | Self::State => 0,
+        }
+    }
+}
+
+impl Default for DnsResponseCache {
+    fn default() -> Self {
+        Self::seeded(rand::random())
+    }
+}
+
+impl DnsResponseCache {
+    /// Creates a cache whose random orders depend on the seed only.
+    #[must_use]
+    pub fn seeded(seed: u64) -> Self {
+        Self {
+            entries: HashMap::new(),
+            queue: VecDeque::new(),
+            bytes: 0,
+            asked_once: vec![0; ASKED_ONCE].into_boxed_slice(),
+            hasher: RandomState::new(),
+            random: SmallRng::seed_from_u64(seed),
+            seen: Weak::new(),
+            rights: None,
+            looks: 0,
+            key: Vec::with_capacity(MAX_QUESTION_BYTES),
+        }
+    }
+
+    /// Appends the response to a UDP packet to `into`, as [`answer_packet`](super::answer_packet()) would build it.
+    /// Returns false if the packet must not be answered. The settings must be the same in each call.
+    pub fn answer_packet(
+        &mut self,
+        packet: &[u8],
+        state: &Arc<State>,
+        settings: &Settings,
+        into: &mut Vec<u8>,
+    ) -> bool {
+        self.see(state, None);
+        let message = match self.evaluate_query(packet, state, settings, into) {
+            CacheResult::Answered => return true,
+            CacheResult::Left(None) => None,
+            CacheResult::Left(Some(Step::Reply(reply))) => Some(reply.message),
+            CacheResult::Left(Some(Step::Wait(wait))) => wait.give_up(),
+        };
+        message.inspect(|message| into.extend_from_slice(message)).is_some()
+    }
+
+    /// Sets the current snapshot and the permissions for the following calls.
+    pub(super) fn see(&mut self, state: &Arc<State>, rights: Option<Arc<Rights>>) {
+        if rights.as_deref().map(Rights::fingerprint) != self.rights.as_deref().map(Rights::fingerprint) {
+            self.entries.clear();
+            self.queue.clear();
+            self.bytes = 0;
+        }
+        self.rights = rights;
+        if Arc::as_ptr(state) != self.seen.as_ptr() {
+            self.seen = Arc::downgrade(state);
+            self.looks += 1;
+        }
+    }
+
+    /// Answers a packet from the cache or, failing that, by the normal path. `state` must be the
+    /// one last passed to [`see`](Self::see).
+    pub(super) fn evaluate_query(
+        &mut self,
+        packet: &[u8],
+        state: &State,
+        settings: &Settings,
+        into: &mut Vec<u8>,
+    ) -> CacheResult {
+        let Some(name_end) = write_key(packet, !settings.disable_compression, &mut self.key) else {
+            return CacheResult::Left(self.draw(packet, state, settings, None));
+        };
+        let Some(entry) = self.entries.get_mut(&*self.key) else {
+            return self.first(packet, state, settings);
+        };
+        entry.is_used = true;
+        if entry.look != self.looks {
+            if entry.rests_on.are_in(state) {
+                entry.look = self.looks;
+            } else {
+                return self.renew(packet, state, settings);
+            }
+        }
+        let wants_more = entry.messages.len() < entry.wanted;
+        if wants_more || (entry.wanted > 1 && entry.until_draw == 0) {
+            return self.another(packet, state, settings);
+        }
+        entry.until_draw = entry.until_draw.saturating_sub(1);
+        let place = if entry.wanted > 1 { self.random.random_range(0..entry.messages.len()) } else { 0 };
+        give(&entry.messages[place], packet, name_end, into);
+        CacheResult::Answered
+    }
+
+    /// Handles a query that is not cached.
+    fn first(&mut self, packet: &[u8], state: &State, settings: &Settings) -> CacheResult {
+        let step = self.draw(packet, state, settings, None);
+        if let Some(Step::Reply(reply)) = &step
+            && reply.basis.is_some()
+            && self.admits()
+        {
+            let key: Arc<[u8]> = self.key.as_slice().into();
+            self.queue.push_back(key.clone());
+            self.bytes += ENTRY_BYTES + key.len();
+            self.entries.insert(key, Entry::new(self.looks));
+            return self.renew(packet, state, settings);
+        }
+        CacheResult::Left(step)
+    }
+
+    /// Whether the query was seen recently. Also remembers it.
+    fn admits(&mut self) -> bool {
+        let hash = self.hasher.hash_one(&self.key).max(1);
+        let place = usize::try_from(hash % ASKED_ONCE as u64).unwrap_or_default();
+        mem::replace(&mut self.asked_once[place], hash) == hash
+    }
+
+    /// Replaces an entry whose messages are no longer valid.
+    fn renew(&mut self, packet: &[u8], state: &State, settings: &Settings) -> CacheResult {
+        let first = self.random.random_range(0..usize::MAX / 2);
+        let step = self.draw(packet, state, settings, Some(first));
+        let Some(entry) = self.entries.get_mut(&*self.key) else { return CacheResult::Left(step) };
+        self.bytes -= mem::take(&mut entry.bytes);
+        *entry = Entry { first: first + 1, ..Entry::new(self.looks) };
+        if let Some(Step::Reply(Reply { message, basis: Some(basis), ordered })) = &step
+            && message.len() <= MAX_MESSAGE_BYTES
+        {
+            entry.rests_on = Rows::new(basis.clone(), state);
+            entry.ordered = *ordered;
+            entry.wanted = wanted(*ordered);
+            entry.until_draw = until_draw(*ordered);
+            entry.messages.push(message.as_slice().into());
+            entry.bytes = entry.rests_on.bytes() + MESSAGE_BYTES + message.len();
+            self.bytes += entry.bytes;
+            self.make_room();
+        } else {
+            self.forget();
+        }
+        CacheResult::Left(step)
+    }
+
+    /// Adds a message to an entry, or replaces its oldest one.
+    fn another(&mut self, packet: &[u8], state: &State, settings: &Settings) -> CacheResult {
+        let first = self.entries.get_mut(&*self.key).map(|entry| {
+            entry.first = entry.first.wrapping_add(1);
+            entry.first.wrapping_sub(1)
+        });
+        let step = self.draw(packet, state, settings, first);
+        let entry = self.entries.get_mut(&*self.key);
+        let (Some(entry), Some(Step::Reply(reply))) = (entry, &step) else { return CacheResult::Left(step) };
+        if reply.message.len() <= MAX_MESSAGE_BYTES {
+            let message: Box<[u8]> = reply.message.as_slice().into();
+            let (mut more, mut less) = (message.len(), 0);
+            if entry.messages.len() < entry.wanted {
+                more += MESSAGE_BYTES;
+                entry.messages.push(message);
+            } else if let Some(old) = entry.messages.get_mut(entry.oldest) {
+                less = mem::replace(old, message).len();
+                entry.oldest = (entry.oldest + 1) % entry.wanted;
+            }
+            (entry.bytes, self.bytes) = (entry.bytes + more - less, self.bytes + more - less);
+            entry.until_draw = until_draw(entry.ordered);
+            self.make_room();
+        }
+        CacheResult::Left(step)
+    }
+
+    fn draw(&mut self, packet: &[u8], state: &State, settings: &Settings, first: Option<usize>) -> Option<Step> {
+        let mut order = Order::new(&mut self.random, first);
+        order.rights.clone_from(&self.rights);
+        evaluate_query(packet, Transport::Udp, state, settings, &mut order)
+    }
+
+    /// Removes the entry of the current `key`.
+    fn forget(&mut self) {
+        if let Some((key, entry)) = self.entries.remove_entry(&*self.key) {
+            self.bytes -= ENTRY_BYTES + key.len() + entry.bytes;
+            self.queue.retain(|queued| *queued != key);
+        }
+    }
+
+    fn make_room(&mut self) {
+        while self.entries.len() > MAX_QUESTIONS || self.bytes > MAX_BYTES {
+            let Some(key) = self.queue.pop_front() else { return };
+            if self.entries.get_mut(&key).is_some_and(|entry| mem::take(&mut entry.is_used)) {
+                self.queue.push_back(key);
+            } else {
+                let bytes = self.entries.remove(&key).map_or(0, |entry| entry.bytes);
+                self.bytes -= ENTRY_BYTES + key.len() + bytes;
+            }
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn holds(&mut self, packet: &[u8]) -> bool {
+        write_key(packet, true, &mut self.key).is_some() && self.entries.contains_key(&*self.key)
+    }
+
+    /// The number of entries and their size in bytes.
+    #[cfg(test)]
+    pub(super) fn size(&self) -> (usize, usize) {
+        let kept = |(key, entry): (&Arc<[u8]>, &Entry)| {
+            let messages: usize = entry.messages.iter().map(|message| MESSAGE_BYTES + message.len()).sum();
+            ENTRY_BYTES + key.len() + entry.rests_on.bytes() + messages
+        };
+        assert_eq!(self.entries.iter().map(kept).sum::<usize>(), self.bytes, "the books are wrong");
+        assert_eq!(self.entries.len(), self.queue.len());
+        (self.entries.len(), self.bytes)
+    }
+}
+
+impl Entry {
+    fn new(look: u64) -> Self {
+        Self {
+            rests_on: Rows::State,
+            look,
+            messages: Vec::new(),
+            wanted: 1,
+            ordered: 0,
+            first: 0,
+            oldest: 0,
+            until_draw: 0,
+            is_used: true,
+            bytes: 0,
+        }
+    }
+}
+
+/// The number of messages for a query. Each instance comes first in equally many of them,
+/// unless there are too many instances.
+fn wanted(ordered: usize) -> usize {
+    let (least, most) = MESSAGES.into_inner();
+    if ordered < 2 { 1 } else { least.next_multiple_of(ordered).min(most) }
+}
+
+/// The number of responses after which one message is replaced.
+fn until_draw(ordered: usize) -> usize {
+    if ordered <= *MESSAGES.end() { ordered * ANSWERS_PER_DRAW } else { ordered / INSTANCES_PER_ANSWER }
+}
+
+/// Copies a message, with the ID and the letter case of the query.
+fn give(message: &[u8], packet: &[u8], name_end: usize, into: &mut Vec<u8>) {
+    let begin = into.len();
+    into.extend_from_slice(message);
+    for range in [0..2, HEADER_BYTES..name_end] {
+        if let (Some(to), Some(from)) = (into[begin..].get_mut(range.clone()), packet.get(range)) {
+            to.copy_from_slice(from);
+        }
+    }
+}
+
+/// Writes the cache key of a packet: the packet without its ID, with the name in lower case if `fold` is set. Returns
+/// the end of the name, or `None` if the packet is not a plain query and must not be cached.
+fn write_key(packet: &[u8], fold: bool, key: &mut Vec<u8>) -> Option<usize> {
+    if packet.len() > MAX_QUESTION_BYTES || packet.get(4..6)? != [0, 1] {
+        return None;
+    }
+    let mut end = HEADER_BYTES;
+    // A label has up to 63 bytes; more would be a pointer (RFC 1035, section 4.1.4).
+    while let length @ 1..64 = *packet.get(end)? {
+        end += 1 + usize::from(length);
+    }
+    if *packet.get(end)? != 0 {
+        return None;
+    }
+    key.clear();
+    key.extend_from_slice(&packet[2..]);
+    if fold {
+        // This does not affect the label lengths, which are below the code of any letter.
+        key[HEADER_BYTES - 2..end - 2].make_ascii_lowercase();
+    }
+    Some(end + 1)
+}

@@ -1,0 +1,158 @@
+//! The calls with which Consul's tools for Kubernetes find a server and log in. Only servers answer them.
+//!
+//! A login is executed by the server's HTTP interface, so that both have the same rules.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::stream::{self, BoxStream, StreamExt};
+use lictor_acl::Credential;
+use lictor_backend::{Fetch, LocalInterface};
+use lictor_base::query;
+use lictor_proto::consul::{
+    Feature, FeatureSupport, FeaturesRequest, FeaturesResponse, LoginRequest, LoginResponse, LoginToken, LogoutRequest,
+    LogoutResponse, Server, WatchServersRequest, WatchServersResponse, acl_service_server::AclService,
+    dataplane_service_server::DataplaneService, server_discovery_service_server::ServerDiscoveryService,
+};
+use lictor_registry::{
+    model::{self, ANONYMOUS, Key, SERVER_SERVICE},
+    state::{Instance, State, Topic},
+};
+use serde_json::{Value, json};
+use tonic::{Code, Request, Response, Status};
+
+use crate::{RegistryService, stream::Permit};
+
+/// Time limit of a login, for which the server may have to ask an issuer.
+const LOGIN_LIMIT: Duration = Duration::from_secs(30);
+
+/// Implements the three services.
+#[derive(Clone)]
+pub(crate) struct ConsulServices {
+    pub registry: RegistryService,
+    pub interface: LocalInterface,
+}
+
+impl ConsulServices {
+    /// Executes a request of the HTTP interface, and returns the body of a successful response.
+    async fn post(&self, path: &str, datacenter: &str, body: &Value, token: Credential) -> Result<Value, Status> {
+        let fetch = Fetch {
+            method: "POST".into(),
+            path_and_query: format!("{path}?dc={}", query::encode(datacenter)),
+            body: body.to_string().into(),
+            token,
+            any_server: false,
+            limit: LOGIN_LIMIT,
+            datacenter: String::new(),
+            once: true,
+            crossed: false,
+        };
+        let answer =
+            self.interface.answer(fetch).await.ok_or_else(|| Status::unavailable("this server is starting"))?;
+        let text = String::from_utf8_lossy(&answer.body);
+        let code = match answer.status {
+            200 => return serde_json::from_str(&text).map_err(|error| Status::internal(error.to_string())),
+            400 | 413 => Code::InvalidArgument,
+            401 if text.contains("disabled") => Code::FailedPrecondition,
+            401 => Code::Unauthenticated,
+            403 if text.contains("ACL not found") => Code::Unauthenticated,
+            403 => Code::PermissionDenied,
+            429 => Code::ResourceExhausted,
+            503 => Code::Unavailable,
+            _ => Code::Internal,
+        };
+        Err(Status::new(code, text))
+    }
+}
+
+#[tonic::async_trait]
+impl AclService for ConsulServices {
+    async fn login(&self, request: Request<LoginRequest>) -> Result<Response<LoginResponse>, Status> {
+        let LoginRequest { auth_method, bearer_token, meta, datacenter } = request.into_inner();
+        let body = json!({"AuthMethod": auth_method, "BearerToken": bearer_token, "Meta": meta});
+        let token = self.post("/v1/acl/login", &datacenter, &body, Credential::none()).await?;
+        let [accessor_id, secret_id] =
+            ["AccessorID", "SecretID"].map(|key| token[key].as_str().unwrap_or_default().to_owned());
+        Ok(Response::new(LoginResponse { token: Some(LoginToken { accessor_id, secret_id }) }))
+    }
+
+    async fn logout(&self, request: Request<LogoutRequest>) -> Result<Response<LogoutResponse>, Status> {
+        let LogoutRequest { token, datacenter } = request.into_inner();
+        if token.is_empty() {
+            return Err(Status::invalid_argument("token is required"));
+        }
+        match self.post("/v1/acl/logout", &datacenter, &Value::Null, Credential::new(&token)).await {
+            Err(status) if status.code() != Code::Unauthenticated => Err(status),
+            _ => Ok(Response::new(LogoutResponse {})),
+        }
+    }
+}
+
+/// Any token may ask, except the anonymous one.
+fn require_token(permit: &Permit) -> Result<(), Status> {
+    let is_anonymous = permit.authority.recall(&permit.shown).is_some_and(|caller| caller.accessor == Some(ANONYMOUS));
+    if is_anonymous { Err(Status::unauthenticated("a token is required (x-consul-token)")) } else { Ok(()) }
+}
+
+#[tonic::async_trait]
+impl DataplaneService for ConsulServices {
+    async fn get_supported_dataplane_features(
+        &self,
+        request: Request<FeaturesRequest>,
+    ) -> Result<Response<FeaturesResponse>, Status> {
+        require_token(&self.registry.admit(&request.map(drop)).await?.0)?;
+        let features = vec![FeatureSupport { feature: Feature::WatchServers.into(), supported: true }];
+        Ok(Response::new(FeaturesResponse { features }))
+    }
+}
+
+#[tonic::async_trait]
+impl ServerDiscoveryService for ConsulServices {
+    type WatchServersStream = BoxStream<'static, Result<WatchServersResponse, Status>>;
+
+    async fn watch_servers(
+        &self,
+        request: Request<WatchServersRequest>,
+    ) -> Result<Response<Self::WatchServersStream>, Status> {
+        let in_wan = request.get_ref().wan;
+        let (permit, stream_permits) = self.registry.admit(&request.map(drop)).await?;
+        require_token(&permit)?;
+        let (reader, stopping) = (self.registry.reader().clone(), self.registry.tasks().stopping());
+        let changes = reader.wait_for(&Topic::Service(Key::new(SERVER_SERVICE)));
+        let access = permit.authority.changes();
+        let held = (reader, changes, access, permit, stream_permits);
+        let responses = stream::try_unfold((held, Vec::new()), move |(held, sent)| async move {
+            let servers = loop {
+                let (reader, changes, access, permit, _) = &held;
+                let (changed, revoked) = (changes.next(), access.next());
+                if !permit.still_holds() {
+                    return Err(Status::unauthenticated("the token or its permissions have changed"));
+                }
+                let servers = servers(&reader.load(), in_wan);
+                if servers != sent && !servers.is_empty() {
+                    break servers;
+                }
+                tokio::select! {
+                    () = changed => {}
+                    () = revoked => {}
+                }
+            };
+            Ok(Some((WatchServersResponse { servers: servers.clone() }, (held, servers))))
+        });
+        Ok(Response::new(responses.take_until(stopping.cancelled_owned()).boxed()))
+    }
+}
+
+/// The servers that are alive.
+fn servers(state: &State, in_wan: bool) -> Vec<Server> {
+    let server = |instance: &Arc<Instance>| {
+        let node = &instance.node;
+        let address = node.tagged_addresses.get("wan").filter(|_| in_wan).unwrap_or(&node.address);
+        Some(Server {
+            id: node.id?.to_string(),
+            address: address.to_string(),
+            version: instance.service.meta.get("version")?.to_string(),
+        })
+    };
+    let alive = state.instances(SERVER_SERVICE).filter(|instance| instance.status() != model::Status::Critical);
+    alive.filter_map(server).collect()
+}

@@ -1,0 +1,192 @@
+//! The gRPC API for applications: `lictor.v1` (its `.proto` file documents the events), gRPC health v1 and server
+//! reflection. Servers and sidecars serve it on the agent's gRPC port and answer from the node's own view.
+//!
+//! A change reaches an application as follows. The view's writer touches a topic, which wakes the streams that
+//! watch it. Each stream loads the newest snapshot (`stream`), takes its rows from the feed that all streams of
+//! the same subject share (`feed`, with rows from `subject`), compares them with what it has sent before (`sent_set`)
+//! and sends the difference, split into messages (`chunks`). A burst of changes therefore becomes one delta. A
+//! stream that is not read does not affect others, and only two messages and the last sent rows are kept for it.
+//!
+//! `xds` is another API on the same port, for proxies and gRPC clients. `consul` has a few calls of Consul's own API.
+//!
+//! `selection` defines what each method selects, `service` implements the methods, and
+//! `lictor_proto::connection` limits connections.
+//!
+//! `lictor.v1` never changes the registry and answers without network requests.
+
+mod chunks;
+mod consul;
+mod feed;
+mod selection;
+mod sent_set;
+mod service;
+mod stream;
+mod subject;
+#[cfg(test)]
+mod tests;
+mod xds;
+
+use std::{error::Error, sync::Arc, time::Duration};
+
+use lictor_backend::LocalInterface;
+use lictor_base::tasks::Tasks;
+use lictor_net::{
+    limits::{Acceptor, Connections, Port},
+    tls::{self, Tls},
+};
+use lictor_proto::{
+    V1_DESCRIPTORS, connection,
+    consul::{
+        acl_service_server::AclServiceServer, dataplane_service_server::DataplaneServiceServer,
+        server_discovery_service_server::ServerDiscoveryServiceServer,
+    },
+    discovery::aggregated_discovery_service_server::AggregatedDiscoveryServiceServer,
+    trace_spans::TracedService,
+    v1::registry_server::RegistryServer,
+};
+use lictor_reads::Reads;
+use lictor_registry::{model::Index, view::Reader};
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+use tonic_health::{ServingStatus, server::HealthReporter};
+
+use self::{
+    consul::ConsulServices,
+    xds::{DiscoveryService, ServiceLists},
+};
+pub use self::{
+    selection::{MAX_NAME_BYTES, MAX_RESOLVED, MAX_TAGS},
+    service::{MAX_STREAMS, RegistryService},
+    stream::{Events, HEARTBEAT, QUEUED_MESSAGES, STALL_LIMIT},
+};
+
+/// The most connections. Further ones are closed immediately.
+pub const MAX_CONNECTIONS: usize = 1024;
+/// The most concurrent requests and streams of one connection.
+pub const MAX_STREAMS_OF_CONNECTION: u32 = 256;
+/// The largest request, in bytes. Larger than the longest name, tags and filter together.
+pub const MAX_REQUEST_BYTES: usize = 64 << 10;
+
+/// A connection whose peer has disappeared is closed after the sum of these two times.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const KEEPALIVE_LIMIT: Duration = Duration::from_secs(5);
+/// The time limit for requests in progress when the agent stops.
+const DRAIN_LIMIT: Duration = Duration::from_secs(1);
+/// The name of the service in gRPC health.
+const REGISTRY: &str = "lictor.v1.Registry";
+
+/// The resources of the gRPC service.
+pub struct Applications {
+    /// The listeners without TLS; empty: disabled.
+    pub listeners: Vec<TcpListener>,
+    /// The listeners with TLS.
+    pub secured: Vec<TcpListener>,
+    /// The node's certificates.
+    pub tls: Arc<Tls>,
+    /// The domain of DNS names, without a dot at the end.
+    pub domain: String,
+    /// The node's view, and its access to other data.
+    pub reads: Arc<Reads>,
+    /// The HTTP interface of a server; `None` on a sidecar.
+    pub interface: Option<LocalInterface>,
+    /// The node's task group.
+    pub tasks: Tasks,
+    /// The limits on connections.
+    pub connections: Connections,
+    /// Limit on concurrent watch streams per client.
+    pub streams_per_client: usize,
+}
+
+/// Serves applications until the tasks of the node stop.
+pub fn serve(applications: Applications) {
+    let listeners = applications.listeners.into_iter().map(|listener| (listener, None));
+    let tls = applications.tls;
+    let secured = applications.secured.into_iter().map(|listener| (listener, Some(tls.clone())));
+    let listeners: Vec<_> = listeners.chain(secured).collect();
+    if listeners.is_empty() {
+        return;
+    }
+    let Applications { domain, reads, interface, tasks, connections, streams_per_client, .. } = applications;
+    let (reader, backend, authority) = (reads.reader.clone(), reads.backend.clone(), reads.authority.clone());
+    let registry = RegistryService::new(
+        reader.clone(),
+        backend,
+        authority,
+        &reads.settings.datacenter,
+        streams_per_client,
+        &tasks,
+    );
+    let discovery = DiscoveryService { registry: registry.clone(), domain, lists: ServiceLists::default(), reads };
+    let consul = interface.map(|interface| ConsulServices { registry: registry.clone(), interface });
+    let acceptor = Arc::new(Acceptor::new(Port::Grpc, MAX_CONNECTIONS, connections));
+    let health = HealthReporter::new();
+    tasks.spawn("gRPC health", report(health.clone(), reader, tasks.stopping()));
+    for listener in listeners {
+        let services = (registry.clone(), discovery.clone(), consul.clone(), health.clone());
+        let serving = listen(listener, services, acceptor.clone(), tasks.stopping());
+        tasks.spawn("gRPC", serving);
+    }
+}
+
+/// Serves one listener, with TLS if given. Watches of the registry end automatically when the node
+/// stops. A peer that does not read, or that watches the health status, cannot delay the shutdown.
+async fn listen(
+    (listener, tls): (TcpListener, Option<Arc<Tls>>),
+    (registry, discovery, consul, health): (RegistryService, DiscoveryService, Option<ConsulServices>, HealthReporter),
+    acceptor: Arc<Acceptor>,
+    stopping: CancellationToken,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let reflection = || {
+        tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(V1_DESCRIPTORS)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+    };
+    let registry = RegistryServer::new(registry).max_decoding_message_size(MAX_REQUEST_BYTES);
+    let discovery = cfg!(feature = "xds")
+        .then(|| AggregatedDiscoveryServiceServer::new(discovery).max_decoding_message_size(xds::MAX_REQUEST_BYTES));
+    let health = tonic_health::server::HealthService::from_health_reporter(health);
+    let router = connection::bounded_server()
+        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
+        .http2_keepalive_timeout(Some(KEEPALIVE_LIMIT))
+        .max_concurrent_streams(MAX_STREAMS_OF_CONNECTION)
+        .add_service(TracedService::applications(registry))
+        .add_optional_service(discovery)
+        .add_optional_service(
+            consul.clone().map(|own| AclServiceServer::new(own).max_decoding_message_size(MAX_REQUEST_BYTES)),
+        )
+        .add_optional_service(
+            consul.clone().map(|own| DataplaneServiceServer::new(own).max_decoding_message_size(MAX_REQUEST_BYTES)),
+        )
+        .add_optional_service(
+            consul.map(|own| ServerDiscoveryServiceServer::new(own).max_decoding_message_size(MAX_REQUEST_BYTES)),
+        )
+        .add_service(
+            tonic_health::pb::health_server::HealthServer::new(health).max_decoding_message_size(MAX_REQUEST_BYTES),
+        )
+        .add_service(reflection().build_v1()?.max_decoding_message_size(MAX_REQUEST_BYTES))
+        .add_service(reflection().build_v1alpha()?.max_decoding_message_size(MAX_REQUEST_BYTES));
+    let drained = async {
+        stopping.cancelled().await;
+        tokio::time::sleep(DRAIN_LIMIT).await;
+    };
+    let incoming = connection::accept(listener, tls.map(|tls| (tls, tls::Port::Grpc)), acceptor);
+    tokio::select! {
+        served = router.serve_with_incoming_shutdown(incoming, stopping.cancelled()) => Ok(served?),
+        () = drained => Ok(()),
+    }
+}
+
+/// Reports the registry as serving from the time the view has content until the node stops.
+async fn report(health: HealthReporter, reader: Reader, stopping: CancellationToken) -> Result<(), String> {
+    health.set_service_status(REGISTRY, ServingStatus::NotServing).await;
+    if stopping.run_until_cancelled(reader.reach(Index(1))).await.is_some() {
+        health.set_service_status(REGISTRY, ServingStatus::Serving).await;
+        stopping.cancelled().await;
+    }
+    for service in [REGISTRY, ""] {
+        health.set_service_status(service, ServingStatus::NotServing).await;
+        // Ends the streams that watch this status.
+        health.clone().clear_service_status(service).await;
+    }
+    Ok(())
+}

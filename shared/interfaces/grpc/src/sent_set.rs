@@ -1,0 +1,94 @@
+//! The set that a stream has sent, and the difference to a newer one. Pure functions.
+
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::Arc,
+};
+
+use crate::{
+    chunks::End,
+    selection::{RowMatch, Selection, service_state},
+    subject::{Content, Entry, Row, Subject, digest},
+};
+
+/// The set that a watcher has. Its rows are shared with all watchers of the same subject.
+#[derive(Debug)]
+pub struct SentSet<R> {
+    content: Arc<Content<R>>,
+    /// The standing of each entry in `content`.
+    standings: Vec<RowMatch>,
+    /// The part of the content that is not a row.
+    pub end: End,
+    /// A digest of the whole set. Never 0.
+    pub digest: u64,
+}
+
+/// The changes for a watcher, sorted by identity.
+pub struct Difference<R> {
+    /// New or changed entries.
+    pub upserted: Vec<Arc<Entry<R>>>,
+    /// Entries that the watcher has and must remove.
+    pub removed: Vec<Arc<Entry<R>>>,
+}
+
+impl<R: Row> SentSet<R> {
+    /// Selects the rows of `content` for a watch. Only entries that are not in `before` are evaluated.
+    pub fn new<Q>(question: &Q, content: Arc<Content<R>>, before: Option<&Self>) -> Self
+    where
+        Q: Selection,
+        Q::Subject: Subject<Row = R>,
+    {
+        let mut known = before.map(Self::all).into_iter().flatten().peekable();
+        let judge = |entry: &Arc<Entry<R>>| {
+            while known.next_if(|(known, _)| known.identity < entry.identity).is_some() {}
+            match known.peek() {
+                Some((known, standing)) if Arc::ptr_eq(known, entry) => *standing,
+                _ => question.standing(entry),
+            }
+        };
+        let standings: Vec<RowMatch> = content.entries.iter().map(judge).collect();
+        let end = End { state: service_state(standings.iter().copied()), node: content.node.clone() };
+        let mut sent = Self { content, standings, end, digest: 0 };
+        sent.digest = sent.digest_of_all();
+        sent
+    }
+
+    /// Whether this set was made from the same allocation.
+    pub fn is_of(&self, content: &Arc<Content<R>>) -> bool {
+        Arc::ptr_eq(&self.content, content)
+    }
+
+    /// The entries that are sent.
+    pub fn selected(&self) -> impl Iterator<Item = &Arc<Entry<R>>> {
+        self.all().filter(|(_, standing)| *standing == RowMatch::Selected).map(|(entry, _)| entry)
+    }
+
+    /// The difference for a watcher that has `before`.
+    pub fn since(&self, before: &Self) -> Difference<R> {
+        let mut difference = Difference { upserted: Vec::new(), removed: Vec::new() };
+        let mut old = before.selected().peekable();
+        for entry in self.selected() {
+            while let Some(gone) = old.next_if(|old| old.identity < entry.identity) {
+                difference.removed.push(gone.clone());
+            }
+            match old.next_if(|old| old.identity == entry.identity) {
+                Some(old) if Arc::ptr_eq(old, entry) || old.row == entry.row => {}
+                _ => difference.upserted.push(entry.clone()),
+            }
+        }
+        difference.removed.extend(old.cloned());
+        difference
+    }
+
+    fn all(&self) -> impl Iterator<Item = (&Arc<Entry<R>>, RowMatch)> {
+        self.content.entries.iter().zip(self.standings.iter().copied())
+    }
+
+    fn digest_of_all(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        i32::from(self.end.state).hash(&mut hasher);
+        self.end.node.as_ref().map(digest).hash(&mut hasher);
+        self.selected().for_each(|entry| entry.digest.hash(&mut hasher));
+        hasher.finish().max(1)
+    }
+}

@@ -1,0 +1,300 @@
+//! The methods of `lictor.v1.Registry`. Each validates its request, checks the limits, and
+//! starts a watch or returns an answer.
+
+use std::{net::IpAddr, sync::Arc};
+
+use lictor_acl::{Authority, Credential, Denial, Level, Resource, Rights};
+use lictor_backend::Backend;
+use lictor_base::tasks::Tasks;
+use lictor_net::limits::{ClientPermit, PermitsByClient};
+use lictor_proto::{
+    connection::ConnectInfo,
+    v1::{
+        self, ResolveRequest, ResolveResponse, WatchNodeRequest, WatchNodeResponse, WatchServiceRequest,
+        WatchServiceResponse, WatchServicesRequest, WatchServicesResponse, registry_server::Registry,
+    },
+};
+use lictor_registry::{
+    model::Key,
+    state::{Instance, State, Topic},
+    view::Reader,
+};
+use lictor_telemetry::metrics::{ExceededLimit, GRPC_WATCHING_CLIENTS};
+use prost::Message;
+use rand::seq::SliceRandom;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::{Request, Response, Status};
+
+use crate::{
+    feed::{Feed, Feeds},
+    selection::{
+        MAX_RESOLVED, NamesSelection, NodeSelection, RowMatch, Selection, ServiceSelection, name, service_state,
+    },
+    stream::{self, Events, Opening, Permit},
+    subject::{NamesSubject, NodeSubject, ServiceSubject},
+};
+
+const TOKEN: &str = "x-consul-token";
+const AUTHORIZATION: &str = "authorization";
+/// The most watches of an agent.
+pub const MAX_STREAMS: usize = 4096;
+/// The size limit of a `Resolve` response, in bytes. One more instance may exceed it.
+const MAX_RESOLVED_BYTES: usize = 1 << 20;
+
+/// The permits of a watch, released on drop.
+pub struct StreamPermits {
+    _of_all: OwnedSemaphorePermit,
+    _of_client: ClientPermit,
+}
+
+/// Implements the public service.
+#[derive(Clone)]
+pub struct RegistryService {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    reader: Reader,
+    backend: Arc<dyn Backend>,
+    authority: Arc<Authority>,
+    datacenter: String,
+    tasks: Tasks,
+    places: Arc<Semaphore>,
+    clients: PermitsByClient,
+    streams_per_client: usize,
+    services: Feeds<ServiceSubject>,
+    nodes: Feeds<NodeSubject>,
+    names: Feeds<NamesSubject>,
+}
+
+impl RegistryService {
+    /// Creates the service for a node of `datacenter`. `backend` provides the age of the view.
+    #[must_use]
+    pub fn new(
+        reader: Reader,
+        backend: Arc<dyn Backend>,
+        authority: Arc<Authority>,
+        datacenter: &str,
+        streams_per_client: usize,
+        tasks: &Tasks,
+    ) -> Self {
+        let inner = Inner {
+            reader,
+            backend,
+            authority,
+            datacenter: datacenter.to_owned(),
+            tasks: tasks.clone(),
+            places: Arc::new(Semaphore::new(MAX_STREAMS)),
+            clients: PermitsByClient::measured(&GRPC_WATCHING_CLIENTS),
+            streams_per_client,
+            services: Feeds::default(),
+            nodes: Feeds::default(),
+            names: Feeds::default(),
+        };
+        Self { inner: Arc::new(inner) }
+    }
+
+    /// Admits a caller to a stream.
+    pub(crate) async fn admit(&self, request: &Request<()>) -> Result<(Permit, StreamPermits), Status> {
+        let caller = self.inner.caller(request).await?;
+        let stream_permits = self.inner.stream_permits(caller.client)?;
+        let permit = Permit { authority: self.inner.authority.clone(), shown: caller.shown, rights: caller.rights };
+        Ok((permit, stream_permits))
+    }
+
+    /// The permissions of a token.
+    pub(crate) async fn permit(&self, shown: Credential) -> Result<Permit, Status> {
+        let authority = self.inner.authority.clone();
+        let rights = authority.identify(&shown).await.map_err(denied)?.rights.clone();
+        Ok(Permit { authority, shown, rights })
+    }
+
+    /// The node's view.
+    pub(crate) fn reader(&self) -> &Reader {
+        &self.inner.reader
+    }
+
+    /// The node's connection to the servers.
+    pub(crate) fn backend(&self) -> &Arc<dyn Backend> {
+        &self.inner.backend
+    }
+
+    /// The node's datacenter.
+    pub(crate) fn datacenter(&self) -> &str {
+        &self.inner.datacenter
+    }
+
+    /// The node's task group.
+    pub(crate) fn tasks(&self) -> &Tasks {
+        &self.inner.tasks
+    }
+
+    /// The number of watches.
+    #[must_use]
+    pub fn streams(&self) -> usize {
+        MAX_STREAMS - self.inner.places.available_permits()
+    }
+}
+
+/// Why a node whose view is withheld has no watches.
+const WITHHELD: &str =
+    "this agent has no copy of the registry: give it a token that can write its node (acl.tokens.agent)";
+
+/// The caller's identity, from `x-consul-token` or a bearer token. Without either, the node's default token applies.
+struct Caller {
+    /// The caller's IP address.
+    client: Option<IpAddr>,
+    shown: Credential,
+    rights: Arc<Rights>,
+}
+
+impl Inner {
+    async fn caller<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
+        if self.reader.is_withheld() {
+            return Err(Status::unavailable(WITHHELD));
+        }
+        let text = |name| request.metadata().get(name).and_then(|value| value.to_str().ok());
+        let bearer = || {
+            let (scheme, token) = text(AUTHORIZATION)?.split_once(' ')?;
+            scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+        };
+        let shown = Credential::new(text(TOKEN).or_else(bearer).unwrap_or_default());
+        let shown = shown.or(&self.authority.own().default);
+        let known = self.authority.identify(&shown).await.map_err(denied)?;
+        let client = request.extensions().get::<ConnectInfo>().and_then(|info| info.remote).map(|address| address.ip());
+        Ok(Caller { shown, rights: known.rights.clone(), client })
+    }
+
+    fn refuse_other_datacenter(&self, asked: &str) -> Result<(), Status> {
+        if asked.is_empty() || asked.eq_ignore_ascii_case(&self.datacenter) {
+            return Ok(());
+        }
+        let ours = &self.datacenter;
+        let asked: String = asked.chars().take(64).collect();
+        Err(Status::failed_precondition(format!(
+            "datacenter: this agent serves {ours:?}, not {asked:?} (use an agent in that datacenter)"
+        )))
+    }
+
+    fn stream_permits(&self, client: Option<IpAddr>) -> Result<StreamPermits, Status> {
+        let full = |sentence: String| {
+            ExceededLimit::GrpcStreams.count();
+            Status::resource_exhausted(sentence)
+        };
+        let of_all = self.places.clone().try_acquire_owned().map_err(|_| {
+            full(format!("this agent has reached its limit of {MAX_STREAMS} watches (try again later)"))
+        })?;
+        let limit = self.streams_per_client;
+        let of_client = self.clients.enter(client, limit).ok_or_else(|| {
+            full(format!("this address has reached its limit of {limit} watches (limits.grpc_max_streams_per_client)"))
+        })?;
+        Ok(StreamPermits { _of_all: of_all, _of_client: of_client })
+    }
+
+    fn watch<Q: Selection>(
+        &self,
+        question: Q,
+        feed: Arc<Feed<Q::Subject>>,
+        resume: Option<v1::Position>,
+        caller: Caller,
+    ) -> Result<Response<Events<Q::Response>>, Status> {
+        let (reader, backend, stream_permits) =
+            (self.reader.clone(), self.backend.clone(), self.stream_permits(caller.client)?);
+        let permit = Permit { authority: self.authority.clone(), shown: caller.shown, rights: caller.rights };
+        let opening = Opening { question, feed, resume, reader, backend, permit, stream_permits };
+        Ok(Response::new(stream::start(opening, &self.tasks)))
+    }
+
+    fn resolve(&self, state: &State, key: &Key, question: &ServiceSelection, limit: u32) -> ResolveResponse {
+        let standings: Vec<(RowMatch, &Arc<Instance>)> =
+            state.instances(key.as_str()).map(|instance| (question.judge(instance), instance)).collect();
+        let service_state = service_state(standings.iter().map(|(standing, _)| *standing));
+        let selected = standings.iter().filter(|(standing, _)| *standing == RowMatch::Selected);
+        let mut selected: Vec<&Arc<Instance>> = selected.map(|(_, instance)| *instance).collect();
+        selected.shuffle(&mut rand::rng());
+        let limit = usize::try_from(limit).ok().filter(|limit| (1..MAX_RESOLVED).contains(limit));
+        let mut bytes = 0;
+        let sent = selected.iter().take(limit.unwrap_or(MAX_RESOLVED)).map(|instance| v1::Instance::from(&***instance));
+        let instances = sent.take_while(|instance| {
+            let fits = bytes < MAX_RESOLVED_BYTES;
+            bytes += instance.encoded_len();
+            fits
+        });
+        ResolveResponse {
+            index: state.index().0,
+            state: service_state.into(),
+            instances: instances.collect(),
+            total: u32::try_from(selected.len()).unwrap_or(u32::MAX),
+            freshness: Some(self.backend.contact().into()),
+        }
+    }
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]
+fn denied(denial: Denial) -> Status {
+    match denial {
+        Denial::NotFound => Status::unauthenticated(denial.to_string()),
+        Denial::Unknown(_) => Status::unavailable(denial.to_string()),
+        Denial::Missing { .. } => Status::permission_denied(denial.to_string()),
+    }
+}
+
+#[tonic::async_trait]
+impl Registry for RegistryService {
+    type WatchServiceStream = Events<WatchServiceResponse>;
+    type WatchServicesStream = Events<WatchServicesResponse>;
+    type WatchNodeStream = Events<WatchNodeResponse>;
+
+    async fn watch_service(
+        &self,
+        request: Request<WatchServiceRequest>,
+    ) -> Result<Response<Self::WatchServiceStream>, Status> {
+        let inner = &self.inner;
+        let caller = inner.caller(&request).await?;
+        let asked = request.into_inner();
+        inner.refuse_other_datacenter(&asked.datacenter)?;
+        let key = name("service", &asked.service)?;
+        caller.rights.require(Resource::Service, Level::Read, &asked.service).map_err(denied)?;
+        let question =
+            ServiceSelection::new(asked.wanted, asked.tags, &asked.filter, &inner.datacenter, caller.rights.clone())?;
+        inner.watch(question, inner.services.get(&key, ServiceSubject), asked.resume, caller)
+    }
+
+    async fn watch_services(
+        &self,
+        request: Request<WatchServicesRequest>,
+    ) -> Result<Response<Self::WatchServicesStream>, Status> {
+        let inner = &self.inner;
+        let caller = inner.caller(&request).await?;
+        let asked = request.into_inner();
+        inner.refuse_other_datacenter(&asked.datacenter)?;
+        let question = NamesSelection { rights: caller.rights.clone() };
+        inner.watch(question, inner.names.get(&Key::default(), |_| NamesSubject), asked.resume, caller)
+    }
+
+    async fn watch_node(&self, request: Request<WatchNodeRequest>) -> Result<Response<Self::WatchNodeStream>, Status> {
+        let inner = &self.inner;
+        let caller = inner.caller(&request).await?;
+        let asked = request.into_inner();
+        inner.refuse_other_datacenter(&asked.datacenter)?;
+        let key = name("node", &asked.node)?;
+        caller.rights.require(Resource::Node, Level::Read, &asked.node).map_err(denied)?;
+        let question = NodeSelection { rights: caller.rights.clone() };
+        inner.watch(question, inner.nodes.get(&key, NodeSubject), asked.resume, caller)
+    }
+
+    async fn resolve(&self, request: Request<ResolveRequest>) -> Result<Response<ResolveResponse>, Status> {
+        let inner = &self.inner;
+        let caller = inner.caller(&request).await?;
+        let asked = request.into_inner();
+        inner.refuse_other_datacenter(&asked.datacenter)?;
+        let key = name("service", &asked.service)?;
+        caller.rights.require(Resource::Service, Level::Read, &asked.service).map_err(denied)?;
+        let question =
+            ServiceSelection::new(asked.wanted, asked.tags, &asked.filter, &inner.datacenter, caller.rights.clone())?;
+        let state = inner.backend.copy(&inner.reader, &Topic::Service(key.clone())).await.map_err(|_| {
+            Status::unavailable("this agent has no copy of the service, and no server can be reached (try again)")
+        })?;
+        Ok(Response::new(inner.resolve(&state, &key, &question, asked.limit)))
+    }
+}

@@ -1,0 +1,81 @@
+//! Envoy's discovery API (xDS, version 3): proxies and gRPC clients follow the instances of services.
+//!
+//! Every service is a *cluster* with its *endpoints*. A proxy also gets a *listener* with *routes* for requests to
+//! `http://NAME.service.consul/`; a gRPC client gets a listener for each `xds:///NAME` that it uses.
+//!
+//! `cluster_name` defines what names select, `client` the settings of a client, and `service_settings` what the
+//! metadata of a service sets. `resources` and `endpoints` make the messages; `remote` follows other datacenters. `subscription` knows what a client has,
+//! `request` unites both variants of the protocol, and `stream` sends what has changed.
+//!
+//! Like the rest of this interface, it answers from the node's view, with the rights of the caller, also without servers.
+
+mod client;
+mod cluster_name;
+mod endpoints;
+mod request;
+mod resources;
+mod service_list;
+mod service_settings;
+mod stream;
+mod subscription;
+
+use std::sync::Arc;
+
+use lictor_acl::Credential;
+use lictor_proto::discovery::{
+    DeltaDiscoveryRequest, DeltaDiscoveryResponse, DiscoveryRequest, DiscoveryResponse,
+    aggregated_discovery_service_server::AggregatedDiscoveryService,
+};
+use lictor_reads::{MAX_SUBSCRIBED_SERVICES, Reads, RemoteService, SubscribedInstances};
+use tokio::sync::watch;
+use tonic::{Request, Response, Status, Streaming};
+
+pub(crate) use self::service_list::ServiceLists;
+use crate::{service::RegistryService, stream::Events};
+
+/// The largest request, in bytes: the names of some ten thousand clusters.
+pub(crate) const MAX_REQUEST_BYTES: usize = 1 << 20;
+
+/// Serves the discovery API.
+#[derive(Clone)]
+pub(crate) struct DiscoveryService {
+    /// Knows the callers and limits their streams.
+    pub registry: RegistryService,
+    /// The domain of DNS names, without a dot at the end.
+    pub domain: String,
+    /// The names of all services.
+    pub lists: ServiceLists,
+    /// Follows the services of other datacenters that clients ask for.
+    pub reads: Arc<Reads>,
+}
+
+impl DiscoveryService {
+    /// Follows a service in another datacenter until the receiver is dropped.
+    fn follow(&self, name: RemoteService, token: &Credential) -> Result<watch::Receiver<SubscribedInstances>, Status> {
+        self.reads.subscribe(name, token).ok_or_else(|| {
+            Status::resource_exhausted(format!(
+                "this agent has reached its limit of {MAX_SUBSCRIBED_SERVICES} services of other datacenters (try again later)"
+            ))
+        })
+    }
+}
+
+#[tonic::async_trait]
+impl AggregatedDiscoveryService for DiscoveryService {
+    type StreamAggregatedResourcesStream = Events<DiscoveryResponse>;
+    type DeltaAggregatedResourcesStream = Events<DeltaDiscoveryResponse>;
+
+    async fn stream_aggregated_resources(
+        &self,
+        request: Request<Streaming<DiscoveryRequest>>,
+    ) -> Result<Response<Self::StreamAggregatedResourcesStream>, Status> {
+        stream::start(self, request).await.map(Response::new)
+    }
+
+    async fn delta_aggregated_resources(
+        &self,
+        request: Request<Streaming<DeltaDiscoveryRequest>>,
+    ) -> Result<Response<Self::DeltaAggregatedResourcesStream>, Status> {
+        stream::start(self, request).await.map(Response::new)
+    }
+}

@@ -1,0 +1,417 @@
+//! A stream of the discovery API: it sends what a client has asked for, and then each change.
+//!
+//! The stream waits for changes of the services that the client names, or of the whole catalog. It compares only resources
+//! whose data has changed. While the client does not read, it waits, and all changes in the meantime become one.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, select_all},
+};
+use lictor_acl::{Credential, Level, Resource};
+use lictor_proto::discovery::Any;
+use lictor_reads::SubscribedInstances;
+use lictor_registry::{
+    model::{Index, Key},
+    state::{State, Topic},
+    view::{RequiresWhole, Waiting},
+};
+use lictor_telemetry::metrics::APPLICATION_STREAMS;
+use tokio::{
+    sync::{mpsc, watch},
+    time::{sleep, timeout},
+};
+use tonic::{Request, Status, Streaming};
+use tracing::{Instrument, debug, debug_span, warn};
+
+use super::{
+    DiscoveryService,
+    client::ClientSettings,
+    cluster_name::ClusterName,
+    endpoints::endpoints,
+    request::{Asked, Update, Variant},
+    resources::{Kind, SERVICES, client_listener, cluster, proxy_listener, routes},
+    service_list::ServiceList,
+    service_settings::ServiceSettings,
+    subscription::{MAX_NAMES, Subscription, Version},
+};
+use crate::{
+    stream::{Ended, Events, Permit, QUEUED_MESSAGES, STALL_LIMIT},
+    subject::digest,
+};
+
+/// The most services of other datacenters that one stream follows.
+const MAX_REMOTE_SERVICES: usize = 1024;
+/// The shortest time between two looks at the catalog.
+const PACE: Duration = Duration::from_millis(5);
+/// While a stream waits for the whole catalog, it checks this often whether the servers are lost.
+const WHOLE_PAUSE: Duration = Duration::from_millis(500);
+/// The most characters of a client's text in the log.
+const MAX_LOGGED_CHARACTERS: usize = 1024;
+
+/// Starts the task of a stream. It ends when the client disconnects or the node stops.
+///
+/// # Errors
+/// The caller is unknown, or has too many streams.
+pub(super) async fn start<V: Variant>(
+    service: &DiscoveryService,
+    request: Request<Streaming<V::Request>>,
+) -> Result<Events<V>, Status> {
+    let (metadata, extensions, requests) = request.into_parts();
+    let (permit, stream_permits) = service.registry.admit(&Request::from_parts(metadata, extensions, ())).await?;
+    let (sender, messages) = mpsc::channel(QUEUED_MESSAGES);
+    let ended = Arc::new(OnceLock::new());
+    let session = Session {
+        service: service.clone(),
+        permit,
+        requests,
+        sender,
+        client: ClientSettings::default(),
+        subscriptions: Default::default(),
+        remotes: BTreeMap::new(),
+        responses: 0,
+    };
+    let (tasks, reason, last_sender) = (service.registry.tasks(), ended.clone(), session.sender.clone());
+    let stopping = tasks.stopping();
+    let life = async move {
+        let _counted = APPLICATION_STREAMS.hold();
+        let end = stopping.run_until_cancelled(session.run()).await;
+        if let Some(status) = Ended::status(end.and_then(Result::err)) {
+            debug!(%status, "ended");
+            // No other code sets it.
+            let _ = reason.set(status);
+        }
+        drop((last_sender, stream_permits));
+    };
+    tasks.spawn_short(life.instrument(debug_span!("discovery")));
+    Ok(Events::new(messages, ended))
+}
+
+struct Session<V: Variant> {
+    service: DiscoveryService,
+    permit: Permit,
+    requests: Streaming<V::Request>,
+    sender: mpsc::Sender<V>,
+    client: ClientSettings,
+    /// By kind; `None` until the client asks.
+    subscriptions: [Option<Subscription>; Kind::ALL.len()],
+    /// The instances in other datacenters, by the name of their cluster.
+    remotes: BTreeMap<ClusterName, watch::Receiver<SubscribedInstances>>,
+    /// The number of responses.
+    responses: u64,
+}
+
+/// What a stream waits for.
+struct Watched {
+    waiting: Vec<Waiting>,
+    whole: Option<RequiresWhole>,
+}
+
+/// Returns when the instances have changed. They count as seen from now on.
+fn change(remote: &mut watch::Receiver<SubscribedInstances>) -> BoxFuture<'static, ()> {
+    remote.mark_unchanged();
+    let mut remote = remote.clone();
+    let changed = async move {
+        if remote.changed().await.is_err() {
+            // The node is stopping.
+            std::future::pending::<()>().await;
+        }
+    };
+    changed.boxed()
+}
+
+fn for_log(text: &str) -> String {
+    text.chars().take(MAX_LOGGED_CHARACTERS).collect()
+}
+
+impl<V: Variant> Session<V> {
+    async fn run(mut self) -> Result<(), Ended> {
+        let reader = self.service.registry.reader().clone();
+        let access = self.permit.authority.changes();
+        let mut watched = self.watched().map_err(Ended::Refused)?;
+        loop {
+            // Register before reading the state, so that no change is missed in between.
+            let local = watched.waiting.iter().map(|waiting| waiting.next().boxed());
+            let changed = select_all(local.chain(self.remotes.values_mut().map(change)));
+            let revoked = access.next();
+            if !self.permit.still_holds() {
+                return Err(Ended::Revoked);
+            }
+            let state = reader.load_full();
+            // A proxy would drop the services that a partial view lacks. Without servers, a part is better than nothing.
+            let awaits_whole =
+                watched.whole.is_some() && state.is_partial() && self.service.registry.backend().contact().known_leader;
+            // An empty view has not been filled yet.
+            if state.index() > Index(0) && !awaits_whole {
+                self.update(&state).await?;
+            }
+            tokio::select! {
+                request = self.requests.message() => {
+                    let Ok(Some(request)) = request else { return Err(Ended::Gone) };
+                    self.take(request.into()).await?;
+                    watched = self.watched().map_err(Ended::Refused)?;
+                    continue;
+                }
+                _ = changed => {}
+                () = revoked => {}
+                // The change that fills the view need not touch the watched topics.
+                () = reader.reach(Index(1)), if state.index() == Index(0) => {}
+                () = sleep(WHOLE_PAUSE), if awaits_whole => {}
+            }
+            sleep(PACE).await;
+        }
+    }
+
+    async fn take(&mut self, mut asked: Asked) -> Result<(), Ended> {
+        if let Some(client) = asked.client.take() {
+            self.client = client.into();
+            self.client.id = for_log(&self.client.id);
+            let count = self.client.services.len();
+            if count > MAX_NAMES {
+                let reason = format!("{count} services in the node's metadata: at most {MAX_NAMES} are possible");
+                return Err(Ended::Refused(Status::invalid_argument(reason)));
+            }
+            if !self.client.token.is_empty() {
+                let token = Credential::new(&self.client.token);
+                self.permit = self.service.registry.permit(token).await.map_err(Ended::Refused)?;
+            }
+        }
+        let Some(kind) = Kind::ALL.into_iter().find(|kind| kind.url() == asked.type_url) else {
+            debug!(client = self.client.id, kind = for_log(&asked.type_url), "unsupported kind of resources");
+            return Ok(());
+        };
+        if let Some(error) = &asked.error {
+            warn!(client = self.client.id, ?kind, reason = for_log(&error.message), "a client rejected resources");
+        }
+        let is_first = self.subscriptions[kind as usize].is_none();
+        let mut subscription = self.subscriptions[kind as usize].take().unwrap_or_default();
+        let taken = subscription.take(&asked, is_first, |name| self.parse(name));
+        self.subscriptions[kind as usize] = Some(subscription);
+        taken.map_err(|reason| Ended::Refused(Status::invalid_argument(reason)))
+    }
+
+    /// A partial view copies what streams wait for, so a stream waits only for services that its client may read.
+    fn watched(&mut self) -> Result<Watched, Status> {
+        let reader = self.service.registry.reader().clone();
+        let subscriptions = self.subscriptions.iter().flatten();
+        let is_whole = self.client.services.is_empty()
+            && self.permit.rights.sees_any_service()
+            && subscriptions.clone().any(|subscription| subscription.wants_all);
+        let clusters =
+            subscriptions.flat_map(|subscription| subscription.items.values()).filter_map(|item| item.cluster.clone());
+        let proxied = self.client.services.iter().filter_map(|name| self.parse(name));
+        let clusters: BTreeSet<ClusterName> = clusters.chain(proxied).collect();
+        let services = clusters.iter().flat_map(|cluster| cluster.whole.iter().chain([&cluster.service]));
+        let mut topics: BTreeSet<Topic> =
+            services.filter(|name| self.sees(name)).cloned().map(Topic::Service).collect();
+        self.follow_remotes(&reader.load_full(), clusters)?;
+        if is_whole || topics.is_empty() {
+            topics = [Topic::Services, Topic::Checks, Topic::Nodes].into();
+        }
+        let waiting = topics.iter().map(|topic| reader.wait_for(topic)).collect();
+        Ok(Watched { waiting, whole: is_whole.then(|| reader.require_whole()) })
+    }
+
+    /// Follows those of the clusters that may be in other datacenters, and no others.
+    fn follow_remotes(&mut self, state: &State, clusters: BTreeSet<ClusterName>) -> Result<(), Status> {
+        let remote = |cluster: ClusterName| {
+            let (name, is_certain) = cluster.remote()?;
+            let is_local =
+                !is_certain && self.sees(&cluster.service) && state.service(cluster.service.as_str()).is_some();
+            (!is_local).then_some((cluster, name))
+        };
+        let wanted: Vec<_> = clusters.into_iter().filter_map(remote).collect();
+        if wanted.len() > MAX_REMOTE_SERVICES {
+            let reason =
+                format!("{} clusters of other datacenters: at most {MAX_REMOTE_SERVICES} are possible", wanted.len());
+            return Err(Status::invalid_argument(reason));
+        }
+        let mut known = std::mem::take(&mut self.remotes);
+        for (cluster, name) in wanted {
+            let remote = known.remove(&cluster).map_or_else(|| self.service.follow(name, &self.permit.shown), Ok)?;
+            self.remotes.insert(cluster, remote);
+        }
+        Ok(())
+    }
+
+    /// Sends everything that the client does not have.
+    async fn update(&mut self, state: &State) -> Result<(), Ended> {
+        // A cluster is removed after the routes that lead to it.
+        let has_routes = self.subscriptions[Kind::Routes as usize].is_some();
+        for kind in Kind::ALL {
+            self.send_changes(state, kind, kind != Kind::Cluster || !has_routes).await?;
+        }
+        if self.subscriptions[Kind::Cluster as usize].as_ref().is_some_and(|clusters| !clusters.gone.is_empty()) {
+            self.send_changes(state, Kind::Cluster, true).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_changes(&mut self, state: &State, kind: Kind, removes: bool) -> Result<(), Ended> {
+        let Some(mut subscription) = self.subscriptions[kind as usize].take() else { return Ok(()) };
+        let update = self.changes(state, kind, &mut subscription, removes);
+        self.subscriptions[kind as usize] = Some(subscription);
+        let Some(update) = update else { return Ok(()) };
+        // A client that receives a cluster or a listener waits for its endpoints or routes.
+        let dependent = match kind {
+            Kind::Cluster => Some(Kind::Endpoints),
+            Kind::Listener => Some(Kind::Routes),
+            Kind::Endpoints | Kind::Routes => None,
+        };
+        if let Some(dependent) = dependent.and_then(|kind| self.subscriptions[kind as usize].as_mut()) {
+            update.resources.iter().for_each(|(name, ..)| dependent.send_again(name));
+        }
+        let sent = timeout(STALL_LIMIT, self.sender.send(update.into())).await;
+        sent.map_err(|_| Ended::Stalled)?.map_err(|_| Ended::Gone)
+    }
+
+    /// What has changed of one kind, or everything if the protocol requires that.
+    fn changes(&mut self, state: &State, kind: Kind, subscription: &mut Subscription, removes: bool) -> Option<Update> {
+        let services = self.service.lists.at(state);
+        subscription.list(services.version, || self.all(&services, kind));
+        let removed = if removes { subscription.remove_gone() } else { Vec::new() };
+        let mut update = Update { kind, nonce: String::new(), index: state.index().0, resources: Vec::new(), removed };
+        let mut is_complete = true;
+        for (name, item) in subscription.items.iter_mut().filter(|(name, _)| !subscription.gone.contains(*name)) {
+            let index = self.data_index(state, &services, kind, item.cluster.as_ref());
+            if item.at == index && item.version != Version::Unsent {
+                continue;
+            }
+            if let Some(cluster) = item.cluster.as_ref().filter(|_| index == Index(0)) {
+                self.service.registry.reader().request_copy(&cluster.topic());
+                is_complete = false;
+                continue;
+            }
+            let resource = self.resource(state, &services, kind, name, item.cluster.as_ref());
+            let version = resource.as_ref().map_or(Version::Missing, |resource| Version::Sent(digest(resource)));
+            item.at = index;
+            if std::mem::replace(&mut item.version, version) == version {
+                continue;
+            }
+            match (resource, version) {
+                (Some(resource), Version::Sent(version)) => update.resources.push((name.clone(), version, resource)),
+                _ => update.removed.push(name.clone()),
+            }
+        }
+        if update.resources.is_empty() && update.removed.is_empty() && !subscription.must_answer {
+            return None;
+        }
+        if !V::IS_INCREMENTAL && matches!(kind, Kind::Cluster | Kind::Listener) {
+            subscription.must_answer = !is_complete;
+            if !is_complete {
+                return None;
+            }
+            let all = subscription.items.iter().filter_map(|(name, item)| {
+                Some((name.clone(), 0, self.resource(state, &services, kind, name, item.cluster.as_ref())?))
+            });
+            update.resources = all.collect();
+        }
+        subscription.must_answer = false;
+        self.responses += 1;
+        update.nonce = self.responses.to_string();
+        subscription.nonce.clone_from(&update.nonce);
+        Some(update)
+    }
+
+    /// All resources of a kind.
+    fn all(&self, services: &ServiceList, kind: Kind) -> BTreeMap<String, Option<ClusterName>> {
+        let named = |name: &str| Some((name.to_owned(), Some(self.parse(name)?)));
+        match kind {
+            Kind::Cluster if self.client.services.is_empty() => {
+                let visible = services.names.iter().filter(|service| self.sees(service));
+                visible
+                    .filter_map(|name| Some((name.to_string(), Some(ClusterName::of_service(name.as_str())?))))
+                    .collect()
+            }
+            Kind::Cluster => self.client.services.iter().filter_map(|name| named(name)).collect(),
+            Kind::Listener => [(SERVICES.to_owned(), None)].into(),
+            Kind::Endpoints | Kind::Routes => BTreeMap::new(),
+        }
+    }
+
+    /// A resource, if it exists for this client.
+    fn resource(
+        &self,
+        state: &State,
+        services: &ServiceList,
+        kind: Kind,
+        name: &str,
+        cluster_name: Option<&ClusterName>,
+    ) -> Option<Any> {
+        let exact = cluster_name.and_then(|cluster| self.exact(state, cluster));
+        let cluster_name = exact.as_ref().or(cluster_name);
+        let remote = cluster_name.and_then(|cluster| self.remote(state, cluster));
+        // Another datacenter checks the permissions itself.
+        let selected = cluster_name.filter(|cluster| remote.is_some() || self.sees(&cluster.service));
+        let (rights, remote) = (&self.permit.rights, remote.unwrap_or_default());
+        let instances = |cluster: &ClusterName| {
+            if remote.index > Index(0) {
+                let is_certain = cluster.remote().is_some_and(|(_, is_certain)| is_certain);
+                return remote.instances.iter().filter(|row| !is_certain || cluster.selects(row)).collect::<Vec<_>>();
+            }
+            let all = state.instances(cluster.service.as_str()).filter(|instance| cluster.selects(instance));
+            let visible = all.filter(|instance| rights.sees_instance(&instance.node.name, &instance.service.name));
+            visible.map(|instance| &**instance).collect::<Vec<_>>()
+        };
+        let settings = |cluster| ServiceSettings::of(instances(cluster).into_iter());
+        match kind {
+            Kind::Listener if name == SERVICES && !self.client.is_grpc => {
+                Some(kind.wrap(&proxy_listener(&self.client)))
+            }
+            Kind::Listener => selected.map(|selected| kind.wrap(&client_listener(name, settings(selected)))),
+            Kind::Routes if name == SERVICES => {
+                let (datacenter, domain) = (self.service.registry.datacenter(), &self.service.domain);
+                let clusters = self.all(services, Kind::Cluster).into_iter();
+                let hosts = clusters.filter_map(|(name, cluster)| Some((name, cluster?.hosts(datacenter, domain))));
+                Some(kind.wrap(&routes(hosts)))
+            }
+            Kind::Routes => None,
+            Kind::Cluster => selected.map(|selected| kind.wrap(&cluster(name, settings(selected), &self.client))),
+            Kind::Endpoints => selected
+                .map(|selected| kind.wrap(&endpoints(name, selected.port.as_deref(), instances(selected).into_iter()))),
+        }
+    }
+
+    /// The cluster of the service that has exactly the requested name, if the client sees one.
+    fn exact(&self, state: &State, cluster: &ClusterName) -> Option<ClusterName> {
+        cluster.exact(state).filter(|exact| self.sees(&exact.service))
+    }
+
+    fn sees(&self, service: &Key) -> bool {
+        self.permit.rights.allow(Resource::Service, Level::Read, service.as_str())
+    }
+
+    fn parse(&self, name: &str) -> Option<ClusterName> {
+        ClusterName::parse(name, self.service.registry.datacenter(), &self.service.domain)
+    }
+
+    /// The instances of a cluster in another datacenter; `None` if it is not there.
+    fn remote(&self, state: &State, cluster: &ClusterName) -> Option<SubscribedInstances> {
+        let remote = self.remotes.get(cluster)?;
+        let (_, is_certain) = cluster.remote()?;
+        let has_service = || !state.covers(&cluster.topic()) || state.service(cluster.service.as_str()).is_some();
+        (is_certain || !self.sees(&cluster.service) || !has_service()).then(|| remote.borrow().clone())
+    }
+
+    /// The index of the data that a resource is made of; 0 if this node does not have the data yet.
+    fn data_index(&self, state: &State, services: &ServiceList, kind: Kind, cluster: Option<&ClusterName>) -> Index {
+        let has_instances =
+            matches!(kind, Kind::Cluster | Kind::Endpoints) || kind == Kind::Listener && self.client.is_grpc;
+        match (kind, cluster) {
+            // The indexes of the three sources must differ from each other.
+            (_, Some(cluster)) if has_instances => match (self.exact(state, cluster), self.remote(state, cluster)) {
+                (Some(exact), _) => Index(u64::MAX / 2 - state.index_of(&exact.topic()).0),
+                (None, Some(remote)) => Index(u64::MAX - remote.index.0),
+                (None, None) if self.sees(&cluster.service) => state.index_of(&cluster.topic()),
+                (None, None) => Index(1),
+            },
+            (Kind::Routes, _) => Index(services.version + 1),
+            _ => Index(1),
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! What a client has asked for of one kind, and what it has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use lictor_registry::model::Index;
+
+use super::{
+    cluster_name::ClusterName,
+    request::{Asked, Names},
+};
+
+/// The name that stands for all.
+const ALL: &str = "*";
+/// The most names of one kind in requests.
+pub(super) const MAX_NAMES: usize = 20_000;
+/// Their greatest total length, in bytes.
+const MAX_NAMES_BYTES: usize = 2 << 20;
+
+/// The subscription to one kind of resources.
+#[derive(Debug, Default)]
+pub(super) struct Subscription {
+    /// Whether the client wants all resources of this kind.
+    pub wants_all: bool,
+    /// Whether the client has ever sent a name. From then on, no names mean none, not all.
+    has_named: bool,
+    /// The resources by name.
+    pub items: BTreeMap<String, Item>,
+    /// Those of them that no longer exist, until the client is told.
+    pub gone: BTreeSet<String>,
+    /// Whether the client waits for a response, even if nothing has changed.
+    pub must_answer: bool,
+    /// The number of the last response.
+    pub nonce: String,
+    /// The version of the list of services that `items` was last compared with; `None`: it must be compared.
+    listed: Option<u64>,
+}
+
+/// A resource that the client wants.
+#[derive(Debug)]
+pub(super) struct Item {
+    /// Whether the client named it, so that it stays when the service has no instances.
+    pub is_named: bool,
+    /// What the name selects; `None` if it is not that of a cluster.
+    pub cluster: Option<ClusterName>,
+    /// The index of the data when the client's version was last compared.
+    pub at: Index,
+    /// What the client has.
+    pub version: Version,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Version {
+    /// The client waits for it.
+    Unsent,
+    /// There is no such resource, and the client knows that.
+    Missing,
+    Sent(u64),
+}
+
+impl Subscription {
+    /// Takes a request. `is_first` is the first one of this kind.
+    ///
+    /// # Errors
+    /// The names are too many or too long.
+    pub fn take(
+        &mut self,
+        asked: &Asked,
+        is_first: bool,
+        parse: impl Fn(&str) -> Option<ClusterName>,
+    ) -> Result<(), String> {
+        // The client has not seen the last response yet, and sends all names again when it has. Changes are sent only once.
+        if matches!(asked.names, Names::All(_)) && !is_first && !asked.nonce.is_empty() && asked.nonce != self.nonce {
+            return Ok(());
+        }
+        let wanted_all = self.wants_all;
+        let (added, removed): (Vec<&String>, Vec<String>) = match &asked.names {
+            Names::All(names) => {
+                self.has_named |= !names.is_empty();
+                self.wants_all = !self.has_named || names.iter().any(|name| name == ALL);
+                let names: BTreeSet<&String> = names.iter().collect();
+                let named = self.items.iter().filter(|(_, item)| item.is_named).map(|(name, _)| name);
+                let removed = named.filter(|name| !names.contains(name)).cloned().collect();
+                let has = |name: &str| self.items.get(name).is_some_and(|item| item.is_named);
+                (names.into_iter().filter(|name| !has(name)).collect(), removed)
+            }
+            Names::Changes { added, removed } => {
+                self.wants_all |= added.iter().any(|name| name == ALL) || is_first && added.is_empty();
+                self.wants_all &= removed.iter().all(|name| name != ALL);
+                (added.iter().collect(), removed.clone())
+            }
+        };
+        let added: Vec<&String> = added.into_iter().filter(|name| *name != ALL).collect();
+        self.must_answer |= is_first || !added.is_empty() || !removed.is_empty() || self.wants_all != wanted_all;
+        if wanted_all && !self.wants_all {
+            self.items.retain(|_, item| item.is_named);
+        }
+        for name in removed {
+            if let Some(item) = self.items.remove(&name).filter(|_| self.wants_all) {
+                // The client cannot know whether `*` includes it, so it gets the resource again, or its removal.
+                self.items.insert(name, Item { version: Version::Sent(0), ..Item::new(item.cluster, false) });
+            }
+        }
+        for name in added {
+            // A client that asks again has lost the resource.
+            self.items.insert(name.clone(), Item::new(parse(name), true));
+        }
+        // The protocol has versions only in the first request, whose size limits their number.
+        for (name, version) in asked.versions.iter().filter(|_| is_first) {
+            let item = self.items.entry(name.clone()).or_insert_with(|| Item::new(parse(name), false));
+            item.version = u64::from_str_radix(version, 16).map_or(Version::Unsent, Version::Sent);
+        }
+        self.listed = None;
+        self.check_limits()
+    }
+
+    /// The resources that only `*` selects do not count, because the catalog limits them.
+    fn check_limits(&self) -> Result<(), String> {
+        let requested = self.items.iter().filter(|(_, item)| item.is_named || !self.wants_all);
+        let (count, bytes) = requested.fold((0, 0), |(count, bytes), (name, _)| (count + 1, bytes + name.len()));
+        if count > MAX_NAMES {
+            return Err(format!("{count} names of one kind: at most {MAX_NAMES} are possible"));
+        }
+        if bytes > MAX_NAMES_BYTES {
+            return Err(format!("{bytes} bytes of names of one kind: at most {MAX_NAMES_BYTES} are possible"));
+        }
+        Ok(())
+    }
+
+    /// Compares the resources with all that there are, if the list of services has changed.
+    pub fn list(&mut self, version: u64, all: impl FnOnce() -> BTreeMap<String, Option<ClusterName>>) {
+        if !self.wants_all || self.listed.replace(version) == Some(version) {
+            return;
+        }
+        let all = all();
+        let is_gone = |(name, item): &(&String, &Item)| !item.is_named && !all.contains_key(*name);
+        self.gone = self.items.iter().filter(is_gone).map(|(name, _)| name.clone()).collect();
+        for (name, cluster) in all {
+            self.items.entry(name).or_insert_with(|| Item::new(cluster, false));
+        }
+    }
+
+    /// Removes the resources that no longer exist. Returns those that the client has.
+    pub fn remove_gone(&mut self) -> Vec<String> {
+        let gone = std::mem::take(&mut self.gone).into_iter();
+        gone.filter(|name| self.items.remove(name).is_some_and(|item| matches!(item.version, Version::Sent(_))))
+            .collect()
+    }
+
+    /// Sends a resource again, even if it does not change.
+    pub fn send_again(&mut self, name: &str) {
+        if let Some(item) = self.items.get_mut(name) {
+            item.version = Version::Unsent;
+        }
+    }
+}
+
+impl Item {
+    fn new(cluster: Option<ClusterName>, is_named: bool) -> Self {
+        Self { is_named, cluster, at: Index(0), version: Version::Unsent }
+    }
+}

@@ -1,0 +1,263 @@
+//! Live copies of the keys that clients read repeatedly, on nodes that store no keys.
+//!
+//! Reads with `stale` or `cached` may get older data. After some such reads of the same key or prefix, a task follows it
+//! with consecutive blocking queries to a server, and its copy answers. All other reads are forwarded to a server.
+//!
+//! A copy is older than the servers' data only for the time that a change takes to arrive. While no server can be
+//! reached, it keeps answering, and the response states the time since the last contact. After a write through
+//! this node, the affected copies are read from the leader again, so that they never return an older value.
+//!
+//! Callers with different permissions have different copies. A copy is updated with the token of one of its callers, and ends
+//! when that has other permissions (`copy_terms`). Unused copies are dropped.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use http::Method;
+use lictor_acl::{AuthenticatedCaller, Authority};
+use lictor_backend::{Fetch, Fetched};
+use lictor_base::{query::encode, tasks::Tasks};
+use lictor_reads::{
+    FollowError, Followed, Follower, Pace,
+    copy_terms::{self, CopyTerms},
+};
+use lictor_registry::{model::Index, view::Reader};
+use parking_lot::Mutex;
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
+};
+
+use super::response_cache::{CacheRef, CurrentAnswer, question_key, shaping_parameters};
+use crate::{Context, Failure, answer::Answer, params::Options, read::cached_response, remote, route::Request};
+
+/// Limit on the number of copies.
+const MAX_COPIES: usize = 128;
+/// The number of reads after which a copy is made, if the last one follows within [`READS_LIMIT`].
+const READS: u32 = 3;
+const READS_LIMIT: Duration = Duration::from_secs(10);
+/// The time after which an unused copy is dropped when the next query ends.
+const UNUSED_LIMIT: Duration = Duration::from_secs(60);
+/// The time allowed for the first response.
+const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const PACE: Pace = Pace {
+    wait: Duration::from_secs(60),
+    shortest_pause: Duration::from_millis(10),
+    longest_pause: Duration::from_secs(2),
+    max_bytes: 128 << 10,
+};
+
+/// All copies of this node.
+pub struct KeyCopies {
+    tasks: Tasks,
+    copies: Arc<Copies>,
+}
+
+/// The copies by question.
+type Copies = Mutex<HashMap<Vec<u8>, Arc<KeyCopy>>>;
+
+/// The copy of a key, or of the keys with a prefix, as a response.
+#[derive(Debug)]
+struct KeyCopy {
+    /// The key or the prefix.
+    key: String,
+    content: Mutex<Content>,
+    /// Whether the copy answered since the last query.
+    used: AtomicBool,
+    /// Notified when the copy must be read again.
+    restarted: Notify,
+}
+
+#[derive(Debug)]
+struct Content {
+    /// The response; `None` before the first one and after a write.
+    answer: Option<Answer>,
+    /// How often a write has discarded the response.
+    restarts: u64,
+    /// The reads before there is a copy, and when the first of them was.
+    reads: u32,
+    since: Instant,
+}
+
+impl KeyCopies {
+    /// Creates an empty set of copies, which are updated by tasks of this group.
+    #[must_use]
+    pub fn new(tasks: Tasks) -> Self {
+        Self { tasks, copies: Arc::default() }
+    }
+
+    /// Answers a read from a copy, or forwards it to a server.
+    pub(crate) async fn read(context: &Context, request: &Request) -> Result<Answer, Failure> {
+        let options = Options::parse(&request.query)?;
+        if !options.mode.allows_stale() || options.index > Index(0) {
+            return remote::fetch(context, request).await;
+        }
+        let (copies, caller) = (&context.key_copies, &request.caller);
+        let question = question_key(request, caller);
+        let copy = copies.of(&question, request);
+        if let Some(copy) = &copy {
+            let slot: Weak<dyn CurrentAnswer> = Arc::<KeyCopy>::downgrade(copy);
+            let repeat = CacheRef { slot, mode: options.mode, caller: caller.clone() };
+            if let Some(answer) = cached_response(context, &repeat) {
+                return Ok(answer.with_repeat(repeat));
+            }
+        }
+        let answer = remote::fetch(context, request).await?;
+        if let Some(copy) = copy.filter(|copy| copy.is_popular()) {
+            copies.follow(context, question, copy, request);
+        }
+        Ok(answer)
+    }
+
+    /// Reads the copies again that a write of this key, or of the keys below it, may change. An empty key means all copies.
+    pub(crate) fn restart(&self, key: &str) {
+        for copy in self.copies.lock().values() {
+            if key.starts_with(&copy.key) || copy.key.starts_with(key) {
+                copy.restart();
+            }
+        }
+    }
+
+    /// The copy for this question, which may be empty. `None` if there are too many.
+    fn of(&self, question: &[u8], request: &Request) -> Option<Arc<KeyCopy>> {
+        let mut copies = self.copies.lock();
+        if let Some(copy) = copies.get(question) {
+            return Some(copy.clone());
+        }
+        if copies.len() >= MAX_COPIES {
+            copies.retain(|_, copy| copy.is_followed());
+        }
+        let has_room = copies.len() < MAX_COPIES;
+        has_room.then(|| copies.entry(question.to_vec()).or_insert(Arc::new(KeyCopy::new(&request.parameter))).clone())
+    }
+
+    /// Starts the task that updates a copy.
+    fn follow(&self, context: &Context, question: Vec<u8>, copy: Arc<KeyCopy>, request: &Request) {
+        let path = request.target.split_once('?').map_or(&*request.target, |(path, _)| path);
+        let parameters = shaping_parameters(&request.query).map(|(name, value)| format!("&{name}={}", encode(value)));
+        let fetch = Fetch {
+            method: Method::GET.to_string(),
+            path_and_query: format!("{path}?{}{}", copy_terms::PARAMETER, parameters.collect::<String>()),
+            token: request.token.clone(),
+            limit: ANSWER_LIMIT,
+            ..Fetch::default()
+        };
+        let (authority, caller) = (context.authority.clone(), request.caller.clone());
+        let updater =
+            Updater { copy, follower: Follower::new(context.backend.clone(), fetch, PACE), authority, caller };
+        let (copies, stopping) = (self.copies.clone(), self.tasks.stopping());
+        self.tasks.spawn_short(async move {
+            stopping.run_until_cancelled(updater.follow()).await;
+            copies.lock().remove(&question);
+        });
+    }
+}
+
+impl KeyCopy {
+    fn new(key: &str) -> Self {
+        let content = Content { answer: None, restarts: 0, reads: 0, since: Instant::now() };
+        Self {
+            key: key.to_owned(),
+            content: Mutex::new(content),
+            used: AtomicBool::new(true),
+            restarted: Notify::new(),
+        }
+    }
+
+    /// Counts a read. Returns true once, when there were enough.
+    fn is_popular(&self) -> bool {
+        let mut content = self.content.lock();
+        if content.reads < READS && content.since.elapsed() > READS_LIMIT {
+            (content.reads, content.since) = (0, Instant::now());
+        }
+        content.reads = content.reads.saturating_add(1);
+        content.reads == READS
+    }
+
+    fn is_followed(&self) -> bool {
+        self.content.lock().reads >= READS
+    }
+
+    fn restart(&self) {
+        let mut content = self.content.lock();
+        (content.answer, content.restarts) = (None, content.restarts + 1);
+        drop(content);
+        self.restarted.notify_one();
+    }
+}
+
+impl CurrentAnswer for KeyCopy {
+    fn current(&self, _: &Reader) -> Option<Answer> {
+        let answer = self.content.lock().answer.as_ref()?.again();
+        self.used.store(true, Relaxed);
+        answer
+    }
+}
+
+/// The task that updates one copy.
+struct Updater {
+    copy: Arc<KeyCopy>,
+    follower: Follower,
+    authority: Arc<Authority>,
+    /// Whom the copy is for.
+    caller: Arc<AuthenticatedCaller>,
+}
+
+impl Updater {
+    /// Runs until nobody reads the copy, or the data cannot be copied.
+    async fn follow(mut self) {
+        let (mut used_at, mut restarts) = (Instant::now(), 0);
+        loop {
+            if self.copy.used.swap(false, Relaxed) {
+                used_at = Instant::now();
+            } else if used_at.elapsed() >= UNUSED_LIMIT {
+                break;
+            }
+            let former_restarts = std::mem::replace(&mut restarts, self.copy.content.lock().restarts);
+            if restarts != former_restarts {
+                self.follower.restart();
+            }
+            let followed = tokio::select! {
+                followed = self.follower.next() => followed,
+                () = self.copy.restarted.notified() => continue,
+            };
+            let answer = match followed {
+                Err(FollowError::Unavailable(_)) => continue,
+                _ if !self.is_same_caller() => break,
+                // After older data from a server that lags, the follower asks the leader.
+                Err(FollowError::Refused { status: 500.., .. }) | Ok(Followed { is_older: true, .. }) => continue,
+                Ok(followed) => self.answer(followed),
+                Err(FollowError::Refused { .. } | FollowError::TooLarge(_) | FollowError::NoIndex) => None,
+            };
+            if answer.is_none() {
+                self.copy.content.lock().answer = None;
+                // Until then, reads do not start another attempt.
+                sleep(UNUSED_LIMIT).await;
+                break;
+            }
+            let mut content = self.copy.content.lock();
+            if content.restarts == restarts {
+                content.answer = answer;
+            }
+        }
+        self.copy.content.lock().answer = None;
+    }
+
+    /// Whether the token still stands for the copy's callers.
+    fn is_same_caller(&self) -> bool {
+        self.authority.recall(self.follower.token()).is_some_and(|now| now.sharing_key() == self.caller.sharing_key())
+    }
+
+    /// The response to keep. `None` if the server has made it with other permissions than the callers have here.
+    fn answer(&self, Followed { status, mut headers, body, .. }: Followed) -> Option<Answer> {
+        let wanted = CopyTerms::new(&self.caller, "", &self.authority.settings()).caller;
+        let fits = CopyTerms::take(&mut headers).is_none_or(|terms| terms.caller == wanted);
+        fits.then(|| Fetched { status, headers, body, ..Fetched::default() }.into())
+    }
+}

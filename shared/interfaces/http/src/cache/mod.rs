@@ -1,0 +1,9 @@
+//! What the interface keeps of responses, and shares between callers.
+
+pub mod bounded_cache;
+pub mod key_copies;
+pub mod large_responses;
+pub mod remote_copies;
+pub mod response_cache;
+pub mod shared_body;
+pub mod shared_reads;

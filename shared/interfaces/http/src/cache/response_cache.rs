@@ -1,0 +1,337 @@
+//! The response cache: a response is encoded once for each query and each version of its data.
+//!
+//! A *question* consists of an endpoint, its parameter, the caller's sharing key, and the query parameters that affect
+//! the response (all except [`NOT_SHAPING`]). Its [`CacheSlot`] stores the last response with the index of every topic
+//! that it depends on. An index grows with every change of its topic, so the response is valid while all indexes are
+//! unchanged, and no invalidation is needed. A new response is encoded while the slot is locked, because concurrent
+//! callers would otherwise do the same work.
+//!
+//! A response above [`ANSWER_BYTES`] is only shared while a client is receiving it.
+//!
+//! A *target* is the path and query string of a request. After a response from a slot, the cache remembers the target,
+//! and later requests with the same text get the response without being parsed ([`CacheRef`]).
+//!
+//! The cache has limits on entries and bytes (`bounded_cache`), and unused entries are removed
+//! ([`evict_unused_periodically`]). The handlers define the topics of a question: [`crate::read::Read`].
+
+use std::{
+    fmt, io,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use lictor_acl::AuthenticatedCaller;
+use lictor_base::query::Query;
+use lictor_reads::Mode;
+use lictor_registry::{
+    model::Index,
+    state::{State, Topic},
+    view::Reader,
+};
+use lictor_telemetry::metrics::HTTP_READS;
+use parking_lot::{Mutex, MutexGuard};
+use tokio_util::sync::CancellationToken;
+
+use super::bounded_cache::{Bounded, Limits};
+use crate::{
+    answer::{Answer, WeakAnswer},
+    route::Request,
+    scans,
+};
+
+/// The parameters for authentication, consistency and waiting. All others may affect the response.
+const NOT_SHAPING: [&str; 9] =
+    ["index", "wait", "stale", "consistent", "cached", "max_stale", "token", "dc", "datacenter"];
+/// Size limit of a cached response in bytes, including its compressed form.
+pub(crate) const ANSWER_BYTES: usize = 8 * 1024 * 1024;
+/// Approximate overhead of a slot in bytes: its structure, headers and topics.
+const SLOT_BYTES: usize = 1024;
+/// The limits for responses.
+const ANSWERS: Limits = Limits { entries: 8 * 1024, bytes: 32 * 1024 * 1024, key_bytes: 2 * 1024 };
+/// The limits for targets.
+const TARGETS: Limits = Limits { entries: 4 * 1024, bytes: 2 * 1024 * 1024, key_bytes: 1024 };
+
+/// Unused responses are removed after two to three times this interval.
+const UNUSED: Duration = Duration::from_secs(20);
+/// Free memory is returned to the system if one cleanup has removed at least this many bytes.
+const WORTH_GIVING_BACK: usize = 256 * 1024;
+
+/// Indexes of the labels of [`HTTP_READS`].
+const KEPT: usize = 0;
+const ENCODED: usize = 1;
+
+/// The response cache of a node.
+pub struct ResponseCache {
+    slots: Bounded<Arc<CacheSlot>>,
+    targets: Bounded<Target>,
+}
+
+impl Default for ResponseCache {
+    fn default() -> Self {
+        Self {
+            slots: Bounded::of_used(ANSWERS, |slot: &Arc<CacheSlot>| slot.used.swap(false, Relaxed)),
+            targets: Bounded::new(TARGETS),
+        }
+    }
+}
+
+/// How a response can be repeated without parsing the request.
+#[derive(Clone, Debug)]
+pub(crate) struct CacheRef {
+    /// What has the response, if it still exists.
+    pub slot: Weak<dyn CurrentAnswer>,
+    /// `Stale` or `Cached`; other modes must ask the leader first.
+    pub mode: Mode,
+    /// The response is valid for all callers with the same [`AuthenticatedCaller::sharing_key`].
+    pub caller: Arc<AuthenticatedCaller>,
+}
+
+/// Has a response that may become outdated.
+pub(crate) trait CurrentAnswer: fmt::Debug + Send + Sync {
+    /// The response, if it is current.
+    fn current(&self, reader: &Reader) -> Option<Answer>;
+}
+
+/// The cached information about a target.
+#[derive(Clone)]
+pub(crate) struct Target {
+    /// The index of its endpoint in the table.
+    pub endpoint: usize,
+    /// How to repeat the response.
+    pub repeat: CacheRef,
+}
+
+impl ResponseCache {
+    /// Looks up a path and query string for callers with these permissions.
+    pub(crate) fn target(&self, rights: &[u8], text: &str) -> Option<Target> {
+        if rights.is_empty() {
+            return self.targets.get(text.as_bytes());
+        }
+        self.targets.get(&[rights, text.as_bytes()].concat())
+    }
+
+    /// Stores a path and query string.
+    pub(crate) fn remember(&self, rights: &[u8], text: &str, endpoint: usize, repeat: &CacheRef) {
+        let target = Target { endpoint, repeat: repeat.clone() };
+        self.targets.insert(&[rights, text.as_bytes()].concat(), target, size_of::<Target>());
+    }
+
+    /// Returns the cached response to a question if it is current, or else the result of `encode`. Also returns its
+    /// slot, unless the question is too long to be cached. `None` if `encode` has no response.
+    pub(crate) fn answer(
+        &self,
+        question: &[u8],
+        reader: &Reader,
+        made_of: impl Iterator<Item = Topic>,
+        encode: impl FnOnce(&State) -> Option<Answer>,
+    ) -> Option<(Answer, Option<Weak<CacheSlot>>)> {
+        let Some(slot) = self.slots.get_or_insert(question, Arc::default) else {
+            HTTP_READS.count(ENCODED);
+            return Some((encode(&reader.load_full())?, None));
+        };
+        let (answer, weight_bytes) = slot.answer(reader, made_of, encode)?;
+        if let Some(weight_bytes) = weight_bytes {
+            self.slots.weigh(question, weight_bytes);
+        }
+        Some((answer, Some(Arc::downgrade(&slot))))
+    }
+
+    /// As [`Self::answer`], for an `encode` that takes long ([`scans`]). The slot is not locked in the meantime. All callers
+    /// that wait when a scan begins share its response, however often the data changes.
+    pub(crate) async fn answer_scan(
+        &self,
+        question: &[u8],
+        reader: &Reader,
+        made_of: Vec<Topic>,
+        encode: &(dyn Fn(&State) -> Option<Answer> + Sync),
+    ) -> Option<(Answer, Option<Weak<CacheSlot>>)> {
+        let slot = self.slots.get_or_insert(question, Arc::default).unwrap_or_default();
+        let at_arrival = with_indexes(made_of.iter().cloned(), &reader.load());
+        let reuse = |last: &Option<CachedResponse>| {
+            let answer = last.as_ref()?.at_least(&at_arrival)?;
+            HTTP_READS.count(KEPT);
+            Some((answer, Some(Arc::downgrade(&slot))))
+        };
+        if let Some(cached) = reuse(&slot.lock()) {
+            return Some(cached);
+        }
+        let queue = slot.scan_queue();
+        let mut last = queue.lock().await;
+        if let Some(shared) = reuse(&last) {
+            return Some(shared);
+        }
+        *last = None;
+        HTTP_READS.count(ENCODED);
+        let scan = || {
+            let state = reader.load_full();
+            Some((encode(&state)?, with_indexes(made_of.into_iter(), &state)))
+        };
+        let (answer, made_of) = scans::run(scan).await?;
+        *last =
+            answer.again().map(|answer| CachedResponse { answer: Stored::Strong(answer), made_of: made_of.clone() });
+        let weight_bytes = store(&mut slot.lock(), &answer, made_of);
+        self.slots.weigh(question, weight_bytes);
+        Some((answer, Some(Arc::downgrade(&slot))))
+    }
+}
+
+/// Removes unused entries until the node stops, so that the memory used by a flood of requests is soon
+/// released. Must run as a long-lived task.
+pub async fn evict_unused_periodically(answers: Arc<ResponseCache>, stopping: CancellationToken) -> io::Result<()> {
+    while stopping.run_until_cancelled(tokio::time::sleep(UNUSED)).await.is_some() {
+        let forgotten = answers.slots.forget_unused() + answers.targets.forget_unused();
+        if forgotten >= WORTH_GIVING_BACK {
+            // This may take a few milliseconds. A panic ends the process anyway.
+            let _ = tokio::task::spawn_blocking(lictor_sys::heap::give_back).await;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+impl ResponseCache {
+    /// The number of entries and their size in bytes.
+    pub(crate) fn size(&self) -> (usize, usize) {
+        let (slots, targets) = (self.slots.size(), self.targets.size());
+        (slots.0 + targets.0, slots.1 + targets.1)
+    }
+}
+
+/// The cache key of a question. It includes the request's origin, because `near=_agent` has another
+/// meaning for callers in other datacenters.
+pub(crate) fn question_key(request: &Request, caller: &AuthenticatedCaller) -> Vec<u8> {
+    let mut key = Vec::with_capacity(128);
+    key.extend(caller.sharing_key());
+    key.push(request.origin as u8);
+    key.extend(request.endpoint.to_le_bytes());
+    let mut push = |text: &str| {
+        key.extend(text.len().to_le_bytes());
+        key.extend(text.as_bytes());
+    };
+    push(&request.parameter);
+    for (name, value) in shaping_parameters(&request.query) {
+        push(name);
+        push(value);
+    }
+    key
+}
+
+/// The parameters that may affect a response.
+pub(crate) fn shaping_parameters(query: &Query) -> impl Iterator<Item = (&str, &str)> {
+    query.pairs().filter(|(name, _)| !NOT_SHAPING.contains(name))
+}
+
+/// Stores the response to one question.
+#[derive(Debug, Default)]
+pub(crate) struct CacheSlot {
+    kept: Mutex<Option<CachedResponse>>,
+    /// Whether the slot was used since the last check. Requests with a known target do not look it up in the cache.
+    used: AtomicBool,
+    scan_queue: Mutex<Weak<ScanQueue>>,
+}
+
+/// The callers that need a scan take turns at this lock. It keeps the last response, whatever its size, until all have left.
+type ScanQueue = tokio::sync::Mutex<Option<CachedResponse>>;
+
+#[derive(Debug)]
+struct CachedResponse {
+    answer: Stored,
+    made_of: Box<[(Topic, Index)]>,
+}
+
+#[derive(Debug)]
+enum Stored {
+    Strong(Answer),
+    Weak(WeakAnswer),
+}
+
+impl Stored {
+    fn again(&self) -> Option<Answer> {
+        match self {
+            Self::Strong(answer) => answer.again(),
+            Self::Weak(answer) => answer.upgrade(),
+        }
+    }
+}
+
+impl CachedResponse {
+    /// The response, if it is valid for this state.
+    fn current(&self, state: &State) -> Option<Answer> {
+        let same = self.made_of.iter().all(|(topic, index)| state.index_of(topic) == *index);
+        if same {
+            // Mark the topics as used.
+            self.made_of.iter().for_each(|(topic, _)| _ = state.covers(topic));
+        }
+        if same { self.answer.again() } else { None }
+    }
+
+    /// The response, if it is not older than these indexes of its topics.
+    fn at_least(&self, indexes: &[(Topic, Index)]) -> Option<Answer> {
+        let is_recent = self.made_of.iter().zip(indexes).all(|((_, own), (_, least))| own >= least);
+        if is_recent { self.answer.again() } else { None }
+    }
+}
+
+fn with_indexes(topics: impl Iterator<Item = Topic>, state: &State) -> Box<[(Topic, Index)]> {
+    let with_index = |topic| {
+        let index = state.index_of(&topic);
+        (topic, index)
+    };
+    topics.map(with_index).collect()
+}
+
+/// Puts a response into a slot. Returns the size of the slot in bytes.
+fn store(kept: &mut Option<CachedResponse>, answer: &Answer, made_of: Box<[(Topic, Index)]>) -> usize {
+    let (stored, body_bytes) = match answer.large_body() {
+        Some(_) => (answer.downgrade().map(Stored::Weak), 0),
+        None => (answer.again().map(Stored::Strong), answer.weight_bytes()),
+    };
+    *kept = stored.map(|answer| CachedResponse { answer, made_of });
+    SLOT_BYTES + body_bytes
+}
+
+impl CurrentAnswer for CacheSlot {
+    fn current(&self, reader: &Reader) -> Option<Answer> {
+        // A large response must pass `large_responses`.
+        let answer = self.lock().as_ref()?.current(&reader.load()).filter(|answer| answer.large_body().is_none())?;
+        self.used.store(true, Relaxed);
+        HTTP_READS.count(KEPT);
+        Some(answer)
+    }
+}
+
+impl CacheSlot {
+    /// Returns the cached response or a new one, with its size in bytes if that has changed.
+    fn answer(
+        &self,
+        reader: &Reader,
+        made_of: impl Iterator<Item = Topic>,
+        encode: impl FnOnce(&State) -> Option<Answer>,
+    ) -> Option<(Answer, Option<usize>)> {
+        let mut kept = self.lock();
+        // Load the state under the lock, so that a newer response is never replaced with an older one.
+        let state = reader.load_full();
+        if let Some(answer) = kept.as_ref().and_then(|kept| kept.current(&state)) {
+            HTTP_READS.count(KEPT);
+            return Some((answer, None));
+        }
+        HTTP_READS.count(ENCODED);
+        let answer = encode(&state)?;
+        let weight_bytes = store(&mut kept, &answer, with_indexes(made_of, &state));
+        Some((answer, Some(weight_bytes)))
+    }
+
+    fn scan_queue(&self) -> Arc<ScanQueue> {
+        let mut current = self.scan_queue.lock();
+        let queue = current.upgrade().unwrap_or_default();
+        *current = Arc::downgrade(&queue);
+        queue
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<CachedResponse>> {
+        self.kept.lock()
+    }
+}

@@ -1,0 +1,270 @@
+//! The shared context of all handlers: this node's settings, and access to its data and to the servers.
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use lictor_acl::Authority;
+use lictor_agent::{Agent, events::Events};
+use lictor_backend::Backend;
+use lictor_base::{consul_version::ConsulVersion, query::Query, tasks::Tasks};
+use lictor_config::http::{Access, Limits, Page};
+use lictor_gossip::Pool;
+use lictor_reads::Reads;
+use lictor_registry::{
+    command::{Command, Outcome, Written},
+    model::{Key, SERF_HEALTH, Status},
+    state::Topic,
+    view::Reader,
+};
+use lictor_telemetry::monitor::Monitor;
+use serde_json::{Map, Value};
+use uuid::Uuid;
+
+use super::{
+    Failure,
+    answer::{Answer, encode},
+    params::Near,
+    route::{Origin, Request},
+};
+use crate::{
+    TakeProfile,
+    audit::Audit,
+    cache::{key_copies::KeyCopies, response_cache::ResponseCache, shared_reads::SharedReads},
+    control::Control,
+    handlers::{
+        agent::{consul_metrics::ConsulMetrics, profile::Profiler},
+        login::Authenticators,
+    },
+    listener::connection_limits::ConnectionLimiter,
+};
+
+/// The identity of this node.
+#[derive(Clone, Debug)]
+pub struct Identity {
+    /// The node's datacenter.
+    pub datacenter: String,
+    pub node_name: String,
+    pub node_id: Uuid,
+    /// The RPC address of a server (`ip:port`); `None` on a sidecar.
+    pub server_address: Option<String>,
+}
+
+/// The versions reported to clients.
+#[derive(Clone, Debug)]
+pub struct Versions {
+    /// The version of Consul that this agent behaves like.
+    pub consul: ConsulVersion,
+    /// Lictor's own version.
+    pub own: String,
+}
+
+/// How long a request waits for this node's own registration.
+const REGISTRATION_WAIT: Duration = Duration::from_secs(5);
+
+/// The settings of the HTTP interface.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The identity of this node.
+    pub identity: Identity,
+    /// The versions reported to clients.
+    pub versions: Versions,
+    /// The default port for joining the LAN pool.
+    pub serf_lan_port: u16,
+    /// The default port for joining the WAN pool.
+    pub serf_wan_port: u16,
+    /// The resource limits, per client and in total.
+    pub limits: Limits,
+    /// Access restrictions and additional response headers.
+    pub access: Access,
+    /// The web page.
+    pub page: Page,
+    /// Its files by path; none if the program was built without it.
+    pub page_files: &'static [(&'static str, &'static str)],
+    /// The domain and the port of this agent's DNS interface.
+    pub dns: (String, u16),
+    /// Whether profiles are allowed without access control.
+    pub debug: bool,
+    /// The data directory, if there is one.
+    pub data_dir: Option<PathBuf>,
+    /// The directory for tokens set at runtime, if they are stored.
+    pub token_dir: Option<PathBuf>,
+    /// The metrics with Consul's names.
+    pub consul_metrics: ConsulMetrics,
+    /// Additional settings in the response of `agent/self`, by Consul's names.
+    pub shown: Map<String, Value>,
+}
+
+/// The shared context of all handlers.
+pub struct Context {
+    pub settings: Settings,
+    /// This node's view of the registry.
+    pub reader: Reader,
+    /// The connection to the servers.
+    pub backend: Arc<dyn Backend>,
+    /// This node's own services and checks.
+    pub agent: Agent,
+    /// The LAN pool.
+    pub members: Pool,
+    /// The WAN pool; `None` if this node is not in it.
+    pub wan: Option<Pool>,
+    /// The user events for this node.
+    pub events: Events,
+    /// Sends requests to the process's main loop.
+    pub control: Control,
+    /// Streams log events.
+    pub monitor: Monitor,
+    /// Decides where reads get their data. The view, the backend, the authority and the WAN pool here are its own.
+    pub reads: Arc<Reads>,
+    /// The resources in use by clients, shared by all listeners of this node.
+    pub connection_limiter: Arc<ConnectionLimiter>,
+    /// Copies of the keys that clients read repeatedly.
+    pub key_copies: KeyCopies,
+    /// The forwarded reads in progress.
+    pub shared_reads: SharedReads,
+    /// The response cache, shared by all listeners of this node.
+    pub answers: Arc<ResponseCache>,
+    /// Authorizes requests.
+    pub authority: Arc<Authority>,
+    /// Authenticates clients that log in.
+    pub authenticators: Authenticators,
+    /// Takes CPU profiles of this process.
+    pub profiler: Profiler,
+    /// The audit log, if enabled.
+    pub audit: Option<Arc<Audit>>,
+}
+
+/// The parts of a node that only its HTTP interface needs.
+pub struct Host {
+    /// This node's own services and checks.
+    pub agent: Agent,
+    /// The LAN pool.
+    pub members: Pool,
+    /// Sends requests to the process's main loop.
+    pub control: Control,
+    /// Streams log events.
+    pub monitor: Monitor,
+    /// Takes CPU profiles, if the program can.
+    pub profiler: Option<TakeProfile>,
+    /// The audit log, if enabled.
+    pub audit: Option<Arc<Audit>>,
+}
+
+impl Context {
+    /// Creates the context, whose tasks end with `tasks`.
+    #[must_use]
+    pub fn new(settings: Settings, reads: Arc<Reads>, host: Host, tasks: &Tasks) -> Arc<Self> {
+        let Host { agent, members, control, monitor, profiler, audit } = host;
+        Arc::new(Self {
+            reader: reads.reader.clone(),
+            backend: reads.backend.clone(),
+            authority: reads.authority.clone(),
+            wan: reads.wan.clone(),
+            events: Events::start(&members, &agent, tasks),
+            connection_limiter: Arc::new(ConnectionLimiter::new(&settings.limits)),
+            key_copies: KeyCopies::new(tasks.clone()),
+            shared_reads: SharedReads::new(tasks.clone()),
+            answers: Arc::default(),
+            authenticators: Authenticators::default(),
+            profiler: Profiler::new(profiler),
+            settings,
+            reads,
+            agent,
+            members,
+            control,
+            monitor,
+            audit,
+        })
+    }
+
+    /// The pool that a request refers to; `?wan` selects the WAN pool.
+    pub(super) fn pool(&self, wan: bool) -> Option<&Pool> {
+        if wan { self.wan.as_ref() } else { Some(&self.members) }
+    }
+
+    pub(super) fn datacenter(&self) -> &str {
+        &self.settings.identity.datacenter
+    }
+
+    /// Whether this node's view contains keys and sessions. This is true on servers only.
+    pub(super) fn holds_keys(&self) -> bool {
+        self.settings.identity.server_address.is_some()
+    }
+
+    /// The node from which lists are sorted by distance.
+    pub(super) fn near(&self, request: &Request) -> Near {
+        Near::parse(&request.query, self.agent_asked(request))
+    }
+
+    /// The name of the agent that received the caller's request. For a request from another datacenter it is empty,
+    /// because that agent's node is unknown here.
+    pub(super) fn agent_asked(&self, request: &Request) -> &str {
+        match request.origin {
+            Origin::Here => &self.settings.identity.node_name,
+            Origin::OtherDatacenter => "",
+        }
+    }
+
+    /// Whether this is the name of the local datacenter.
+    pub(super) fn is_own_datacenter(&self, name: &str) -> bool {
+        name.eq_ignore_ascii_case(self.datacenter())
+    }
+
+    /// Fails for a request to another datacenter, which causes the request to be forwarded.
+    pub(super) fn refuse_other_datacenter(&self, name: &str) -> Result<(), Failure> {
+        if name.is_empty() || self.is_own_datacenter(name) {
+            Ok(())
+        } else {
+            Err(Failure::OtherDatacenter(name.to_owned()))
+        }
+    }
+
+    /// Checks the size limits of a command and proposes it with the caller's credential.
+    pub(super) async fn propose(&self, request: &Request, command: Command) -> Result<Written, Failure> {
+        command.check_sizes()?;
+        let node = &self.settings.identity.node_name;
+        if command.needs_node(node) && !self.reader.is_withheld() && !is_alive(&self.reader, node) {
+            self.wait_for_registration().await;
+        }
+        let written_keys = match command {
+            Command::Key(_) => Some(request.parameter.as_str()),
+            Command::Session(_) | Command::Transaction(_) => Some(""),
+            _ => None,
+        };
+        let written = self.backend.write(command, &request.token).await;
+        written_keys.into_iter().for_each(|key| self.key_copies.restart(key));
+        Ok(written?)
+    }
+
+    /// Waits until this node is registered and alive, which takes a moment after startup. If that takes longer than
+    /// [`REGISTRATION_WAIT`], the registry refuses the command with the reason.
+    async fn wait_for_registration(&self) {
+        let node = &self.settings.identity.node_name;
+        let changes = self.reader.wait_for(&Topic::Node(Key::new(node)));
+        let alive = async {
+            loop {
+                let next = changes.next();
+                if is_alive(&self.reader, node) {
+                    return;
+                }
+                next.await;
+            }
+        };
+        let _ = tokio::time::timeout(REGISTRATION_WAIT, alive).await;
+    }
+
+    /// Proposes a command with the caller's credential. The response states whether it succeeded.
+    pub(super) async fn write(&self, request: &Request, command: Command) -> Result<Answer, Failure> {
+        match self.propose(request, command).await?.outcome {
+            Outcome::Refused(refusal) => Err(refusal.into()),
+            outcome => Ok(Answer::json(encode(&outcome.is_done(), false))),
+        }
+    }
+}
+
+fn is_alive(reader: &Reader, node: &str) -> bool {
+    reader.load().node_check(node, SERF_HEALTH).is_some_and(|check| check.status == Status::Passing)
+}
+
+/// The requested datacenter; empty if none is specified.
+pub(super) fn datacenter_asked(query: &Query) -> &str {
+    query.filled("dc").or_else(|| query.filled("datacenter")).unwrap_or_default()
+}

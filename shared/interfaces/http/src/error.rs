@@ -1,0 +1,227 @@
+//! The errors of requests, with their HTTP statuses. No other module maps errors to statuses.
+
+use http::{HeaderValue, StatusCode, header};
+use lictor_acl::Denial;
+use lictor_agent::AgentError;
+use lictor_backend::BackendError;
+use lictor_consul_json::BodyError;
+use lictor_filter::FilterError;
+use lictor_registry::{
+    command::{Refusal, sizes::TooLarge},
+    fields::DefinitionError,
+};
+
+use super::answer::Answer;
+
+/// The value of `Retry-After` in seconds; an election takes less.
+const RETRY_AFTER_S: u64 = 5;
+
+/// Why a request failed. `Display` gives the body of the response.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Failure {
+    /// The request is invalid: 400.
+    #[error("{0}")]
+    BadRequest(String),
+    /// The object does not exist: 404. For some endpoints the body is empty, as in Consul.
+    #[error("{0}")]
+    NotFound(String),
+    /// The configuration forbids the request: 403.
+    #[error("{0}")]
+    Forbidden(&'static str),
+    /// The caller's token does not allow the request, in other words than those of [`Denial`]: 403.
+    #[error("{0}")]
+    NotAllowed(String),
+    /// The request is about the caller's token, and it has none: 401.
+    #[error("Supplied token does not exist")]
+    NoToken,
+    /// The caller has its share of all concurrent requests over HTTP/2, or there are no more: 429.
+    #[error("Too many concurrent requests over HTTP/2 (at most {0} at this agent, and three quarters for one address)")]
+    TooManyStreams(usize),
+    /// The caller's token is invalid or lacks a permission: 403.
+    #[error(transparent)]
+    Denied(#[from] Denial),
+    /// The request requires access control, which is disabled: 401, as in Consul.
+    #[error("ACL support disabled")]
+    NoAccessControl,
+    /// The path has no endpoint: 404 without a body, as in Consul.
+    #[error("")]
+    NoEndpoint,
+    /// The endpoint does not support the method: 405.
+    #[error("method {method} not allowed")]
+    Method {
+        /// The requested method.
+        method: String,
+        /// The supported methods, comma-separated, for the `Allow` header.
+        allowed: String,
+    },
+    /// The body exceeds this size in bytes: 413.
+    #[error("Request body too large, max size is {0} bytes")]
+    TooLarge(usize),
+    /// A transaction has too many operations: 413.
+    #[error("Transaction contains too many operations ({found} > {limit}, limits.txn_max_ops)")]
+    TooMany {
+        /// The number of operations.
+        found: usize,
+        limit: usize,
+    },
+    /// The body was not received in time: 408.
+    #[error("The request body was not received in time")]
+    TooSlow,
+    /// The path and query exceed this size in bytes: 414.
+    #[error("The request's path and query are too long (at most {0} bytes)")]
+    LongTarget(usize),
+    /// The headers exceed this size in bytes: 431.
+    #[error("The request's headers are too large (at most {0} bytes, http_config.max_header_bytes)")]
+    LargeHead(usize),
+    /// The caller exceeds a rate limit: 429.
+    #[error("Too many requests ({setting}); try again in {retry_after_s} s")]
+    TooOften {
+        /// The name of the setting.
+        setting: &'static str,
+        /// The time until the next request is accepted, in seconds.
+        retry_after_s: u64,
+    },
+    /// The caller has reached this limit on concurrent blocking queries: 429.
+    #[error("This address has reached its limit of {0} blocking queries (limits.http_max_watches_per_client)")]
+    TooManyWatches(usize),
+    /// The bodies of concurrent requests have reached this limit in bytes: 503.
+    #[error("This agent has reached its memory limit for large requests, {0} bytes; try again")]
+    NoRoom(usize),
+    /// The large responses that are being sent have reached this limit in bytes: 503.
+    #[error("The memory limit for large responses, {0} bytes, is reached; try again, or ask for fewer rows")]
+    TooManyLargeResponses(usize),
+    /// Another profile is in progress, and only one is allowed at a time: 503.
+    #[error("Another profile is being taken; try again later")]
+    ProfileUnderWay,
+    /// The issuer of an auth method does not answer: 503.
+    #[error("The issuer of this auth method is not available; try again")]
+    NoIssuer,
+    /// A restore has removed the servers' secret, and the leader has not created the next one yet: 503.
+    #[error("The servers have not initialized access control yet; try again")]
+    AccessNotInitialized,
+    /// This program cannot take profiles: 501.
+    #[error("This program has no profiler; use `lictor agent`")]
+    NoProfiler,
+    /// A profile of Go's runtime: 501.
+    #[error("Only /debug/pprof/profile exists; for memory, see the metric process_resident_memory_bytes")]
+    NoSuchProfile,
+    /// An invalid request for which Consul returns 500.
+    #[error("{0}")]
+    Rejected(String),
+    /// The request belongs to this other datacenter and is forwarded there. If that is impossible, the status is 500.
+    #[error("No path to datacenter")]
+    OtherDatacenter(String),
+    /// An error of the agent: 400 for an unsupported type of check, 404 for an unknown service, 503 for a registration
+    /// that cannot be sent to the servers and must not wait, otherwise 500, as in Consul.
+    #[error(transparent)]
+    Agent(#[from] AgentError),
+    /// The servers did not answer: 500, or 503 for those of another known datacenter.
+    #[error(transparent)]
+    Backend(#[from] BackendError),
+    /// The filter expression is invalid: 500, as in Consul.
+    #[error(transparent)]
+    Filter(#[from] FilterError),
+    /// A value in a registration exceeds its size limit: 400.
+    #[error(transparent)]
+    Size(#[from] TooLarge),
+    /// The registry refused the write: 500.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+}
+
+impl Failure {
+    /// The HTTP status.
+    #[must_use]
+    pub fn status(&self) -> StatusCode {
+        match self {
+            Self::BadRequest(_)
+            | Self::Size(_)
+            | Self::Agent(AgentError::Unsupported(_) | AgentError::NoSidecarPort(_)) => StatusCode::BAD_REQUEST,
+            Self::Forbidden(_)
+            | Self::NotAllowed(_)
+            | Self::Denied(Denial::NotFound | Denial::Missing { .. })
+            | Self::Backend(BackendError::Denied(_))
+            | Self::Refused(Refusal::Bootstrapped(_)) => StatusCode::FORBIDDEN,
+            Self::NoAccessControl | Self::NoToken => StatusCode::UNAUTHORIZED,
+            Self::NotFound(_) | Self::NoEndpoint | Self::Agent(AgentError::NoService(_)) => StatusCode::NOT_FOUND,
+            Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
+            Self::TooLarge(_) | Self::TooMany { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::TooSlow => StatusCode::REQUEST_TIMEOUT,
+            Self::LongTarget(_) => StatusCode::URI_TOO_LONG,
+            Self::LargeHead(_) => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+            Self::TooOften { .. }
+            | Self::TooManyWatches(_)
+            | Self::TooManyStreams(_)
+            | Self::Backend(BackendError::RateExceeded | BackendError::Shed) => StatusCode::TOO_MANY_REQUESTS,
+            Self::NoProfiler | Self::NoSuchProfile => StatusCode::NOT_IMPLEMENTED,
+            Self::NoRoom(_)
+            | Self::TooManyLargeResponses(_)
+            | Self::ProfileUnderWay
+            | Self::NoIssuer
+            | Self::AccessNotInitialized
+            | Self::Agent(AgentError::NoServers | AgentError::TooManyUnsent(_) | AgentError::NotLoaded)
+            | Self::Backend(BackendError::DatacenterUnavailable { .. }) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Rejected(_)
+            | Self::Denied(Denial::Unknown(_))
+            | Self::OtherDatacenter(_)
+            | Self::Agent(_)
+            | Self::Backend(_)
+            | Self::Filter(_)
+            | Self::Refused(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        }
+    }
+}
+
+impl From<BodyError> for Failure {
+    fn from(error: BodyError) -> Self {
+        match error {
+            BodyError::Invalid(reason) => Self::BadRequest(reason),
+            BodyError::Rejected(reason) => Self::Rejected(reason),
+            BodyError::TooLarge(limit) => Self::TooLarge(limit),
+        }
+    }
+}
+
+impl From<DefinitionError> for Failure {
+    fn from(error: DefinitionError) -> Self {
+        BodyError::from(error).into()
+    }
+}
+
+impl From<Failure> for Answer {
+    fn from(failure: Failure) -> Self {
+        let sentence = failure.to_string();
+        if sentence.is_empty() {
+            return Self::empty().with_status(failure.status());
+        }
+        let answer = Self::text(sentence).with_status(failure.status());
+        match &failure {
+            Failure::Method { allowed, .. } => match HeaderValue::from_str(allowed) {
+                Ok(allowed) => answer.with_header(header::ALLOW, allowed),
+                Err(_) => answer,
+            },
+            Failure::TooOften { retry_after_s, .. } => answer.with_header(header::RETRY_AFTER, *retry_after_s),
+            _ if matches!(failure.status(), StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS) => {
+                answer.with_header(header::RETRY_AFTER, RETRY_AFTER_S)
+            }
+            _ => answer,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overloaded_server_sends_retry_after() {
+        let unavailable =
+            BackendError::DatacenterUnavailable { datacenter: "dc2".into(), reason: "nobody answers".into() };
+        let agent = [AgentError::NoServers, AgentError::TooManyUnsent(7)].map(Failure::from);
+        for refused in agent.into_iter().chain([unavailable.into()]) {
+            let response = Answer::from(refused).into_response(false);
+            assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
+            assert_eq!(response.headers()[header::RETRY_AFTER], "5");
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! The HTTP interface of a server named `node-a` on a free port, for tests, benchmarks and fuzzing.
+
+#![allow(clippy::unwrap_used, reason = "for tests only")]
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use lictor_acl::Authority;
+use lictor_agent::{Agent, AgentSettings, OfflineRegistrations, ScriptChecks, sidecar::SIDECAR_PORTS};
+use lictor_backend::Backend;
+use lictor_base::tasks::Tasks;
+use lictor_config::http::{Access, Limits, Page};
+use lictor_gossip::{Pool, PoolConfig};
+use lictor_reads::Reads;
+use lictor_registry::{model::Node, view::Reader};
+use lictor_telemetry::monitor::Monitor;
+use tokio::sync::mpsc;
+use uuid::Uuid;
+
+use crate::{ConsulMetrics, Context, Host, Identity, Settings, TakeProfile, Versions, bind, control, serve};
+
+const NODE: &str = "node-a";
+const NODE_ID: Uuid = Uuid::from_u128(1);
+
+/// What a test may change before the interface starts.
+pub struct Fixture {
+    /// The settings of the interface.
+    pub http: Settings,
+    /// The settings of reads. The node's name, datacenter and role are taken from `http`.
+    pub reads: lictor_reads::Settings,
+    pub profiler: Option<TakeProfile>,
+}
+
+/// An interface that runs.
+pub struct Started {
+    pub address: SocketAddr,
+    /// The context of its handlers.
+    pub context: Arc<Context>,
+    /// The requests to the process's main loop.
+    pub requests: mpsc::Receiver<control::Request>,
+}
+
+impl Default for Fixture {
+    fn default() -> Self {
+        let server_address = Some("127.0.0.1:8300".into());
+        let http = Settings {
+            identity: Identity { datacenter: "dc1".into(), node_name: NODE.into(), node_id: NODE_ID, server_address },
+            versions: Versions { consul: Default::default(), own: "0.1.0".into() },
+            serf_lan_port: 8301,
+            serf_wan_port: 8302,
+            limits: Limits::default(),
+            access: Access::default(),
+            page: Page::default(),
+            page_files: &[],
+            dns: ("consul".into(), 8600),
+            debug: false,
+            data_dir: None,
+            token_dir: None,
+            consul_metrics: ConsulMetrics::default(),
+            shown: serde_json::Map::new(),
+        };
+        let (max_stale, leader_wait) = (Duration::from_secs(72 * 3600), Duration::ZERO);
+        let reads = lictor_reads::Settings { max_stale, leader_wait, ..lictor_reads::Settings::new(NODE, "dc1") };
+        Self { http, reads, profiler: None }
+    }
+}
+
+impl Fixture {
+    /// Starts the interface. Its agent does not write to the registry until it is started.
+    ///
+    /// # Panics
+    /// No port on loopback is free.
+    pub async fn start(
+        self,
+        reader: Reader,
+        backend: Arc<dyn Backend>,
+        authority: Arc<Authority>,
+        tasks: &Tasks,
+    ) -> Started {
+        let Self { http, mut reads, profiler } = self;
+        let Identity { datacenter, node_name, server_address, .. } = http.identity.clone();
+        (reads.datacenter, reads.node_name, reads.is_server) = (datacenter, node_name, server_address.is_some());
+        let agent = Agent::new(agent_settings(), reader.clone(), backend.clone(), authority.clone());
+        let (members, wan) = (Pool::start(pool(), tasks).await.unwrap(), Pool::start(wan_pool(), tasks).await.unwrap());
+        let (control, requests) = control::channel();
+        let reads = Reads::start(reads, reader, backend, authority, Some(wan), tasks);
+        let host = Host { agent, members, control, monitor: Monitor::default(), profiler, audit: None };
+        let context = Context::new(http, reads, host, tasks);
+        let listener = bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tasks.spawn("http", serve(context.clone(), listener, tasks.clone()));
+        Started { address, context, requests }
+    }
+}
+
+fn agent_settings() -> AgentSettings {
+    AgentSettings {
+        node: Node { name: NODE.into(), id: Some(NODE_ID), address: "127.0.0.1".into(), ..Node::default() },
+        datacenter: "dc1".into(),
+        is_server: true,
+        check_update_interval: Duration::ZERO,
+        script_checks: ScriptChecks::Off,
+        sync_interval: Duration::from_secs(60),
+        without_servers: OfflineRegistrations::Queue,
+        sidecar_ports: SIDECAR_PORTS,
+    }
+}
+
+/// A pool with only `node-a`, which has the tags of a server.
+pub(crate) fn pool() -> PoolConfig {
+    let tags = [
+        ("acls", "0"),
+        ("build", "1.10.12"),
+        ("dc", "dc1"),
+        ("ft_fs", "1"),
+        ("ft_si", "1"),
+        ("id", "00000000-0000-0000-0000-000000000001"),
+        ("port", "8300"),
+        ("raft_vsn", "3"),
+        ("role", "consul"),
+        ("segment", ""),
+        ("vsn", "2"),
+        ("vsn_max", "3"),
+        ("vsn_min", "2"),
+        ("wan_join_port", "8302"),
+    ];
+    let tags = tags.map(|(key, value)| (key.to_string(), value.to_string())).into();
+    PoolConfig { tags, ..PoolConfig::new("node-a", "127.0.0.1:0".parse().unwrap()) }
+}
+
+/// The WAN pool with only `node-a`.
+fn wan_pool() -> PoolConfig {
+    let lan = pool();
+    let tags = lan.tags.into_iter().filter(|(key, _)| key != "wan_join_port").collect();
+    PoolConfig { name: "node-a.dc1".into(), tags, ..pool() }
+}

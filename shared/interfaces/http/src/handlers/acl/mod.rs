@@ -1,0 +1,388 @@
+//! `/v1/acl/...`: policies, roles and the functions shared by all ACL endpoints.
+//! [`tokens`] has the endpoints for tokens.
+//!
+//! Only servers know the secrets, so a sidecar forwards reads to a server, and writes to the leader, at most once.
+//! Policies, roles and global tokens belong to the primary datacenter; other datacenters forward their writes there.
+//! Lists are not filtered: `acl:read` allows reading everything except secrets, which require `acl:write`.
+
+mod authorize;
+mod builtin;
+mod templates;
+mod tokens;
+
+use std::{fs, sync::Arc};
+
+use bytes::Bytes;
+use http::StatusCode;
+use lictor_backend::BackendError;
+use lictor_base::consul_version::Change;
+use lictor_registry::{
+    command::{AccessCommand, Command, Named, Outcome, Presence},
+    model::{AccessToken, Index, Policy, Role, Secret},
+    state::{AccessRow, State, Topic},
+};
+use uuid::Uuid;
+
+pub(crate) use self::{
+    authorize::authorize,
+    templates::{preview, template, templates},
+    tokens::{LIFE_MIN, change_token, create_token, delete_token, own_token, token, tokens},
+};
+use lictor_consul_json::{
+    acl::{
+        FirstTokenRow, PolicyListRow, PolicyRow, ReplicationRow, RoleRow, TokenRow, policy as policy_body,
+        role as role_body,
+    },
+    uuid,
+};
+use lictor_reads::Mode;
+
+use super::catalog::named;
+use crate::{
+    Context, Failure,
+    answer::Answer,
+    context::datacenter_asked,
+    read::{Read, Rows, read},
+    remote,
+    route::Request,
+    versions::AclObject,
+};
+
+/// The file in a server's data directory that allows another bootstrap. It contains the index from the error message.
+const RESET_FILE: &str = "acl-bootstrap-reset";
+
+/// Fails if access control is disabled.
+pub(crate) fn enabled(context: &Context) -> Result<(), Failure> {
+    if context.authority.is_enabled() { Ok(()) } else { Err(Failure::NoAccessControl) }
+}
+
+/// Fails if the write belongs to the primary datacenter, which causes the request to be forwarded there.
+pub(crate) fn in_primary(context: &Context) -> Result<(), Failure> {
+    let settings = context.authority.settings();
+    if settings.has_other_primary() {
+        return Err(Failure::OtherDatacenter(settings.primary_datacenter.to_string()));
+    }
+    Ok(())
+}
+
+pub(crate) async fn ask(
+    context: &Context,
+    request: &Request,
+    answer: impl Fn(&State, &Rows) -> Answer + Sync,
+) -> Result<Answer, Failure> {
+    enabled(context)?;
+    if !context.holds_keys() {
+        return remote::fetch(context, request).await;
+    }
+    let topics = vec![Topic::Access];
+    // Never cached, because the response may contain secrets.
+    let question = Read::uncached(topics);
+    read(context, request, question, answer).await
+}
+
+/// Executes a write. `row` creates the response from the new state.
+pub(crate) async fn write(
+    context: &Context,
+    request: &Request,
+    command: AccessCommand,
+    row: impl FnOnce(&State, &Rows) -> Option<Bytes>,
+) -> Result<Answer, Failure> {
+    let written = context.backend.write(Command::Access(command), &request.token).await?;
+    show_written(context, request, written.outcome, row)
+}
+
+/// As [`write()`], with this server's credential instead of the caller's.
+pub(crate) async fn write_as_server(
+    context: &Context,
+    request: &Request,
+    command: AccessCommand,
+    row: impl FnOnce(&State, &Rows) -> Option<Bytes>,
+) -> Result<Answer, Failure> {
+    let command = Command::Access(command);
+    let mut written = context.backend.write(command.clone(), &context.authority.own_credential()).await;
+    if matches!(written, Err(BackendError::Denied(_))) {
+        // The leader may just have replaced the servers' secret.
+        context.reads.ensure(Mode::Leader).await?;
+        written = context.backend.write(command, &context.authority.own_credential()).await;
+    }
+    show_written(context, request, written?.outcome, row)
+}
+
+fn show_written(
+    context: &Context,
+    request: &Request,
+    outcome: Outcome,
+    row: impl FnOnce(&State, &Rows) -> Option<Bytes>,
+) -> Result<Answer, Failure> {
+    if let Outcome::Refused(refusal) = outcome {
+        return Err(refusal.into());
+    }
+    let shown = row(&context.reader.load_full(), &Rows::wanted(request, None)?);
+    Ok(Answer::json(shown.ok_or_else(|| Failure::Rejected("it has already been deleted".into()))?))
+}
+
+pub(crate) fn done(_: &State, rows: &Rows) -> Option<Bytes> {
+    Some(rows.value(&true))
+}
+
+/// Deletes an object. `exists` tells whether a state has it.
+pub(crate) async fn delete(
+    context: &Context,
+    request: &Request,
+    (object, gone): (AclObject, AccessRow),
+    exists: impl Fn(&State) -> bool,
+) -> Result<Answer, Failure> {
+    if !context.holds_keys() {
+        return remote::fetch_once(context, request).await;
+    }
+    if let Err(missing) = context.delete_missing(object) {
+        context.reads.ensure(Mode::Leader).await?;
+        if !exists(&context.reader.load()) {
+            return Err(missing);
+        }
+    }
+    write(context, request, AccessCommand::Remove(vec![gone]), done).await
+}
+
+/// An endpoint of the legacy ACL system, from before Consul 1.4. Consul 1.11 and later respond in the same way.
+pub(crate) async fn removed(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    if context.has(Change::UnknownPaths) {
+        return Err(Failure::NoEndpoint);
+    }
+    enabled(context)?;
+    let path = request.target.split('?').next().unwrap_or_default();
+    let text = format!("Endpoint {path} for the legacy ACL system was removed in Consul 1.11.");
+    Ok(Answer::text(text).with_status(StatusCode::GONE))
+}
+
+pub(crate) async fn bootstrap(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    enabled(context)?;
+    in_primary(context)?;
+    if !context.holds_keys() {
+        return remote::fetch_once(context, request).await;
+    }
+    context.reads.ensure(Mode::Leader).await?;
+    let given = if request.body.is_empty() {
+        None
+    } else {
+        let body = lictor_consul_json::parse(&request.body)?;
+        let mut fields = lictor_registry::fields::Fields::of(&body, lictor_registry::fields::Strictness::Body)?;
+        let secret = fields.text("bootstrapsecret")?;
+        if !secret.is_empty() {
+            uuid(&secret).map_err(|reason| Failure::BadRequest(format!("BootstrapSecret: {reason}")))?;
+        }
+        (!secret.is_empty()).then(|| Secret::new(secret))
+    };
+    // The leader writes this secret as soon as it is elected.
+    if context.reader.load().servers_secret().is_none() {
+        return Err(BackendError::NoLeader.into());
+    }
+    let reset = reset_index(context);
+    let secret = given.unwrap_or_else(new_secret);
+    let token = AccessToken {
+        description: "Bootstrap Token (Global Management)".into(),
+        ..AccessToken::new(Uuid::new_v4(), secret)
+    };
+    let accessor = token.accessor;
+    let command = AccessCommand::Bootstrap { token: Box::new(token), reset };
+    // Bootstrapping requires no permission: the first caller gets the token. So the server uses its own credential.
+    let answer = write_as_server(context, request, command, |state, rows| {
+        Some(rows.value(&FirstTokenRow::new(TokenRow::new(state.access_token(accessor)?, state, true))))
+    })
+    .await?;
+    if let (Some(dir), Some(_)) = (&context.settings.data_dir, reset)
+        && let Err(error) = fs::remove_file(dir.join(RESET_FILE))
+    {
+        tracing::warn!(%error, "{RESET_FILE} is no longer needed, but cannot be removed: delete it");
+    }
+    tracing::warn!(%accessor, "access control bootstrapped: created a token with full access");
+    Ok(answer)
+}
+
+fn reset_index(context: &Context) -> Option<Index> {
+    let text = fs::read_to_string(context.settings.data_dir.as_ref()?.join(RESET_FILE)).ok()?;
+    text.trim().parse().ok().map(Index)
+}
+
+pub(crate) fn new_secret() -> Secret {
+    Secret::new(Uuid::new_v4().to_string())
+}
+
+pub(crate) async fn replication(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    enabled(context)?;
+    if !context.holds_keys() {
+        return remote::fetch(context, request).await;
+    }
+    let settings = context.authority.settings();
+    let report = context.authority.replication();
+    let row = ReplicationRow::new(&settings, &report);
+    Ok(Answer::json(Rows::wanted(request, None)?.value(&row)))
+}
+
+pub(crate) async fn policies(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    ask(context, request, |state, rows| {
+        let unused = builtin::unused(state).filter(|_| context.has(Change::ReadOnlyPolicyListed));
+        let policies = state.access_policies().map(|policy| &**policy).chain(unused);
+        rows.value(&policies.map(PolicyListRow::new).collect::<Vec<_>>()).into()
+    })
+    .await
+}
+
+pub(crate) async fn policy(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    enabled(context)?;
+    let id = named(&request.parameter, "Missing policy ID")?;
+    uuid(id).map_err(|reason| Failure::Rejected(format!("failed acl policy lookup: {reason}")))?;
+    show_policy(context, request, |state| state.access_policy(Uuid::try_parse(id).ok()?)).await
+}
+
+pub(crate) async fn policy_named(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    enabled(context)?;
+    let name = named(&request.parameter, "Missing policy Name")?;
+    show_policy(context, request, |state| state.access_policy_named(name)).await
+}
+
+async fn show_policy(
+    context: &Context,
+    request: &Request,
+    find: impl Fn(&State) -> Option<&Arc<Policy>> + Sync,
+) -> Result<Answer, Failure> {
+    ask(context, request, |state, rows| {
+        let policy = find(state).map(|policy| &**policy).or_else(|| builtin::find(&request.parameter));
+        policy.map_or_else(
+            || context.missing(AclObject::Policy).into(),
+            |policy| rows.value(&PolicyRow::new(policy)).into(),
+        )
+    })
+    .await
+}
+
+pub(crate) async fn create_policy(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    enabled(context)?;
+    in_primary(context)?;
+    let policy = policy_body(&request.body)?;
+    if !policy.id.is_nil() {
+        return Err(Failure::BadRequest("Cannot specify the ID when creating a new policy".into()));
+    }
+    put_policy(context, request, Policy { id: Uuid::new_v4(), ..policy }, Presence::Absent).await
+}
+
+pub(crate) async fn change_policy(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    if request.parameter.is_empty() {
+        return create_policy(context, request).await;
+    }
+    enabled(context)?;
+    in_primary(context)?;
+    let id = uuid(&request.parameter).map_err(|reason| Failure::BadRequest(format!("Invalid policy ID: {reason}")))?;
+    let policy = policy_body(&request.body)?;
+    if !policy.id.is_nil() && policy.id != id {
+        return Err(Failure::BadRequest("Policy ID in URL and payload do not match".into()));
+    }
+    put_policy(context, request, Policy { id, ..policy }, Presence::Present).await
+}
+
+async fn put_policy(
+    context: &Context,
+    request: &Request,
+    policy: Policy,
+    presence: Presence,
+) -> Result<Answer, Failure> {
+    builtin::check_change(&policy)?;
+    if !context.holds_keys() {
+        return remote::fetch_once(context, request).await;
+    }
+    let id = policy.id;
+    let command = AccessCommand::Put { row: AccessRow::Policy(Arc::new(policy)), named: Named::default(), presence };
+    write(context, request, command, |state, rows| Some(rows.value(&PolicyRow::new(state.access_policy(id)?)))).await
+}
+
+pub(crate) async fn delete_policy(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    enabled(context)?;
+    Uuid::try_parse(&request.parameter).map_or(Ok(()), builtin::check_removal)?;
+    let id = id_to_delete(context, request, "Missing policy ID")?;
+    delete(context, request, (AclObject::Policy, AccessRow::PolicyGone(id)), |state| state.access_policy(id).is_some())
+        .await
+}
+
+fn id_to_delete(context: &Context, request: &Request, missing: &str) -> Result<Uuid, Failure> {
+    enabled(context)?;
+    let id = named(&request.parameter, missing)?;
+    in_primary(context)?;
+    uuid(id).map_err(|reason| Failure::BadRequest(format!("Invalid ID: {reason}")))
+}
+
+pub(crate) async fn roles(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let policy = request.query.filled("policy").and_then(|text| Uuid::try_parse(text).ok());
+    ask(context, request, |state, rows| {
+        let has = |role: &&Arc<Role>| policy.is_none_or(|policy| role.grants.policies.contains(&policy));
+        let roles = state.access_roles().filter(has);
+        rows.value(&roles.map(|role| RoleRow::new(role, state)).collect::<Vec<_>>()).into()
+    })
+    .await
+}
+
+pub(crate) async fn role(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    enabled(context)?;
+    let id = named(&request.parameter, "Missing role ID")?;
+    let id = uuid(id).map_err(|reason| Failure::Rejected(format!("failed acl role lookup: {reason}")))?;
+    ask(context, request, |state, rows| match state.access_role(id) {
+        Some(role) => rows.value(&RoleRow::new(role, state)).into(),
+        None => context.missing(AclObject::Role).into(),
+    })
+    .await
+}
+
+pub(crate) async fn role_named(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    enabled(context)?;
+    let name = named(&request.parameter, "Missing role Name")?;
+    ask(context, request, |state, rows| match state.access_role_named(name) {
+        Some(role) => rows.value(&RoleRow::new(role, state)).into(),
+        None => context.missing(AclObject::Role).into(),
+    })
+    .await
+}
+
+pub(crate) async fn create_role(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    enabled(context)?;
+    in_primary(context)?;
+    let (role, named) = role_body(&request.body)?;
+    if !role.id.is_nil() {
+        return Err(Failure::BadRequest("Cannot specify the ID when creating a new role".into()));
+    }
+    put_role(context, request, Role { id: Uuid::new_v4(), ..role }, named, Presence::Absent).await
+}
+
+pub(crate) async fn change_role(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    if request.parameter.is_empty() {
+        return create_role(context, request).await;
+    }
+    enabled(context)?;
+    in_primary(context)?;
+    let id = uuid(&request.parameter).map_err(|reason| Failure::BadRequest(format!("Invalid role ID: {reason}")))?;
+    let (role, named) = role_body(&request.body)?;
+    if !role.id.is_nil() && role.id != id {
+        return Err(Failure::BadRequest("Role ID in URL and payload do not match".into()));
+    }
+    put_role(context, request, Role { id, ..role }, named, Presence::Present).await
+}
+
+async fn put_role(
+    context: &Context,
+    request: &Request,
+    role: Role,
+    named: Named,
+    presence: Presence,
+) -> Result<Answer, Failure> {
+    if !context.holds_keys() {
+        return remote::fetch_once(context, request).await;
+    }
+    builtin::provide(context, request, &role.grants, &named).await?;
+    let id = role.id;
+    let command = AccessCommand::Put { row: AccessRow::Role(Arc::new(role)), named, presence };
+    write(context, request, command, |state, rows| Some(rows.value(&RoleRow::new(state.access_role(id)?, state)))).await
+}
+
+pub(crate) async fn delete_role(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let id = id_to_delete(context, request, "Missing role ID")?;
+    delete(context, request, (AclObject::Role, AccessRow::RoleGone(id)), |state| state.access_role(id).is_some()).await
+}

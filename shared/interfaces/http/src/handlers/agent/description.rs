@@ -1,0 +1,60 @@
+//! `/v1/agent/self`: information about this agent. Programs read individual values, and `consul info` prints `Stats`.
+
+use std::time::Duration;
+
+use lictor_backend::datacenters::by_distance;
+use lictor_gossip::Pool;
+
+use crate::{
+    Context, Failure,
+    answer::Answer,
+    json::agent_self::{AgentSelf, PoolNumbers},
+    read::Rows,
+    route::Request,
+};
+
+/// Timeout for the leader to report this server's replication progress. Afterwards, the agent's own data is used.
+const REPORT_LIMIT: Duration = Duration::from_millis(250);
+
+pub(crate) async fn this(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let (own, services, checks) = (context.members.own(), context.agent.services(), context.agent.checks());
+    let report = match context.holds_keys() {
+        true => tokio::time::timeout(REPORT_LIMIT, context.backend.servers(false, &request.token)).await,
+        false => Ok(Ok(Default::default())),
+    };
+    let wan = match &context.wan {
+        Some(pool) => Some(numbers(pool, 0).await),
+        None => None,
+    };
+    let last_event = context.events.recent().last().map_or(0, |event| event.time);
+    let answer = AgentSelf {
+        settings: &context.settings,
+        max_stale: context.reads.settings.max_stale,
+        access: &context.authority.settings(),
+        node: context.agent.node(),
+        own: &own,
+        coordinate: context.members.coordinate(),
+        services: services.len(),
+        checks: &checks,
+        leader: context.backend.leader().unwrap_or_default(),
+        peers: context.backend.peers(),
+        contact: context.backend.contact(),
+        report: report.ok().and_then(Result::ok).unwrap_or_default(),
+        applied: context.reader.load().index(),
+        datacenters: context.wan.as_ref().map_or(1, |pool| by_distance(pool).len()),
+        lan: numbers(&context.members, last_event).await,
+        wan,
+        tasks: tokio::runtime::Handle::current().metrics().num_alive_tasks(),
+    };
+    Ok(Answer::json(Rows::wanted(request, None)?.value(&answer.row())))
+}
+
+async fn numbers(pool: &Pool, last_event: u64) -> PoolNumbers {
+    PoolNumbers {
+        members: pool.members(),
+        encrypted: !pool.keys(true).await.keys.is_empty(),
+        health_score: pool.health_score(),
+        changes: *pool.changes().borrow(),
+        last_event,
+    }
+}

@@ -1,0 +1,30 @@
+//! `PUT /v1/agent/maintenance` and `/v1/agent/service/maintenance/:id`, with `?enable=` and `?reason=`.
+
+use lictor_registry::model::ServiceId;
+
+use super::writes_known_service;
+use crate::{Context, Failure, answer::Answer, handlers::catalog::named, route::Request};
+
+pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.agent.set_node_maintenance(wanted(request)?).await?;
+    Ok(Answer::empty())
+}
+
+pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let id = named(&request.parameter, "Missing service ID")?;
+    writes_known_service(context, request, id)?;
+    context.agent.set_service_maintenance(&ServiceId::from(id), wanted(request)?).await?;
+    Ok(Answer::empty())
+}
+
+/// Returns the reason, which may be empty, if maintenance mode is to be enabled, and `None` if it is to be disabled.
+fn wanted(request: &Request) -> Result<Option<&str>, Failure> {
+    let Some(enable) = request.query.filled("enable") else {
+        return Err(Failure::BadRequest("Missing value for enable".into()));
+    };
+    match lictor_base::boolean::parse(enable) {
+        Some(true) => Ok(Some(request.query.get("reason").unwrap_or_default())),
+        Some(false) => Ok(None),
+        None => Err(Failure::BadRequest(format!("Invalid value for enable: {enable:?}"))),
+    }
+}

@@ -1,0 +1,266 @@
+//! `/v1/agent/...`: this node's own services and checks, and its membership in the pools.
+//!
+//! These endpoints do not call the servers. The agent answers from its own state, and its
+//! anti-entropy writes changes to the registry.
+
+pub mod consul_metrics;
+pub mod description;
+pub mod diagnostics;
+pub mod health;
+pub mod maintenance;
+pub mod profile;
+
+use std::collections::BTreeMap;
+
+use http::{HeaderName, HeaderValue};
+use lictor_acl::{Level, Resource, authorize_destination};
+use lictor_agent::definition::{CheckRegistration, ServiceDefinition};
+use lictor_consul_json::{parse, rows::CheckRow};
+use lictor_filter::schema;
+use lictor_gossip::Pool;
+use lictor_registry::{
+    fields::{Fields, Strictness},
+    model::{CheckId, Service, ServiceId, Status},
+    state::Topic,
+};
+
+use super::catalog::named;
+use crate::{
+    Context, Failure,
+    answer::Answer,
+    json::{
+        agent::{AgentServiceRow, MemberRow},
+        registration,
+    },
+    params::{Options, switch},
+    read::{Rows, with_jitter},
+    route::{Request, reauthorize},
+};
+
+const CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash");
+
+/// The members of a pool; empty for the WAN pool if this node is not in it.
+pub(crate) async fn members(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let members = context.pool(wants_wan(request)).map(Pool::members).unwrap_or_default();
+    let rows = Rows::wanted(request, Some(&schema::MEMBER))?;
+    Ok(rows.mark_filtered(rows.list(members.iter().map(MemberRow::new))))
+}
+
+fn wants_wan(request: &Request) -> bool {
+    request.query.filled("wan").is_some()
+}
+
+/// The pool to change, and its default port.
+fn pool<'a>(context: &'a Context, request: &Request) -> Result<(&'a Pool, u16), Failure> {
+    let settings = &context.settings;
+    let port = if wants_wan(request) { settings.serf_wan_port } else { settings.serf_lan_port };
+    let pool = context.pool(wants_wan(request));
+    Ok((pool.ok_or_else(|| Failure::Rejected("This agent is not in the WAN pool".into()))?, port))
+}
+
+pub(crate) async fn join(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let address = named(&request.parameter, "Missing address to join")?;
+    let (pool, port) = pool(context, request)?;
+    let found = lictor_net::resolve::addresses(address, port).await;
+    let found = found.map_err(|reason| Failure::Rejected(format!("1 error occurred:\n\t* {reason}\n\n")))?;
+    pool.join(&found).await.map_err(|error| Failure::Rejected(error.to_string()))?;
+    Ok(Answer::empty())
+}
+
+pub(crate) async fn force_leave(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let name = named(&request.parameter, "Missing node name")?;
+    let (pool, _) = pool(context, request)?;
+    let left = pool.force_leave(name, request.query.has("prune"));
+    left.map_err(|error| Failure::Rejected(format!("agent: {error}")))?;
+    Ok(Answer::empty())
+}
+
+pub(crate) async fn leave(context: &Context, _: &Request) -> Result<Answer, Failure> {
+    context.control.leave().await.map_err(Failure::Rejected)?;
+    Ok(Answer::empty())
+}
+
+pub(crate) async fn reload(context: &Context, _: &Request) -> Result<Answer, Failure> {
+    context.control.reload().await.map_err(Failure::Rejected)?;
+    Ok(Answer::empty())
+}
+
+pub(crate) async fn services(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let rows = Rows::wanted(request, Some(&schema::AGENT_SERVICE))?;
+    context.agent.loaded().await?;
+    let services = context.agent.services();
+    let row = |service: &'_ Service| -> bool { rows.keeps(&AgentServiceRow::new(service, context.datacenter())) };
+    let kept = services.iter().filter(|service| row(service));
+    let by_id: BTreeMap<&str, _> =
+        kept.map(|service| (service.id.as_str(), AgentServiceRow::new(service, context.datacenter()))).collect();
+    Ok(rows.mark_filtered(rows.value(&by_id)))
+}
+
+/// Returns a service. With `?hash=`, waits until the hash of its content differs.
+pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let id = named(&request.parameter, "Missing service ID")?;
+    let (rows, options) = (Rows::wanted(request, None)?, Options::parse(&request.query)?);
+    know_service(context, id).await?;
+    // Every change is written to the registry, so a change of the node there is the signal to check again.
+    let changes = context.reader.wait_for(&Topic::Node(context.agent.node().name.key()));
+    let time_out = tokio::time::sleep(with_jitter(options.wait));
+    tokio::pin!(time_out);
+    let mut waits = request.query.filled("hash").is_some();
+    loop {
+        let next = changes.next();
+        let service = context.agent.service(id);
+        let service = service.ok_or_else(|| Failure::NotFound(format!("unknown service ID: {id}")))?;
+        reauthorize(context, request).await?.rights.require(Resource::Service, Level::Read, &service.name)?;
+        let (row, hash) = AgentServiceRow::new(&service, context.datacenter()).with_hash();
+        if !waits || request.query.filled("hash") != Some(hash.as_str()) {
+            let header = HeaderValue::from_str(&hash).expect("hexadecimal digits");
+            return Ok(Answer::json(rows.value(&row)).with_header(CONTENT_HASH, header));
+        }
+        tokio::select! {
+            () = next => {}
+            () = &mut time_out => waits = false,
+            () = request.stopping.cancelled() => waits = false,
+        }
+    }
+}
+
+pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let rows = Rows::wanted(request, Some(&schema::AGENT_CHECK))?;
+    context.agent.loaded().await?;
+    let (checks, services) = (context.agent.checks(), context.agent.services());
+    let services: BTreeMap<_, _> = services.iter().map(|service| (service.id.key(), service)).collect();
+    let row = |check| {
+        let check: &lictor_registry::model::Check = check;
+        let tags = services.get(&check.service_id.key()).map_or(&[][..], |service| &service.tags);
+        (check.id.as_str(), CheckRow::of_agent(check, tags))
+    };
+    let by_id: BTreeMap<&str, _> = checks.iter().map(|check| row(check)).filter(|(_, row)| rows.keeps(row)).collect();
+    Ok(rows.mark_filtered(rows.value(&by_id)))
+}
+
+/// Fails if the agent cannot tell yet whether it has a service with this ID.
+pub(crate) async fn know_service(context: &Context, id: &str) -> Result<(), Failure> {
+    if id.is_empty() || context.agent.service(id).is_some() { Ok(()) } else { Ok(context.agent.loaded().await?) }
+}
+
+/// The same for a check.
+async fn know_check(context: &Context, id: &str) -> Result<(), Failure> {
+    if context.agent.check(id).is_some() { Ok(()) } else { Ok(context.agent.loaded().await?) }
+}
+
+fn writes_service(request: &Request, name: &str) -> Result<(), Failure> {
+    Ok(request.caller.rights.require(Resource::Service, Level::Write, name)?)
+}
+
+/// Checks that the caller may write the service with this ID on this agent, or the node if the ID is empty. If there is
+/// no such service, the write is allowed.
+pub(crate) fn writes_service_of(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
+    if id.is_empty() {
+        let node = &context.settings.identity.node_name;
+        return Ok(request.caller.rights.require(Resource::Node, Level::Write, node)?);
+    }
+    context.agent.service(id).map_or(Ok(()), |service| writes_service(request, &service.name))
+}
+
+/// As [`writes_service_of`], for a service that must exist.
+pub(crate) fn writes_known_service(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
+    if context.refuses_unknown() && context.agent.service(id).is_none() {
+        return Err(context.unknown_at_agent("service", id));
+    }
+    writes_service_of(context, request, id)
+}
+
+/// As [`writes_check`], for a check that must exist.
+fn writes_known_check(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
+    if context.refuses_unknown() && context.agent.check(id).is_none() {
+        return Err(context.unknown_at_agent("check", id));
+    }
+    writes_check(context, request, id)
+}
+
+/// Checks that the caller may write the service or the node that a check belongs to.
+fn writes_check(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
+    let check = context.agent.check(id);
+    check.map_or(Ok(()), |check| writes_service_of(context, request, &check.service_id))
+}
+
+pub(crate) async fn register_service(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let definition = ServiceDefinition::from_json(&parse(&request.body)?)?;
+    for definition in definition.with_sidecar() {
+        writes_service(request, &definition.service.name)?;
+        authorize_destination(&request.caller.rights, &definition.service)?;
+        writes_service_of(context, request, &definition.service.id)?;
+        // The registration would take over a check that belongs to another service.
+        let own = &definition.service.id;
+        for check in &definition.checks {
+            if context.agent.check(&check.id).is_some_and(|old| old.service_id.key() != own.key()) {
+                writes_check(context, request, &check.id)?;
+            }
+        }
+    }
+    let replace = switch(&request.query, "replace-existing-checks")?;
+    context.agent.register_service(definition, replace, &request.token).await?;
+    Ok(Answer::empty())
+}
+
+pub(crate) async fn deregister_service(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let id = named(&request.parameter, "Missing service ID")?;
+    if context.refuses_unknown() {
+        know_service(context, id).await?;
+    }
+    writes_known_service(context, request, id)?;
+    context.agent.deregister_service(&ServiceId::from(id)).await?;
+    Ok(Answer::empty())
+}
+
+pub(crate) async fn register_check(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let registration = CheckRegistration::from_json(&parse(&request.body)?)?;
+    know_service(context, &registration.service_id).await?;
+    writes_check(context, request, &registration.id)?;
+    writes_service_of(context, request, &registration.service_id)?;
+    context.agent.register_check(registration, &request.token).await?;
+    Ok(Answer::empty())
+}
+
+pub(crate) async fn deregister_check(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let id = named(&request.parameter, "Missing check ID")?;
+    if context.refuses_unknown() {
+        know_check(context, id).await?;
+    }
+    writes_known_check(context, request, id)?;
+    context.agent.deregister_check(&CheckId::from(id)).await?;
+    Ok(Answer::empty())
+}
+
+pub(crate) async fn pass(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    report(context, request, Status::Passing).await
+}
+
+pub(crate) async fn warn(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    report(context, request, Status::Warning).await
+}
+
+pub(crate) async fn fail(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    report(context, request, Status::Critical).await
+}
+
+async fn report(context: &Context, request: &Request, status: Status) -> Result<Answer, Failure> {
+    let id = named(&request.parameter, "Missing check ID")?;
+    know_check(context, id).await?;
+    writes_known_check(context, request, id)?;
+    context.agent.report(&CheckId::from(id), status, request.query.get("note").unwrap_or_default()).await?;
+    Ok(Answer::empty())
+}
+
+pub(crate) async fn update(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let id = named(&request.parameter, "Missing check ID")?;
+    know_check(context, id).await?;
+    writes_known_check(context, request, id)?;
+    let body = parse(&request.body)?;
+    let mut fields = Fields::of(&body, Strictness::Body)?;
+    let (status, output) = (fields.text("status")?, fields.text("output")?);
+    fields.finish()?;
+    let status = registration::status(&status)?;
+    context.agent.report(&CheckId::from(id), status, &output).await?;
+    Ok(Answer::empty())
+}

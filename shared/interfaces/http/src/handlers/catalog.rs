@@ -1,0 +1,198 @@
+//! `/v1/catalog/...`: registered nodes and services, and registration by external clients.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use lictor_acl::{Level, Resource};
+use lictor_consul_json::rows::{NodeRow, NodeServiceListRow, NodeServicesRow, ServiceOnNodeRow, ServiceRow};
+use lictor_filter::schema;
+use lictor_registry::{
+    command::Command,
+    model::{Key, Node, Service},
+    state::{Instance, State, Topic},
+};
+
+use crate::{
+    Context, Failure,
+    answer::Answer,
+    context::datacenter_asked,
+    json::registration::{self, Addressed},
+    params::NodeMeta,
+    read::{Read, Rows, read},
+    remote::fetch_from_any,
+    route::Request,
+};
+
+pub(crate) async fn register(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    write(context, request, registration::register(&request.body, context.settings.versions.consul)?).await
+}
+
+pub(crate) async fn deregister(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    write(context, request, registration::deregister(&request.body)?).await
+}
+
+async fn write(
+    context: &Context,
+    request: &Request,
+    addressed: Addressed<Result<Command, Failure>>,
+) -> Result<Answer, Failure> {
+    context.refuse_other_datacenter(&addressed.datacenter)?;
+    context.write(request, addressed.write?).await
+}
+
+/// The datacenters by distance. A sidecar asks a server and, if none answers, returns only its own datacenter.
+pub(crate) async fn datacenters(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    if !context.holds_keys()
+        && let Ok(answer) = fetch_from_any(context, request).await
+    {
+        return Ok(answer);
+    }
+    Ok(Answer::json(Rows::wanted(request, None)?.value(&context.reads.known_datacenters())))
+}
+
+pub(crate) async fn nodes(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let (meta, near) = (NodeMeta::parse(&request.query), context.near(request));
+    let question = Read::about(Topic::Nodes, &schema::CATALOG_NODE);
+    let question = question.depends_on_if(!near.is_empty(), Topic::Coordinates);
+    read(context, request, question, |state, rows| {
+        let nodes = state.nodes().filter(|node| meta.matches(node));
+        let nodes = near.sort(state, nodes, |node| &node.name);
+        rows.list(nodes.into_iter().map(|node| NodeRow::new(node, context.datacenter())))
+    })
+    .await
+}
+
+pub(crate) async fn services(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let meta = NodeMeta::parse(&request.query);
+    let question = Read::about(Topic::Services, &schema::CATALOG_SERVICE);
+    // Filters can also use the instances' nodes.
+    let mut question = question.depends_on_if(request.query.has("filter"), Topic::Nodes);
+    if !meta.is_empty() {
+        question.topics.push(Topic::Nodes);
+    }
+    question.uses_index = |rows| required_address(rows).is_some();
+    read(context, request, question, |state, rows| {
+        let mut services: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+        let instances: &mut dyn Iterator<Item = _> = match required_address(rows) {
+            Some(address) => {
+                // The header about hidden rows must not reveal whether one of them has this address.
+                rows.sees(rows.rights().sees_all_instances());
+                &mut state.instances_at(address)
+            }
+            None => &mut state.all_instances(),
+        };
+        for instance in instances.filter(|instance| meta.matches(&instance.node)) {
+            if rows.keeps(&ServiceOnNodeRow::new(instance, context.datacenter())) {
+                let name = state.service(&instance.service.name).map_or(&instance.service.name, |entry| &entry.name);
+                services.entry(name).or_default().extend(instance.service.tags.iter().map(|tag| tag.as_str()));
+            }
+        }
+        rows.value(&services)
+    })
+    .await
+}
+
+/// The only service address that matches the filter. Sidecars with partial views search like this for reverse DNS.
+fn required_address(rows: &Rows) -> Option<&str> {
+    rows.required_text("ServiceAddress").filter(|address| !address.is_empty())
+}
+
+pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let name = named(&request.parameter, "Missing service name")?;
+    let (wanted, near) = (InstanceSelector::parse(request), context.near(request));
+    let question = Read::about(Topic::Service(Key::new(name)), &schema::CATALOG_SERVICE);
+    let question = question.depends_on_if(!near.is_empty(), Topic::Coordinates);
+    read(context, request, question, |state, rows| {
+        let instances = state.instances(name).filter(|instance| wanted.matches(instance));
+        let instances = near.sort(state, instances, |instance| &instance.node.name);
+        rows.list(instances.into_iter().map(|instance| ServiceOnNodeRow::new(instance, context.datacenter())))
+    })
+    .await
+}
+
+/// The mesh proxies of a service, and its instances that need none.
+pub(crate) async fn connect(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let name = named(&request.parameter, "Missing service name")?;
+    let (wanted, near) = (InstanceSelector::parse(request), context.near(request));
+    let question = Read::about(Topic::Service(Key::new(name)), &schema::CATALOG_SERVICE);
+    let question = question.and(Topic::Proxies(Key::new(name))).depends_on_if(!near.is_empty(), Topic::Coordinates);
+    read(context, request, question, |state, rows| {
+        let instances = connected(state, rows, name).into_iter().filter(|instance| wanted.matches(instance));
+        let instances = near.sort(state, instances, |instance| &instance.node.name);
+        rows.list(instances.into_iter().map(|instance| ServiceOnNodeRow::new(instance, context.datacenter())))
+    })
+    .await
+}
+
+/// What `connect` lookups find. It takes the right to read the service itself, too.
+pub(crate) fn connected<'a>(state: &'a State, rows: &Rows, name: &str) -> Vec<&'a Arc<Instance>> {
+    let may_read = rows.sees(rows.rights().allow(Resource::Service, Level::Read, name));
+    if may_read { state.connect_instances(name) } else { Vec::new() }
+}
+
+pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    of_node(context, request, |state, rows, name| {
+        let node = seen(state, rows, name);
+        rows.value(
+            &node.map(|node| NodeServicesRow::new(node, visible_services(state, rows, name), context.datacenter())),
+        )
+    })
+    .await
+}
+
+pub(crate) async fn node_services(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    of_node(context, request, |state, rows, name| {
+        let row = |node| NodeServiceListRow::new(node, visible_services(state, rows, name), context.datacenter());
+        let node = seen(state, rows, name);
+        rows.value(&node.map(|node| row(node)).unwrap_or_default())
+    })
+    .await
+}
+
+async fn of_node(
+    context: &Context,
+    request: &Request,
+    encode: impl Fn(&State, &Rows, &str) -> bytes::Bytes + Sync,
+) -> Result<Answer, Failure> {
+    let name = named(&request.parameter, "Missing node name")?;
+    let question = Read::about(Topic::Node(Key::new(name)), &schema::NODE_SERVICE);
+    read(context, request, question, |state, rows| encode(state, rows, name)).await
+}
+
+/// The node with this name, if the caller may see it.
+pub(crate) fn seen<'a>(state: &'a State, rows: &Rows, name: &str) -> Option<&'a Arc<Node>> {
+    state.node(name).filter(|node| rows.sees(rows.rights().allow(Resource::Node, Level::Read, &node.name)))
+}
+
+fn visible_services<'a>(state: &'a State, rows: &Rows, node: &str) -> impl Iterator<Item = &'a Service> {
+    let services = state.node_services(node).map(|service| &**service);
+    services.filter(|service| {
+        rows.sees(rows.rights().allow(Resource::Service, Level::Read, &service.name))
+            && rows.passes(&ServiceRow::new(service))
+    })
+}
+
+/// Returns a required path parameter.
+pub(crate) fn named<'a>(parameter: &'a str, missing: &str) -> Result<&'a str, Failure> {
+    if parameter.is_empty() { Err(Failure::BadRequest(missing.into())) } else { Ok(parameter) }
+}
+
+/// Selects instances of a service that have all of these tags, on nodes with all of this metadata.
+pub(crate) struct InstanceSelector {
+    tags: Vec<String>,
+    meta: NodeMeta,
+}
+
+impl InstanceSelector {
+    pub fn parse(request: &Request) -> Self {
+        let tags = request.query.all("tag").map(str::to_string).collect();
+        Self { tags, meta: NodeMeta::parse(&request.query) }
+    }
+
+    pub fn matches(&self, instance: &Instance) -> bool {
+        self.tags.iter().all(|tag| instance.has_tag(tag)) && self.meta.matches(&instance.node)
+    }
+}

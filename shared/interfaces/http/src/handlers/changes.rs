@@ -1,0 +1,311 @@
+//! `/v1/internal/ui/changes`: a stream of the latest changes, with one line of JSON for each update. The web page
+//! displays them and uses them to refresh its data.
+//!
+//! Nothing is queued for slow clients: each line describes the difference between the last snapshot sent and the
+//! current one. Each line has the index, the leader and the last contact with it. `Touched` lists the changed
+//! tables, `Nodes` and `Services` the changed objects, and `Changes` the details. If there are more than
+//! [`MOST`], `Touched` contains `all`. The first line also has `Indexes`, the index of each table: a response
+//! with a lower index may be outdated. A node with a partial view does not have the changed objects: its lines have
+//! `Partial`, and `all` after each change.
+//!
+//! Lines without changes are sent every [`HEARTBEAT`], so that a client notices when the agent is gone, and when the
+//! leader changes. A stream counts as a blocking query of the caller.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::{
+    StreamExt,
+    future::{FutureExt, select_all},
+    stream,
+};
+use lictor_acl::{AuthenticatedCaller, Level, Resource, Rights};
+use lictor_backend::Backend;
+use lictor_net::limits::ClientPermit;
+use lictor_registry::{
+    model::{Check, Node, Service},
+    state::{Difference, State, Topic},
+    view::{Reader, Waiting},
+};
+use serde::Serialize;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::agent::diagnostics::until_revoked;
+use crate::{
+    Context, Failure,
+    answer::{Answer, encode},
+    context::datacenter_asked,
+    route::Request,
+};
+
+/// Limit on the changes of each type that a line describes individually.
+const MOST: usize = 100;
+/// Maximum time between two lines.
+const HEARTBEAT: Duration = Duration::from_secs(1);
+/// Interval at which to check for a change of the leader, which causes no notification.
+const LOOK: Duration = Duration::from_millis(200);
+/// Minimum time between two lines. Changes during this time are combined.
+const BREATH: Duration = Duration::from_millis(100);
+
+/// The values of `Touched`. `access` is only sent to callers with `acl:read`.
+const TABLES: [(&str, Topic); 5] = [
+    ("nodes", Topic::Nodes),
+    ("services", Topic::Services),
+    ("checks", Topic::Checks),
+    ("queries", Topic::Queries),
+    (ACCESS, Topic::Access),
+];
+const ACCESS: &str = "access";
+
+/// One line.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Line<'a> {
+    index: u64,
+    known_leader: bool,
+    /// The leader's RPC address; empty if unknown.
+    leader: &'a str,
+    /// Time since the last contact with a leader, in milliseconds.
+    last_contact: u64,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    partial: bool,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    indexes: BTreeMap<&'static str, u64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    touched: Vec<&'static str>,
+    #[serde(flatten)]
+    reported: VisibleChanges<'a>,
+}
+
+/// The changes that the caller may see.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct VisibleChanges<'a> {
+    /// The nodes with changes.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    nodes: BTreeSet<&'a str>,
+    /// The services with changes.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    services: BTreeSet<&'a str>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    changes: Vec<ChangeRow<'a>>,
+    /// Whether there are more changes than listed.
+    #[serde(skip)]
+    is_all: bool,
+    /// The nodes whose services were already added.
+    #[serde(skip)]
+    done: BTreeSet<&'a str>,
+}
+
+/// One change. For a check, `was` and `is` are its statuses; for a node or an instance, `registered` or `changed`. They
+/// are null before it was added or after it was removed.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ChangeRow<'a> {
+    kind: &'static str,
+    node: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    service: &'a str,
+    #[serde(rename = "ServiceID", skip_serializing_if = "str::is_empty")]
+    service_id: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    check: &'a str,
+    was: Option<&'static str>,
+    is: Option<&'static str>,
+}
+
+/// Streams changes until the client disconnects, its token becomes invalid, or this node stops.
+pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query)).map_err(|_| {
+        Failure::BadRequest(
+            "Changes are available for this agent's own datacenter only; use an agent in that datacenter".into(),
+        )
+    })?;
+    let place = context.connection_limiter.watch(request.peer)?;
+    let reads_access = request.caller.rights.allow(Resource::Acl, Level::Read, "");
+    let tables: Vec<_> = TABLES.into_iter().filter(|(name, _)| reads_access || *name != ACCESS).collect();
+    let follower = Follower {
+        waiting: tables.iter().map(|(_, topic)| context.reader.wait_for(topic)).collect(),
+        tables,
+        _place: place,
+        before: context.reader.load_full(),
+        leader: None,
+        reader: context.reader.clone(),
+        backend: context.backend.clone(),
+        caller: request.caller.clone(),
+        stopping: request.stopping.clone(),
+        is_first: true,
+    };
+    let lines = stream::unfold(follower, |mut follower| async move {
+        let stopping = follower.stopping.clone();
+        let line = stopping.run_until_cancelled(follower.next()).await?;
+        Some((line, follower))
+    });
+    Ok(Answer::stream(lines.take_until(until_revoked(context, request))))
+}
+
+struct Follower {
+    reader: Reader,
+    backend: Arc<dyn Backend>,
+    /// The tables that the caller may see.
+    tables: Vec<(&'static str, Topic)>,
+    waiting: Vec<Waiting>,
+    _place: ClientPermit,
+    /// The last snapshot sent.
+    before: Arc<State>,
+    /// The last leader sent.
+    leader: Option<String>,
+    caller: Arc<AuthenticatedCaller>,
+    stopping: CancellationToken,
+    is_first: bool,
+}
+
+impl Follower {
+    /// Returns the next line. The first one is returned immediately.
+    async fn next(&mut self) -> Bytes {
+        let is_first = std::mem::take(&mut self.is_first);
+        // Subscribe before reading the state, so that no change is missed.
+        let woken = select_all(self.waiting.iter().map(|waiting| waiting.next().boxed()));
+        if !is_first && (self.is_due() || self.is_woken(woken).await) {
+            tokio::time::sleep(BREATH).await;
+        }
+        let after = self.reader.load_full();
+        let before = std::mem::replace(&mut self.before, after.clone());
+        let contact = self.backend.contact();
+        self.leader = leader(&*self.backend);
+        let mut touched = self.touched(&before, &after);
+        let reported = match before.is_partial() || after.is_partial() {
+            true => VisibleChanges { is_all: !touched.is_empty(), ..VisibleChanges::default() },
+            false => VisibleChanges::between(&before, &after, &self.caller.rights),
+        };
+        if reported.is_all {
+            touched.push("all");
+        }
+        let indexes = self.tables.iter().map(|(name, topic)| (*name, after.index_of(topic).0));
+        let indexes: BTreeMap<_, _> = indexes.collect();
+        let line = Line {
+            index: indexes.values().copied().max().unwrap_or(1),
+            known_leader: contact.known_leader,
+            leader: self.leader.as_deref().unwrap_or_default(),
+            last_contact: u64::try_from(contact.last.as_millis()).unwrap_or(u64::MAX),
+            partial: after.is_partial(),
+            indexes: if is_first { indexes } else { BTreeMap::new() },
+            touched,
+            reported,
+        };
+        [&encode(&line, false)[..], b"\n"].concat().into()
+    }
+
+    fn is_due(&self) -> bool {
+        !self.touched(&self.before, &self.reader.load()).is_empty()
+    }
+
+    /// Waits for a change, at most for the time between heartbeats. Ends early if the leader changes.
+    async fn is_woken(&self, mut woken: impl Future + Unpin) -> bool {
+        let until = Instant::now() + HEARTBEAT;
+        loop {
+            let look = until.min(Instant::now() + LOOK);
+            if tokio::time::timeout_at(look, &mut woken).await.is_ok() {
+                return true;
+            }
+            if look == until || leader(&*self.backend) != self.leader {
+                return false;
+            }
+        }
+    }
+
+    fn touched(&self, before: &State, after: &State) -> Vec<&'static str> {
+        let differs = |topic: &Topic| before.index_of(topic) != after.index_of(topic);
+        self.tables.iter().filter(|(_, topic)| differs(topic)).map(|(name, _)| *name).collect()
+    }
+}
+
+/// The current leader, if known.
+fn leader(backend: &dyn Backend) -> Option<String> {
+    backend.leader().filter(|_| backend.contact().known_leader)
+}
+
+/// Returns the first [`MOST`] rows, and sets `is_all` if there are more.
+fn first<T>(rows: impl Iterator<Item = T>, is_all: &mut bool) -> impl Iterator<Item = T> {
+    let fits = move |(count, _): &(usize, T)| {
+        *is_all |= *count == MOST;
+        *count < MOST
+    };
+    rows.enumerate().take_while(fits).map(|(_, row)| row)
+}
+
+impl<'a> VisibleChanges<'a> {
+    /// Determines the differences. Changes that the caller may not see count towards
+    /// the limit, too, which bounds the work.
+    fn between(before: &'a State, after: &'a State, rights: &Rights) -> Self {
+        let (mut reported, mut is_all, states) = (Self::default(), false, [before, after]);
+        first(after.changed_nodes(before), &mut is_all).for_each(|row| reported.node(row, states, rights));
+        first(after.changed_services(before), &mut is_all).for_each(|row| reported.service(row, rights));
+        first(after.changed_checks(before), &mut is_all).for_each(|row| reported.check(row, states, rights));
+        reported.is_all |= is_all;
+        reported
+    }
+
+    fn node(&mut self, row: Difference<'a, Node>, states: [&'a State; 2], rights: &Rights) {
+        // This list also includes nodes on which only something else has changed.
+        let is_same = row.before == row.after;
+        let seen = row.filter(|node| !is_same && rights.allow(Resource::Node, Level::Read, &node.name));
+        let Some(row) = seen else { return };
+        let node = &*row.latest().name;
+        self.nodes.insert(node);
+        self.services_on(node, states, rights);
+        let (was, is) = presence(&row);
+        self.changes.push(ChangeRow { kind: "node", node, service: "", service_id: "", check: "", was, is });
+    }
+
+    fn service(&mut self, row: Difference<'a, Service>, rights: &Rights) {
+        // The service may have had another name, which other callers may see.
+        let Some(row) = row.filter(|service| rights.sees_instance(&service.node, &service.name)) else { return };
+        let Service { node, name: service, id: service_id, .. } = row.latest();
+        self.nodes.insert(node);
+        self.services.extend(row.sides().map(|service| &*service.name));
+        let (was, is) = presence(&row);
+        self.changes.push(ChangeRow { kind: "service", node, service, service_id, check: "", was, is });
+    }
+
+    fn check(&mut self, row: Difference<'a, Check>, states: [&'a State; 2], rights: &Rights) {
+        let Some(row) = row.filter(|check| rights.sees_check(&check.node, &check.service_name)) else { return };
+        let Check { node, service_name: service, service_id, name, .. } = row.latest();
+        self.nodes.insert(node);
+        for check in row.sides() {
+            if check.service_name.is_empty() {
+                self.services_on(node, states, rights);
+            } else {
+                self.services.insert(&check.service_name);
+            }
+        }
+        let status = |check: &Check| check.status.as_str();
+        let (was, is) = (row.before.map(status), row.after.map(status));
+        // A new output alone is not reported as a change.
+        if was != is {
+            self.changes.push(ChangeRow { kind: "check", node, service, service_id, check: name, was, is });
+        }
+    }
+
+    /// Adds all services on a node, because responses about them include the node's data. Runs once per
+    /// node, for at most [`MOST`] services.
+    fn services_on(&mut self, node: &'a str, states: [&'a State; 2], rights: &Rights) {
+        if !self.done.insert(node) {
+            return;
+        }
+        for services in states.map(|state| state.node_services(node)) {
+            let names = first(services, &mut self.is_all).filter(|own| rights.sees_instance(&own.node, &own.name));
+            self.services.extend(names.map(|own| &*own.name));
+        }
+    }
+}
+
+fn presence<R>(row: &Difference<'_, R>) -> (Option<&'static str>, Option<&'static str>) {
+    let is = if row.before.is_some() { "changed" } else { "registered" };
+    (row.before.map(|_| "registered"), row.after.map(|_| is))
+}

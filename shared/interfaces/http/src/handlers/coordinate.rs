@@ -1,0 +1,80 @@
+//! `/v1/coordinate/...`: the nodes' network coordinates.
+
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use lictor_base::coordinate::Coordinate;
+use lictor_consul_json::coordinate::{DatacenterRow, NodeCoordinateRow, update as read_update};
+use lictor_gossip::MemberStatus;
+use lictor_registry::{
+    command::{Command, Outcome},
+    state::Topic,
+};
+
+use super::catalog::named;
+use crate::{
+    Context, Failure,
+    answer::Answer,
+    read::{Read, Rows, read},
+    remote::fetch_from_any,
+    route::Request,
+};
+
+pub(crate) async fn nodes(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    read(context, request, Read::unfiltered(Topic::Coordinates), |state, rows| {
+        rows.list(state.coordinates().map(|row| NodeCoordinateRow::new(&row.node, row.coordinate)))
+    })
+    .await
+}
+
+pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let name = named(&request.parameter, "Missing node name")?;
+    let found = AtomicBool::new(false);
+    // Not cached, because the status is determined after the response was created.
+    let question = Read { uses_index: |_| true, ..Read::uncached(vec![Topic::Coordinates]) };
+    let answer = read(context, request, question, |state, rows| {
+        let row = state.coordinate(name);
+        found.store(row.is_some(), Ordering::Relaxed);
+        rows.list(row.into_iter().map(|row| NodeCoordinateRow::new(&row.node, row.coordinate)))
+    })
+    .await?;
+    if answer.status().is_success() && !found.load(Ordering::Relaxed) {
+        Err(Failure::NotFound(String::new()))
+    } else {
+        Ok(answer)
+    }
+}
+
+/// The servers of each datacenter: on a server all in the WAN pool, otherwise those of the local datacenter.
+pub(crate) async fn datacenters(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    if !context.holds_keys()
+        && let Ok(answer) = fetch_from_any(context, request).await
+    {
+        return Ok(answer);
+    }
+    let pool = context.wan.as_ref().unwrap_or(&context.members);
+    let (members, coordinates) = (pool.members(), pool.coordinates());
+    let coordinates: BTreeMap<&str, Coordinate> =
+        coordinates.iter().map(|(name, coordinate)| (name.as_str(), *coordinate)).collect();
+    let mut datacenters: BTreeMap<&str, Vec<NodeCoordinateRow<'_>>> = BTreeMap::new();
+    for member in members.iter().filter(|member| member.status == MemberStatus::Alive) {
+        let is_server = member.tags.get("role").is_some_and(|role| role == "consul");
+        let Some(datacenter) = member.tags.get("dc").filter(|_| is_server) else { continue };
+        let coordinate = coordinates.get(member.name.as_str()).copied().unwrap_or_default();
+        let node = member.name.strip_suffix(&format!(".{datacenter}")).unwrap_or(&member.name);
+        datacenters.entry(datacenter).or_default().push(NodeCoordinateRow::new(node, coordinate));
+    }
+    let row = |(datacenter, coordinates)| DatacenterRow { datacenter, area: "wan", coordinates };
+    Ok(Answer::json(Rows::wanted(request, None)?.value(&datacenters.into_iter().map(row).collect::<Vec<_>>())))
+}
+
+pub(crate) async fn update(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let (datacenter, update) = read_update(&request.body)?;
+    context.refuse_other_datacenter(&datacenter)?;
+    match context.propose(request, Command::UpdateCoordinates(vec![update])).await?.outcome {
+        Outcome::Refused(refusal) => Err(refusal.into()),
+        _ => Ok(Answer::empty()),
+    }
+}

@@ -1,0 +1,21 @@
+//! Answers other nodes that ask for tokens which they do not have (`lictor_backend::tokens`). Whoever knows a token's secret
+//! may know its permissions.
+
+use futures_util::future::try_join_all;
+use lictor_acl::{Credential, TOKENS_AT_ONCE};
+
+use crate::{
+    Context, Failure,
+    answer::{Answer, encode},
+};
+
+/// `is_remote`: the node is in another datacenter.
+pub(crate) async fn answer(context: &Context, body: &[u8], is_remote: bool) -> Result<Answer, Failure> {
+    let secrets: Vec<String> =
+        serde_json::from_slice(body).map_err(|_| Failure::BadRequest("Expected a list of secrets".into()))?;
+    if secrets.len() > TOKENS_AT_ONCE {
+        return Err(Failure::BadRequest(format!("At most {TOKENS_AT_ONCE} tokens can be requested at once")));
+    }
+    let rows = secrets.iter().map(async |secret| context.authority.rows_for(&Credential::new(secret), is_remote).await);
+    Ok(Answer::json(encode(&try_join_all(rows).await?, false)))
+}

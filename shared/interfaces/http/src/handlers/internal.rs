@@ -1,0 +1,82 @@
+//! `/v1/internal/ui/...`: the data of the web page, with one request per view.
+
+use http::StatusCode;
+use lictor_consul_json::rows::InstanceRow;
+use lictor_filter::schema;
+use lictor_registry::{model::Key, state::Topic};
+use serde_json::json;
+
+use super::{
+    catalog::{named, seen},
+    health::SINCE,
+};
+use crate::{
+    Context, Failure,
+    answer::Answer,
+    json::ui::{NodeDumpRow, NodeSummaryRow, Overview, ServiceSummaryRow},
+    read::{Read, Rows, read},
+    route::Request,
+};
+
+/// Information about the agent that serves the page.
+pub(crate) async fn agent(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let (settings, (domain, dns_port)) = (&context.settings, &context.settings.dns);
+    let answer = json!({
+        "NodeName": settings.identity.node_name,
+        "Datacenter": settings.identity.datacenter,
+        "Server": settings.identity.server_address.is_some(),
+        "Version": settings.versions.own,
+        "Access": context.authority.is_enabled(),
+        "Domain": domain,
+        "DNSPort": dns_port,
+        "DashboardURL": settings.page.dashboard,
+    });
+    Ok(Answer::json(Rows::wanted(request, None)?.value(&answer)))
+}
+
+/// The number of services, instances, nodes and checks with each status.
+pub(crate) async fn overview(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let question = Read { topics: everything(), schema: None, ..Read::about(Topic::Nodes, &schema::NODE_DUMP) };
+    read(context, request, question, |state, rows| rows.value(&Overview::new(state, rows))).await
+}
+
+/// All nodes with their services and checks; with `?summary`, only their number and status.
+pub(crate) async fn nodes(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let question = Read { topics: everything(), ..Read::about(Topic::Nodes, &schema::NODE_DUMP) };
+    let (is_summary, since) = (request.query.has("summary"), request.query.has(SINCE));
+    read(context, request, question, |state, rows| match is_summary {
+        // Filters use the same fields with `summary` as without it.
+        true => {
+            let kept = state.nodes().filter(|node| rows.keeps(&NodeDumpRow::new(node, state, rows.rights(), since)));
+            let summaries = kept.map(|node| NodeSummaryRow::new(node, state, rows.rights()));
+            rows.value(&summaries.collect::<Vec<_>>())
+        }
+        false => rows.list(state.nodes().map(|node| NodeDumpRow::new(node, state, rows.rights(), since))),
+    })
+    .await
+}
+
+pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let name = named(&request.parameter, "Missing node name")?;
+    let since = request.query.has(SINCE);
+    let question = Read { schema: None, ..Read::about(Topic::Node(Key::new(name)), &schema::NODE_DUMP) };
+    read(context, request, question, |state, rows| match seen(state, rows, name) {
+        Some(node) => Answer::json(rows.value(&NodeDumpRow::new(node, state, rows.rights(), since))),
+        None => Answer::empty().with_status(StatusCode::NOT_FOUND),
+    })
+    .await
+}
+
+pub(crate) async fn services(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let question = Read { topics: everything(), ..Read::about(Topic::Services, &schema::HEALTH_SERVICE) };
+    read(context, request, question, |state, rows| {
+        let kept = |instance: &&_| rows.keeps(&InstanceRow::new(instance, context.datacenter()));
+        let instances = state.all_instances().map(|instance| &**instance).filter(kept);
+        rows.value(&ServiceSummaryRow::all(instances, state, context.datacenter()))
+    })
+    .await
+}
+
+fn everything() -> Vec<Topic> {
+    vec![Topic::Nodes, Topic::Services, Topic::Checks]
+}

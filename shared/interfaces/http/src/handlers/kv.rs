@@ -1,0 +1,170 @@
+//! `/v1/kv/...`: keys. The key is the rest of the path, decoded, and may contain slashes.
+//!
+//! Many parameters are flags whose value is ignored (`?recurse=false` recurses). A server answers from its own view,
+//! but never with staler data than requested, because clients base locks on it. A sidecar has no keys and forwards
+//! reads to a server (`key_copies`); its writes are regular commands.
+
+use std::fmt::Display;
+
+use bytes::Bytes;
+use http::{HeaderName, HeaderValue, StatusCode, header};
+use lictor_acl::{Level, Resource, Rights};
+use lictor_consul_json::kv::KeyRow;
+use lictor_registry::{
+    command::{Command, KeyCommand, KeyEntry, Outcome, Refusal},
+    model::{Index, KeyValue},
+    state::Topic,
+};
+use smol_str::SmolStr;
+use uuid::Uuid;
+
+use super::key_listing::{self, Form};
+use crate::{
+    Context, Failure,
+    answer::Answer,
+    cache::key_copies::KeyCopies,
+    context::datacenter_asked,
+    read::{Read, read},
+    route::Request,
+};
+
+const CONTENT_TYPE_OPTIONS: HeaderName = HeaderName::from_static("x-content-type-options");
+
+pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let (key, query) = (request.parameter.as_str(), &request.query);
+    let (lists_keys, recurses) = (query.has("keys"), query.has("recurse"));
+    if !lists_keys && !recurses {
+        name(request)?;
+    }
+    context.refuse_other_datacenter(datacenter_asked(query))?;
+    let below = lists_keys || recurses;
+    require(context, request, below, &request.caller.rights)?;
+    if !context.holds_keys() {
+        return KeyCopies::read(context, request).await;
+    }
+    let topic = if below { Topic::Prefix(key.into()) } else { Topic::Key(key.into()) };
+    let question = Read { headers_on_failure: false, requires_leader: true, ..Read::uncached(vec![topic]) };
+    let separator = query.get("separator").unwrap_or_default();
+    let raw = query.has("raw");
+    read(context, request, question, |state, rows| {
+        // Check the permission again, since a blocking query may have waited for a long time.
+        if let Err(denied) = require(context, request, below, rows.rights()) {
+            return denied.into();
+        }
+        if below {
+            let form = if lists_keys { Form::Names { separator: separator.into() } } else { Form::Rows };
+            return match key_listing::answer(state, rows, key, form) {
+                Some(answer) => answer,
+                None if lists_keys && key.is_empty() => rows.value(&[(); 0]).into(),
+                None => not_found(),
+            };
+        }
+        match state.key(key) {
+            None => not_found(),
+            Some(row) if raw => as_it_is(&row),
+            Some(row) => rows.value(&[KeyRow::new(&row)]).into(),
+        }
+    })
+    .await
+}
+
+/// Checks whether the caller may read this key, or list keys with this prefix. Keys that it may not see are omitted,
+/// unless listing requires its own permission.
+fn require(context: &Context, request: &Request, below: bool, rights: &Rights) -> Result<(), Failure> {
+    let level = match (below, context.authority.settings().key_list_policy) {
+        (true, true) => Level::List,
+        (true, false) => return Ok(()),
+        (false, _) => Level::Read,
+    };
+    Ok(rights.require(Resource::Key, level, &request.parameter)?)
+}
+
+fn not_found() -> Answer {
+    Answer::empty().with_status(StatusCode::NOT_FOUND)
+}
+
+/// The value without metadata. Its type is unknown, so the headers prevent browsers from guessing it.
+fn as_it_is(row: &KeyValue) -> Answer {
+    Answer::plain(row.value.clone())
+        .with_header(CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"))
+        .with_header(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"))
+}
+
+pub(crate) async fn put(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let key = name(request)?;
+    refuse_conflict(request, &["cas", "acquire", "release"])?;
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    let number = |name| request.query.get(name).map(unsigned).transpose();
+    let (flags, cas) = (number("flags")?, number("cas")?);
+    let limit = context.settings.limits.kv_value_bytes;
+    if request.body.len() > limit {
+        return Err(Failure::TooLarge(limit));
+    }
+    let entry = KeyEntry { key: key.into(), value: request.body.clone(), flags: flags.unwrap_or_default() };
+    let session = |name| request.query.get(name).map(session_id).transpose();
+    let command = match (cas, session("acquire")?, session("release")?) {
+        (Some(index), _, _) => KeyCommand::Cas(entry, Index(index)),
+        (_, Some(session), _) => KeyCommand::Acquire(entry, session),
+        (_, _, Some(session)) => KeyCommand::Release(entry, session),
+        _ => KeyCommand::Set(entry),
+    };
+    write(context, request, command).await
+}
+
+pub(crate) async fn delete(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let recurses = request.query.has("recurse");
+    refuse_conflict(request, &["recurse", "cas"])?;
+    let key: SmolStr = if recurses { request.parameter.as_str() } else { name(request)? }.into();
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    let command = match request.query.get("cas") {
+        Some(index) => KeyCommand::DeleteCas(key, Index(unsigned(index)?)),
+        None if recurses => KeyCommand::DeleteTree(key),
+        None => KeyCommand::Delete(key),
+    };
+    write(context, request, command).await
+}
+
+async fn write(context: &Context, request: &Request, command: KeyCommand) -> Result<Answer, Failure> {
+    match context.propose(request, Command::Key(command)).await?.outcome {
+        Outcome::Refused(refusal @ Refusal::NoSession(_)) => Err(apply_failed(&refusal)),
+        Outcome::Refused(refusal) => Err(refusal.into()),
+        outcome => Ok(Answer::json(Bytes::from_static(if outcome.is_done() { b"true" } else { b"false" }))),
+    }
+}
+
+fn name(request: &Request) -> Result<&str, Failure> {
+    if request.parameter.is_empty() {
+        return Err(Failure::BadRequest("Missing key name".into()));
+    }
+    Ok(&request.parameter)
+}
+
+fn refuse_conflict(request: &Request, names: &[&str]) -> Result<(), Failure> {
+    if names.iter().filter(|name| request.query.has(name)).count() > 1 {
+        // The other parameters may contain a token.
+        let flags = names.iter().filter_map(|name| Some(format!("{name}={}", request.query.get(name)?)));
+        let mut flags: Vec<String> = flags.collect();
+        flags.sort();
+        return Err(Failure::BadRequest(format!("Conflicting flags: {}", flags.join("&"))));
+    }
+    Ok(())
+}
+
+/// Parses a number like Go's `strconv.ParseUint`, with the same error messages.
+fn unsigned(text: &str) -> Result<u64, Failure> {
+    let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let problem = if digits { "value out of range" } else { "invalid syntax" };
+    let failure = || Failure::Rejected(format!("strconv.ParseUint: parsing {text:?}: {problem}"));
+    if digits { text.parse().map_err(|_| failure()) } else { Err(failure()) }
+}
+
+fn session_id(text: &str) -> Result<Uuid, Failure> {
+    if text.is_empty() {
+        return Err(apply_failed(&"missing session"));
+    }
+    super::session::id(text).map_err(|reason| apply_failed(&reason))
+}
+
+fn apply_failed(reason: &dyn Display) -> Failure {
+    Failure::Rejected(format!("raft apply failed: {reason}"))
+}

@@ -1,0 +1,128 @@
+//! `/v1/operator/...`: the set of servers, for operators.
+
+use http::StatusCode;
+use lictor_acl::new_servers_secret;
+use lictor_backend::{ServerName, ServersChange};
+use lictor_consul_json::usage::UsageRow;
+use lictor_reads::Mode;
+use lictor_registry::{
+    command::{AccessCommand, Command, Named, Presence},
+    model::Index,
+    state::{AccessRow, Topic},
+};
+
+use super::acl;
+use crate::{
+    Context, Failure,
+    answer::{Answer, encode},
+    context::datacenter_asked,
+    json::operator::{AutopilotRow, HealthRow, RaftConfigurationRow, StateRow, autopilot},
+    params::Options,
+    read::{Read, Rows, read},
+    remote,
+    route::Request,
+};
+
+pub(crate) async fn raft_configuration(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    // Works without a leader, because an operator needs this list most in that case.
+    let any_server = matches!(Options::parse(&request.query)?.mode, Mode::Stale(_) | Mode::Cached);
+    let report = context.backend.servers(any_server, &request.token).await?;
+    Ok(Answer::json(Rows::wanted(request, None)?.value(&RaftConfigurationRow::new(&report))))
+}
+
+/// Transfers the leadership to the server with this `?id=`, or to the most suitable one.
+pub(crate) async fn transfer_leader(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let id = request.query.get("id").filter(|id| !id.is_empty());
+    let to = id.map(|id| ServerName::Id(id.into()));
+    context.backend.change_servers(ServersChange::TransferLeader(to), &request.token).await?;
+    Ok(Answer::json(encode(&serde_json::json!({"Success": true}), request.query.has("pretty"))))
+}
+
+/// Removes a lost server from the cluster, by `?id=` or `?address=`.
+pub(crate) async fn remove_peer(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let name = |name| request.query.get(name).filter(|text| !text.is_empty());
+    let server = match (name("id"), name("address")) {
+        (Some(id), None) => ServerName::Id(id.into()),
+        (None, Some(address)) => ServerName::Address(address.into()),
+        (None, None) => {
+            return Err(Failure::BadRequest(
+                "Must specify either ?id with the server's ID or ?address with IP:port of peer to remove".into(),
+            ));
+        }
+        (Some(_), Some(_)) => return Err(Failure::BadRequest("Must specify only one of ?id or ?address".into())),
+    };
+    context.backend.change_servers(ServersChange::Remove(server), &request.token).await?;
+    Ok(Answer::empty())
+}
+
+/// Replaces the secret that the servers share, and with it the CA of sidecars.
+pub(crate) async fn rotate_secret(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    if !context.holds_keys() {
+        return remote::fetch_once(context, request).await;
+    }
+    if !context.authority.is_enabled() && context.reader.load().servers_secret().is_none() {
+        let problem =
+            "The servers have no secret: they create one for access control or for the certificates of sidecars";
+        return Err(Failure::BadRequest(problem.into()));
+    }
+    // A server of an earlier version would keep the former secret. The cluster gets its ID when there is none.
+    if context.reader.load().history().cluster.is_none() {
+        let problem = "the cluster has no ID yet, so a server may run an earlier version: upgrade all servers first";
+        return Err(Failure::Rejected(problem.into()));
+    }
+    let row = AccessRow::Servers(new_servers_secret());
+    let command = AccessCommand::Put { row, named: Named::default(), presence: Presence::Present };
+    let answer = acl::write(context, request, command, acl::done).await?;
+    tracing::info!("replaced the servers' secret");
+    Ok(answer)
+}
+
+pub(crate) async fn autopilot_configuration(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.reads.ensure(Mode::Leader).await?;
+    let autopilot = context.reader.load_full().autopilot().cloned().unwrap_or_default();
+    Ok(Answer::json(Rows::wanted(request, None)?.value(&AutopilotRow::new(&autopilot))))
+}
+
+pub(crate) async fn set_autopilot_configuration(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let wrong = |text: &str| Failure::BadRequest(format!("Error parsing cas value: invalid index {text:?}"));
+    let cas = request.query.get("cas").map(|text| text.parse().map(Index).map_err(|_| wrong(text)));
+    let (autopilot, expected) = (Box::new(autopilot(&request.body)?), cas.transpose()?);
+    context.write(request, Command::SetAutopilot { autopilot, expected }).await
+}
+
+/// Returns 429 if a server is unhealthy.
+pub(crate) async fn autopilot_health(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let (report, members) = (context.backend.servers(false, &request.token).await?, context.members.members());
+    let autopilot = context.reader.load_full().autopilot().cloned().unwrap_or_default();
+    let health = HealthRow::new(&report, &members, &autopilot);
+    let answer = Answer::json(Rows::wanted(request, None)?.value(&health));
+    Ok(if health.healthy { answer } else { answer.with_status(StatusCode::TOO_MANY_REQUESTS) })
+}
+
+/// As [`autopilot_health`], with the role of each server. Always returns 200.
+pub(crate) async fn autopilot_state(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let (report, members) = (context.backend.servers(false, &request.token).await?, context.members.members());
+    let state = context.reader.load_full();
+    let autopilot = state.autopilot().cloned().unwrap_or_default();
+    let health = HealthRow::new(&report, &members, &autopilot);
+    Ok(Answer::json(Rows::wanted(request, None)?.value(&StateRow::new(&health, &report, &state))))
+}
+
+/// The number of registered objects in this datacenter.
+pub(crate) async fn usage(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let topics = || vec![Topic::Nodes, Topic::Services];
+    let level = match Options::parse(&request.query)?.mode {
+        Mode::Leader => "leader",
+        Mode::Consistent => "consistent",
+        Mode::Stale(_) | Mode::Cached => "stale",
+    };
+    // Not cached, because the body includes whether a leader is known.
+    let question = Read::uncached(topics());
+    read(context, request, question, |state, rows| {
+        let index = topics().iter().map(|topic| state.index_of(topic)).max().unwrap_or_default();
+        let known_leader = context.backend.contact().known_leader;
+        rows.value(&UsageRow::new(context.datacenter(), state, index, known_leader, level))
+    })
+    .await
+}

@@ -1,0 +1,110 @@
+//! `/v1/session/...`: sessions, which hold locks.
+//!
+//! Creating and destroying a session are commands. Renewing is not: only the leader tracks the expiration. A sidecar
+//! has no sessions and forwards reads to a server (`remote`).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use lictor_consul_json::{
+    session::{SessionRow, created, session},
+    uuid,
+};
+use lictor_reads::Mode;
+use lictor_registry::{
+    command::{Command, Outcome, SessionCommand},
+    model::{Key, Session},
+    state::{State, Topic},
+};
+use uuid::Uuid;
+
+use super::catalog::named;
+use crate::{
+    Context, Failure,
+    answer::{Answer, encode},
+    context::datacenter_asked,
+    read::{Read, Rows, read},
+    remote,
+    route::Request,
+};
+
+pub(crate) async fn create(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    let session = session(&request.body, context.agent_asked(request))?;
+    let session = Session { id: Uuid::new_v4(), ..session };
+    let id = session.id;
+    match context.propose(request, Command::Session(SessionCommand::Create(Box::new(session)))).await?.outcome {
+        Outcome::Refused(refusal) => Err(Failure::Rejected(format!("apply failed: {refusal}"))),
+        _ => Ok(Answer::json(encode(&created(id), request.query.has("pretty")))),
+    }
+}
+
+pub(crate) async fn destroy(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    let id = asked(request)?.map_err(Failure::Rejected)?;
+    context.write(request, Command::Session(SessionCommand::Destroy(id))).await
+}
+
+pub(crate) async fn renew(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    let id = asked(request)?.map_err(Failure::Rejected)?;
+    if !context.holds_keys() {
+        return remote::fetch(context, request).await;
+    }
+    let known = context.backend.renew(id, &request.token).await?;
+    // The view must include the session that the leader has just renewed.
+    context.reads.ensure(Mode::Leader).await?;
+    match context.reader.load_full().session(id).filter(|_| known) {
+        Some(session) => Ok(Answer::json(encode(&[SessionRow::new(session)], request.query.has("pretty")))),
+        None => Err(Failure::NotFound(format!("Session id '{id}' not found"))),
+    }
+}
+
+pub(crate) async fn info(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let id = asked(request)?;
+    let topic = Topic::Session(id.clone().unwrap_or_default());
+    ask(context, request, topic, |state, rows| match &id {
+        Ok(id) => list(rows, state.session(*id).into_iter()).into(),
+        Err(reason) => Failure::Rejected(reason.clone()).into(),
+    })
+    .await
+}
+
+pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let node = named(&request.parameter, "Missing node name")?;
+    ask(context, request, Topic::SessionsOf(Key::new(node)), |state, rows| {
+        list(rows, state.node_sessions(node).iter()).into()
+    })
+    .await
+}
+
+pub(crate) async fn all(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    ask(context, request, Topic::Sessions, |state, rows| list(rows, state.sessions()).into()).await
+}
+
+async fn ask(
+    context: &Context,
+    request: &Request,
+    topic: Topic,
+    answer: impl Fn(&State, &Rows) -> Answer + Sync,
+) -> Result<Answer, Failure> {
+    if !context.holds_keys() {
+        return remote::fetch(context, request).await;
+    }
+    let question = Read { requires_leader: true, ..Read::uncached(vec![topic]) };
+    read(context, request, question, answer).await
+}
+
+fn list<'a>(rows: &Rows, sessions: impl Iterator<Item = &'a Arc<Session>>) -> Bytes {
+    rows.list(sessions.map(|session| SessionRow::new(session)))
+}
+
+/// The session ID in the path, or the error in it.
+fn asked(request: &Request) -> Result<Result<Uuid, String>, Failure> {
+    Ok(id(named(&request.parameter, "Missing session")?))
+}
+
+/// Parses a session ID.
+pub(crate) fn id(text: &str) -> Result<Uuid, String> {
+    uuid(text).map_err(|reason| format!("failed session lookup: index error: {reason}"))
+}

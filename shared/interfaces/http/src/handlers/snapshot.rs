@@ -1,0 +1,57 @@
+//! `/v1/snapshot`: saves the whole registry as a file, and restores it.
+//!
+//! The file is streamed from and to a server in both directions and never held in memory completely. Only
+//! the server interprets its content. If the stream fails, the connection is closed, so that the client
+//! notices that the file is incomplete.
+
+use std::io;
+
+use futures_util::StreamExt;
+use http::{HeaderName, HeaderValue};
+use lictor_backend::SaveOptions;
+use lictor_reads::Mode;
+
+use crate::{
+    Context, Failure,
+    answer::Answer,
+    context::datacenter_asked,
+    params::Options,
+    read::{INDEX, with_contact},
+    route::Request,
+};
+
+const GZIP: HeaderValue = HeaderValue::from_static("application/x-gzip");
+/// A sentence for the operator. There may be several.
+const WARNING: HeaderName = HeaderName::from_static("x-lictor-warning");
+/// The server that has an archive of the state before a restore.
+const PREVIOUS_SERVER: HeaderName = HeaderName::from_static("x-lictor-previous-server");
+/// The path of that archive.
+const PREVIOUS_PATH: HeaderName = HeaderName::from_static("x-lictor-previous-path");
+
+/// Saves the registry from the leader or, with `?stale`, from any server, even without a leader. `?format=consul`
+/// writes Consul's format.
+pub(crate) async fn save(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    let any_server = matches!(Options::parse(&request.query)?.mode, Mode::Stale(_) | Mode::Cached);
+    let for_consul = match request.query.get("format") {
+        None | Some("" | "lictor") => false,
+        Some("consul") => true,
+        Some(other) => {
+            return Err(Failure::BadRequest(format!("format={other}: unknown format (use lictor or consul)")));
+        }
+    };
+    let archive = context.backend.save_archive(SaveOptions { any_server, for_consul }, &request.token).await?;
+    let pieces = archive.pieces.map(|piece| piece.map_err(io::Error::other));
+    let answer = Answer::file(pieces, GZIP).with_header(INDEX, archive.index.0.max(1));
+    Ok(with_contact(answer.with_texts(&WARNING, archive.warnings), archive.contact))
+}
+
+pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    let pieces = request.pieces.lock().take();
+    let pieces = pieces.ok_or_else(|| Failure::BadRequest("the body is empty".into()))?;
+    let restored = context.backend.restore_archive(pieces, &request.token).await?;
+    let answer = Answer::empty().with_header(INDEX, restored.index.0).with_texts(&WARNING, restored.warnings);
+    let (server, path) = restored.previous.map(|file| (file.server, file.path)).unzip();
+    Ok(answer.with_texts(&PREVIOUS_SERVER, server).with_texts(&PREVIOUS_PATH, path))
+}

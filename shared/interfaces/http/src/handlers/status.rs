@@ -1,0 +1,33 @@
+//! `/v1/status/...`: the leader, the voting servers, and the identity of the cluster.
+
+use crate::{
+    Context, Failure,
+    answer::Answer,
+    context::datacenter_asked,
+    params::Options,
+    read::{Rows, finish},
+    remote,
+    route::Request,
+};
+
+pub(crate) async fn leader(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    let leader = context.backend.leader().unwrap_or_default();
+    Ok(Answer::json(Rows::wanted(request, None)?.value(&leader)))
+}
+
+pub(crate) async fn peers(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    Ok(Answer::json(Rows::wanted(request, None)?.value(&context.backend.peers())))
+}
+
+/// Only servers have the whole history.
+pub(crate) async fn cluster(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    if !context.holds_keys() {
+        return remote::fetch(context, request).await;
+    }
+    let mode = Options::parse(&request.query)?.mode;
+    let freshness = context.reads.ensure(mode).await?;
+    let history = Rows::wanted(request, None)?.value(&context.reader.base().history());
+    Ok(finish(Answer::json(history), mode, freshness))
+}

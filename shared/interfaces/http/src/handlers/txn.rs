@@ -1,0 +1,146 @@
+//! `/v1/txn`: executes several operations, or none of them.
+//!
+//! If there is a write among them, the transaction is one command. Otherwise it is a read with the requested
+//! consistency, which a sidecar forwards to a server. An operation that is invalid, or a write that the caller's
+//! token does not allow, makes the transaction fail before anything is executed. Rows that the caller may not
+//! read are omitted, as in other reads.
+
+use bytes::Bytes;
+use http::StatusCode;
+use lictor_acl::{Level, Resource, authorize_operation};
+use lictor_backend::BackendError;
+use lictor_reads::Mode;
+use lictor_registry::{
+    command::{Command, Operation, OperationError, OperationResult, Outcome},
+    state::State,
+};
+
+use crate::{
+    Context, Failure,
+    answer::{Answer, encode},
+    context::datacenter_asked,
+    json::txn::{ReadTransactionRow, TransactionRow, operations},
+    params::Options,
+    read::with_contact,
+    remote,
+    route::Request,
+    scans,
+};
+
+/// The error of an operation that the caller's token does not allow.
+const DENIED: &str = "Permission denied";
+
+pub(crate) async fn transact(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let limits = context.settings.limits;
+    if request.body.len() > limits.transaction_bytes {
+        return Err(Failure::TooLarge(limits.transaction_bytes));
+    }
+    let name_of = |id| context.reader.load().node_by_id(id).map(|node| node.name.clone());
+    let read = operations(&request.body, &name_of)?;
+    if read.steps.len() > limits.transaction_operations {
+        return Err(Failure::TooMany { found: read.steps.len(), limit: limits.transaction_operations });
+    }
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    let writes = read.write;
+    let needs_catalog = |step: &Result<_, _>| !matches!(step, Ok(operation) if !matches!(operation, Operation::Put(..) | Operation::Remove(..)));
+    if writes && context.reader.load().is_partial() && read.steps.iter().any(needs_catalog) {
+        // The permission for an operation may depend on a row that this node does not have.
+        return write_at_server(context, request).await;
+    }
+    let (mut places, mut operations, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+    for (place, operation) in (0..).zip(read.steps) {
+        let operation = match operation {
+            Ok(operation) => operation,
+            Err(reason) => {
+                errors.push(OperationError { place, reason });
+                continue;
+            }
+        };
+        if authorize_operation(&request.caller.rights, &context.reader.load(), &operation).is_err() {
+            match operation {
+                // Rows that the caller may not see are omitted below.
+                Operation::GetTree(_) if !writes => {}
+                Operation::GetKey(_) | Operation::Get(_) if !writes => continue,
+                _ => {
+                    errors.push(OperationError { place, reason: DENIED.into() });
+                    continue;
+                }
+            }
+        }
+        places.push(place);
+        operations.push(operation);
+    }
+    if writes {
+        return write(context, request, operations, errors).await;
+    }
+    if !context.holds_keys() {
+        return remote::fetch(context, request).await;
+    }
+    let mode = Options::parse(&request.query)?.mode;
+    let contact = context.reads.require(mode).await?.contact;
+    let is_scan = context.reader.read_keys(|state| operations.iter().any(|operation| is_scan(state, operation)));
+    let look = || context.reader.read_keys(|state| (state.look(&operations), state.clone()));
+    let (found, state) = scans::run_if(is_scan, look).await;
+    let found = found.unwrap_or_else(|failed| {
+        let placed = |error: OperationError| OperationError { place: places[error.place as usize], ..error };
+        errors.extend(failed.into_iter().map(placed));
+        Vec::new()
+    });
+    errors.sort_by_key(|error| error.place);
+    let is_visible = |result: &OperationResult| match result {
+        OperationResult::Key(row) => request.caller.rights.allow(Resource::Key, Level::Read, &row.key),
+        _ => true,
+    };
+    let found: Vec<_> = found.into_iter().filter(is_visible).collect();
+    let row = TransactionRow::new(&found, &errors, &state, context.datacenter());
+    let body = encode(&ReadTransactionRow::new(row, state.index(), contact), request.query.has("pretty"));
+    context.connection_limiter.large_responses.count_or_refuse(with_contact(answer(body, &errors), contact))
+}
+
+fn is_scan(state: &State, operation: &Operation) -> bool {
+    matches!(operation, Operation::GetTree(prefix) if scans::is_large_tree(state, prefix))
+}
+
+/// Lets the leader execute the transaction, and waits until later reads at this node see its changes.
+async fn write_at_server(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let answer = remote::fetch_once(context, request).await;
+    if answer.as_ref().is_ok_and(|answer| answer.status().is_success()) {
+        // The transaction has succeeded, even if this fails.
+        let _ = context.reads.ensure(Mode::Leader).await;
+    }
+    context.key_copies.restart("");
+    answer
+}
+
+async fn write(
+    context: &Context,
+    request: &Request,
+    operations: Vec<Operation>,
+    errors: Vec<OperationError>,
+) -> Result<Answer, Failure> {
+    let (results, errors) = if errors.is_empty() {
+        let written = match context.propose(request, Command::Transaction(operations)).await {
+            // A sidecar does not know the node of a session, so let a server determine which operation is denied.
+            Err(Failure::Backend(BackendError::Denied(_))) if !context.holds_keys() => {
+                return write_at_server(context, request).await;
+            }
+            written => written?,
+        };
+        match written.outcome {
+            Outcome::Refused(refusal) => return Err(refusal.into()),
+            Outcome::Aborted(errors) => (Vec::new(), errors),
+            Outcome::Committed(results) => (results, Vec::new()),
+            Outcome::Done | Outcome::Mismatch => (Vec::new(), Vec::new()),
+        }
+    } else {
+        (Vec::new(), errors)
+    };
+    let state = context.reader.load_full();
+    let row = TransactionRow::new(&results, &errors, &state, context.datacenter());
+    Ok(answer(encode(&row, request.query.has("pretty")), &errors))
+}
+
+fn answer(body: Bytes, errors: &[OperationError]) -> Answer {
+    let answer = Answer::json(body);
+    if errors.is_empty() { answer } else { answer.with_status(StatusCode::CONFLICT) }
+}

@@ -1,0 +1,207 @@
+//! Serves a connection with HTTP/2, which clients may choose on the HTTPS port. Prometheus needs it: it keeps a blocking query
+//! open for each service.
+//!
+//! The requests of a connection are concurrent, so the timeouts of `timeout_stream` do not fit. A connection is closed if it
+//! has had no request for some time, or if its client does not take a part of a response.
+
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    net::IpAddr,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use http::{HeaderValue, header};
+use hyper::{
+    body::{Frame, Incoming, SizeHint},
+    server::conn::http2::Builder,
+    service::service_fn,
+};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{DRAIN_LIMIT, HEAD_BYTES, IDLE_LIMIT, Server, WRITE_LIMIT, socket::Stream};
+use crate::answer::{Answer, Body};
+
+/// The most concurrent requests of a connection, as in Go's server. Clients open another connection for more.
+const STREAMS: u32 = 250;
+/// The size of the parts of a response. The client must take each within [`WRITE_LIMIT`].
+const PART_BYTES: usize = 64 * 1024;
+/// The most bytes of request bodies that a connection holds before they are read.
+const WINDOW_BYTES: u32 = 256 * 1024;
+/// The time between two looks at a connection's activity.
+const LOOK_EVERY: Duration = Duration::from_secs(10);
+
+/// The settings of a connection.
+pub(super) fn builder() -> Builder<TokioExecutor> {
+    let mut builder = Builder::new(TokioExecutor::new());
+    builder.timer(TokioTimer::new()).keep_alive_interval(IDLE_LIMIT).keep_alive_timeout(WRITE_LIMIT);
+    builder.max_concurrent_streams(STREAMS).initial_connection_window_size(WINDOW_BYTES);
+    builder.max_header_list_size(u32::try_from(HEAD_BYTES).unwrap_or(u32::MAX));
+    builder
+}
+
+/// Serves a connection until it ends.
+pub(super) async fn serve(server: Arc<Server>, stream: Stream, peer: Option<IpAddr>) {
+    let (stopping, activity) = (server.stopping.clone(), Activity::default());
+    let of_requests = activity.clone();
+    let service = service_fn(move |request| respond(server.clone(), request, peer, of_requests.clone()));
+    let connection = builder().serve_connection(TokioIo::new(stream), service);
+    tokio::pin!(connection);
+    let ended = tokio::select! {
+        ended = connection.as_mut() => Some(ended),
+        () = activity.ended() => None,
+        () = stopping.cancelled() => None,
+    };
+    let ended = match ended {
+        Some(ended) => ended,
+        None => {
+            connection.as_mut().graceful_shutdown();
+            timeout(DRAIN_LIMIT, connection).await.unwrap_or(Ok(()))
+        }
+    };
+    if let Err(error) = ended {
+        tracing::debug!(%error, "connection ended");
+    }
+}
+
+async fn respond(
+    server: Arc<Server>,
+    mut request: hyper::Request<Incoming>,
+    peer: Option<IpAddr>,
+    activity: Activity,
+) -> Result<hyper::Response<WatchedBody>, Infallible> {
+    let in_progress = activity.mark(false);
+    if let Some(host) = request.uri().authority().and_then(|host| HeaderValue::from_str(host.as_str()).ok()) {
+        request.headers_mut().entry(header::HOST).or_insert(host);
+    }
+    let permit = server.context.connection_limiter.stream_permit(peer);
+    let response = match &permit {
+        Ok(_) => server.handle_request(request, peer, true).await,
+        Err(failure) => Answer::from(failure.clone()).into_response(false),
+    };
+    let (unsent, held) = (Some(Arc::new(activity.mark(true))), Box::new((in_progress, permit)));
+    Ok(response.map(|body| WatchedBody { body, rest: Bytes::new(), unsent, activity, _held: held }))
+}
+
+/// What a connection is doing.
+#[derive(Clone, Default)]
+struct Activity(Arc<Mutex<Marks>>);
+
+#[derive(Default)]
+struct Marks {
+    /// The number of marks so far.
+    count: u64,
+    /// The requests in progress, and the parts that wait for the client with the time since when, by number.
+    present: BTreeMap<u64, Option<Instant>>,
+}
+
+/// An entry in [`Marks::present`], until it is dropped.
+struct Mark(Activity, u64);
+
+impl Activity {
+    fn mark(&self, waits_for_client: bool) -> Mark {
+        let mut marks = self.0.lock();
+        marks.count += 1;
+        let number = marks.count;
+        marks.present.insert(number, waits_for_client.then(Instant::now));
+        Mark(self.clone(), number)
+    }
+
+    /// Returns when the connection is idle, or its client does not read.
+    async fn ended(&self) {
+        let (mut count, mut active) = (0, Instant::now());
+        loop {
+            sleep(LOOK_EVERY).await;
+            let marks = self.0.lock();
+            if marks.count != count || !marks.present.is_empty() {
+                (count, active) = (marks.count, Instant::now());
+            }
+            let is_stalled = marks.present.values().flatten().next().is_some_and(|since| since.elapsed() > WRITE_LIMIT);
+            if is_stalled || active.elapsed() >= IDLE_LIMIT {
+                return;
+            }
+        }
+    }
+}
+
+impl Drop for Mark {
+    fn drop(&mut self) {
+        self.0.0.lock().present.remove(&self.1);
+    }
+}
+
+/// A part of a response, which is marked until it has been written.
+struct Part {
+    bytes: Bytes,
+    _unsent: Arc<Mark>,
+}
+
+impl AsRef<[u8]> for Part {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// A body that is sent in marked parts.
+struct WatchedBody {
+    body: Body,
+    /// What is left of the body's last frame.
+    rest: Bytes,
+    /// The mark of the last part. `None` while the body waits for its own data, and not for the client.
+    unsent: Option<Arc<Mark>>,
+    activity: Activity,
+    _held: Box<dyn Send>,
+}
+
+impl hyper::body::Body for WatchedBody {
+    type Data = Bytes;
+    type Error = <Body as hyper::body::Body>::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        self.unsent = None;
+        if self.rest.is_empty() {
+            match Pin::new(&mut self.body).poll_frame(context) {
+                Poll::Ready(Some(Ok(frame))) => self.rest = frame.into_data().unwrap_or_default(),
+                other => return other,
+            }
+        }
+        let (length, mark) = (self.rest.len().min(PART_BYTES), Arc::new(self.activity.mark(true)));
+        self.unsent = Some(mark.clone());
+        Poll::Ready(Some(Ok(Frame::data(Bytes::from_owner(Part { bytes: self.rest.split_to(length), _unsent: mark })))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.rest.is_empty() && self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let size = self.body.size_hint().exact();
+        size.map_or_else(SizeHint::default, |size| SizeHint::with_exact(size + self.rest.len() as u64))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_ends_when_it_is_idle_or_a_part_is_not_taken() {
+        for (marks, expected) in
+            [(&[][..], Some(IDLE_LIMIT)), (&[false], None), (&[false, true], Some(WRITE_LIMIT + LOOK_EVERY))]
+        {
+            let (activity, began) = (Activity::default(), Instant::now());
+            let _marks: Vec<Mark> = marks.iter().map(|waits| activity.mark(*waits)).collect();
+            let ended = timeout(IDLE_LIMIT * 10, activity.ended()).await;
+            assert_eq!(ended.ok().map(|()| began.elapsed()), expected, "{marks:?}");
+        }
+    }
+}

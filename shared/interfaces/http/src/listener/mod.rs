@@ -1,0 +1,526 @@
+//! Accepts connections, enforces limits on them, and executes their requests.
+//!
+//! Every resource that clients can use has a limit here or in `connection_limits`: connections (in total and per
+//! address), the size of a request's headers and body, the time for both, and the request rate. When the node stops, no
+//! more connections are accepted, requests in flight are completed (blocking queries return immediately), and
+//! connections that are still open after [`DRAIN_LIMIT`] are closed.
+
+pub mod access;
+pub mod connection_limits;
+pub mod cross_site;
+mod http2;
+pub mod path_redirect;
+pub mod redaction;
+mod refusal;
+pub mod socket;
+pub mod spans;
+pub mod timeout_stream;
+
+use std::{
+    convert::Infallible,
+    io,
+    net::IpAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures_util::stream;
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header, request::Parts, uri::PathAndQuery,
+};
+use http_body_util::BodyExt;
+use hyper::{
+    body::{Body as _, Incoming},
+    server::conn::http1,
+    service::service_fn,
+};
+use hyper_util::rt::TokioIo;
+use lictor_acl::{Authority, Credential};
+use lictor_backend::{BackendError, ByteStream};
+use lictor_base::{
+    query::{Query, decode_path},
+    tasks::Tasks,
+};
+use lictor_telemetry::metrics::{ExceededLimit, HTTP_CONNECTIONS, HTTP_DENIED, HTTP_SECONDS};
+use parking_lot::Mutex;
+use tokio_util::{either::Either, sync::CancellationToken};
+use tracing::Instrument;
+use uuid::Uuid;
+
+use self::{
+    connection_limits::ReceivedBody,
+    socket::{Listener, Stream},
+    timeout_stream::{RequestPhase, ResponseBody, TimeoutStream, Timeouts},
+};
+use super::{
+    Context, Failure,
+    answer::{Answer, Body},
+    read::cached_response,
+    route::{self, Found, Origin, Request, Router},
+};
+use crate::{
+    audit::{Audit, Entry},
+    cache::{shared_body::accepts_gzip, shared_reads::SharedRead},
+    handlers::{agent::profile, page},
+};
+
+/// Maximum length of a request's head (request line and headers) in bytes. Longer ones are rejected without a response;
+/// shorter ones that exceed the limits below get one.
+const HEAD_BYTES: usize = 64 * 1024;
+/// Limit on the path and query string of a request, in bytes. It leaves room for long keys.
+const TARGET_BYTES: usize = 16 * 1024;
+/// Limit on the body of a request in bytes, unless values or transactions may be larger.
+const BODY_BYTES: usize = 1024 * 1024;
+/// How long a connection may at least be idle between two requests. Common clients keep theirs for 90 seconds.
+const IDLE_LIMIT: Duration = Duration::from_secs(120);
+/// Timeout for the rest of a request's head after its first byte.
+const HEAD_LIMIT: Duration = Duration::from_secs(10);
+/// Timeout for receiving a body. For a body of unlimited length, it applies to each part.
+const BODY_LIMIT: Duration = Duration::from_secs(30);
+/// Minimum average rate for a body of unlimited length, in bytes per second.
+const BODY_BYTES_PER_SECOND: u64 = 4096;
+/// Timeout for the client to read data of a response.
+const WRITE_LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUTS: Timeouts = Timeouts { write: WRITE_LIMIT, head: HEAD_LIMIT, idle: IDLE_LIMIT };
+/// Timeout for requests in flight when the node stops.
+const DRAIN_LIMIT: Duration = Duration::from_secs(2);
+/// Pause after accepting a connection has failed for lack of system resources.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
+const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
+
+/// Serves requests until the group of `tasks` stops, then completes those in flight. Must run
+/// as a long-lived task of that group.
+///
+/// # Errors
+/// None: after a failure, accepting is retried.
+pub async fn serve(context: Arc<Context>, listener: impl Into<Listener>, tasks: Tasks) -> io::Result<()> {
+    let listener = listener.into();
+    let stopping = tasks.stopping();
+    let connection_limiter = context.connection_limiter.clone();
+    let server = Arc::new(Server { context, router: Router::new(), stopping: stopping.clone() });
+    loop {
+        let accepted = tokio::select! {
+            accepted = listener.accept() => accepted,
+            () = stopping.cancelled() => return Ok(()),
+        };
+        match accepted {
+            Ok((stream, peer)) => match connection_limiter.connection_permit(peer) {
+                Ok(connection_permit) => {
+                    let server = server.clone();
+                    let connection = async move {
+                        server.connection(stream, peer).await;
+                        drop(connection_permit);
+                    };
+                    tasks.spawn_short(connection.instrument(tracing::debug_span!("http", ?peer)));
+                }
+                // If too many rejections are in progress, close the connection without a response.
+                Err(full) => {
+                    if let Some(place) = connection_limiter.refusal() {
+                        tasks.spawn_short(async move {
+                            refusal::refuse(stream, full).await;
+                            drop(place);
+                        });
+                    }
+                }
+            },
+            Err(error) => {
+                tracing::warn!(%error, "HTTP: cannot accept connection");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+struct Server {
+    context: Arc<Context>,
+    router: Router,
+    stopping: CancellationToken,
+}
+
+impl Server {
+    async fn connection(self: Arc<Self>, mut stream: Stream, peer: Option<IpAddr>) {
+        let _held = HTTP_CONNECTIONS.hold();
+        if let Either::Right(secured) = &mut stream {
+            match secured.is_http2().await {
+                // Boxed, so that other connections do not have the size of its future.
+                Ok(true) => return Box::pin(http2::serve(self, stream, peer)).await,
+                Ok(false) => {}
+                Err(error) => return tracing::debug!(%error, "connection ended"),
+            }
+        }
+        let stopping = self.stopping.clone();
+        let (turns, secured) = (RequestPhase::default(), matches!(stream, Either::Right(_)));
+        let stream = TimeoutStream::new(stream, TIMEOUTS, turns.clone());
+        let service = service_fn(move |request| {
+            let (server, in_progress, is_of_many) = (self.clone(), turns.begin(), turns.is_of_many());
+            async move {
+                if is_of_many {
+                    tokio::task::yield_now().await;
+                }
+                let response = server.handle_request(request, peer, secured).await;
+                Ok::<_, Infallible>(response.map(|body| ResponseBody::new(body, in_progress)))
+            }
+        });
+        let connection = http1::Builder::new()
+            .max_buf_size(HEAD_BYTES)
+            // Some scripts search for `X-Consul-Index` in Consul's letter case.
+            .title_case_headers(true)
+            .serve_connection(TokioIo::new(stream), service);
+        tokio::pin!(connection);
+        let ended = tokio::select! {
+            ended = connection.as_mut() => ended,
+            () = stopping.cancelled() => {
+                connection.as_mut().graceful_shutdown();
+                match tokio::time::timeout(DRAIN_LIMIT, connection).await {
+                    Ok(ended) => ended,
+                    Err(_) => return tracing::debug!("connection closed with an unsent response"),
+                }
+            }
+        };
+        if let Err(error) = ended {
+            // Invalid requests and disconnecting clients do not concern the operator.
+            tracing::debug!(%error, "connection ended");
+        }
+    }
+
+    async fn handle_request(
+        &self,
+        request: hyper::Request<Incoming>,
+        peer: Option<IpAddr>,
+        secured: bool,
+    ) -> Response<Body> {
+        let began = Instant::now();
+        let (head, body) = request.into_parts();
+        let mut span = spans::arrival(&head, peer, secured, &self.context.reader, || {
+            self.router.route(&head.method, &page::own_path(&self.context.settings.page, head.uri.path()))
+        });
+        let waits = head
+            .uri
+            .query()
+            .is_some_and(|query| query.split('&').any(|own| own.starts_with("index=") || own.starts_with("hash=")))
+            || head.uri.path() == profile::PATH;
+        let is_gzip_accepted = accepts_gzip(&head.headers);
+        let audited = self.context.audit.as_ref().map(|_| Audited::new(&head, peer, &self.context));
+        let answer = match self.check_limits(&head, peer) {
+            Err(failure) => {
+                route::count_unknown(failure.status());
+                failure.into()
+            }
+            Ok(()) => {
+                if let Some(answer) = self.cached_response(&head, &body, began) {
+                    answer
+                } else if let Some(read) = self.shared_read(&head, &body, peer) {
+                    // Releases the connection's buffer, which the next request can then use.
+                    drop(head);
+                    let answered = span.around(read.answer()).await;
+                    conclude(&self.context, answered, read.endpoint(), (&Method::GET, read.target()), peer, began)
+                } else {
+                    // Boxed, so that the two cases above do not copy its large future.
+                    span.around(Box::pin(self.dispatch(head, body, peer, began))).await
+                }
+            }
+        };
+        if let (Some(audit), Some(audited)) = (&self.context.audit, audited) {
+            audited.record(audit, answer.status());
+        }
+        spans::answered(&mut span, answer.status());
+        if answer.status() == StatusCode::FORBIDDEN {
+            HTTP_DENIED.increment();
+        }
+        if is_gzip_accepted && let Some(body) = answer.large_body() {
+            Box::pin(body.compress()).await;
+        }
+        let mut response = answer.into_response(is_gzip_accepted);
+        if !waits {
+            HTTP_SECONDS.observe(began.elapsed());
+        }
+        let policy = self.context.authority.settings();
+        let policy = if policy.enabled && !policy.allowed_otherwise { "deny" } else { "allow" };
+        response.headers_mut().insert(DEFAULT_POLICY, HeaderValue::from_static(policy));
+        access::add_headers(&self.context.settings.access, response.headers_mut());
+        response
+    }
+
+    /// Checks the size of a request's head and the rate limits.
+    fn check_limits(&self, head: &Parts, peer: Option<IpAddr>) -> Result<(), Failure> {
+        let target_bytes = head.uri.path_and_query().map_or(0, |target| target.as_str().len());
+        let headers_bytes: usize = head.headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
+        let limit = self.context.settings.limits.headers_bytes;
+        if target_bytes > TARGET_BYTES || headers_bytes > limit {
+            ExceededLimit::HttpHead.count();
+            let is_target = target_bytes > TARGET_BYTES;
+            return Err(if is_target { Failure::LongTarget(TARGET_BYTES) } else { Failure::LargeHead(limit) });
+        }
+        self.context.connection_limiter.check_limits(peer, head)
+    }
+
+    /// Returns a cached response for the same request and the same permissions, if it can be repeated.
+    fn cached_response(&self, head: &Parts, body: &Incoming, began: Instant) -> Option<Answer> {
+        let text = target_of_read(head, body)?;
+        let authority = &self.context.authority;
+        let target = if authority.is_enabled() {
+            if may_have_token_parameter(head) {
+                return None;
+            }
+            let known = authority.recall(&self.token_in_headers(head))?;
+            self.context.answers.target(&known.sharing_key(), text)?
+        } else {
+            self.context.answers.target(&[], text)?
+        };
+        let answer = cached_response(&self.context, &target.repeat)?;
+        route::count(target.endpoint, &answer, began);
+        Some(answer)
+    }
+
+    /// Joins an identical read of keys that is being forwarded to a server.
+    fn shared_read(&self, head: &Parts, body: &Incoming, peer: Option<IpAddr>) -> Option<SharedRead> {
+        let target = target_of_read(head, body).filter(|_| !may_have_token_parameter(head))?;
+        let read = self.context.shared_reads.join_key_read(target, || self.token_in_headers(head))?;
+        // A watch of this agent may have started a read that is blocked for clients.
+        access::check(&self.context.settings.access, &head.method, head.uri.path(), peer).ok().and(Some(read))
+    }
+
+    /// The token in the headers, or else the node's default token.
+    fn token_in_headers(&self, head: &Parts) -> Credential {
+        Credential::new(Caller::token_in(&head.headers)).or(&self.context.authority.own().default)
+    }
+
+    async fn dispatch(&self, head: Parts, body: Incoming, peer: Option<IpAddr>, began: Instant) -> Answer {
+        let path = head.uri.path();
+        let access = &self.context.settings.access;
+        let admitted = access::check(access, &head.method, path, peer);
+        if let Err(failure) = admitted.and_then(|()| cross_site::check(&head, &access.response_headers)) {
+            return failure.into();
+        }
+        if let Some(redirect) = path_redirect::redirect(path, head.uri.query()) {
+            route::count_unknown(redirect.status());
+            return redirect;
+        }
+        if head.method == Method::OPTIONS
+            && let Some(answer) = self.router.options(&page::own_path(&self.context.settings.page, path))
+        {
+            return answer;
+        }
+        let span =
+            tracing::debug_span!("request", method = %head.method, path = redaction::path(path, &self.context.reader));
+        self.answer(head, body, peer, began).instrument(span).await
+    }
+
+    async fn answer(&self, head: Parts, body: Incoming, peer: Option<IpAddr>, began: Instant) -> Answer {
+        let path = page::own_path(&self.context.settings.page, head.uri.path());
+        let found = match self.router.find(&head.method, &path) {
+            Ok(found) => found,
+            Err(failure) => {
+                let answer = match failure {
+                    // As in Go's server, `/v1/kv` means `/v1/kv/`.
+                    Failure::NoEndpoint if !path.ends_with('/') && self.router.has(&format!("{path}/")) => {
+                        path_redirect::redirect_to(&format!("{}/", decode_path(head.uri.path())), head.uri.query())
+                    }
+                    failure => self.context.reworded(failure, || None).into(),
+                };
+                route::count_unknown(answer.status());
+                return answer;
+            }
+        };
+        let query = Query::parse(head.uri.query().unwrap_or_default());
+        let target: Arc<str> = head.uri.path_and_query().map_or("", PathAndQuery::as_str).into();
+        let (method, caller) = (head.method.clone(), Caller::new(&head.headers, &query, peer, &self.context.authority));
+        let waits = query.filled("index").or(query.filled("hash")).is_some();
+        let _watch = match waits.then(|| self.context.connection_limiter.watch(peer)).transpose() {
+            Ok(place) => place,
+            Err(failure) => {
+                let answer = failure.into();
+                route::count(found.place, &answer, began);
+                return answer;
+            }
+        };
+        // Release the connection's buffer of 8 kB, because a request may wait for minutes.
+        drop(head);
+        let (place, asked) = (found.place, (method.clone(), target.clone()));
+        let answered = self.handle(found, method, target, query, body, caller).await;
+        conclude(&self.context, answered, place, (&asked.0, &asked.1), peer, began)
+    }
+
+    async fn handle(
+        &self,
+        found: Found,
+        method: Method,
+        target: Arc<str>,
+        query: Query,
+        body: Incoming,
+        caller: Caller,
+    ) -> Result<Answer, Failure> {
+        let (received, pieces) = if route::takes_pieces(found.place) {
+            (ReceivedBody::default(), Some(stream_body(body)))
+        } else {
+            (self.receive(body).await?, None)
+        };
+        let (stopping, answers) = (self.stopping.clone(), self.context.answers.clone());
+        let (endpoint, parameter) = (found.place, found.parameter);
+        let (pieces, Caller { peer, forwarded_for, token }) = (Mutex::new(pieces), caller);
+        let origin = Origin::Here;
+        let request = Request {
+            origin,
+            method,
+            target,
+            endpoint,
+            parameter,
+            query,
+            body: received.body.clone(),
+            pieces,
+            peer,
+            client: forwarded_for.or(peer),
+            token,
+            caller: self.context.authority.nobody(),
+            stopping,
+            answers,
+        };
+        let (context, target) = (&self.context, request.target.clone());
+        let answer = route::handle(context, request).await;
+        drop(received);
+        if let Some(repeat) = answer.as_ref().ok().and_then(Answer::repeat) {
+            let key = repeat.caller.sharing_key();
+            let rights: &[u8] = if context.authority.is_enabled() { &key } else { &[] };
+            context.answers.remember(rights, &target, endpoint, repeat);
+        }
+        answer
+    }
+
+    async fn receive(&self, body: Incoming) -> Result<ReceivedBody, Failure> {
+        if body.is_end_stream() {
+            return Ok(ReceivedBody::default());
+        }
+        let limits = &self.context.settings.limits;
+        let receiving = self
+            .context
+            .connection_limiter
+            .receive(body, BODY_BYTES.max(limits.kv_value_bytes).max(limits.transaction_bytes));
+        tokio::time::timeout(BODY_LIMIT, receiving).await.map_err(|_| Failure::TooSlow)?
+    }
+}
+
+/// The path and query string of a GET request without a body.
+fn target_of_read<'a>(head: &'a Parts, body: &Incoming) -> Option<&'a str> {
+    let is_read = head.method == Method::GET && body.is_end_stream();
+    head.uri.path_and_query().filter(|_| is_read).map(PathAndQuery::as_str)
+}
+
+/// Whether the query string may contain a token, also under a percent-encoded name.
+fn may_have_token_parameter(head: &Parts) -> bool {
+    let pairs = head.uri.query().unwrap_or_default().split('&');
+    pairs.filter_map(|pair| pair.split_once('=')).any(|(name, _)| name == "token" || name.contains('%'))
+}
+
+/// Turns the result of an endpoint into a response, which is counted, and logged if it is a failure.
+fn conclude(
+    context: &Context,
+    answered: Result<Answer, Failure>,
+    endpoint: usize,
+    (method, target): (&Method, &str),
+    peer: Option<IpAddr>,
+    began: Instant,
+) -> Answer {
+    let answer = answered
+        .inspect_err(|failure| log_failure(context, method, target, peer, failure))
+        .unwrap_or_else(Answer::from);
+    route::count(endpoint, &answer, began);
+    answer
+}
+
+/// Logs a failed request. Requests for missing objects and for exceeded limits are frequent and not logged.
+fn log_failure(context: &Context, method: &Method, target: &str, from: Option<IpAddr>, failure: &Failure) {
+    if !matches!(failure.status(), StatusCode::NOT_FOUND | StatusCode::TOO_MANY_REQUESTS) {
+        let from = from.map(|address| address.to_string());
+        let (url, error) =
+            (redaction::path(target, &context.reader), redaction::text(&failure.to_string(), &context.reader));
+        tracing::warn!(%method, url, from, %error, "Request error");
+    }
+}
+
+/// The data for the audit log, collected before the request is executed.
+struct Audited {
+    accessor: Option<Uuid>,
+    address: Option<IpAddr>,
+    forwarded_for: Option<IpAddr>,
+    method: Method,
+    path: String,
+}
+
+impl Audited {
+    fn new(head: &Parts, peer: Option<IpAddr>, context: &Context) -> Self {
+        let query = Query::parse(head.uri.query().unwrap_or_default());
+        let Caller { forwarded_for, token, .. } = Caller::new(&head.headers, &query, peer, &context.authority);
+        let accessor = context.authority.recall(&token).and_then(|known| known.accessor);
+        let path = redaction::path(head.uri.path(), &context.reader);
+        Self { accessor, address: peer, forwarded_for, method: head.method.clone(), path }
+    }
+
+    fn record(self, audit: &Audit, status: StatusCode) {
+        audit.record(Entry {
+            accessor: self.accessor,
+            address: self.address,
+            forwarded_for: self.forwarded_for,
+            interface: "http",
+            method: self.method.as_str(),
+            path: &self.path,
+            status: status.as_u16(),
+            allowed: !matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN),
+        });
+    }
+}
+
+/// The client of a request.
+pub(super) struct Caller {
+    /// The address of the connection.
+    peer: Option<IpAddr>,
+    /// The first address in `X-Forwarded-For`. Any client can set it.
+    forwarded_for: Option<IpAddr>,
+    /// The client's credential or, if it is missing, the node's default token.
+    token: Credential,
+}
+
+impl Caller {
+    fn new(headers: &HeaderMap, query: &Query, peer: Option<IpAddr>, authority: &Authority) -> Self {
+        let proxied = headers.get(FORWARDED_FOR).and_then(|value| value.to_str().ok());
+        let forwarded_for = proxied.and_then(|value| value.split(',').next()?.trim().parse().ok());
+        let shown = Self::token_in(headers);
+        let shown = if shown.is_empty() { query.filled("token").unwrap_or_default() } else { shown };
+        let token = Credential::new(shown).or(&authority.own().default);
+        Self { peer, forwarded_for, token }
+    }
+
+    /// The token in the headers; empty if it is missing.
+    pub fn token_in(headers: &HeaderMap) -> &str {
+        let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
+        let bearer = || {
+            let (scheme, token) = text(header::AUTHORIZATION)?.split_once(' ')?;
+            scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+        };
+        text(TOKEN).filter(|token| !token.is_empty()).or_else(bearer).unwrap_or_default()
+    }
+}
+
+/// Streams a body of unlimited length, with a timeout for each part.
+fn stream_body(body: Incoming) -> ByteStream {
+    let (began, came) = (Instant::now(), 0);
+    let pieces = stream::unfold((Some(body), came), move |(body, came)| async move {
+        let mut body = body?;
+        let failed = |reason| Some((Err(BackendError::Refused(reason)), (None, came)));
+        let whole_limit = BODY_LIMIT + Duration::from_secs(came / BODY_BYTES_PER_SECOND);
+        let limit = BODY_LIMIT.min(whole_limit.saturating_sub(began.elapsed()));
+        match tokio::time::timeout(limit, body.frame()).await {
+            Err(_) => failed(Failure::TooSlow.to_string()),
+            Ok(None) => None,
+            Ok(Some(Err(error))) => failed(format!("The request body was not received completely: {error}")),
+            Ok(Some(Ok(frame))) => {
+                let piece = frame.into_data().unwrap_or_default();
+                let came = came + piece.len() as u64;
+                Some((Ok(piece), (Some(body), came)))
+            }
+        }
+    });
+    ByteStream::new(pieces)
+}

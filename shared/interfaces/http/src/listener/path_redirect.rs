@@ -1,0 +1,104 @@
+//! Normalizes paths like Go's HTTP server, which Consul's clients rely on.
+//!
+//! `//v1/kv/a`, `/v1/./kv/a` and `/v1/kv/%2Fa` all mean `/v1/kv/a`; requests for them are redirected (301).
+
+use bytes::Bytes;
+use http::{HeaderValue, StatusCode, header};
+use lictor_base::query::decode_path;
+
+use crate::answer::Answer;
+
+/// The redirect to the normalized path; `None` if the path is already normalized.
+pub(crate) fn redirect(path: &str, query: Option<&str>) -> Option<Answer> {
+    if !may_be_unclean(path) {
+        return None;
+    }
+    let decoded = decode_path(path);
+    let clean = clean(&decoded);
+    (clean != decoded).then(|| redirect_to(&clean, query))
+}
+
+/// Redirects to an unescaped path, with the query string of the request.
+pub(crate) fn redirect_to(path: &str, query: Option<&str>) -> Answer {
+    let mut place = escape(path);
+    if let Some(query) = query {
+        place.push('?');
+        place += query;
+    }
+    match HeaderValue::from_maybe_shared(Bytes::from(place)) {
+        Ok(place) => Answer::empty().with_status(StatusCode::MOVED_PERMANENTLY).with_header(header::LOCATION, place),
+        Err(_) => Answer::empty().with_status(StatusCode::BAD_REQUEST),
+    }
+}
+
+/// Whether [`clean`] may change a path. This fast check is sufficient for most paths.
+fn may_be_unclean(path: &str) -> bool {
+    let mut before = 0;
+    path.starts_with('/')
+        && path.bytes().any(|byte| {
+            let is_after_slash = std::mem::replace(&mut before, byte) == b'/';
+            byte == b'%' || is_after_slash && matches!(byte, b'/' | b'.')
+        })
+}
+
+/// Removes empty segments, `.` and `..` from a path. A trailing slash is kept.
+pub(crate) fn clean(path: &str) -> String {
+    let mut parts: Vec<&str> = Vec::new();
+    for part in path.split('/') {
+        match part {
+            "" | "." => {}
+            ".." => drop(parts.pop()),
+            part => parts.push(part),
+        }
+    }
+    let mut clean: String = parts.iter().flat_map(|part| ["/", part]).collect();
+    if clean.is_empty() || path.ends_with('/') {
+        clean.push('/');
+    }
+    clean
+}
+
+/// Percent-encodes characters that are not allowed in a path (RFC 3986, 3.3).
+fn escape(path: &str) -> String {
+    let mut escaped = String::with_capacity(path.len());
+    for byte in path.bytes() {
+        match byte {
+            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' => escaped.push(byte.into()),
+            _ if b"/-_.~$&+,:;=@".contains(&byte) => escaped.push(byte.into()),
+            _ => escaped.push_str(&format!("%{byte:02X}")),
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unclean_paths_are_redirected() {
+        for (path, query, place) in [
+            ("/v1/kv/a", None, None),
+            ("/v1/kv/a/", Some("recurse"), None),
+            ("/v1/kv/a.b/.c", None, None),
+            ("/v1/kv/a%20b%3F", None, None),
+            ("/", None, None),
+            ("*", None, None),
+            ("//v1/catalog/services", Some("stale&x=%2F"), Some("/v1/catalog/services?stale&x=%2F")),
+            ("/v1//kv/a", None, Some("/v1/kv/a")),
+            ("/v1/kv/%2Fa", None, Some("/v1/kv/a")),
+            ("/v1/kv//a%20b/", Some("raw"), Some("/v1/kv/a%20b/?raw")),
+            ("/v1/./kv/a/.", None, Some("/v1/kv/a")),
+            ("/v1/kv/a/../b", None, Some("/v1/kv/b")),
+            ("/v1/kv/%2e%2e/%2E%2E/%2E%2E/x", None, Some("/x")),
+            ("/..", None, Some("/")),
+        ] {
+            let answer = redirect(path, query).map(|answer| answer.into_response(false));
+            let found = answer.map(|answer| {
+                assert_eq!(answer.status(), StatusCode::MOVED_PERMANENTLY);
+                answer.headers()[header::LOCATION].to_str().unwrap().to_owned()
+            });
+            assert_eq!(found.as_deref(), place, "{path}");
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! The sockets of the HTTP interface: TCP, or a unix socket (`addresses.http = "unix:///path"`).
+
+use std::{
+    fs, io,
+    net::{IpAddr, SocketAddr},
+    os::unix::{
+        fs::{FileTypeExt, PermissionsExt, chown},
+        net::UnixStream as BlockingStream,
+    },
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use lictor_config::http::Ownership;
+use lictor_net::tls::{IncomingConnection, Port, Tls};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio_util::either::Either;
+
+/// Why a socket could not be bound.
+#[derive(Debug, thiserror::Error)]
+pub enum BindError {
+    /// Another process uses the address.
+    #[error("HTTP: {0} is in use by another process (choose another port with -http-port or ports.http)")]
+    InUse(SocketAddr),
+    /// Binding the address failed for another reason.
+    #[error("HTTP: cannot listen on {address}")]
+    Failed {
+        address: SocketAddr,
+        /// The system's error.
+        source: io::Error,
+    },
+    /// Another process listens on the unix socket.
+    #[error("HTTP: {0:?} is in use by another process (choose another path in addresses.http)")]
+    PathInUse(PathBuf),
+    /// The path exists and is not a socket.
+    #[error("HTTP: {0:?} exists and is not a socket (remove it, or choose another path in addresses.http)")]
+    NoSocket(PathBuf),
+    /// Binding the path failed for another reason.
+    #[error("HTTP: cannot listen on {path:?} with the owner and mode of unix_sockets")]
+    PathFailed {
+        path: PathBuf,
+        /// The system's error.
+        source: io::Error,
+    },
+}
+
+/// Binds a TCP socket.
+///
+/// # Errors
+/// [`BindError`], which contains the address.
+pub async fn bind(address: SocketAddr) -> Result<TcpListener, BindError> {
+    TcpListener::bind(address).await.map_err(|source| match source.kind() {
+        io::ErrorKind::AddrInUse => BindError::InUse(address),
+        _ => BindError::Failed { address, source },
+    })
+}
+
+/// A unix socket, whose file is removed when this is dropped.
+#[derive(Debug)]
+pub struct UnixSocket {
+    listener: UnixListener,
+    path: PathBuf,
+}
+
+impl Drop for UnixSocket {
+    fn drop(&mut self) {
+        // The file may already have been removed.
+        let _ = fs::remove_file(&self.path);
+    }
+}
+
+/// Binds a unix socket. An unused socket file, left by a crashed process, is replaced.
+///
+/// # Errors
+/// [`BindError`], which contains the path.
+pub fn bind_path(path: &Path, ownership: Ownership) -> Result<UnixSocket, BindError> {
+    let failed = |source| BindError::PathFailed { path: path.into(), source };
+    match fs::symlink_metadata(path) {
+        Ok(found) if !found.file_type().is_socket() => return Err(BindError::NoSocket(path.into())),
+        Ok(_) if BlockingStream::connect(path).is_ok() => return Err(BindError::PathInUse(path.into())),
+        Ok(_) => fs::remove_file(path).map_err(failed)?,
+        Err(_) => {}
+    }
+    let socket = UnixSocket { listener: UnixListener::bind(path).map_err(failed)?, path: path.into() };
+    if ownership.user.is_some() || ownership.group.is_some() {
+        chown(path, ownership.user, ownership.group).map_err(failed)?;
+    }
+    if let Some(mode) = ownership.mode {
+        fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(failed)?;
+    }
+    Ok(socket)
+}
+
+/// A listening socket.
+#[derive(Debug)]
+pub enum Listener {
+    Tcp(TcpListener),
+    /// A unix socket.
+    Unix(UnixSocket),
+    /// TCP with TLS.
+    Tls(TcpListener, Arc<Tls>),
+}
+
+impl From<TcpListener> for Listener {
+    fn from(listener: TcpListener) -> Self {
+        Self::Tcp(listener)
+    }
+}
+
+impl From<UnixSocket> for Listener {
+    fn from(socket: UnixSocket) -> Self {
+        Self::Unix(socket)
+    }
+}
+
+/// A connection of any type.
+pub(crate) type Stream = Either<Either<TcpStream, UnixStream>, Box<IncomingConnection>>;
+
+impl Listener {
+    /// Accepts the next connection. Returns the client's address, which is `None` on a unix socket.
+    pub(crate) async fn accept(&self) -> io::Result<(Stream, Option<IpAddr>)> {
+        match self {
+            Self::Tcp(listener) => {
+                let (stream, peer) = accept_tcp(listener).await?;
+                Ok((Either::Left(Either::Left(stream)), Some(peer)))
+            }
+            Self::Tls(listener, tls) => {
+                let (stream, peer) = accept_tcp(listener).await?;
+                Ok((Either::Right(Box::new(IncomingConnection::new(stream, tls.clone(), Port::Https))), Some(peer)))
+            }
+            Self::Unix(socket) => {
+                let (stream, _) = socket.listener.accept().await?;
+                Ok((Either::Left(Either::Right(stream)), None))
+            }
+        }
+    }
+}
+
+async fn accept_tcp(listener: &TcpListener) -> io::Result<(TcpStream, IpAddr)> {
+    let (stream, peer) = listener.accept().await?;
+    if let Err(error) = stream.set_nodelay(true) {
+        tracing::debug!(%error, "TCP_NODELAY");
+    }
+    Ok((stream, peer.ip()))
+}

@@ -1,0 +1,110 @@
+//! Access to the HTTP interface from within this process, without a connection: the
+//! same endpoints with the same responses.
+//!
+//! It is used for watches in this agent's configuration, which only read, and for requests of other nodes (`remote`).
+//! The settings for client addresses and connections do not apply.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::stream;
+use http::{Method, StatusCode};
+use http_body_util::BodyExt;
+use lictor_acl::Credential;
+use lictor_backend::ByteStream;
+use lictor_base::query::Query;
+use lictor_registry::model::Index;
+use lictor_watch::{Seen, Source};
+use parking_lot::Mutex;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    Context,
+    answer::Answer,
+    read::INDEX,
+    route::{self, Origin, Request, Router},
+};
+
+/// The HTTP interface of one node.
+pub struct HttpInterface {
+    context: Arc<Context>,
+    router: Router,
+    stopping: CancellationToken,
+}
+
+impl HttpInterface {
+    /// Creates the interface. Blocking queries return when `stopping` is cancelled.
+    #[must_use]
+    pub fn new(context: Arc<Context>, stopping: CancellationToken) -> Self {
+        Self { context, router: Router::new(), stopping }
+    }
+
+    /// The context of the handlers.
+    pub(super) fn context(&self) -> &Context {
+        &self.context
+    }
+
+    /// Executes a request with this credential or, if it is empty, with the token in the query.
+    pub(super) async fn answer(
+        &self,
+        origin: Origin,
+        method: Method,
+        target: &str,
+        body: Bytes,
+        token: Credential,
+    ) -> Answer {
+        let answer = async {
+            let (path, query) = target.split_once('?').unwrap_or((target, ""));
+            let found = self.router.find(&method, path)?;
+            let query = Query::parse(query);
+            let token = token.or(&query.filled("token").map(Credential::new).unwrap_or_default());
+            let pieces = route::takes_pieces(found.place).then(|| ByteStream::new(stream::iter([Ok(body.clone())])));
+            let request = Request {
+                origin,
+                method,
+                target: target.into(),
+                query,
+                endpoint: found.place,
+                parameter: found.parameter,
+                body,
+                peer: None,
+                client: None,
+                token,
+                caller: self.context.authority.nobody(),
+                pieces: Mutex::new(pieces),
+                stopping: self.stopping.clone(),
+                answers: self.context.answers.clone(),
+            };
+            route::handle(&self.context, request).await
+        };
+        answer.await.unwrap_or_else(Answer::from)
+    }
+}
+
+/// How often a watch that waits for the first state checks whether the servers withhold it.
+const FIRST_STATE_PAUSE: Duration = Duration::from_secs(1);
+
+impl Source for HttpInterface {
+    async fn get(&self, path: &str) -> Result<Seen, String> {
+        // Wait for the first state after startup, instead of reporting an error.
+        while !self.context.reader.is_withheld()
+            && timeout(FIRST_STATE_PAUSE, self.context.reader.reach(Index(1))).await.is_err()
+        {}
+        let token = match path.contains("token=") {
+            true => Credential::none(),
+            false => self.context.authority.own().default.clone(),
+        };
+        let answer = self.answer(Origin::Here, Method::GET, path, Bytes::new(), token).await;
+        let (head, body) = answer.into_response(false).into_parts();
+        let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
+        let found = head.status != StatusCode::NOT_FOUND;
+        if found && !head.status.is_success() {
+            let reason = String::from_utf8_lossy(&body);
+            return Err(format!("Unexpected response code: {} ({})", head.status.as_u16(), reason.trim()));
+        }
+        let index = head.headers.get(INDEX).and_then(|index| index.to_str().ok()?.parse().ok());
+        // The watch keeps the body, which must not count as being sent (`large_responses`).
+        Ok(Seen { found, index, body: Bytes::copy_from_slice(&body) })
+    }
+}

@@ -1,0 +1,136 @@
+//! The parameters in paths and query strings.
+
+use serde_json::{Value, json};
+
+use self::Syntax::{Flag, Number, Switch, Text, Texts, Uuid};
+
+#[derive(Clone, Copy)]
+enum Syntax {
+    Text,
+    /// A parameter that may be repeated.
+    Texts,
+    Number,
+    Uuid,
+    /// Set if it is present, whatever its value.
+    Flag,
+    /// A flag that can also be `true` or `false`.
+    Switch,
+}
+
+impl Syntax {
+    fn schema(self) -> Value {
+        match self {
+            Text => json!({"type": "string"}),
+            Texts => json!({"type": "array", "items": {"type": "string"}}),
+            Number => json!({"type": "integer", "minimum": 0}),
+            Uuid => json!({"type": "string", "format": "uuid"}),
+            Flag => json!({"type": "string", "enum": [""]}),
+            Switch => json!({"type": "string", "enum": ["", "true", "false"]}),
+        }
+    }
+}
+
+/// All parameters, named `path.NAME` and `query.NAME`.
+pub(super) fn all() -> Value {
+    let in_path = PATH.iter().map(|(name, syntax, text)| {
+        let parameter = json!({
+            "name": name, "in": "path", "required": true, "description": text, "schema": syntax.schema(),
+        });
+        (format!("path.{name}"), parameter)
+    });
+    let in_query = QUERY.iter().map(|(key, syntax, text)| {
+        let parameter = json!({
+            "name": key.rsplit('.').next(), "in": "query", "description": text, "schema": syntax.schema(),
+            "allowEmptyValue": matches!(syntax, Flag | Switch),
+        });
+        (format!("query.{key}"), parameter)
+    });
+    in_path.chain(in_query).collect()
+}
+
+/// The path parameters: name, type and description.
+const PATH: &[(&str, Syntax, &str)] = &[
+    ("accessor", Uuid, "The accessor ID of a token."),
+    ("address", Text, "An address, with or without a port."),
+    ("check-id", Text, "The ID of a check."),
+    ("config-entry", Text, "A kind of config entry, optionally followed by a slash and a name."),
+    ("event", Text, "The name of an event."),
+    ("file", Text, "The path of a file or a view of the web page."),
+    ("key", Text, "A key or a key prefix."),
+    ("go-profile", Text, "The name of a profile of the Go runtime."),
+    ("legacy-id", Text, "The secret of a token."),
+    ("mesh", Text, "The rest of the path."),
+    ("method", Text, "The name of an auth method."),
+    ("node", Text, "The name of a node."),
+    ("policy-id", Uuid, "The ID of a policy."),
+    ("policy-name", Text, "The name of a policy."),
+    ("query", Uuid, "The ID of a prepared query."),
+    ("query-name", Text, "The ID of a prepared query, or a name that it matches."),
+    ("role-id", Uuid, "The ID of a role."),
+    ("role-name", Text, "The name of a role."),
+    ("rule", Uuid, "The ID of a binding rule."),
+    ("service", Text, "The name of a service."),
+    ("service-id", Text, "The ID of a service."),
+    ("session", Uuid, "The ID of a session."),
+    ("state", Text, "`passing`, `warning`, `critical` or `any`."),
+    ("template", Text, "The name of a policy template, such as `builtin/dns`."),
+    ("token-kind", Text, "`default`, `agent`, `recovery`, `replication` or `dns`."),
+];
+
+/// The query parameters: name, type and description. A parameter with several meanings has one row for each, with a
+/// prefix and a dot.
+const QUERY: &[(&str, Syntax, &str)] = &[
+    ("acquire", Text, "Locks the key for this session."),
+    ("authmethod", Text, "Only objects that belong to this auth method."),
+    ("cached", Flag, "Accepts data that may be outdated, like a response from a cache."),
+    ("cas", Number, "Only if the object still has this index. 0: only if it does not exist."),
+    ("connect", Switch, "Only mesh proxies."),
+    ("consistent", Flag, "Answers with the leader's state, after the leader has verified its leadership."),
+    ("dc", Text, "The datacenter that answers the request. Defaults to this one. Can also be written as `datacenter`."),
+    ("enable", Text, "`true` enables maintenance mode, `false` disables it."),
+    ("event.name", Text, "Only events with this name."),
+    ("event.node", Text, "Only nodes whose name matches this regular expression."),
+    ("event.service", Text, "Only nodes with a service whose name matches this regular expression."),
+    ("event.tag", Text, "Only nodes whose service has a tag that matches this regular expression."),
+    ("expanded", Flag, "Includes the policies and roles in full."),
+    ("filter", Text, "Only entries that match this filter expression."),
+    ("flags", Number, "A number to store with the key."),
+    ("format", Text, "`text`, or `prometheus`, in place of JSON; `consul` for a snapshot that Consul can restore."),
+    ("hash", Text, "Waits until the content has another hash."),
+    (
+        "index",
+        Number,
+        "Waits for a change after this index, which is from the header `X-Consul-Index` of an earlier response.",
+    ),
+    ("keys", Flag, "Returns only the names of the keys."),
+    ("limit", Text, "The maximum number of results."),
+    ("local-only", Switch, "Only the keys of this agent."),
+    ("logjson", Switch, "Writes each line as JSON."),
+    ("loglevel", Text, "The minimum level: `trace`, `debug`, `info`, `warn` or `error`."),
+    ("max_stale", Text, "Accepts data that is outdated by at most this duration."),
+    ("near", Text, "Sorts the results by the network distance to this node. `_agent` means this agent's node."),
+    ("node-meta", Texts, "Only nodes with this metadata, `KEY:VALUE`."),
+    ("note", Text, "A message that is stored as the check's output."),
+    ("passing", Switch, "Only instances whose checks are all passing."),
+    ("policy", Text, "Only objects with the policy of this ID."),
+    ("pretty", Flag, "Returns indented JSON."),
+    ("prune", Flag, "Also removes the member from the list."),
+    ("raft.address", Text, "The server at this address."),
+    ("raft.id", Text, "The server with this ID."),
+    ("raw", Flag, "Returns only the value."),
+    ("reason", Text, "The reason, for display."),
+    ("recurse", Flag, "Applies to all keys with this prefix."),
+    ("relay-factor", Number, "Has no effect."),
+    ("release", Text, "Releases the lock that this session holds on the key."),
+    ("replace-existing-checks", Switch, "Removes checks of the service that are not in the request."),
+    ("role", Text, "Only tokens with the role of this ID."),
+    ("seconds", Number, "The duration in seconds, 1 to 300. Defaults to 30."),
+    ("separator", Text, "Returns names only up to the next separator after the prefix."),
+    ("servicename", Text, "Only tokens with the identity of this service."),
+    ("since", Flag, "Includes the time of each check's last status change, if it is known."),
+    ("stale", Flag, "Accepts data that may be outdated."),
+    ("summary", Flag, "Returns only the number of services and checks."),
+    ("tag", Texts, "Only instances with this tag."),
+    ("wait", Text, "The maximum waiting time, such as `30s`. Defaults to `5m`, and is at most `10m`."),
+    ("wan", Text, "If not empty, applies to the WAN pool between datacenters."),
+];

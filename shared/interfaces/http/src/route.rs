@@ -1,0 +1,310 @@
+//! Finds the endpoint of a request in the table (`endpoints`), checks the caller's permission and runs the handler.
+//! Unknown paths return 404, unsupported methods 405.
+
+use std::{
+    collections::HashMap,
+    net::IpAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Instant,
+};
+
+use bytes::Bytes;
+use http::{HeaderValue, Method, StatusCode, header};
+use lictor_acl::{AuthenticatedCaller, Credential};
+use lictor_backend::ByteStream;
+use lictor_base::query::{Query, decode_path};
+use lictor_telemetry::metrics::{Distribution, Durations, HTTP_REQUESTS, Series, as_f64};
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    Context, Failure,
+    admission::{Guard, authorize_request, forwarding_datacenter},
+    answer::Answer,
+    endpoints::{ENDPOINTS, READS_ACL},
+    read, remote,
+};
+use crate::cache::response_cache::ResponseCache;
+
+/// The origin of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// This datacenter: a client of this node, or another node.
+    Here,
+    /// A server of another datacenter. Such a request is not forwarded.
+    OtherDatacenter,
+}
+
+/// A request, as handlers receive it.
+pub(super) struct Request {
+    pub origin: Origin,
+    pub method: Method,
+    /// The original path and query string.
+    pub target: Arc<str>,
+    /// The index of its endpoint in the table.
+    pub endpoint: usize,
+    /// The path after that of the endpoint, decoded.
+    pub parameter: String,
+    /// The query string.
+    pub query: Query,
+    /// The complete body; empty if the endpoint streams it.
+    pub body: Bytes,
+    /// The address of the connection, to which limits apply. `None` on a unix socket and within this process.
+    pub peer: Option<IpAddr>,
+    /// The client's address, as given by the nearest proxy or by the connection. `None` on a
+    /// unix socket and within this process.
+    pub client: Option<IpAddr>,
+    /// The caller's credential, which is sent along when the request is forwarded.
+    pub token: Credential,
+    /// The authenticated caller.
+    pub caller: Arc<AuthenticatedCaller>,
+    /// The streamed body, for endpoints that accept any length ([`takes_pieces`]). Can be taken once.
+    pub pieces: Mutex<Option<ByteStream>>,
+    /// Cancelled when this node stops. Blocking queries then return.
+    pub stopping: CancellationToken,
+    /// The response cache.
+    pub answers: Arc<ResponseCache>,
+}
+
+/// The classes of HTTP statuses, from 1.
+const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
+/// Request counters by endpoint and class of status. The last row counts requests without an endpoint.
+static REQUESTS: [[AtomicU64; CLASSES.len()]; ENDPOINTS.len() + 1] =
+    [const { [const { AtomicU64::new(0) }; CLASSES.len()] }; ENDPOINTS.len() + 1];
+
+/// The time to answer requests by endpoint. As in Consul, it includes the time that blocking requests wait.
+static DURATIONS: [Durations; ENDPOINTS.len()] = [const { Durations::new() }; ENDPOINTS.len()];
+
+/// The number of responses by endpoint that are an empty list.
+static EMPTY_LISTS: [AtomicU64; ENDPOINTS.len()] = [const { AtomicU64::new(0) }; ENDPOINTS.len()];
+
+/// Counts a request to the endpoint with this index, which began at this time.
+pub(super) fn count(place: usize, answer: &Answer, began: Instant) {
+    count_status(place, answer.status());
+    if answer.is_empty_list() {
+        EMPTY_LISTS[place].fetch_add(1, Relaxed);
+    }
+    DURATIONS[place].observe_many(began.elapsed(), 1);
+}
+
+/// Counts a request without an endpoint.
+pub(super) fn count_unknown(status: StatusCode) {
+    count_status(ENDPOINTS.len(), status);
+}
+
+fn count_status(place: usize, status: StatusCode) {
+    let class = usize::from(status.as_u16() / 100).clamp(1, CLASSES.len()) - 1;
+    REQUESTS[place][class].fetch_add(1, Relaxed);
+}
+
+/// The method, path and response times of each endpoint that has been used.
+pub(super) fn durations() -> impl Iterator<Item = (&'static str, &'static str, Distribution)> {
+    let all = ENDPOINTS.iter().zip(&DURATIONS).map(|((method, path, ..), durations)| (method, path, durations.read()));
+    all.filter(|(_, _, durations)| durations.count > 0)
+        .map(|(method, path, durations)| (method.as_str(), *path, durations))
+}
+
+/// The number of responses of the `GET` endpoint with this path that are an empty list.
+pub(super) fn empty_lists(path: &str) -> u64 {
+    let counts = ENDPOINTS.iter().zip(&EMPTY_LISTS);
+    let counts = counts.filter(|((method, own, ..), _)| method == Method::GET && *own == path);
+    counts.map(|(_, count)| count.load(Relaxed)).sum()
+}
+
+/// The request counters as metrics.
+pub(super) fn requests() -> impl Iterator<Item = Series> {
+    let cells = REQUESTS.iter().enumerate().flat_map(|(place, counts)| {
+        counts.iter().zip(CLASSES).map(move |(count, class)| (place, count.load(Relaxed), class))
+    });
+    cells.filter(|(_, count, _)| *count > 0).map(|(place, count, class)| {
+        let (method, path) = ENDPOINTS.get(place).map_or(("", ""), |(method, path, ..)| (method.as_str(), path));
+        Series::counter(HTTP_REQUESTS, "HTTP requests by endpoint and status class.", as_f64(count))
+            .with("method", method.to_string())
+            .with("path", path)
+            .with("status", class)
+    })
+}
+
+/// The guard of an endpoint.
+pub(super) fn guard_of(method: &str, path: &str) -> Option<Guard> {
+    ENDPOINTS.iter().find(|endpoint| (endpoint.0.as_str(), endpoint.1) == (method, path)).map(|endpoint| endpoint.2)
+}
+
+/// The methods and paths of all endpoints.
+#[cfg(test)]
+pub(super) fn table() -> impl Iterator<Item = (Method, &'static str)> {
+    ENDPOINTS.iter().map(|(method, path, ..)| (method.clone(), *path))
+}
+
+/// Finds endpoints by path.
+pub(super) struct Router {
+    paths: matchit::Router<Arc<Endpoint>>,
+}
+
+#[derive(Default)]
+struct Endpoint {
+    /// The supported methods with their indexes in [`ENDPOINTS`].
+    methods: Vec<(Method, usize)>,
+}
+
+/// The endpoint of a request, with the parameter in the path.
+pub(super) struct Found {
+    /// The index of the endpoint in the table.
+    pub place: usize,
+    /// The decoded parameter.
+    pub parameter: String,
+}
+
+/// Whether the endpoint with this index streams the body.
+pub(super) fn takes_pieces(place: usize) -> bool {
+    let (method, path, ..) = &ENDPOINTS[place];
+    (method, *path) == (&Method::PUT, "/v1/snapshot")
+}
+
+/// Checks the caller's permission and runs the handler. Requests for another datacenter are forwarded.
+pub(super) async fn handle(context: &Context, mut request: Request) -> Result<Answer, Failure> {
+    let answered = execute(context, &mut request).await;
+    answered.map_err(|failure| reworded(context, &request, failure))
+}
+
+fn reworded(context: &Context, request: &Request, failure: Failure) -> Failure {
+    context.reworded(failure, || request.caller.accessor.or_else(|| context.authority.recall(&request.token)?.accessor))
+}
+
+async fn execute(context: &Context, request: &mut Request) -> Result<Answer, Failure> {
+    let (_, _, guard, handler) = &ENDPOINTS[request.endpoint];
+    context.refuse_tenants(&request.query)?;
+    if let Some(name) = forwarding_datacenter(context, *guard, request) {
+        return remote::pass_on(context, request, name).await;
+    }
+    if remote::is_relayed(context, request) {
+        return remote::relay(context, request).await;
+    }
+    request.caller = match authorize_request(context, *guard, request).await {
+        Ok(caller) => caller,
+        // As in Consul.
+        Err(denied) if *guard == READS_ACL => {
+            return Ok(read::with_headers(context, reworded(context, request, denied).into()));
+        }
+        Err(denied) => return Err(denied),
+    };
+    match handler(context, request).await {
+        Err(Failure::OtherDatacenter(name)) => remote::pass_on(context, request, &name).await,
+        Ok(answer) if request.method == Method::GET => {
+            context.connection_limiter.large_responses.count_or_refuse(answer)
+        }
+        answered => answered,
+    }
+}
+
+/// Identifies and authorizes the caller again, since its permissions may have changed during a wait.
+pub(super) async fn reauthorize(context: &Context, request: &Request) -> Result<Arc<AuthenticatedCaller>, Failure> {
+    authorize_request(context, ENDPOINTS[request.endpoint].2, request).await
+}
+
+impl Router {
+    /// Builds the router from the table.
+    pub fn new() -> Self {
+        let mut endpoints: HashMap<&str, Endpoint> = HashMap::new();
+        for (place, (method, path, ..)) in ENDPOINTS.iter().enumerate() {
+            endpoints.entry(path).or_default().methods.push((method.clone(), place));
+        }
+        let mut paths = matchit::Router::new();
+        for (path, endpoint) in endpoints {
+            let endpoint = Arc::new(endpoint);
+            let mut insert =
+                |path: String| paths.insert(path, endpoint.clone()).expect("the table's paths do not contradict");
+            match path.strip_suffix('*') {
+                Some(stem) => {
+                    insert(stem.to_string());
+                    insert(format!("{stem}{{*rest}}"));
+                }
+                None => insert(path.to_string()),
+            }
+        }
+        Self { paths }
+    }
+
+    /// Finds the endpoint of a request. `path` is still percent-encoded.
+    pub fn find(&self, method: &Method, path: &str) -> Result<Found, Failure> {
+        let found = self.paths.at(path).map_err(|_| Failure::NoEndpoint)?;
+        match found.value.methods.iter().find(|(own, _)| own == method) {
+            Some((_, place)) => {
+                let rest = found.params.get("rest").unwrap_or_default();
+                Ok(Found { place: *place, parameter: decode_path(rest) })
+            }
+            None => Err(Failure::Method { method: method.to_string(), allowed: found.value.allowed() }),
+        }
+    }
+
+    /// Whether there is an endpoint with this path, for any method.
+    pub fn has(&self, path: &str) -> bool {
+        self.paths.at(path).is_ok()
+    }
+
+    /// The path of a request's endpoint in the table.
+    pub fn route(&self, method: &Method, path: &str) -> Option<&'static str> {
+        let found = self.paths.at(path).ok()?;
+        found.value.methods.iter().find(|(own, _)| own == method).map(|(_, place)| ENDPOINTS[*place].1)
+    }
+
+    /// The response to `OPTIONS`: the supported methods, as in Consul; `None` if the path has no endpoint.
+    pub fn options(&self, path: &str) -> Option<Answer> {
+        let allowed = format!("OPTIONS,{}", self.paths.at(path).ok()?.value.allowed());
+        let allowed = HeaderValue::from_str(&allowed).ok()?;
+        Some(Answer::empty().with_header(header::ALLOW, allowed))
+    }
+}
+
+impl Endpoint {
+    fn allowed(&self) -> String {
+        self.methods.iter().map(|(method, _)| method.as_str()).collect::<Vec<_>>().join(",")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parameter(method: Method, path: &str) -> Result<String, Failure> {
+        Router::new().find(&method, path).map(|found| found.parameter)
+    }
+
+    #[test]
+    fn paths_and_their_parameters() {
+        for (path, expected) in [
+            ("/v1/status/leader", Some("")),
+            ("/v1/catalog/service/web", Some("web")),
+            ("/v1/catalog/service/", Some("")),
+            ("/v1/catalog/service/a/b", Some("a/b")),
+            ("/v1/catalog/service/a%2Fb%20c+d", Some("a/b c+d")),
+            ("/v1/catalog/service//a", Some("/a")),
+            ("/v1/catalog/nothing-here", None),
+            ("/v1/status/leader/", None),
+            ("/v1", None),
+            ("/", Some("")),
+            ("/ui/services/web", Some("services/web")),
+            ("", None),
+        ] {
+            assert_eq!(parameter(Method::GET, path).ok().as_deref(), expected, "{path}");
+        }
+    }
+
+    #[test]
+    fn other_methods_are_refused_with_those_there_are() {
+        for (method, path, allowed) in [
+            (Method::PUT, "/v1/status/leader", "GET"),
+            (Method::GET, "/v1/catalog/register", "PUT"),
+            (Method::HEAD, "/v1/catalog/nodes", "GET"),
+        ] {
+            let failure = parameter(method.clone(), path).unwrap_err();
+            assert_eq!(failure, Failure::Method { method: method.to_string(), allowed: allowed.into() });
+            assert_eq!(failure.to_string(), format!("method {method} not allowed"));
+        }
+        assert_eq!(parameter(Method::PUT, "/v1/nothing"), Err(Failure::NoEndpoint));
+        assert!(Router::new().options("/v1/status/leader").is_some() && Router::new().options("/x").is_none());
+    }
+}

@@ -1,0 +1,121 @@
+//! Access control.
+//!
+//! A caller presents a [`Credential`], which may be empty. `resolver` finds the matching token in the node's own view
+//! and compiles its policies, roles and identities into [`Rights`], which are cached and shared between equal ones.
+//!
+//! - `rules` parses policies, `permissions` evaluates them.
+//! - `settings` has the settings, of which a sidecar applies the stricter of its own and its servers'.
+//! - `identity` has the rules of service and node identities, `template` those of templated policies.
+//! - `command` defines the permissions that each write requires.
+//! - `login` issues tokens to clients that an external issuer has authenticated.
+//!
+//! The node that receives a read authorizes it, with its own copy of tokens and policies (a sidecar has digests of
+//! secrets, never secrets). The server that proposes a write authorizes it, whichever node forwarded it. The table of
+//! endpoints (`http::route`) has the permissions that each endpoint requires.
+//!
+//! This module does no I/O itself: a [`TokenSource`] asks other nodes.
+
+mod command;
+mod identity;
+#[cfg(any(test, feature = "issuer"))]
+pub mod issuer;
+pub mod login;
+pub mod own_tokens;
+mod permissions;
+mod resolver;
+mod rules;
+mod settings;
+mod template;
+
+use std::fmt;
+
+use smol_str::SmolStr;
+
+pub use self::{
+    command::{authorize, authorize_destination, authorize_operation},
+    identity::{is_node_identity_name, is_policy_name, is_service_identity_name},
+    permissions::Rights,
+    resolver::{
+        AuthenticatedCaller, Authority, OwnTokens, Replication, TOKENS_AT_ONCE, TokenRows, TokenSource,
+        new_servers_secret,
+    },
+    rules::{Level, Resource, Rules, RulesError},
+    settings::{DownPolicy, ServerSettings, Settings},
+    template::{TEMPLATES, Template, TemplateError, check_template, implied_policies},
+};
+
+/// The credential of a caller: the secret of a token, or nothing. `Debug` does not reveal it.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Credential(SmolStr);
+
+impl Credential {
+    /// Creates a credential from a secret; empty: no credential.
+    #[must_use]
+    pub fn new(secret: &str) -> Self {
+        Self(secret.into())
+    }
+
+    /// The empty credential.
+    #[must_use]
+    pub fn none() -> Self {
+        Self::default()
+    }
+
+    /// The secret, for sending it to another node.
+    #[must_use]
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+
+    /// Whether the credential is empty.
+    #[must_use]
+    pub fn is_none(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns this credential or, if it is empty, the other one.
+    #[must_use]
+    pub fn or(&self, other: &Self) -> Self {
+        if self.is_none() { other.clone() } else { self.clone() }
+    }
+}
+
+impl fmt::Debug for Credential {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(if self.is_none() { "none" } else { "<hidden>" })
+    }
+}
+
+/// Why a request is not allowed. `Display` gives the message that clients see.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Denial {
+    /// No token has this secret, or the token has expired: 403.
+    #[error("ACL not found")]
+    NotFound,
+    /// This node does not have the token, and cannot ask whether it exists: 500. Has the reason.
+    #[error("{0} (the token cannot be checked)")]
+    Unknown(String),
+    /// The token lacks a permission: 403.
+    #[error("Permission denied: {}", missing(*resource, *level, name))]
+    Missing {
+        /// The type of resource.
+        resource: Resource,
+        /// The required level.
+        level: Level,
+        /// The name of the resource; empty if the type has no names.
+        name: SmolStr,
+    },
+}
+
+impl Denial {
+    /// Creates the error for a missing permission.
+    #[must_use]
+    pub fn missing(resource: Resource, level: Level, name: &str) -> Self {
+        Self::Missing { resource, level, name: name.into() }
+    }
+}
+
+fn missing(resource: Resource, level: Level, name: &str) -> String {
+    let on = if name.is_empty() { String::new() } else { format!(" on {name}") };
+    format!("Missing {resource}:{level}{on}")
+}

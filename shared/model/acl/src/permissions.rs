@@ -1,0 +1,221 @@
+//! The permissions of a token: the rules of all its policies, compiled for fast checks.
+//!
+//! An exact rule for a name takes precedence, then the rule with the longest matching prefix, then the default
+//! policy. If several policies have a rule for the same name, a denial wins, then the highest level. Names of
+//! nodes, services and queries are compared without regard to letter case, as everywhere in the registry; names of
+//! keys and events are case-sensitive.
+
+use std::{collections::BTreeMap, ops::Bound};
+
+use lictor_registry::state::{Topic, common_prefix};
+use ring::digest;
+use smol_str::SmolStr;
+
+use super::{Denial, Level, Resource, Rules, rules::add};
+
+/// The length of a fingerprint in bytes.
+const FINGERPRINT_BYTES: usize = 16;
+
+/// The rules for one type of resource.
+#[derive(Debug, Default)]
+struct Names {
+    exact: BTreeMap<SmolStr, Level>,
+    prefix: BTreeMap<SmolStr, Level>,
+    /// The level for names without a rule.
+    otherwise: Level,
+    /// The common level of all names, if there is one.
+    uniform: Option<Level>,
+}
+
+impl Names {
+    fn level(&self, name: &str) -> Level {
+        self.exact.get(name).copied().unwrap_or_else(|| self.below(name))
+    }
+
+    /// The level of the rule with the longest matching prefix.
+    fn below(&self, name: &str) -> Level {
+        // In sorted order, all prefixes of a text come at or before it, the longer ones later. An entry in between that
+        // is not a prefix limits the length of the next candidate.
+        let mut upper = name;
+        loop {
+            let range = (Bound::Unbounded, Bound::Included(upper));
+            let Some((prefix, level)) = self.prefix.range::<str, _>(range).next_back() else { return self.otherwise };
+            if name.starts_with(prefix.as_str()) {
+                return *level;
+            }
+            upper = common_prefix(name, prefix);
+        }
+    }
+
+    /// The lowest level of all names with this prefix.
+    fn least(&self, start: &str) -> Level {
+        let from = (Bound::Included(start), Bound::Unbounded);
+        let within = |map: &BTreeMap<SmolStr, Level>| {
+            let below = map.range::<str, _>(from).take_while(|(name, _)| name.starts_with(start));
+            below.map(|(_, level)| *level).min()
+        };
+        let least = [within(&self.exact), within(&self.prefix)].into_iter().flatten().min();
+        least.map_or_else(|| self.below(start), |least| least.min(self.below(start)))
+    }
+
+    fn finish(&mut self) {
+        let default = self.prefix.get("").copied().unwrap_or(self.otherwise);
+        let same = |map: &BTreeMap<SmolStr, Level>| map.values().all(|level| *level == default);
+        self.uniform = (same(&self.exact) && same(&self.prefix)).then_some(default);
+    }
+}
+
+/// The permissions of a caller.
+#[derive(Debug)]
+pub struct Rights {
+    names: [Names; Resource::NAMED.len()],
+    single: BTreeMap<Resource, Level>,
+    fingerprint: [u8; FINGERPRINT_BYTES],
+}
+
+impl Rights {
+    /// Compiles rules. `allowed_otherwise` is the default policy for names without a rule.
+    #[must_use]
+    pub fn new<'a>(rules: impl IntoIterator<Item = &'a Rules>, allowed_otherwise: bool) -> Self {
+        let otherwise = if allowed_otherwise { Level::Write } else { Level::Deny };
+        let mut names: [Names; Resource::NAMED.len()] =
+            std::array::from_fn(|_| Names { otherwise, ..Names::default() });
+        // The default policy never allows access control operations.
+        let mut single = BTreeMap::from([(Resource::Keyring, otherwise), (Resource::Operator, otherwise)]);
+        let mut levels = BTreeMap::new();
+        for rules in rules {
+            for ((resource, name), level) in &rules.exact {
+                add(&mut names[resource_index(*resource)].exact, folded(*resource, name), *level);
+            }
+            for ((resource, name), level) in &rules.prefix {
+                add(&mut names[resource_index(*resource)].prefix, folded(*resource, name), *level);
+            }
+            for (resource, level) in &rules.single {
+                add(&mut levels, *resource, *level);
+            }
+        }
+        single.extend(levels);
+        names.iter_mut().for_each(Names::finish);
+        let fingerprint = fingerprint(&names, &single);
+        Self { names, single, fingerprint }
+    }
+
+    /// Allows everything.
+    #[must_use]
+    pub fn all() -> Self {
+        Self::new([&Rules::management()], true)
+    }
+
+    /// Allows nothing.
+    #[must_use]
+    pub fn none() -> Self {
+        Self::new([], false)
+    }
+
+    /// Identifies the permissions: equal ones have the same fingerprint, different ones do not.
+    #[must_use]
+    pub fn fingerprint(&self) -> &[u8] {
+        &self.fingerprint
+    }
+
+    fn level(&self, resource: Resource, name: &str) -> Level {
+        let Some(resource_index) = Resource::NAMED.iter().position(|named| *named == resource) else {
+            return self.single.get(&resource).copied().unwrap_or_default();
+        };
+        let names = &self.names[resource_index];
+        match names.uniform {
+            Some(level) => level,
+            None => names.level(&folded(resource, name)),
+        }
+    }
+
+    /// Whether this level is allowed for a name, which is empty for resources without names.
+    #[must_use]
+    pub fn allow(&self, resource: Resource, level: Level, name: &str) -> bool {
+        let has = self.level(resource, name);
+        has != Level::Deny && has >= level
+    }
+
+    /// Whether this level is allowed for all names with this prefix.
+    #[must_use]
+    pub fn allow_all_below(&self, resource: Resource, level: Level, start: &str) -> bool {
+        let has = self.names[resource_index(resource)].least(&folded(resource, start));
+        has != Level::Deny && has >= level
+    }
+
+    /// As [`Rights::allow`], but returns an error if the permission is missing.
+    ///
+    /// # Errors
+    /// Names the missing permission.
+    pub fn require(&self, resource: Resource, level: Level, name: &str) -> Result<(), Denial> {
+        if self.allow(resource, level, name) { Ok(()) } else { Err(Denial::missing(resource, level, name)) }
+    }
+
+    /// Whether the caller may see a service on a node.
+    #[must_use]
+    pub fn sees_instance(&self, node: &str, service: &str) -> bool {
+        self.allow(Resource::Node, Level::Read, node) && self.allow(Resource::Service, Level::Read, service)
+    }
+
+    /// Whether the caller may see a check of a node or, if `service` is not empty, of a service on it.
+    #[must_use]
+    pub fn sees_check(&self, node: &str, service: &str) -> bool {
+        self.allow(Resource::Node, Level::Read, node)
+            && (service.is_empty() || self.allow(Resource::Service, Level::Read, service))
+    }
+
+    /// Whether the caller may see the service or the node that a topic is about. True for all other topics.
+    #[must_use]
+    pub fn sees_topic(&self, topic: &Topic) -> bool {
+        match topic {
+            Topic::Service(name) => self.allow(Resource::Service, Level::Read, name.as_str()),
+            Topic::Node(name) => self.allow(Resource::Node, Level::Read, name.as_str()),
+            _ => true,
+        }
+    }
+
+    /// Whether there is a name under which the caller may see a service.
+    #[must_use]
+    pub fn sees_any_service(&self) -> bool {
+        let names = &self.names[resource_index(Resource::Service)];
+        names.uniform != Some(Level::Deny)
+    }
+
+    /// Whether the caller may see all nodes and all services.
+    #[must_use]
+    pub fn sees_all_instances(&self) -> bool {
+        let sees = |resource| self.names[resource_index(resource)].uniform.is_some_and(|level| level >= Level::Read);
+        sees(Resource::Node) && sees(Resource::Service)
+    }
+}
+
+fn resource_index(resource: Resource) -> usize {
+    // Never called for resources without names.
+    Resource::NAMED.iter().position(|named| *named == resource).unwrap_or_default()
+}
+
+/// The name in the form used for comparison.
+fn folded(resource: Resource, name: &str) -> SmolStr {
+    let as_it_is = matches!(resource, Resource::Key | Resource::Event)
+        || !name.bytes().any(|b| b.is_ascii_uppercase() || !b.is_ascii());
+    if as_it_is { name.into() } else { name.to_lowercase().into() }
+}
+
+fn fingerprint(names: &[Names], single: &BTreeMap<Resource, Level>) -> [u8; FINGERPRINT_BYTES] {
+    let mut context = digest::Context::new(&digest::SHA256);
+    let mut push = |text: &str, level: Level| {
+        context.update(&text.len().to_le_bytes());
+        context.update(text.as_bytes());
+        context.update(&[level as u8]);
+    };
+    for names in names {
+        // Include the lengths, so that a rule cannot be mistaken for the end of a list.
+        push(&format!("{} {}", names.exact.len(), names.prefix.len()), names.otherwise);
+        names.exact.iter().for_each(|(name, level)| push(name, *level));
+        names.prefix.iter().for_each(|(name, level)| push(name, *level));
+    }
+    single.iter().for_each(|(resource, level)| push(resource.as_str(), *level));
+    let mut fingerprint = [0; FINGERPRINT_BYTES];
+    fingerprint.copy_from_slice(&context.finish().as_ref()[..FINGERPRINT_BYTES]);
+    fingerprint
+}

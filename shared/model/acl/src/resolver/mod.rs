@@ -1,0 +1,423 @@
+//! Resolves a credential to its permissions, on this node.
+//!
+//! Most tokens and policies are in the node's own view, so no network request is needed, and a revoked token becomes
+//! invalid as soon as the view shows that. The result is cached for each credential until any access control data changes,
+//! and equal permissions are shared. The cache is limited and does not store unknown secrets.
+//!
+//! A token that the view lacks may exist nevertheless: the view may lag, be empty or withheld, or belong to a secondary
+//! datacenter. [`Authority::recall`] only looks. [`Authority::identify`] also asks (`remote_tokens`), and tells "no such token"
+//! from "nobody can say".
+//!
+//! A sidecar that has had no contact with a leader for longer than [`Settings::policy_ttl`] applies the `down_policy`.
+
+mod caller_cache;
+mod remote_tokens;
+
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::{ArcSwap, ArcSwapOption, Guard};
+use lictor_base::time::Time;
+use lictor_registry::{
+    command::Command,
+    model::{ANONYMOUS, AccessToken, Grants, Index, MANAGEMENT_POLICY, Secret, SecretDigest},
+    state::{State, Topic},
+    view::{Reader, Waiting},
+};
+use parking_lot::Mutex;
+use smol_str::SmolStr;
+use subtle::ConstantTimeEq;
+use uuid::Uuid;
+
+pub use self::remote_tokens::{TOKENS_AT_ONCE, TokenRows, TokenSource};
+use self::{caller_cache::CallerCache, remote_tokens::RemoteTokens};
+use super::{
+    Credential, Denial, DownPolicy, Level, Resource, Rights, Rules, ServerSettings, Settings, identity, template,
+};
+
+/// The length of the secret that servers share, in bytes: two UUIDs.
+const SERVERS_SECRET_BYTES: usize = 72;
+
+/// Creates a secret for the servers to share.
+#[must_use]
+pub fn new_servers_secret() -> Secret {
+    Secret::new(format!("{}{}", Uuid::new_v4(), Uuid::new_v4()))
+}
+
+/// The tokens that the node itself uses, and the recovery token, which it accepts whatever the
+/// servers say. They can change at runtime.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OwnTokens {
+    /// For requests without a token (`default`).
+    pub default: Credential,
+    /// For the agent's own operations (`agent`).
+    pub agent: Credential,
+    /// For replication from the primary datacenter (`replication`).
+    pub replication: Credential,
+    /// Gives an operator access to this agent at any time (`recovery`, `agent_master`).
+    pub recovery: Credential,
+    /// For DNS (`dns`).
+    pub dns: Credential,
+    /// For services and checks from configuration files that have no token (`config_file_service_registration`).
+    pub registration: Credential,
+}
+
+/// The state of the replication of policies, roles and tokens from the primary datacenter, as the leader knows it.
+#[derive(Clone, Debug, Default)]
+pub struct Replication {
+    /// Whether this node replicates.
+    pub running: bool,
+    /// The replicated data: `policies`, or `tokens`, which includes policies and roles.
+    pub kind: &'static str,
+    /// The replicated index of the primary datacenter's policies.
+    pub policies: Index,
+    /// The same for roles.
+    pub roles: Index,
+    /// The same for tokens.
+    pub tokens: Index,
+    /// When the last replication succeeded.
+    pub last_success: Time,
+    /// When the last replication failed.
+    pub last_error: Time,
+    /// The error of that failure.
+    pub error: String,
+}
+
+#[derive(Debug)]
+pub struct AuthenticatedCaller {
+    /// The accessor ID of its token. `None` if access control is disabled or there is no token.
+    pub accessor: Option<Uuid>,
+    /// Its permissions.
+    pub rights: Arc<Rights>,
+}
+
+impl AuthenticatedCaller {
+    /// Whether the caller presented no token.
+    #[must_use]
+    pub fn is_anonymous(&self) -> bool {
+        self.accessor == Some(ANONYMOUS)
+    }
+
+    /// Everything about the caller that influences a response. Callers with equal keys may share responses.
+    #[must_use]
+    pub fn sharing_key(&self) -> [u8; 17] {
+        let mut key = [u8::from(self.is_anonymous()); 17];
+        key[1..].copy_from_slice(self.rights.fingerprint());
+        key
+    }
+}
+
+/// Authorizes requests on this node.
+pub struct Authority {
+    configured: Settings,
+    of_servers: ArcSwapOption<ServerSettings>,
+    /// The settings in effect.
+    settings: ArcSwap<Settings>,
+    own: ArcSwap<OwnTokens>,
+    reader: Reader,
+    source: OnceLock<Arc<dyn TokenSource>>,
+    /// By secret.
+    kept: CallerCache,
+    /// By datacenter and secret.
+    kept_elsewhere: CallerCache,
+    remote: RemoteTokens,
+    replication: Mutex<Replication>,
+    /// The caller if access control is disabled. The next ones apply the `down_policy`.
+    all: Arc<AuthenticatedCaller>,
+    none: Arc<AuthenticatedCaller>,
+    open: Arc<AuthenticatedCaller>,
+    recovery: Arc<AuthenticatedCaller>,
+}
+
+impl Authority {
+    /// Creates an authority for the node whose view `reader` reads.
+    #[must_use]
+    pub fn new(settings: Settings, own: OwnTokens, reader: Reader) -> Self {
+        let nobody = |rights| Arc::new(AuthenticatedCaller { accessor: None, rights: Arc::new(rights) });
+        let mut recovery = Rules::default();
+        recovery.exact.insert((Resource::Agent, settings.node_name.clone()), Level::Write);
+        recovery.prefix.insert((Resource::Node, SmolStr::default()), Level::Read);
+        Self {
+            all: nobody(Rights::all()),
+            none: nobody(Rights::none()),
+            open: nobody(Rights::new([], true)),
+            recovery: nobody(Rights::new([&recovery], false)),
+            configured: settings.clone(),
+            of_servers: ArcSwapOption::empty(),
+            settings: ArcSwap::from_pointee(settings),
+            own: ArcSwap::from_pointee(own),
+            reader,
+            source: OnceLock::new(),
+            remote: RemoteTokens::default(),
+            kept: CallerCache::default(),
+            kept_elsewhere: CallerCache::default(),
+            replication: Mutex::default(),
+        }
+    }
+
+    /// Creates an authority that allows everything, for a node without access control.
+    #[must_use]
+    pub fn open(reader: Reader) -> Self {
+        Self::new(Settings::default(), OwnTokens::default(), reader)
+    }
+
+    /// Connects this node to the servers. Until this is called, its view counts as complete and recent.
+    pub fn connect(&self, source: Arc<dyn TokenSource>) {
+        self.source.get_or_init(|| source);
+    }
+
+    /// The access control settings in effect. At a sidecar, they can change.
+    #[must_use]
+    pub fn settings(&self) -> Guard<Arc<Settings>> {
+        self.settings.load()
+    }
+
+    /// The settings of the servers, if this sidecar knows them.
+    #[must_use]
+    pub fn server_settings(&self) -> Option<Arc<ServerSettings>> {
+        self.of_servers.load_full()
+    }
+
+    /// Applies the settings of this sidecar's servers where they are stricter. If they are new, returns the names of those
+    /// that differ from its own.
+    pub fn follow(&self, servers: ServerSettings) -> Vec<&'static str> {
+        if self.of_servers.load().as_deref() == Some(&servers) {
+            return Vec::new();
+        }
+        let differences = self.configured.differences(&servers);
+        self.settings.store(Arc::new(self.configured.restricted_by(&servers)));
+        self.of_servers.store(Some(Arc::new(servers)));
+        self.reader.wake(Topic::Access);
+        differences
+    }
+
+    /// Subscribes to everything that can change a caller's permissions, also the enabling of access control.
+    #[must_use]
+    pub fn changes(&self) -> Waiting {
+        self.reader.wait_for(&Topic::Access)
+    }
+
+    /// The node's own tokens.
+    #[must_use]
+    pub fn own(&self) -> Arc<OwnTokens> {
+        self.own.load_full()
+    }
+
+    /// Replaces the node's own tokens.
+    pub fn set_own(&self, tokens: OwnTokens) {
+        self.own.store(Arc::new(tokens));
+    }
+
+    /// The state of the replication from the primary datacenter.
+    #[must_use]
+    pub fn replication(&self) -> Replication {
+        self.replication.lock().clone()
+    }
+
+    /// Updates the state of the replication.
+    pub fn set_replication(&self, report: Replication) {
+        *self.replication.lock() = report;
+    }
+
+    /// Whether access control is enabled.
+    #[must_use]
+    pub fn is_enabled(&self) -> bool {
+        self.settings().enabled
+    }
+
+    /// A caller without any permissions.
+    #[must_use]
+    pub fn nobody(&self) -> Arc<AuthenticatedCaller> {
+        self.none.clone()
+    }
+
+    /// Resolves a credential to its permissions. Asks the servers or the primary datacenter if necessary.
+    ///
+    /// # Errors
+    /// [`Denial::NotFound`]: no token has this secret, or the token has expired. [`Denial::Unknown`]: nobody can say.
+    pub async fn identify(&self, credential: &Credential) -> Result<Arc<AuthenticatedCaller>, Denial> {
+        match self.recall(credential) {
+            Some(caller) => Ok(caller),
+            // Boxed, because this is rare and many futures contain this one.
+            None => Box::pin(self.inquire(credential)).await,
+        }
+    }
+
+    /// The permissions of a credential, if this node knows them. `None` does not mean that the token does not exist.
+    #[must_use]
+    pub fn recall(&self, credential: &Credential) -> Option<Arc<AuthenticatedCaller>> {
+        let settings = self.settings();
+        if !settings.enabled {
+            return Some(self.all.clone());
+        }
+        if self.is_recovery(credential) {
+            return Some(self.recovery.clone());
+        }
+        match settings.down_policy {
+            DownPolicy::Allow if self.is_down(&settings) => return Some(self.open.clone()),
+            DownPolicy::Deny if self.is_down(&settings) => return Some(self.none.clone()),
+            _ => {}
+        }
+        if self.reader.is_withheld() {
+            return self.remote.recall(credential, &settings);
+        }
+        let state = self.reader.load();
+        let basis = (state.index_of(&Topic::Access), settings.allowed_otherwise);
+        if let Some(caller) = self.kept.get(credential.expose(), basis) {
+            return Some(caller);
+        }
+        match own_token(&state, credential, &settings) {
+            Some(token) => {
+                self.remote.forget(credential);
+                self.kept.put(credential.expose(), basis, token, &state, &settings.datacenter)
+            }
+            None => self.remote.recall(credential, &settings).or_else(|| {
+                // The anonymous token has not been created yet. An empty view does not say what it may do beyond the default.
+                let is_known = state.index() > Index(0) || settings.allowed_otherwise || self.source.get().is_none();
+                (credential.is_none() && is_known && !settings.lacks_global_tokens).then(|| anonymous(&settings))
+            }),
+        }
+    }
+
+    /// The permissions of a credential in another datacenter, whose default policy may deny more than this one's. `None` if
+    /// this node does not know them, or the token is local.
+    #[must_use]
+    pub fn recall_in(
+        &self,
+        datacenter: &str,
+        allows: bool,
+        credential: &Credential,
+    ) -> Option<Arc<AuthenticatedCaller>> {
+        let caller = self.recall(credential)?;
+        let Some(accessor) = caller.accessor else { return Some(caller) };
+        let (state, allows) = (self.reader.load(), allows && self.settings().allowed_otherwise);
+        if let Some(rows) = self.remote.rows(credential) {
+            return rows.caller(datacenter, allows).filter(|_| !rows.is_local()).map(Arc::new);
+        }
+        let (key, basis) = (format!("{datacenter} {}", credential.expose()), (state.index_of(&Topic::Access), allows));
+        let token = state.access_token(accessor).filter(|token| !token.is_local)?;
+        self.kept_elsewhere.get(&key, basis).or_else(|| self.kept_elsewhere.put(&key, basis, token, &state, datacenter))
+    }
+
+    /// The permissions of the token with this accessor ID, if the view has it.
+    #[must_use]
+    pub fn rights_of(&self, accessor: Uuid) -> Option<Rights> {
+        let (state, settings) = (self.reader.load(), self.settings());
+        let token = state.access_token(accessor).filter(|token| token.is_valid_at(Time::now()))?;
+        Some(Rights::new(&rules_of(&state, &token.grants, &settings.datacenter), settings.allowed_otherwise))
+    }
+
+    /// Checks whether a credential allows a command. A server uses its own credential for commands that it issues
+    /// itself, such as creating a token at a login.
+    ///
+    /// # Errors
+    /// The missing permission.
+    pub async fn authorize(&self, credential: &Credential, command: &Command) -> Result<(), Denial> {
+        if !self.is_enabled() || self.is_server(credential) {
+            return Ok(());
+        }
+        let known = self.identify(credential).await?;
+        super::authorize(&known.rights, &self.reader.load(), command)
+    }
+
+    /// Checks whether a credential belongs to a server of this datacenter or to the agent of this node.
+    ///
+    /// # Errors
+    /// The missing permission.
+    pub async fn authorize_node(&self, credential: &Credential, node: &str) -> Result<(), Denial> {
+        self.require(credential, Resource::Node, Level::Write, node).await
+    }
+
+    /// Checks whether a credential belongs to a server of this datacenter or has a permission.
+    ///
+    /// # Errors
+    /// The missing permission.
+    pub async fn require(
+        &self,
+        credential: &Credential,
+        resource: Resource,
+        level: Level,
+        name: &str,
+    ) -> Result<(), Denial> {
+        if self.is_server(credential) {
+            return Ok(());
+        }
+        self.identify(credential).await?.rights.require(resource, level, name)
+    }
+
+    /// Whether the credential still has exactly these permissions.
+    #[must_use]
+    pub fn still_has(&self, credential: &Credential, rights: &Rights) -> bool {
+        self.recall(credential).is_some_and(|known| known.rights.fingerprint() == rights.fingerprint())
+    }
+
+    fn is_server(&self, credential: &Credential) -> bool {
+        // A token's secret never has this length, so most credentials need no further check.
+        if credential.expose().len() != SERVERS_SECRET_BYTES {
+            return false;
+        }
+        let state = self.reader.load();
+        state.servers_secret().is_some_and(|secret| secret.digest().is_of(credential.expose()))
+    }
+
+    /// The credential that this node presents to servers: the servers' shared secret, the agent's token, or the default one.
+    #[must_use]
+    pub fn own_credential(&self) -> Credential {
+        let state = self.reader.load();
+        let secret = state.servers_secret().and_then(|secret| secret.text());
+        let own = self.own.load();
+        secret.map_or_else(|| own.agent.or(&own.default), Credential::new)
+    }
+
+    fn is_recovery(&self, credential: &Credential) -> bool {
+        let own = self.own.load();
+        // The comparison takes constant time. Texts of different lengths are not equal.
+        !own.recovery.is_none() && bool::from(own.recovery.expose().as_bytes().ct_eq(credential.expose().as_bytes()))
+    }
+
+    fn is_down(&self, settings: &Settings) -> bool {
+        settings.is_sidecar && self.source.get().is_some_and(|source| source.contact().last > settings.policy_ttl)
+    }
+}
+
+/// The token of a credential, if this datacenter's copy of it counts.
+fn own_token<'a>(state: &'a State, credential: &Credential, settings: &Settings) -> Option<&'a Arc<AccessToken>> {
+    token_of(state, credential).filter(|token| token.is_local || !settings.lacks_global_tokens)
+}
+
+fn token_of<'a>(state: &'a State, credential: &Credential) -> Option<&'a Arc<AccessToken>> {
+    match credential.is_none() {
+        true => state.access_token(ANONYMOUS),
+        false => state.access_token_by_secret(SecretDigest::of(credential.expose())),
+    }
+}
+
+/// A caller without a token, to whom only the default policy applies.
+fn anonymous(settings: &Settings) -> Arc<AuthenticatedCaller> {
+    let rights = Arc::new(Rights::new([], settings.allowed_otherwise));
+    Arc::new(AuthenticatedCaller { accessor: Some(ANONYMOUS), rights })
+}
+
+/// The rules of all grants that apply in this datacenter.
+fn rules_of(state: &State, grants: &Grants, datacenter: &str) -> Vec<Rules> {
+    let counts = |datacenters: &[SmolStr]| {
+        datacenters.is_empty() || datacenters.iter().any(|name| name.eq_ignore_ascii_case(datacenter))
+    };
+    let roles = grants.roles.iter().filter_map(|role| state.access_role(*role));
+    let mut rules = Vec::new();
+    for grants in std::iter::once(grants).chain(roles.map(|role| &role.grants)) {
+        for id in &grants.policies {
+            if *id == MANAGEMENT_POLICY {
+                rules.push(Rules::management());
+            } else if let Some(policy) = state.access_policy(*id).filter(|policy| counts(&policy.datacenters)) {
+                rules.push(Rules::of_stored(&policy.rules));
+            }
+        }
+        let services = grants.services.iter().filter(|identity| counts(&identity.datacenters));
+        rules.extend(services.map(identity::of_service));
+        let nodes = grants.nodes.iter().filter(|identity| identity.datacenter.eq_ignore_ascii_case(datacenter));
+        rules.extend(nodes.map(identity::of_node));
+        let templated = grants.templated.iter().filter(|policy| counts(&policy.datacenters));
+        rules.extend(templated.map(template::rules));
+    }
+    rules
+}

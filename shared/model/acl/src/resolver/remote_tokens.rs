@@ -1,0 +1,299 @@
+//! Tokens that this node's view does not have. A sidecar asks its servers for them, and a server of a secondary datacenter
+//! asks the primary one.
+//!
+//! The answer is kept, and requested again every [`REFRESH`] while the token is in use. If that fails, the last answer
+//! stays valid, unless `down_policy` is `deny`. That a token does not exist is not kept: it may be created at any moment.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use lictor_base::time::Time;
+use lictor_registry::{
+    model::{ANONYMOUS, AccessToken, Index, Secret},
+    state::{AccessRow, Loader, Record, State, Topic},
+    view::Contact,
+};
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+use tokio::time::{Instant, sleep};
+
+use super::{AuthenticatedCaller, Authority, own_token, rules_of, token_of};
+use crate::{Credential, Denial, DownPolicy, Rights, Settings};
+
+/// The most tokens in one request.
+pub const TOKENS_AT_ONCE: usize = 256;
+/// The time between two requests for a token. A change reaches a sidecar of another datacenter within twice this time.
+const REFRESH: Duration = Duration::from_secs(3);
+/// The time between two attempts to resolve the token for DNS, whose queries cannot wait for it.
+const DNS_PAUSE: Duration = Duration::from_millis(500);
+/// A token that nobody has used for this long is forgotten, but not while it cannot be requested again.
+const UNUSED_LIMIT: Duration = Duration::from_secs(600);
+/// Limit on the kept tokens. The least recently used one makes room.
+const MAX_TOKENS: usize = 16 * 1024;
+
+/// A node's access to those that know more about tokens.
+#[async_trait]
+pub trait TokenSource: Send + Sync {
+    /// How current the node's view is.
+    fn contact(&self) -> Contact;
+
+    /// Waits until the view has everything that the leader has committed.
+    ///
+    /// # Errors
+    /// Why that is not possible now.
+    async fn catch_up(&self) -> Result<(), String>;
+
+    /// Asks a server of `datacenter` for at most [`TOKENS_AT_ONCE`] tokens; empty means the own one. Returns the answers of
+    /// [`Authority::rows_for`] in the same order.
+    ///
+    /// # Errors
+    /// Why there is no answer.
+    async fn look_up(&self, datacenter: &str, secrets: &[Credential]) -> Result<Vec<Option<TokenRows>>, String>;
+}
+
+/// A token without its secret, followed by its roles and policies.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TokenRows(Arc<[AccessRow]>);
+
+impl TokenRows {
+    fn of(token: &AccessToken, state: &State) -> Self {
+        let roles: Vec<_> = token.grants.roles.iter().filter_map(|id| state.access_role(*id)).collect();
+        let grants = roles.iter().map(|role| &role.grants).chain([&token.grants]);
+        let policies = grants.flat_map(|grants| &grants.policies).filter_map(|id| state.access_policy(*id));
+        let token = AccessRow::Token(Arc::new(token.clone()).without_secret());
+        let roles = roles.iter().map(|role| AccessRow::Role(Arc::clone(role)));
+        Self([token].into_iter().chain(roles).chain(policies.cloned().map(AccessRow::Policy)).collect())
+    }
+
+    fn token(&self) -> Option<&AccessToken> {
+        if let Some(AccessRow::Token(token)) = self.0.first() { Some(token) } else { None }
+    }
+
+    /// Whether the token is valid in one datacenter only.
+    pub(super) fn is_local(&self) -> bool {
+        self.token().is_some_and(|token| token.is_local)
+    }
+
+    /// A state with only these rows.
+    #[must_use]
+    pub fn state(&self) -> State {
+        let mut loader = Loader::default();
+        self.0.iter().for_each(|row| loader.push(Record::Access(row.clone())));
+        loader.finish(Index(1))
+    }
+
+    /// The token's permissions in a datacenter with this default policy.
+    pub(super) fn caller(&self, datacenter: &str, allows: bool) -> Option<AuthenticatedCaller> {
+        let token = self.token()?;
+        let rights = Rights::new(&rules_of(&self.state(), &token.grants, datacenter), allows);
+        Some(AuthenticatedCaller { accessor: Some(token.accessor), rights: Arc::new(rights) })
+    }
+}
+
+/// The kept answers, by secret.
+#[derive(Default)]
+pub(super) struct RemoteTokens {
+    tokens: RwLock<HashMap<SmolStr, RemoteToken>>,
+    /// The token for DNS, if it was found not to exist.
+    missing_for_dns: RwLock<Option<Credential>>,
+}
+
+struct RemoteToken {
+    rows: TokenRows,
+    caller: Arc<AuthenticatedCaller>,
+    /// The default policy that `caller` has.
+    allows: bool,
+    confirmed: Instant,
+    is_used: AtomicBool,
+    used: Instant,
+}
+
+impl RemoteTokens {
+    pub fn recall(&self, credential: &Credential, settings: &Settings) -> Option<Arc<AuthenticatedCaller>> {
+        let tokens = self.read();
+        let kept = tokens.get(credential.expose()).filter(|kept| kept.allows == settings.allowed_otherwise)?;
+        let is_denied =
+            settings.down_policy == DownPolicy::Deny && kept.confirmed.elapsed() > settings.policy_ttl + REFRESH;
+        kept.is_used.store(true, Relaxed);
+        (!is_denied && kept.rows.token()?.is_valid_at(Time::now())).then(|| kept.caller.clone())
+    }
+
+    pub fn rows(&self, credential: &Credential) -> Option<TokenRows> {
+        self.read().get(credential.expose()).map(|kept| kept.rows.clone())
+    }
+
+    /// Returns whether the token was kept.
+    pub fn forget(&self, credential: &Credential) -> bool {
+        let is_kept = self.read().contains_key(credential.expose());
+        is_kept && self.write().remove(credential.expose()).is_some()
+    }
+
+    /// Keeps an answer. Returns whether it changes a kept one.
+    fn put(&self, credential: &Credential, rows: Option<TokenRows>, settings: &Settings) -> bool {
+        let Some(rows) = rows else { return self.forget(credential) };
+        let (now, allows, mut tokens) = (Instant::now(), settings.allowed_otherwise, self.write());
+        let former = tokens.get_mut(credential.expose());
+        let used = former.as_ref().map_or(now, |kept| kept.used);
+        if let Some(kept) = former.filter(|kept| kept.rows == rows && kept.allows == allows) {
+            kept.confirmed = now;
+            return false;
+        }
+        let Some(caller) = rows.caller(&settings.datacenter, allows).map(Arc::new) else { return false };
+        if tokens.len() >= MAX_TOKENS
+            && let Some(oldest) = tokens.iter().min_by_key(|(_, kept)| kept.used).map(|(secret, _)| secret.clone())
+        {
+            tokens.remove(&oldest);
+        }
+        let kept = RemoteToken { rows, caller, allows, confirmed: now, is_used: AtomicBool::new(true), used };
+        tokens.insert(credential.expose().into(), kept).is_some()
+    }
+
+    /// Forgets the unused tokens, and returns the others. A request or a stream that holds a token's permissions uses it.
+    fn sweep(&self) -> Vec<Credential> {
+        let (now, mut tokens) = (Instant::now(), self.write());
+        tokens.retain(|_, kept| {
+            let is_held = Arc::strong_count(&kept.caller) > 1 || Arc::strong_count(&kept.caller.rights) > 1;
+            if kept.is_used.swap(false, Relaxed) || is_held {
+                kept.used = now;
+            }
+            kept.confirmed.saturating_duration_since(kept.used) < UNUSED_LIMIT
+        });
+        tokens.keys().map(|secret| Credential::new(secret)).collect()
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, HashMap<SmolStr, RemoteToken>> {
+        self.tokens.read()
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, HashMap<SmolStr, RemoteToken>> {
+        self.tokens.write()
+    }
+}
+
+/// The datacenter that this node asks; empty: its own. `None` at a server that has all tokens.
+fn upstream(settings: &Settings) -> Option<&str> {
+    if settings.is_sidecar { Some("") } else { settings.has_other_primary().then_some(&settings.primary_datacenter) }
+}
+
+impl Authority {
+    /// Resolves a credential that this node does not know.
+    pub(super) async fn inquire(&self, credential: &Credential) -> Result<Arc<AuthenticatedCaller>, Denial> {
+        let Some(source) = self.source.get() else { return Err(Denial::NotFound) };
+        let caught_up = source.catch_up().await;
+        if let Some(caller) = self.recall(credential) {
+            return Ok(caller);
+        }
+        let (settings, state) = (Arc::clone(&self.settings()), self.reader.load_full());
+        let has_expired = !self.reader.is_withheld() && own_token(&state, credential, &settings).is_some();
+        // A secondary datacenter that has received global tokens does not need the primary one.
+        let is_complete = caught_up.is_ok()
+            && (!settings.has_other_primary()
+                || (!settings.lacks_global_tokens
+                    && state.access_tokens().any(|token| !token.is_local && token.accessor != ANONYMOUS)));
+        let fallback =
+            token_of(&state, credential).filter(|_| credential.is_none()).map(|token| TokenRows::of(token, &state));
+        drop(state);
+        if has_expired || (is_complete && !settings.has_other_primary()) {
+            return Err(Denial::NotFound);
+        }
+        let found = match (upstream(&settings), &caught_up) {
+            (Some(datacenter), _) => source.look_up(datacenter, std::slice::from_ref(credential)).await,
+            (None, caught_up) => caught_up.clone().map(|()| Vec::new()),
+        };
+        let rows = match (found.map(|mut found| found.pop().flatten()), caught_up) {
+            (Ok(Some(rows)), _) => Some(rows),
+            (Ok(None), _) if credential.is_none() => fallback.or_else(|| Some(without_grants())),
+            // This datacenter's anonymous token stands in, unless that would hide everything.
+            (Err(_), _) if fallback.is_some() && (settings.allowed_otherwise || is_complete) => fallback,
+            // This server may lack a local token.
+            (Ok(None), Err(reason)) if !settings.is_sidecar => return Err(Denial::Unknown(reason)),
+            (Ok(None), _) => None,
+            (Err(_), _) if is_complete => None,
+            (Err(reason), _) => return Err(Denial::Unknown(reason)),
+        };
+        self.remote.put(credential, rows, &settings);
+        self.recall(credential).ok_or(Denial::NotFound)
+    }
+
+    /// The token of a credential, for a node that asks this server or for its holder. `None` if there is no such token, or if
+    /// it is local and the node is in another datacenter.
+    pub async fn rows_for(&self, credential: &Credential, is_remote: bool) -> Result<Option<TokenRows>, Denial> {
+        let accessor = match self.identify(credential).await {
+            Err(Denial::NotFound) => None,
+            caller => caller?.accessor,
+        };
+        let rows = accessor.and_then(|accessor| {
+            let state = self.reader.load();
+            self.remote.rows(credential).or_else(|| Some(TokenRows::of(state.access_token(accessor)?, &state)))
+        });
+        Ok(rows.filter(|rows| !(is_remote && rows.is_local())))
+    }
+
+    /// The credential of DNS queries, which carry no token.
+    #[must_use]
+    pub fn dns_credential(&self) -> Credential {
+        let own = self.own.load();
+        own.dns.or(&own.default)
+    }
+
+    /// The caller of DNS queries. It has no permissions if its token does not exist. `None` if that is not known.
+    #[must_use]
+    pub fn dns_caller(&self) -> Option<Arc<AuthenticatedCaller>> {
+        let credential = self.dns_credential();
+        self.recall(&credential).or_else(|| {
+            let has_all = !self.reader.is_withheld() && !self.settings().has_other_primary();
+            let missing = self.remote.missing_for_dns.read();
+            (has_all || missing.as_ref() == Some(&credential)).then(|| self.nobody())
+        })
+    }
+
+    /// Keeps the tokens from other nodes up to date, and resolves the one for DNS. Never returns.
+    pub async fn refresh_tokens(&self) {
+        let for_dns = async {
+            loop {
+                let credential = self.dns_credential();
+                let is_asked = self.reader.is_withheld() || self.settings().has_other_primary();
+                let is_missing = is_asked && self.identify(&credential).await.err() == Some(Denial::NotFound);
+                *self.remote.missing_for_dns.write() = is_missing.then_some(credential);
+                sleep(if is_missing { REFRESH } else { DNS_PAUSE }).await;
+            }
+        };
+        let kept = async {
+            loop {
+                sleep(REFRESH).await;
+                for secrets in self.remote.sweep().chunks(TOKENS_AT_ONCE) {
+                    self.refresh(secrets).await;
+                }
+            }
+        };
+        tokio::join!(for_dns, kept);
+    }
+
+    async fn refresh(&self, secrets: &[Credential]) {
+        let settings = Arc::clone(&self.settings());
+        let Some((source, datacenter)) = self.source.get().zip(upstream(&settings)) else { return };
+        let has_changed = match source.look_up(datacenter, secrets).await {
+            Ok(found) => {
+                let changes = secrets.iter().zip(found).filter(|(secret, rows)| rows.is_some() || !secret.is_none());
+                changes.filter(|(secret, rows)| self.remote.put(secret, rows.clone(), &settings)).count() > 0
+            }
+            Err(_) => settings.down_policy == DownPolicy::Deny,
+        };
+        if has_changed {
+            self.reader.wake(Topic::Access);
+        }
+    }
+}
+
+/// The anonymous token before anybody has changed it.
+fn without_grants() -> TokenRows {
+    TokenRows([AccessRow::Token(Arc::new(AccessToken::new(ANONYMOUS, Secret::new(""))))].into())
+}

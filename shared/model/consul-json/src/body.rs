@@ -1,0 +1,71 @@
+//! What the decoders of request bodies have in common.
+
+use lictor_registry::fields::DefinitionError;
+use serde_json::Value;
+use uuid::Uuid;
+
+/// Why a body is refused. `Display` gives Consul's message.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BodyError {
+    /// It cannot be decoded, or has an invalid value.
+    #[error("{0}")]
+    Invalid(String),
+    /// It has a value that Consul rejects only at its servers, and therefore with another status.
+    #[error("{0}")]
+    Rejected(String),
+    /// It exceeds this size in bytes.
+    #[error("Request body too large, max size is {0} bytes")]
+    TooLarge(usize),
+}
+
+/// Parses a UUID in its canonical form.
+///
+/// # Errors
+/// The reason, to be appended to a message.
+pub fn uuid(text: &str) -> Result<Uuid, String> {
+    if text.len() != 36 {
+        return Err("UUID must be 36 characters".into());
+    }
+    Uuid::try_parse(text).map_err(|error| error.to_string())
+}
+
+/// Parses a body as JSON. Null is accepted and means that no field is set.
+///
+/// # Errors
+/// [`BodyError::Invalid`] with the position.
+pub fn parse_or_null(body: &[u8]) -> Result<Value, BodyError> {
+    serde_json::from_slice(body).map_err(|error| decode_failed(&error))
+}
+
+/// Parses a body as JSON. Null is rejected.
+///
+/// # Errors
+/// [`BodyError::Invalid`] with the position.
+pub fn parse(body: &[u8]) -> Result<Value, BodyError> {
+    let value = parse_or_null(body)?;
+    if value == Value::Null { Err(decode_failed(&"the body is null")) } else { Ok(value) }
+}
+
+pub(crate) fn decode_failed(reason: &dyn std::fmt::Display) -> BodyError {
+    BodyError::Invalid(format!("Request decode failed: {reason}"))
+}
+
+impl From<DefinitionError> for BodyError {
+    fn from(error: DefinitionError) -> Self {
+        if error.is_decoding() { decode_failed(&error.explain()) } else { Self::Invalid(error.to_string()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bodies_that_are_no_json_are_refused() {
+        let deep = "[".repeat(100_000);
+        for body in ["", "null", "not json", "{\"a\":", "\u{0}", "{} {}", deep.as_str()] {
+            let error = parse(body.as_bytes()).unwrap_err();
+            assert!(matches!(&error, BodyError::Invalid(text) if text.starts_with("Request decode failed: ")));
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! Decodes and validates the service mesh fields of a registration: `Kind`, `Proxy`, `Connect.Native`, `SocketPath`.
+//!
+//! The tables below list the members of `Proxy`, in Consul's spelling. The object is stored as JSON
+//! without the members that are not set; `consul_json::mesh` adds those that Consul's responses have.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value, json};
+use smol_str::{SmolStr, ToSmolStr};
+
+use super::{DefinitionError, Fields, fold};
+use crate::model::{MeshFields, mesh::CONNECT_PROXY};
+
+/// The type of a member.
+enum Form {
+    Text,
+    Number,
+    Flag,
+    /// Any JSON; empty objects and lists are omitted.
+    Free,
+    Object(&'static [Member]),
+    List(&'static [Member]),
+}
+
+type Member = (&'static str, Form);
+
+/// Members of `Connect` that only other versions of Consul have.
+const CONNECT_IGNORED: [&str; 2] = ["proxy", "peermeta"];
+
+const PROXY: &[Member] = &[
+    ("DestinationServiceID", Form::Text),
+    ("LocalServiceAddress", Form::Text),
+    ("LocalServicePort", Form::Number),
+    ("LocalServiceSocketPath", Form::Text),
+    ("Mode", Form::Text),
+    ("TransparentProxy", Form::Object(&[("OutboundListenerPort", Form::Number), ("DialedDirectly", Form::Flag)])),
+    ("Config", Form::Free),
+    ("Upstreams", Form::List(UPSTREAM)),
+    ("MeshGateway", Form::Object(MESH_GATEWAY)),
+    ("Expose", Form::Object(&[("Checks", Form::Flag), ("Paths", Form::List(EXPOSED_PATH))])),
+    // Of later Consul versions.
+    ("MutualTLSMode", Form::Text),
+    ("AccessLogs", Form::Free),
+    ("EnvoyExtensions", Form::Free),
+];
+
+const UPSTREAM: &[Member] = &[
+    ("DestinationType", Form::Text),
+    ("DestinationNamespace", Form::Text),
+    ("DestinationName", Form::Text),
+    ("Datacenter", Form::Text),
+    ("LocalBindAddress", Form::Text),
+    ("LocalBindPort", Form::Number),
+    ("LocalBindSocketPath", Form::Text),
+    ("LocalBindSocketMode", Form::Text),
+    ("Config", Form::Free),
+    ("MeshGateway", Form::Object(MESH_GATEWAY)),
+    ("CentrallyConfigured", Form::Flag),
+    // Of later Consul versions.
+    ("DestinationPartition", Form::Text),
+    ("DestinationPeer", Form::Text),
+];
+
+const MESH_GATEWAY: &[Member] = &[("Mode", Form::Text)];
+
+const EXPOSED_PATH: &[Member] = &[
+    ("ListenerPort", Form::Number),
+    ("Path", Form::Text),
+    ("LocalPathPort", Form::Number),
+    ("Protocol", Form::Text),
+    ("ParsedFromCheck", Form::Flag),
+];
+
+/// Takes the mesh fields of a service, and the definition of its proxy (`Connect.SidecarService`) as written.
+///
+/// # Errors
+/// A field has another type.
+pub fn read<'a>(fields: &mut Fields<'a>) -> Result<(MeshFields, Option<&'a Value>), DefinitionError> {
+    let mut mesh =
+        MeshFields { kind: fields.text("kind")?, socket_path: fields.text("socketpath")?, ..MeshFields::default() };
+    let mut sidecar = None;
+    if let Some(mut connect) = fields.fields("connect")? {
+        mesh.is_native = connect.flag("native")?;
+        sidecar = connect.take_one("sidecarservice").map(|(_, sidecar)| sidecar);
+        connect.ignore(&CONNECT_IGNORED);
+        connect.finish().map_err(|error| error.within("Connect"))?;
+    }
+    if let Some(mut proxy) = fields.fields("proxy")? {
+        mesh.destination = proxy.text("destinationservicename")?.into();
+        let members = object(proxy, PROXY).map_err(|error| error.within("Proxy"))?;
+        mesh.proxy = written(&members);
+    }
+    Ok((mesh, sidecar))
+}
+
+/// The stored form of a proxy's settings.
+#[must_use]
+pub fn written(members: &Map<String, Value>) -> SmolStr {
+    if members.is_empty() { SmolStr::default() } else { Value::Object(members.clone()).to_smolstr() }
+}
+
+/// The members of an object that are set, in Consul's spelling.
+fn object(mut fields: Fields<'_>, members: &[Member]) -> Result<Map<String, Value>, DefinitionError> {
+    let mut object = Map::new();
+    for (name, form) in members {
+        let key = &fold(name);
+        let value = match form {
+            Form::Text => json!(fields.text(key)?),
+            Form::Number => json!(fields.number::<i64>(key)?.unwrap_or_default()),
+            Form::Flag => json!(fields.flag(key)?),
+            Form::Free => fields.take(key).map_or(Value::Null, |(_, value)| value.clone()),
+            Form::Object(members) => match fields.fields(key)? {
+                Some(fields) => Value::Object(self::object(fields, members).map_err(|error| error.within(name))?),
+                None => Value::Null,
+            },
+            Form::List(members) => list(&mut fields, name, members)?,
+        };
+        if !is_empty(&value) {
+            object.insert((*name).into(), value);
+        }
+    }
+    fields.finish().map(|()| object)
+}
+
+fn list(fields: &mut Fields<'_>, name: &str, members: &[Member]) -> Result<Value, DefinitionError> {
+    let strictness = fields.strictness();
+    let items = match fields.take(&fold(name)) {
+        None => &[],
+        Some((_, Value::Array(list))) => list.as_slice(),
+        // In HCL, a single block is an object.
+        Some((_, item)) => std::slice::from_ref(item),
+    };
+    let read = |(number, item)| {
+        let read = Fields::of(item, strictness).and_then(|fields| object(fields, members));
+        read.map(Value::Object).map_err(|error| error.within(format!("{name}[{number}]")))
+    };
+    items.iter().enumerate().map(read).collect()
+}
+
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(flag) => !flag,
+        Value::Number(number) => number.as_i64() == Some(0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(list) => list.is_empty(),
+        Value::Object(map) => map.is_empty(),
+    }
+}
+
+/// The stored settings of a proxy.
+#[must_use]
+pub fn settings(mesh: &MeshFields) -> Map<String, Value> {
+    serde_json::from_str(&mesh.proxy).unwrap_or_default()
+}
+
+/// Fills in a proxy's defaults: an upstream is a service.
+pub fn complete(mesh: &mut MeshFields) {
+    let mut proxy = settings(mesh);
+    let Some(Value::Array(upstreams)) = proxy.get_mut("Upstreams") else { return };
+    for upstream in upstreams.iter_mut().filter_map(Value::as_object_mut) {
+        upstream.entry("DestinationType").or_insert_with(|| json!("service"));
+    }
+    mesh.proxy = written(&proxy);
+}
+
+/// Checks that the fields of a service at `port` are consistent.
+///
+/// # Errors
+/// All problems, in Consul's format.
+pub fn validate(mesh: &MeshFields, port: u16) -> Result<(), DefinitionError> {
+    let problems = match mesh.kind.as_str() {
+        CONNECT_PROXY => problems_of_proxy(mesh, port),
+        _ if mesh.is_gateway() => problems_of_gateway(mesh, port),
+        _ => Vec::new(),
+    };
+    refuse(&problems)
+}
+
+/// Fails if there are problems, in the format that Consul's clients see.
+///
+/// # Errors
+/// The list of problems.
+pub fn refuse(problems: &[String]) -> Result<(), DefinitionError> {
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let noun = if problems.len() == 1 { "error" } else { "errors" };
+    let list: String = problems.iter().map(|problem| format!("\t* {problem}\n")).collect();
+    Err(DefinitionError::invalid(format!("{} {noun} occurred:\n{list}\n", problems.len())))
+}
+
+fn problems_of_proxy(mesh: &MeshFields, port: u16) -> Vec<String> {
+    let mut problems = Vec::new();
+    let mut refuse_if = |wrong: bool, problem: &str| {
+        if wrong {
+            problems.push(problem.to_owned());
+        }
+    };
+    let destination = mesh.destination.trim();
+    refuse_if(destination.is_empty(), "Proxy.DestinationServiceName must be non-empty for Connect proxy services");
+    refuse_if(destination == "*", "Proxy.DestinationServiceName must not be a wildcard for Connect proxy services");
+    refuse_if(port == 0 && mesh.socket_path.is_empty(), "Port or SocketPath must be set for a connect-proxy");
+    refuse_if(mesh.is_native, "A Proxy cannot also be Connect Native, only typical services");
+    let proxy = settings(mesh);
+    let list = |value: Option<&Value>| value.and_then(Value::as_array).cloned().unwrap_or_default();
+    let (mut destinations, mut addresses) = (BTreeSet::new(), BTreeSet::new());
+    for upstream in list(proxy.get("Upstreams")) {
+        let text = |name: &str| upstream[name].as_str().unwrap_or_default();
+        let (kind, name, port) = (text("DestinationType"), text("DestinationName"), upstream["LocalBindPort"].as_i64());
+        let is_local = upstream["CentrallyConfigured"] != json!(true);
+        let at = if text("LocalBindSocketPath").is_empty() {
+            let address = if text("LocalBindAddress").is_empty() { "127.0.0.1" } else { text("LocalBindAddress") };
+            port.map(|port| format!("{address}:{port}"))
+        } else {
+            Some(text("LocalBindSocketPath").to_owned())
+        };
+        if !matches!(kind, "" | "service" | "prepared_query") {
+            problems.push(format!("unknown upstream destination type: {kind:?}"));
+        } else if name.is_empty() {
+            problems.push("upstream destination name cannot be empty".into());
+        } else if name == "*" && is_local {
+            problems.push("upstream destination name cannot be a wildcard".into());
+        } else if is_local && at.is_none() {
+            problems.push("upstream local bind port or local socket path must be defined and nonzero".into());
+        } else if is_local && port.is_some() && !text("LocalBindSocketPath").is_empty() {
+            let problem = "only one of upstream local bind port or local socket path can be defined and nonzero";
+            problems.push(problem.into());
+        }
+        let destination = format!(
+            "[type={kind:?}, name={name:?}, namespace={:?}, datacenter={:?}]",
+            text("DestinationNamespace"),
+            text("Datacenter")
+        );
+        if !name.is_empty() && !destinations.insert(destination.clone()) {
+            problems.push(format!("upstreams cannot contain duplicates of {destination}"));
+        } else if let Some(at) = at.filter(|at| !addresses.insert(at.clone())) {
+            problems.push(format!(
+                "upstreams cannot contain duplicates by local bind address and port; {at:?} is specified twice"
+            ));
+        }
+    }
+    for path in list(proxy.get("Expose").and_then(|expose| expose.get("Paths"))) {
+        let (port, protocol) = (path["ListenerPort"].as_i64().unwrap_or_default(), path["Protocol"].as_str());
+        if !(1..=65_535).contains(&port) {
+            problems.push(format!("expose.paths: invalid listener port: {port}"));
+        }
+        if let Some(protocol) = protocol.filter(|protocol| !matches!(*protocol, "http" | "http2")) {
+            let path = path["Path"].as_str().unwrap_or_default();
+            problems.push(format!("protocol '{protocol}' not supported for path: {path}, must be in: [http http2]"));
+        }
+    }
+    problems
+}
+
+fn problems_of_gateway(mesh: &MeshFields, port: u16) -> Vec<String> {
+    let (kind, proxy) = (&mesh.kind, settings(mesh));
+    let mut problems = Vec::new();
+    if port == 0 && kind != "ingress-gateway" {
+        problems.push(format!("Port must be non-zero for a {kind}"));
+    }
+    let senseless = [
+        ("DestinationServiceName", !mesh.destination.is_empty()),
+        ("DestinationServiceID", proxy.contains_key("DestinationServiceID")),
+        ("LocalServiceAddress", proxy.contains_key("LocalServiceAddress")),
+        ("LocalServicePort", proxy.contains_key("LocalServicePort")),
+        ("LocalServiceSocketPath", proxy.contains_key("LocalServiceSocketPath")),
+        ("Upstreams", proxy.contains_key("Upstreams")),
+    ];
+    let senseless = senseless.into_iter().filter(|(_, is_set)| *is_set);
+    problems.extend(senseless.map(|(name, _)| format!("The Proxy.{name} configuration is invalid for a {kind}")));
+    problems
+}

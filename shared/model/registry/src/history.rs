@@ -1,0 +1,245 @@
+//! Positions in the history of a registry, and their comparison.
+//!
+//! An index alone does not identify a state. A new cluster counts from 1 again, and servers that have lost the end of their
+//! log (`peers.json`, older disks) use indexes a second time. So the log is divided into *epochs*, each with an ID that no
+//! other history has, and a [`Position`] names an epoch and an index. Whatever resumes from a position, or keeps data of
+//! it, asks [`History::continuity`] first.
+//!
+//! Servers derive the epochs from their log, so all of them have the same ones. Every change of the leader begins two:
+//! one with the election, and one with the leader's first command, whose timestamp makes the ID unique. A history can only
+//! branch at an election, because a restarted leader is elected anew.
+
+use std::{fmt, num::NonZeroU64, sync::Arc};
+
+use lictor_base::cluster::ClusterId;
+use ring::digest::{Context, SHA256};
+use serde::{Deserialize, Serialize};
+
+use crate::model::Index;
+
+/// The most epochs that a history remembers: those of 32 leaders.
+pub const MAX_EPOCHS: usize = 64;
+
+/// Identifies an epoch among those of all registries. Its text has 16 hexadecimal digits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub struct EpochId(pub NonZeroU64);
+
+impl EpochId {
+    /// The ID that these numbers determine. The result is stored and compared between versions, so it must never change.
+    #[must_use]
+    pub fn derive(numbers: &[u64]) -> Self {
+        let mut digest = Context::new(&SHA256);
+        numbers.iter().for_each(|number| digest.update(&number.to_be_bytes()));
+        let first = digest.finish().as_ref().first_chunk().copied().map(u64::from_be_bytes);
+        Self(first.and_then(NonZeroU64::new).unwrap_or(NonZeroU64::MIN))
+    }
+}
+
+impl fmt::Display for EpochId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{:016x}", self.0)
+    }
+}
+
+impl From<EpochId> for String {
+    fn from(id: EpochId) -> Self {
+        id.to_string()
+    }
+}
+
+impl TryFrom<String> for EpochId {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let number = u64::from_str_radix(&text, 16).ok().and_then(NonZeroU64::new);
+        number.map(Self).ok_or_else(|| format!("{text:?} is not the ID of an epoch"))
+    }
+}
+
+/// A part of the log. It ends where the next one starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Epoch {
+    #[serde(rename = "ID")]
+    pub id: EpochId,
+    /// Its first index.
+    pub start: Index,
+    /// What it begins with.
+    pub cause: EpochCause,
+}
+
+/// The first log entry of an epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum EpochCause {
+    Command,
+    /// The first entry of a leader.
+    Election,
+    /// The set of servers from an operator's `peers.json`.
+    Recovery,
+}
+
+/// Identifies a state of a registry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Position {
+    /// `None` if the state is empty, or comes from an earlier version.
+    pub epoch: Option<EpochId>,
+    /// The state's index.
+    pub index: Index,
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.epoch {
+            Some(epoch) => write!(formatter, "index {} of epoch {epoch}", self.index),
+            None => write!(formatter, "index {}", self.index),
+        }
+    }
+}
+
+/// How a state came about. Its JSON is the response of `/v1/status/cluster`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct History {
+    /// `None` until all servers have a version with cluster IDs.
+    #[serde(rename = "ClusterID")]
+    pub cluster: Option<ClusterId>,
+    /// The state's index.
+    pub index: Index,
+    /// The index of the last restore; 0 if there was none.
+    pub restored: Index,
+    /// The latest epochs, oldest first.
+    pub epochs: Arc<[Epoch]>,
+}
+
+/// How a history relates to a position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Continuity {
+    /// The history contains the position. The changes since then lead to its state.
+    Continues,
+    /// The history contains the position, but a restore has replaced the state since.
+    Restored,
+    /// The position belongs to another history.
+    Diverged,
+    /// The position has a higher index. If the history is the leader's current one, the position belongs to another.
+    Ahead,
+    /// The position is older than the remembered epochs, or one side has no epochs.
+    Unknown,
+}
+
+impl History {
+    /// The position of the state.
+    #[must_use]
+    pub fn position(&self) -> Position {
+        Position { epoch: self.epochs.last().map(|epoch| epoch.id), index: self.index }
+    }
+
+    /// Compares a position with this history. Only [`Continuity::Continues`] allows resuming from it.
+    #[must_use]
+    pub fn continuity(&self, position: Position) -> Continuity {
+        if position.index > self.index {
+            let has_ended = self.epochs.iter().rev().skip(1).any(|epoch| Some(epoch.id) == position.epoch);
+            return if has_ended { Continuity::Diverged } else { Continuity::Ahead };
+        }
+        let epoch = self.epochs.iter().rev().find(|epoch| epoch.start <= position.index);
+        match epoch.zip(position.epoch) {
+            None => Continuity::Unknown,
+            Some((ours, theirs)) if ours.id != theirs => Continuity::Diverged,
+            Some(_) if position.index < self.restored => Continuity::Restored,
+            Some(_) => Continuity::Continues,
+        }
+    }
+
+    /// Whether neither of two histories is the beginning of the other.
+    #[must_use]
+    pub fn diverges_from(&self, other: &Self) -> bool {
+        [self.continuity(other.position()), other.continuity(self.position())].contains(&Continuity::Diverged)
+    }
+
+    /// Appends an epoch. It replaces one with the same start, which has no entries.
+    pub(crate) fn begin(&mut self, epoch: Epoch) {
+        let earlier = self.epochs.partition_point(|earlier| earlier.start < epoch.start);
+        let kept = &self.epochs[earlier.saturating_sub(MAX_EPOCHS - 1)..earlier];
+        self.epochs = kept.iter().copied().chain([epoch]).collect();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Continuity::*, *};
+
+    fn id(number: u64) -> EpochId {
+        EpochId(NonZeroU64::new(number).unwrap())
+    }
+
+    /// Epochs by their IDs and starts.
+    fn history(epochs: &[(u64, u64)], index: u64) -> History {
+        let mut history = History { index: Index(index), ..History::default() };
+        for (number, start) in epochs {
+            history.begin(Epoch { id: id(*number), start: Index(*start), cause: EpochCause::Command });
+        }
+        history
+    }
+
+    #[test]
+    fn a_position_is_continued_only_inside_its_epoch() {
+        let history = History { restored: Index(15), ..history(&[(1, 10), (2, 20)], 30) };
+        let cases = [
+            (Some(2), 30, Continues),
+            (Some(2), 20, Continues),
+            (Some(1), 19, Continues),
+            (Some(1), 15, Continues),
+            (Some(1), 14, Restored),
+            // The entries that the servers have lost.
+            (Some(1), 20, Diverged),
+            (Some(1), 30, Diverged),
+            (Some(7), 25, Diverged),
+            (Some(7), 12, Diverged),
+            (Some(1), 31, Diverged),
+            (Some(7), 31, Ahead),
+            (Some(2), 31, Ahead),
+            (None, 31, Ahead),
+            (None, 25, Unknown),
+            (Some(7), 9, Unknown),
+        ];
+        for (epoch, index, expected) in cases {
+            let position = Position { epoch: epoch.map(id), index: Index(index) };
+            assert_eq!(history.continuity(position), expected, "{position}");
+        }
+    }
+
+    #[test]
+    fn histories_diverge_whichever_is_longer() {
+        let (common, lost, recovered) =
+            (history(&[(1, 1)], 50), history(&[(1, 1)], 100), history(&[(1, 1), (2, 51)], 60));
+        let grown = History { index: Index(200), ..recovered.clone() };
+        for (one, other, diverge) in [
+            (&common, &lost, false),
+            (&common, &grown, false),
+            (&lost, &recovered, true),
+            (&lost, &grown, true),
+            (&lost, &History::default(), false),
+        ] {
+            assert_eq!([one.diverges_from(other), other.diverges_from(one)], [diverge; 2], "{one:?} {other:?}");
+        }
+    }
+
+    #[test]
+    fn the_oldest_epochs_are_forgotten() {
+        let epochs: Vec<_> = (1..=100).map(|number| (number, number * 10)).collect();
+        let history = history(&epochs, 1000);
+        assert_eq!((history.epochs.len(), history.epochs[0].id), (MAX_EPOCHS, id(37)));
+        assert_eq!(history.continuity(Position { epoch: Some(id(36)), index: Index(369) }), Unknown);
+    }
+
+    #[test]
+    fn derived_ids_and_the_json_are_stable() {
+        let mut history = history(&[], 7);
+        history.begin(Epoch { id: EpochId::derive(&[0]), start: Index(2), cause: EpochCause::Election });
+        let json = r#"{"ClusterID":null,"Index":7,"Restored":0,"Epochs":[{"ID":"af5570f5a1810b7a","Start":2,"Cause":"election"}]}"#;
+        assert_eq!(serde_json::to_string(&history).unwrap(), json);
+        assert_eq!(serde_json::from_str::<History>(json).unwrap(), history);
+    }
+}

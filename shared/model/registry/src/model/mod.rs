@@ -1,0 +1,535 @@
+//! The data model of the registry: nodes, services, checks, and the indexes that order their changes.
+//!
+//! Plain data, independent of wire formats: Consul's JSON is in `http::json`, protobuf
+//! in the `proto` crate, DNS in `dns`. Names are compared case-insensitively, as in
+//! Consul. So maps use [`Key`], the folded form, while rows keep the name as written.
+
+mod access;
+mod consul;
+mod coordination;
+pub mod mesh;
+mod placement;
+mod prepared;
+
+use std::{borrow::Borrow, cmp::Ordering, collections::BTreeMap, fmt, ops::Deref, sync::LazyLock, time::Duration};
+
+use lictor_base::{coordinate::Coordinate, time::Time};
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+use uuid::Uuid;
+
+pub use self::{
+    access::{
+        ANONYMOUS, ANONYMOUS_SECRET, AccessToken, AuthMethod, Bind, BindingRule, Grants, MANAGEMENT_POLICY,
+        MANAGEMENT_POLICY_NAME, MANAGEMENT_RULES, NodeIdentity, Policy, Role, Secret, SecretDigest, ServiceIdentity,
+        SubMillisecondNanos, TemplatedPolicy,
+    },
+    consul::ConsulRecord,
+    coordination::{Behavior, KeyValue, Session},
+    mesh::{Mesh, MeshFields},
+    placement::{Locality, NamedPort},
+    prepared::{Failover, FailoverTarget, PreparedQuery, ServiceQuery, Template, Token},
+};
+
+/// The Raft log index of a change; 0 means "before any change". Clients see it as `X-Consul-Index`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Index(pub u64);
+
+impl fmt::Display for Index {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+macro_rules! names {
+    ($($(#[$doc:meta])* $name:ident;)*) => {$(
+        $(#[$doc])*
+        #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[serde(transparent)]
+        pub struct $name(pub SmolStr);
+
+        impl $name {
+            /// The text as written.
+            #[must_use]
+            pub fn as_str(&self) -> &str {
+                &self.0
+            }
+
+            /// The folded form, for lookups.
+            #[must_use]
+            pub fn key(&self) -> Key {
+                Key::from_name(&self.0)
+            }
+        }
+
+        impl Deref for $name {
+            type Target = str;
+            fn deref(&self) -> &str {
+                &self.0
+            }
+        }
+
+        impl<T: Into<SmolStr>> From<T> for $name {
+            fn from(text: T) -> Self {
+                Self(text.into())
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                self.0.fmt(f)
+            }
+        }
+    )*};
+}
+
+names! {
+    /// A node's name: unique in a datacenter. It must be a DNS label for lookups over DNS.
+    NodeName;
+    /// A service's name, which clients look up.
+    ServiceName;
+    /// The ID of a service instance, unique on its node. By default the service's name.
+    ServiceId;
+    /// The ID of a check, unique on its node.
+    CheckId;
+}
+
+/// A name folded to lower case: the key of all tables.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Key(SmolStr);
+
+impl Key {
+    /// Folds `name`.
+    #[must_use]
+    pub fn new(name: &str) -> Self {
+        if is_folded(name) { Self(SmolStr::new(name)) } else { Self(name.to_lowercase().into()) }
+    }
+
+    fn from_name(name: &SmolStr) -> Self {
+        if is_folded(name) { Self(name.clone()) } else { Self(name.to_lowercase().into()) }
+    }
+
+    /// The folded text.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// Compares two names by their keys, without creating these.
+    #[must_use]
+    pub fn compare(name: &str, other: &str) -> Ordering {
+        let (mut rest, mut other_rest) = (name.as_bytes(), other.as_bytes());
+        // Names in one table often have the same beginning, so compare eight bytes at a time.
+        while let Some((bytes, after)) = rest.split_first_chunk::<8>()
+            && let Some(other_after) = other_rest.strip_prefix(bytes)
+            && bytes.is_ascii()
+        {
+            (rest, other_rest) = (after, other_after);
+        }
+        for (byte, other_byte) in rest.iter().zip(other_rest) {
+            if !(byte | other_byte).is_ascii() {
+                return Self::new(name).cmp(&Self::new(other));
+            }
+            if byte != other_byte && !byte.eq_ignore_ascii_case(other_byte) {
+                return byte.to_ascii_lowercase().cmp(&other_byte.to_ascii_lowercase());
+            }
+        }
+        name.len().cmp(&other.len())
+    }
+}
+
+fn is_folded(name: &str) -> bool {
+    name.bytes().all(|b| b.is_ascii() && !b.is_ascii_uppercase())
+}
+
+impl Borrow<str> for Key {
+    fn borrow(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// User-defined key-value pairs of a node or service, ordered by key.
+pub type Meta = BTreeMap<SmolStr, SmolStr>;
+
+/// A host. The name identifies it; the ID, if any, stays the same when the node is renamed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Node {
+    pub name: NodeName,
+    /// The host's UUID. Agents have one; nodes registered through the catalog may not.
+    pub id: Option<Uuid>,
+    /// An IP address, or a host name for an external node.
+    pub address: SmolStr,
+    /// Addresses by network: `lan`, `wan`, `lan_ipv4`, ...
+    pub tagged_addresses: BTreeMap<SmolStr, SmolStr>,
+    /// User-defined key-value pairs.
+    pub meta: Meta,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub locality: Option<Box<Locality>>,
+    /// Whether the client sent `TaggedAddresses` and `Meta` empty.
+    #[serde(default)]
+    pub sent_empty: SentEmpty,
+    /// The index of the first registration.
+    pub create_index: Index,
+    /// The index of this row's last change.
+    pub modify_index: Index,
+}
+
+/// The lists and maps of a row that the client sent as `[]` or
+/// `{}`. Responses show them as sent; omitted ones are null.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SentEmpty(pub u32);
+
+impl SentEmpty {
+    /// The metadata of a node or service; in a prepared query, the required node metadata.
+    pub const META: Self = Self(1);
+    /// The service metadata that a prepared query requires.
+    pub const SERVICE_META: Self = Self(1 << 1);
+    /// The tags that a prepared query requires.
+    pub const TAGS: Self = Self(1 << 2);
+    /// The checks that a prepared query ignores.
+    pub const IGNORED_CHECKS: Self = Self(1 << 3);
+    /// The datacenters that a prepared query fails over to.
+    pub const DATACENTERS: Self = Self(1 << 4);
+    /// The service checks of a session.
+    pub const SERVICE_CHECKS: Self = Self(1 << 5);
+    /// The tagged addresses of a node.
+    pub const TAGGED_ADDRESSES: Self = Self(1 << 6);
+    /// `RemoveEmptyTags` of a prepared query that is no template. It has no effect there.
+    pub const REMOVES_EMPTY_TAGS: Self = Self(1 << 7);
+
+    /// Whether `field` is included.
+    #[must_use]
+    pub fn has(self, field: Self) -> bool {
+        self.0 & field.0 != 0
+    }
+}
+
+/// How a row was registered. This determines how it can be removed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Origin {
+    /// By a client, through the catalog API.
+    #[default]
+    Catalog,
+    /// By the node's own agent, from its HTTP API. Restored after a restart.
+    Agent,
+    /// By the node's own agent, from its configuration files. Read again after a restart.
+    File,
+}
+
+/// The address of a service on one network.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceAddress {
+    /// An IP address or a host name.
+    pub address: SmolStr,
+    /// 0 if unused.
+    pub port: u16,
+}
+
+/// The relative share of requests for an instance, by its status (SRV weight in DNS).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Weights {
+    /// The weight while passing.
+    pub passing: u32,
+    /// The weight while in the warning state.
+    pub warning: u32,
+}
+
+impl Default for Weights {
+    fn default() -> Self {
+        Self { passing: 1, warning: 1 }
+    }
+}
+
+/// One instance of a service on a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Service {
+    /// The instance's node.
+    pub node: NodeName,
+    /// Unique on the node.
+    pub id: ServiceId,
+    /// The service it is an instance of.
+    pub name: ServiceName,
+    /// In the order in which they were registered.
+    pub tags: Vec<SmolStr>,
+    /// An IP address or a host name; empty: the node's address.
+    pub address: SmolStr,
+    /// The only port, or the default one of `ports`. 0 if unused.
+    pub port: u16,
+    /// Empty unless the instance has named ports.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<NamedPort>,
+    /// `None`: that of the node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub locality: Option<Box<Locality>>,
+    /// User-defined key-value pairs.
+    pub meta: Meta,
+    /// Addresses by network.
+    pub tagged_addresses: BTreeMap<SmolStr, ServiceAddress>,
+    /// Its relative share of requests.
+    pub weights: Weights,
+    /// Whether other clients may change its tags in the catalog without the agent reverting them.
+    pub enable_tag_override: bool,
+    /// Its service mesh settings.
+    pub mesh: Mesh,
+    /// How it was registered.
+    pub origin: Origin,
+    /// Whether the client sent `Meta` empty.
+    #[serde(default)]
+    pub sent_empty: SentEmpty,
+    /// The index of the first registration.
+    pub create_index: Index,
+    /// The index of this row's last change.
+    pub modify_index: Index,
+}
+
+/// The status of a check, ordered from best to worst.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Status {
+    /// Healthy.
+    Passing,
+    /// Included in lookups with a lower weight.
+    Warning,
+    /// Excluded from lookups.
+    #[default]
+    Critical,
+}
+
+impl Status {
+    /// All statuses, from best to worst.
+    pub const ALL: [Self; 3] = [Self::Passing, Self::Warning, Self::Critical];
+
+    /// Consul's name of the status.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Passing => "passing",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+
+    /// Parses a status, in any letter case.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|s| s.as_str().eq_ignore_ascii_case(text))
+    }
+}
+
+impl fmt::Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// What a check runs and how often: Consul's check definition. Empty and zero fields are unset.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CheckDefinition {
+    /// Request this URL; 2xx passes, 429 warns.
+    pub http: SmolStr,
+    /// Headers of the request.
+    pub header: BTreeMap<SmolStr, Vec<SmolStr>>,
+    /// The request's method; empty: GET.
+    pub method: SmolStr,
+    /// The request's body.
+    pub body: SmolStr,
+    /// Do not follow redirects.
+    pub disable_redirects: bool,
+    /// The server name for TLS handshakes.
+    pub tls_server_name: SmolStr,
+    /// Accept any certificate.
+    pub tls_skip_verify: bool,
+    /// Connect to this `host:port`.
+    pub tcp: SmolStr,
+    /// ... over TLS.
+    #[serde(default)]
+    pub tcp_use_tls: bool,
+    /// Send a datagram to this `host:port`.
+    pub udp: SmolStr,
+    /// Call the gRPC health service (v1) at this `host:port[/service]`.
+    pub grpc: SmolStr,
+    /// ... over TLS.
+    pub grpc_use_tls: bool,
+    /// Send an HTTP/2 ping to this `host:port`.
+    pub h2ping: SmolStr,
+    /// ... over TLS.
+    pub h2ping_use_tls: bool,
+    /// Run this command; exit code 0 passes, 1 warns.
+    pub script_args: Vec<SmolStr>,
+    /// ... inside this container.
+    pub docker_container_id: SmolStr,
+    /// The shell for the command.
+    pub shell: SmolStr,
+    /// Use the status of this node.
+    pub alias_node: SmolStr,
+    /// Use the status of this service ID.
+    pub alias_service: SmolStr,
+    /// Query the init system about this service.
+    pub os_service: SmolStr,
+    /// A check of the kind [`SESSION`] passes while its node has a session with this name.
+    #[serde(skip_serializing_if = "SmolStr::is_empty")]
+    pub session_name: SmolStr,
+    /// The check turns critical unless it is reported within this time.
+    pub ttl: Duration,
+    /// The interval between runs.
+    pub interval: Duration,
+    /// The timeout of a run.
+    pub timeout: Duration,
+    /// Deregister the service after it was critical for this long.
+    pub deregister_critical_service_after: Duration,
+    /// Maximum size of the output in bytes; 0: the default of 4096.
+    pub output_max_size: u32,
+    /// Consecutive successes before the check turns passing.
+    pub success_before_passing: u32,
+    /// Consecutive failures before it turns warning.
+    pub failures_before_warning: u32,
+    /// Consecutive failures before it turns critical.
+    pub failures_before_critical: u32,
+}
+
+/// Minimum of `deregister_critical_service_after`, as in Consul.
+const REMOVAL_DELAY_MIN: Duration = Duration::from_secs(60);
+
+impl CheckDefinition {
+    /// How long the check must be critical before the service is deregistered; at least one minute. `None`: never.
+    #[must_use]
+    pub fn removes_service_after(&self) -> Option<Duration> {
+        let after = self.deregister_critical_service_after;
+        (!after.is_zero()).then(|| after.max(REMOVAL_DELAY_MIN))
+    }
+}
+
+/// A definition that is only shown in responses. Most are empty, and those take only the space of a pointer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ShownDefinition(Option<Box<CheckDefinition>>);
+
+impl ShownDefinition {
+    /// The definition, unless it is empty.
+    #[must_use]
+    pub fn get(&self) -> Option<&CheckDefinition> {
+        self.0.as_deref()
+    }
+}
+
+impl From<CheckDefinition> for ShownDefinition {
+    fn from(definition: CheckDefinition) -> Self {
+        Self((definition != *EMPTY_DEFINITION).then(|| Box::new(definition)))
+    }
+}
+
+impl Deref for ShownDefinition {
+    type Target = CheckDefinition;
+    fn deref(&self) -> &CheckDefinition {
+        self.0.as_deref().unwrap_or(&EMPTY_DEFINITION)
+    }
+}
+
+static EMPTY_DEFINITION: LazyLock<CheckDefinition> = LazyLock::new(CheckDefinition::default);
+
+/// A check of a node or of a service on it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Check {
+    pub node: NodeName,
+    /// Unique on the node.
+    pub id: CheckId,
+    /// A display name.
+    pub name: SmolStr,
+    /// The current status.
+    pub status: Status,
+    /// Notes for operators.
+    pub notes: SmolStr,
+    /// The output of the last reported run.
+    pub output: SmolStr,
+    /// The service that it checks; empty: the node.
+    pub service_id: ServiceId,
+    /// That service's name, filled in by the catalog.
+    pub service_name: ServiceName,
+    /// `ttl`, `http`, `tcp`, ...; empty if unknown.
+    pub kind: SmolStr,
+    /// The interval shown in responses: a Go duration, or empty.
+    pub interval: SmolStr,
+    /// The timeout shown in responses: a Go duration, or empty.
+    pub timeout: SmolStr,
+    /// The definition that the client registered. It is shown in responses but never run.
+    pub definition: ShownDefinition,
+    /// What the node's own agent runs. It is stored so that the agent
+    /// can restore the check after a restart, and is not shown.
+    pub runs: Option<Box<CheckDefinition>>,
+    /// How it was registered.
+    pub origin: Origin,
+    /// When the status last changed, filled in by the catalog.
+    pub since: Time,
+    /// The index of the first registration.
+    pub create_index: Index,
+    /// The index of this row's last change.
+    pub modify_index: Index,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeCoordinate {
+    /// The node's name.
+    pub node: NodeName,
+    pub coordinate: Coordinate,
+}
+
+/// How the set of servers is managed: Consul's autopilot configuration.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Autopilot {
+    /// Remove failed servers from the cluster when others have replaced them.
+    pub cleanup_dead_servers: bool,
+    /// A server is unhealthy if its last contact with the leader is longer ago.
+    pub last_contact_threshold: Duration,
+    /// A server is unhealthy if its log is more entries behind the leader's.
+    pub max_trailing_logs: u64,
+    /// Never remove servers if fewer than this number would remain.
+    pub min_quorum: u32,
+    /// How long a new server must be healthy before it votes.
+    pub server_stabilization_time: Duration,
+    /// Stored and shown, without effect.
+    pub redundancy_zone_tag: SmolStr,
+    /// Stored and shown, without effect.
+    pub disable_upgrade_migration: bool,
+    /// Stored and shown, without effect.
+    pub upgrade_version_tag: SmolStr,
+    /// The index of the first write.
+    pub create_index: Index,
+    /// The index of the last change.
+    pub modify_index: Index,
+}
+
+impl Default for Autopilot {
+    /// Consul's defaults, with the indexes of an unwritten configuration.
+    fn default() -> Self {
+        Self {
+            cleanup_dead_servers: true,
+            last_contact_threshold: Duration::from_millis(200),
+            max_trailing_logs: 250,
+            min_quorum: 0,
+            server_stabilization_time: Duration::from_secs(10),
+            redundancy_zone_tag: SmolStr::default(),
+            disable_upgrade_migration: false,
+            upgrade_version_tag: SmolStr::default(),
+            create_index: Index(0),
+            modify_index: Index(0),
+        }
+    }
+}
+
+/// The check for a node's liveness. The leader updates it from gossip.
+pub const SERF_HEALTH: &str = "serfHealth";
+/// The kind of the checks that agents create for maintenance.
+pub const MAINTENANCE: &str = "maintenance";
+/// The kind of the checks that follow a session.
+pub const SESSION: &str = "session";
+/// The name of the service whose instances are the servers.
+pub const SERVER_SERVICE: &str = "consul";

@@ -1,0 +1,51 @@
+//! Where an instance can be reached beyond its address: its named ports, and its region and zone.
+
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+
+use super::Service;
+
+/// The region and the zone of a node or an instance. At least one of them is set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Locality {
+    pub region: SmolStr,
+    pub zone: SmolStr,
+}
+
+impl Locality {
+    /// `None` if both are empty.
+    #[must_use]
+    pub fn new(region: impl Into<SmolStr>, zone: impl Into<SmolStr>) -> Option<Box<Self>> {
+        let locality = Self { region: region.into(), zone: zone.into() };
+        (locality != Self::default()).then(|| Box::new(locality))
+    }
+}
+
+/// One of several ports of an instance.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NamedPort {
+    /// Unique in the instance, in any letter case.
+    pub name: SmolStr,
+    pub port: u16,
+    /// Whether lookups that name no port get this one.
+    pub is_default: bool,
+}
+
+impl NamedPort {
+    /// The number of the default port: the marked one, or else the first.
+    #[must_use]
+    pub fn default_of(ports: &[Self]) -> Option<u16> {
+        ports.iter().find(|port| port.is_default).or(ports.first()).map(|port| port.port)
+    }
+}
+
+impl Service {
+    /// The port with this name in any letter case, or without a name the default port.
+    #[must_use]
+    pub fn port_named(&self, name: Option<&str>) -> Option<u16> {
+        let Some(name) = name else { return Some(self.port) };
+        self.ports.iter().find(|port| port.name.eq_ignore_ascii_case(name)).map(|port| port.port)
+    }
+}

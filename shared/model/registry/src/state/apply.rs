@@ -1,0 +1,300 @@
+//! Applies each [`Command`] to the state.
+//!
+//! A row that is written again without changes keeps its index, so that no reader wakes for
+//! it. A refused command changes nothing.
+
+use std::sync::Arc;
+
+use lictor_base::time::Time;
+
+use super::{Change, ChangedTopics, Row, State};
+use crate::{
+    command::{Command, Deregistration, Outcome, Refusal, Registration},
+    model::{Autopilot, Check, Index, Key, Node, NodeCoordinate, NodeName, Service},
+};
+
+/// The result of [`State::apply`].
+#[derive(Clone, Debug)]
+pub struct Applied {
+    /// The changed rows, for nodes that hold a copy.
+    pub change: Change,
+    /// The topics whose waiting readers must be woken.
+    pub touched: ChangedTopics,
+    /// The result for the caller.
+    pub outcome: Outcome,
+    /// Whether the whole state was replaced. `change` and `touched` are then incomplete.
+    pub replaced: bool,
+}
+
+impl State {
+    /// Applies the command with this `index` (see [`State::next_index`]) and the leader's timestamp `time`.
+    /// Deterministic. After a restore, the state has a later index.
+    pub fn apply(&mut self, index: Index, time: Time, command: &Command) -> Applied {
+        self.index = index;
+        self.keys.forget(time);
+        self.forget_stale_restore(time);
+        let (mut changes, mut replaced) = (Changes::at(time), false);
+        let outcome = self.execute(command, &mut changes, &mut replaced);
+        let change = Change { position: self.position(), rows: changes.rows };
+        Applied { change, touched: changes.touched, outcome, replaced }
+    }
+
+    fn execute(&mut self, command: &Command, changes: &mut Changes, replaced: &mut bool) -> Outcome {
+        let time = changes.time;
+        match command {
+            Command::Once(id, command) => self.earlier_outcome(*id).unwrap_or_else(|| {
+                let outcome = self.execute(command, changes, replaced);
+                self.writers.remember(*id, self.index, &outcome);
+                outcome
+            }),
+            Command::Register(registration) => match self.register(registration, changes) {
+                Ok(()) => Outcome::Done,
+                Err(refusal) => Outcome::Refused(refusal),
+            },
+            Command::Deregister(what) => {
+                self.deregister(what, changes);
+                Outcome::Done
+            }
+            Command::UpdateCoordinates(updates) => {
+                self.update_coordinates(updates, changes);
+                Outcome::Done
+            }
+            Command::SetAutopilot { autopilot, expected } => self.set_autopilot(autopilot, *expected, changes),
+            Command::Key(command) => match self.write_key(command, changes) {
+                Ok(true) => Outcome::Done,
+                Ok(false) => Outcome::Mismatch,
+                Err(refusal) => Outcome::Refused(refusal),
+            },
+            Command::Session(command) => match self.write_session(command, changes) {
+                Ok(()) => Outcome::Done,
+                Err(refusal) => Outcome::Refused(refusal),
+            },
+            Command::Query(command) => match self.write_query(command, changes) {
+                Ok(()) => Outcome::Done,
+                Err(refusal) => Outcome::Refused(refusal),
+            },
+            Command::Access(command) => match self.write_access(command, changes) {
+                Ok(()) => Outcome::Done,
+                Err(refusal) => Outcome::Refused(refusal),
+            },
+            Command::Identify(cluster) => {
+                self.identify(*cluster, time);
+                Outcome::Done
+            }
+            Command::Transaction(operations) => self.transact(operations, changes),
+            Command::Restore(command) => match self.restore(command, time) {
+                Ok(done) => {
+                    *replaced = done;
+                    Outcome::Done
+                }
+                Err(refusal) => Outcome::Refused(refusal),
+            },
+        }
+    }
+
+    /// Advances to `index` for a log entry without a command.
+    pub fn skip_to(&mut self, index: Index) {
+        self.index = index;
+    }
+
+    pub(super) fn register(&mut self, registration: &Registration, changes: &mut Changes) -> Result<(), Refusal> {
+        let node = &registration.node;
+        let existing = self.nodes.get(&node.name.key()).map(|entry| entry.node.clone());
+        let keep = registration.skip_node_update && existing.is_some();
+        if !keep {
+            self.refuse_taken_name(node, existing.as_deref())?;
+        }
+        for check in &registration.checks {
+            self.refuse_unknown_service(node, registration.service.as_ref(), check)?;
+        }
+        if !keep {
+            self.register_node(node, existing.as_deref(), changes);
+        }
+        if let Some(service) = &registration.service {
+            self.register_service(&node.name, service, changes);
+        }
+        for check in &registration.checks {
+            self.register_check(&node.name, check, changes);
+        }
+        Ok(())
+    }
+
+    /// A name may be taken over by another node (with another ID) only if its current holder is not alive.
+    fn refuse_taken_name(&self, node: &Node, existing: Option<&Node>) -> Result<(), Refusal> {
+        let Some((existing, (holder, id))) = existing.and_then(|e| Some((e, e.id.zip(node.id)?))) else {
+            return Ok(());
+        };
+        if holder == id || !self.is_alive(&existing.name) {
+            return Ok(());
+        }
+        Err(Refusal::NameTaken {
+            name: node.name.clone(),
+            holder: holder.to_string(),
+            address: existing.address.to_string(),
+        })
+    }
+
+    fn refuse_unknown_service(&self, node: &Node, new: Option<&Service>, check: &Check) -> Result<(), Refusal> {
+        if check.service_id.is_empty() {
+            return Ok(());
+        }
+        let id = check.service_id.key();
+        let known =
+            new.is_some_and(|new| new.id.key() == id) || self.node_service(&node.name, &check.service_id).is_some();
+        if known { Ok(()) } else { Err(Refusal::MissingService) }
+    }
+
+    fn register_node(&mut self, node: &Node, existing: Option<&Node>, changes: &mut Changes) {
+        let mut row = Node { create_index: self.index, modify_index: self.index, ..node.clone() };
+        let renamed = node.id.and_then(|id| self.node_by_id(id)).filter(|old| old.name.key() != node.name.key());
+        if let Some(old) = renamed.cloned() {
+            row.create_index = old.create_index;
+            self.deregister_node(&old.name, changes);
+        }
+        if let Some(old) = existing {
+            row.create_index = old.create_index;
+            row.id = row.id.or(old.id);
+            let unchanged = Node { modify_index: old.modify_index, ..row.clone() };
+            if unchanged == *old {
+                return;
+            }
+        }
+        self.change(Row::Node(Arc::new(row)), changes);
+    }
+
+    fn register_service(&mut self, node: &NodeName, service: &Service, changes: &mut Changes) {
+        let mut row =
+            Service { node: node.clone(), create_index: self.index, modify_index: self.index, ..service.clone() };
+        if let Some(old) = self.node_service(node, &row.id) {
+            row.create_index = old.create_index;
+            let unchanged = Service { modify_index: old.modify_index, ..row.clone() };
+            if unchanged == **old {
+                return;
+            }
+        }
+        self.change(Row::Service(Arc::new(row)), changes);
+    }
+
+    pub(super) fn register_check(&mut self, node: &NodeName, check: &Check, changes: &mut Changes) {
+        let service_name = self.node_service(node, &check.service_id).map(|s| s.name.clone());
+        let mut row = Check {
+            node: node.clone(),
+            service_name: service_name.unwrap_or_default(),
+            since: changes.time,
+            create_index: self.index,
+            modify_index: self.index,
+            ..check.clone()
+        };
+        if let Some(old) = self.node_check(node, &check.id) {
+            row.create_index = old.create_index;
+            if row.status == old.status {
+                row.since = old.since;
+            }
+            let unchanged = Check { modify_index: old.modify_index, ..row.clone() };
+            if unchanged == **old {
+                return;
+            }
+        }
+        self.change(Row::Check(Arc::new(row)), changes);
+    }
+
+    pub(super) fn deregister(&mut self, what: &Deregistration, changes: &mut Changes) {
+        match what {
+            Deregistration::Node(node) => self.deregister_node(node, changes),
+            Deregistration::Service(node, id) => {
+                let Some(service) = self.node_service(node, id).cloned() else { return };
+                self.deregister_service(&service, changes);
+            }
+            Deregistration::Check(node, id) => {
+                if let Some(check) = self.node_check(node, id).cloned() {
+                    self.change(Row::CheckGone(check.node.clone(), check.id.clone()), changes);
+                }
+            }
+        }
+    }
+
+    fn deregister_node(&mut self, node: &NodeName, changes: &mut Changes) {
+        let Some(entry) = self.nodes.get(&node.key()) else { return };
+        let name = entry.node.name.clone();
+        let checks: Vec<_> = self.checks_about(&node.key(), &Key::default()).cloned().collect();
+        let services: Vec<_> = self.node_services(node).cloned().collect();
+        for service in services {
+            self.deregister_service(&service, changes);
+        }
+        for check in checks {
+            self.change(Row::CheckGone(check.node.clone(), check.id.clone()), changes);
+        }
+        if self.coordinates.contains_key(&node.key()) {
+            self.change(Row::CoordinateGone(name.clone()), changes);
+        }
+        self.change(Row::NodeGone(name), changes);
+    }
+
+    fn deregister_service(&mut self, service: &Service, changes: &mut Changes) {
+        let checks: Vec<_> = self.checks_about(&service.node.key(), &service.id.key()).cloned().collect();
+        for check in checks {
+            self.change(Row::CheckGone(check.node.clone(), check.id.clone()), changes);
+        }
+        self.change(Row::ServiceGone(service.node.clone(), service.id.clone()), changes);
+    }
+
+    fn update_coordinates(&mut self, updates: &[NodeCoordinate], changes: &mut Changes) {
+        for update in updates.iter().filter(|update| update.coordinate.is_valid()) {
+            // Use the registered letter case of the name.
+            let Some(node) = self.node(&update.node).map(|node| node.name.clone()) else { continue };
+            let row = NodeCoordinate { node, coordinate: update.coordinate };
+            if self.coordinate(&row.node).is_none_or(|old| **old != row) {
+                self.change(Row::Coordinate(Arc::new(row)), changes);
+            }
+        }
+    }
+
+    fn set_autopilot(&mut self, new: &Autopilot, expected: Option<Index>, changes: &mut Changes) -> Outcome {
+        let old = self.autopilot.clone();
+        let present = old.as_ref().map_or(Index(0), |old| old.modify_index);
+        if expected.is_some_and(|expected| expected != present) {
+            return Outcome::Mismatch;
+        }
+        let create_index = old.as_ref().map_or(self.index, |old| old.create_index);
+        let row = Autopilot { create_index, modify_index: self.index, ..new.clone() };
+        let unchanged = old.is_some_and(|old| Autopilot { modify_index: old.modify_index, ..row.clone() } == *old);
+        if !unchanged {
+            self.change(Row::Autopilot(Arc::new(row)), changes);
+        }
+        Outcome::Done
+    }
+
+    pub(super) fn change(&mut self, row: Row, changes: &mut Changes) {
+        self.put(&row, &mut changes.touched);
+        // Before the rows of its consequences, which may change the same check again.
+        changes.tell(row.clone());
+        self.end_sessions_of(&row, changes);
+    }
+}
+
+/// The effects of a command, collected while it is applied.
+pub(super) struct Changes {
+    /// The leader's timestamp of the command.
+    pub time: Time,
+    rows: Vec<Row>,
+    /// The touched topics.
+    pub touched: ChangedTopics,
+}
+
+impl Changes {
+    /// Creates an empty set of changes for a command with this timestamp.
+    pub fn at(time: Time) -> Self {
+        Self { time, rows: Vec::new(), touched: ChangedTopics::new() }
+    }
+
+    /// Adds a row, in the form that other nodes may see.
+    pub fn tell(&mut self, row: Row) {
+        self.rows.push(row);
+    }
+
+    /// Adds the changes of a part of the command.
+    pub fn add(&mut self, part: Self) {
+        self.rows.extend(part.rows);
+        self.touched.extend(part.touched);
+    }
+}

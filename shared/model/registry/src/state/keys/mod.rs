@@ -1,0 +1,312 @@
+//! The tables of keys and locks, the implementation of each [`KeyCommand`], and the indexes.
+//!
+//! **Deleted keys** are remembered for a while with the index of their deletion, so that a reader waiting for the key
+//! or a prefix sees a higher index. They expire by the timestamps of commands, and each command removes a few of them.
+//! So no separate command is needed, and all servers remove the same ones. Every missing key has at least the index of
+//! the latest expired deletion, so an index does not decrease when a deletion expires.
+//!
+//! **A large tree** is deleted as a whole, and its deletion expires at once: nothing is remembered for each key. Its rows
+//! leave the database with the next commit (`keys::rows`).
+//!
+//! **Lock delays** (a lock lost with its session cannot be acquired for a while) expire by the same timestamps.
+//!
+//! Keys are never part of a [`super::Change`]: sidecars do not hold them, and servers apply the commands.
+
+mod expiring;
+pub(super) mod rows;
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use imbl::OrdSet;
+use lictor_base::time::Time;
+use smol_str::SmolStr;
+use uuid::Uuid;
+
+use self::{expiring::Expiring, rows::KeyRows};
+use super::{ChangedTopics, State, StoredKeys, Topic, apply::Changes};
+use crate::{
+    command::{KeyCommand, KeyEntry, Refusal},
+    model::{Behavior, Index, KeyValue, Session},
+};
+
+/// How long a deletion is remembered: Consul's `tombstone_ttl`.
+const GONE_FOR: Duration = Duration::from_secs(15 * 60);
+/// Limit on the remembered deletions, and on the lock delays. The oldest ones are removed first.
+const MAX_REMEMBERED: usize = 1 << 18;
+/// Limit on the expired entries that one command removes, to bound its duration.
+const FORGOTTEN_AT_ONCE: usize = 256;
+/// A tree with more keys is deleted as a whole. All servers must use the same number.
+pub(super) const MAX_DELETED_ONE_BY_ONE: usize = 64;
+
+/// A key that a session has locked.
+pub type HeldLock = (Uuid, SmolStr);
+
+/// The tables.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Keys {
+    pub rows: KeyRows,
+    /// The keys that each session has locked.
+    pub held: OrdSet<HeldLock>,
+    /// The deleted keys with the indexes of their deletion.
+    pub gone: Expiring<Index>,
+    /// The locks that cannot be acquired yet.
+    pub delays: Expiring<()>,
+    /// The index of the last change of any key.
+    pub index: Index,
+    /// The index of the latest expired deletion.
+    pub forgotten: Index,
+}
+
+impl Keys {
+    /// The index at which the key was last written or deleted.
+    pub fn index_of(&self, key: &SmolStr) -> Index {
+        match self.rows.get(key) {
+            Some(row) => row.modify_index,
+            None => self.gone.get(key).map_or(self.forgotten, |(_, index)| *index),
+        }
+    }
+
+    /// The index at which any key with this prefix was last written or deleted.
+    pub fn index_below(&self, prefix: &str) -> Index {
+        if prefix.is_empty() {
+            return self.index;
+        }
+        let deleted = self.gone.below(prefix).copied().fold(self.forgotten, Index::max);
+        self.rows.index_below(prefix, deleted)
+    }
+
+    /// Removes expired entries.
+    pub fn forget(&mut self, now: Time) {
+        let forgotten = self.gone.forget(now, FORGOTTEN_AT_ONCE, MAX_REMEMBERED);
+        self.forgotten = forgotten.into_iter().max().unwrap_or_default().max(self.forgotten);
+        self.delays.forget(now, FORGOTTEN_AT_ONCE, MAX_REMEMBERED);
+    }
+
+    /// The remembered deletions: key, index and expiry time.
+    pub fn gone(&self) -> impl Iterator<Item = (&SmolStr, Index, Time)> {
+        self.gone.iter().map(|(key, (due, index))| (key, *index, *due))
+    }
+
+    /// The lock delays: key and expiry time.
+    pub fn delays(&self) -> impl Iterator<Item = (&SmolStr, Time)> {
+        self.delays.iter().map(|(key, (due, ()))| (key, *due))
+    }
+
+    /// Inserts a row unchanged, at this index of the state. `former_holder` is the session that has locked the key so far.
+    pub fn put(&mut self, row: Arc<KeyValue>, former_holder: Option<Uuid>, at: Index) {
+        self.gone.remove(&row.key);
+        if row.session != former_holder {
+            self.held.extend(row.session.map(|session| (session, row.key.clone())));
+            former_holder.map(|session| self.held.remove(&(session, row.key.clone())));
+        }
+        self.rows.insert(row, at);
+    }
+
+    /// Inserts a deletion.
+    pub fn put_gone(&mut self, key: SmolStr, index: Index, due: Time) {
+        self.gone.insert(key, due, index);
+    }
+
+    /// Inserts a lock delay.
+    pub fn put_delay(&mut self, key: SmolStr, due: Time) {
+        self.delays.insert(key, due, ());
+    }
+}
+
+impl State {
+    /// The key with exactly this name.
+    #[must_use]
+    pub fn key(&self, key: &str) -> Option<Arc<KeyValue>> {
+        self.keys.rows.get(key)
+    }
+
+    /// All keys that start with `prefix`, in byte order.
+    pub fn keys_below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = Arc<KeyValue>> + 'a {
+        self.keys.rows.below(prefix)
+    }
+
+    /// As [`State::keys_below`], from `start` on, which must not sort before the prefix.
+    pub fn keys_from<'a>(&'a self, prefix: &'a str, start: &'a str) -> impl Iterator<Item = Arc<KeyValue>> + 'a {
+        self.keys.rows.scan(prefix, start)
+    }
+
+    /// The names of [`State::keys_from`]. Decodes no values.
+    pub fn key_names_from<'a>(&'a self, prefix: &'a str, start: &'a str) -> impl Iterator<Item = SmolStr> + 'a {
+        self.keys.rows.scan(prefix, start)
+    }
+
+    /// This state without its keys, so that it keeps no version of a database in use. Reading a key from it panics.
+    pub(crate) fn without_keys(self: &Arc<Self>) -> Arc<Self> {
+        let Some(rows) = self.keys.rows.detached() else { return self.clone() };
+        let mut state = Self::clone(self);
+        state.keys.rows = rows;
+        Arc::new(state)
+    }
+
+    /// Uses the keys in a database that has those of this state at the index `at`, and keeps only later changes in
+    /// memory. Returns false, and does nothing, if all keys were replaced after that, or the state is older.
+    pub fn store_keys(&mut self, stored: &Arc<dyn StoredKeys>, at: Index) -> bool {
+        at <= self.index && self.keys.rows.store(stored, at)
+    }
+
+    /// The estimated memory of keys that have changed since the last [`State::store_keys`], in bytes.
+    #[must_use]
+    pub fn changed_key_bytes(&self) -> usize {
+        self.keys.rows.changed_bytes
+    }
+
+    /// The prefixes of the trees that were deleted as a whole since the last [`State::store_keys`]. A database must remove
+    /// their rows before it writes the [`State::edits`].
+    pub fn deleted_trees(&self) -> impl Iterator<Item = &SmolStr> {
+        self.keys.rows.deleted_trees.keys()
+    }
+
+    /// Adds the locks that sessions hold to a state that was loaded without its keys.
+    pub fn load_locks(&mut self, locks: impl IntoIterator<Item = HeldLock>) {
+        self.keys.held = locks.into_iter().collect();
+    }
+
+    /// Removes all keys and locks, to find the edits of a database without keys.
+    pub fn forget_keys(&mut self) {
+        (self.keys.rows, self.keys.held) = Default::default();
+    }
+
+    /// Whether a lock delay prevents acquiring the key at `now`.
+    pub(super) fn is_held_back(&self, key: &SmolStr, now: Time) -> bool {
+        self.keys.delays.get(key).is_some_and(|(until, ())| *until > now)
+    }
+
+    /// Executes a command. Returns false if a condition does not hold.
+    pub(super) fn write_key(&mut self, command: &KeyCommand, changes: &mut Changes) -> Result<bool, Refusal> {
+        match command {
+            KeyCommand::Set(entry) => self.put_entry(entry, None, changes),
+            KeyCommand::Cas(entry, expected) => {
+                let present = self.key(&entry.key).map_or(Index(0), |row| row.modify_index);
+                if present != *expected {
+                    return Ok(false);
+                }
+                self.put_entry(entry, None, changes);
+            }
+            KeyCommand::Acquire(entry, session) => return self.acquire(entry, *session, changes),
+            KeyCommand::Release(entry, session) => {
+                let Some(old) = self.key(&entry.key).filter(|old| old.session == Some(*session)) else {
+                    return Ok(false);
+                };
+                let lock = Lock { session: None, lock_index: old.lock_index };
+                self.put_entry(entry, Some(lock), changes);
+            }
+            KeyCommand::Delete(key) => self.delete_key(key, changes),
+            KeyCommand::DeleteCas(key, expected) => {
+                if self.key(key).is_some_and(|row| row.modify_index != *expected) {
+                    return Ok(false);
+                }
+                self.delete_key(key, changes);
+            }
+            KeyCommand::DeleteTree(prefix) => self.delete_tree(prefix, changes),
+        }
+        Ok(true)
+    }
+
+    fn acquire(&mut self, entry: &KeyEntry, session: Uuid, changes: &mut Changes) -> Result<bool, Refusal> {
+        if self.session(session).is_none() {
+            return Err(Refusal::NoSession(session));
+        }
+        let (holder, lock_index) = self.key(&entry.key).map_or((None, 0), |old| (old.session, old.lock_index));
+        let lock = match holder {
+            Some(holder) if holder != session => return Ok(false),
+            Some(_) => Lock { session: Some(session), lock_index },
+            None if self.is_held_back(&entry.key, changes.time) => return Ok(false),
+            None => Lock { session: Some(session), lock_index: lock_index + 1 },
+        };
+        self.put_entry(entry, Some(lock), changes);
+        Ok(true)
+    }
+
+    /// Writes a key. Without a `lock`, the lock holder stays the same and the lock index is reset, as in Consul.
+    fn put_entry(&mut self, entry: &KeyEntry, lock: Option<Lock>, changes: &mut Changes) {
+        let old = self.key(&entry.key);
+        let former_holder = old.as_ref().and_then(|old| old.session);
+        let lock = lock.unwrap_or(Lock { session: former_holder, lock_index: 0 });
+        let mut row = KeyValue {
+            key: entry.key.clone(),
+            // Copy the value, because the command's bytes may be a small part of a large buffer.
+            value: Bytes::copy_from_slice(&entry.value),
+            flags: entry.flags,
+            session: lock.session,
+            lock_index: lock.lock_index,
+            create_index: self.index,
+            modify_index: self.index,
+        };
+        if let Some(old) = old {
+            row.create_index = old.create_index;
+            let unchanged = KeyValue { modify_index: old.modify_index, ..row.clone() };
+            if unchanged == *old {
+                return;
+            }
+        }
+        self.put_key(row, former_holder, &mut changes.touched);
+    }
+
+    fn put_key(&mut self, row: KeyValue, former_holder: Option<Uuid>, touched: &mut ChangedTopics) {
+        self.keys.index = self.index;
+        touched.insert(Topic::Key(row.key.clone()));
+        self.keys.put(Arc::new(row), former_holder, self.index);
+    }
+
+    fn delete_key(&mut self, key: &SmolStr, changes: &mut Changes) {
+        let Some(old) = self.key(key) else { return };
+        self.keys.rows.remove(key, self.index);
+        if let Some(session) = old.session {
+            self.keys.held.remove(&(session, key.clone()));
+        }
+        self.keys.put_gone(key.clone(), self.index, after(changes.time, GONE_FOR));
+        self.keys.index = self.index;
+        changes.touched.insert(Topic::Key(key.clone()));
+    }
+
+    fn delete_tree(&mut self, prefix: &SmolStr, changes: &mut Changes) {
+        // A cluster without an ID may have servers of an earlier version, which remember each deleted key.
+        let limit = if self.history.cluster.is_some() { MAX_DELETED_ONE_BY_ONE } else { usize::MAX };
+        let keys: Vec<_> = self.key_names_from(prefix, prefix).take(limit.saturating_add(1)).collect();
+        if keys.len() <= limit {
+            return keys.iter().for_each(|key| self.delete_key(key, changes));
+        }
+        self.keys.rows.remove_tree(prefix, self.index);
+        let locks = self.keys.held.iter().filter(|(_, key)| key.starts_with(prefix.as_str()));
+        for lock in locks.cloned().collect::<Vec<_>>() {
+            self.keys.held.remove(&lock);
+        }
+        (self.keys.index, self.keys.forgotten) = (self.index, self.index);
+        changes.touched.insert(Topic::Prefix(prefix.clone()));
+    }
+
+    /// Releases or deletes the keys that an ended session has locked.
+    pub(super) fn release_session_keys(&mut self, session: &Session, changes: &mut Changes) {
+        let held = self.keys.held.range((session.id, SmolStr::default())..);
+        let keys: Vec<_> = held.take_while(|(id, _)| *id == session.id).map(|(_, key)| key.clone()).collect();
+        for key in keys {
+            match session.behavior {
+                Behavior::Delete => self.delete_key(&key, changes),
+                Behavior::Release => {
+                    let Some(old) = self.key(&key) else { continue };
+                    let row = KeyValue { session: None, modify_index: self.index, ..(*old).clone() };
+                    self.put_key(row, Some(session.id), &mut changes.touched);
+                }
+            }
+            if !session.lock_delay.is_zero() {
+                self.keys.put_delay(key, after(changes.time, session.lock_delay));
+            }
+        }
+    }
+}
+
+/// The lock holder after a write.
+struct Lock {
+    session: Option<Uuid>,
+    lock_index: u64,
+}
+
+fn after(time: Time, span: Duration) -> Time {
+    Time(time.0.saturating_add(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))
+}

@@ -1,0 +1,373 @@
+//! The catalog: an immutable state with structural sharing, changed only by [`State::apply`] and [`State::absorb`].
+//!
+//! No I/O, clock, randomness or async: replaying a log gives identical rows and indexes on every server, and a sidecar
+//! that absorbs the servers' changes has the same state as they have.
+//!
+//! All tables are ordered by folded name, so that every list has the same stable order on every node:
+//!
+//! | table | key | row |
+//! |---|---|---|
+//! | `nodes` | node | the node and the index of the last change on it |
+//! | `services` | node, service ID | the instance as registered |
+//! | `checks` | node, check ID | the check |
+//! | `bound` | node, service ID (empty: the node's own), check ID | the same check, indexed by its subject |
+//! | `critical` | node, check ID | the same check, if it is critical |
+//! | `names` | service name | its number of instances and the index of its last change |
+//! | `proxies` | service name, name of its proxies' service | how many instances these are |
+//! | `coordinates` | node | the node's network coordinate |
+//! | `instances` | service name, node, service ID | node, service and checks combined, for answering queries |
+//! | `addressed` | address, node, service ID | the service of such an instance, if it has an address of its own |
+//!
+//! The state also contains the autopilot configuration. Separate modules hold the tables of prepared queries
+//! (`queries`), tokens and policies (`access`), keys (`keys`) and sessions (`sessions`); sidecars do not
+//! have the last two. `transaction` covers all tables, `restore` replaces the whole state, and `history` says which
+//! state of which registry this is.
+//!
+//! A clone costs a few reference counts. `row_set` orders rows by names in them, so that large tables need no keys. `tables`
+//! says where each table goes, `rows` inserts and removes rows, `apply` executes commands, `topic` defines what a reader can wait for, `difference` compares
+//! two states, `stored` lists what a database must change to follow a state, `copies` handles states with only some services
+//! and nodes, `parts` computes their changes, `use_marks` records what a sidecar uses, `minimum_index` handles changes without a
+//! log index, and `view` passes a state to its readers.
+
+mod access;
+mod apply;
+mod copies;
+mod difference;
+mod disclosure;
+mod distance;
+mod history;
+mod keys;
+mod minimum_index;
+mod parts;
+mod protection;
+mod proxies;
+mod queries;
+mod restore;
+mod row_set;
+mod rows;
+mod sessions;
+mod stored;
+mod tables;
+#[cfg(test)]
+pub(crate) mod tests;
+mod topic;
+mod transaction;
+mod use_marks;
+mod writers;
+
+use std::sync::Arc;
+
+use imbl::{OrdMap, Vector};
+use uuid::Uuid;
+
+pub use self::{
+    access::AccessRow,
+    apply::Applied,
+    difference::Difference,
+    keys::HeldLock,
+    keys::rows::{StoredKeys, after_prefix},
+    parts::{CommonPart, NodePart, Part, ServicePart},
+    protection::Protection,
+    queries::template::{TemplateError, check as check_template},
+    queries::{IsTemplate, MAX_QUERY_NAME_BYTES},
+    restore::{MAX_SAVED_INDEX, RESTORE_LIMIT},
+    rows::{Change, Loader, Record, Row},
+    stored::Edit,
+    tables::Table,
+    topic::{ChangedTopics, CoordinationIndexes, Indexes, Topic, common_prefix, for_each_woken},
+    use_marks::UseMarks,
+    writers::LastWrite,
+};
+use self::{
+    access::AccessTables,
+    copies::CopiedTopics,
+    keys::Keys,
+    minimum_index::Floors,
+    queries::Queries,
+    restore::Staged,
+    row_set::{ByAddress, ByNode, BySubject, RowSet},
+    sessions::Sessions,
+};
+use crate::{
+    history::History,
+    model::{Autopilot, Check, ConsulRecord, Index, Key, Node, NodeCoordinate, NodeName, Service, ServiceName, Status},
+};
+
+/// The whole registry at one index.
+#[derive(Clone, Debug, Default)]
+pub struct State {
+    index: Index,
+    nodes: OrdMap<Key, NodeEntry>,
+    ids: OrdMap<Uuid, Key>,
+    services: RowSet<Service, ByNode>,
+    checks: RowSet<Check, ByNode>,
+    bound: RowSet<Check, BySubject>,
+    critical: RowSet<Check, ByNode>,
+    names: OrdMap<Key, ServiceEntry>,
+    instances: OrdMap<(Key, Key, Key), Arc<Instance>>,
+    addressed: RowSet<Service, ByAddress>,
+    proxies: OrdMap<(Key, Key), usize>,
+    coordinates: OrdMap<Key, Arc<NodeCoordinate>>,
+    autopilot: Option<Arc<Autopilot>>,
+    queries: Queries,
+    access: AccessTables,
+    keys: Keys,
+    sessions: Sessions,
+    /// Empty on sidecars.
+    writers: writers::Writers,
+    /// What a restored archive of Consul had and nothing here uses; empty on sidecars.
+    consul: Vector<Arc<ConsulRecord>>,
+    indexes: Indexes,
+    /// The cluster and the epochs. Its indexes are not kept up to date: see [`State::history`].
+    history: History,
+    /// Difference between the registry's index and the log's (see `restore`); 0 on sidecars.
+    ahead: u64,
+    /// A restore in progress.
+    staged: Option<Arc<Staged>>,
+    /// The minimum indexes shown; usually `None`.
+    floors: Option<Arc<Floors>>,
+    /// The services and nodes that a partial state has; `None`: the state is whole (see `copies`).
+    copied: Option<CopiedTopics>,
+    /// Records the use of a whole state, on sidecars that may copy less later.
+    use_marks: Option<Arc<UseMarks>>,
+    /// Whether a partial state is used without servers.
+    is_alone: bool,
+    /// See [`State::replacements`].
+    pub(crate) replacements: u64,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct NodeEntry {
+    node: Arc<Node>,
+    index: Index,
+}
+
+/// A service with at least one instance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServiceEntry {
+    /// The name, in the letter case of the first instance.
+    pub name: ServiceName,
+    /// The index of the last change of an instance, or of its node or checks.
+    pub index: Index,
+    /// The number of instances.
+    pub instances: usize,
+}
+
+/// A service instance with everything that queries return about it.
+#[derive(Clone, Debug)]
+pub struct Instance {
+    pub node: Arc<Node>,
+    /// The instance as registered.
+    pub service: Arc<Service>,
+    /// The node's own checks, then those of the service, each sorted by ID.
+    pub checks: Arc<[Arc<Check>]>,
+}
+
+impl Instance {
+    /// The worst status of its checks; passing without checks.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        self.checks.iter().map(|c| c.status).max().unwrap_or(Status::Passing)
+    }
+
+    /// The service's address or, if that is empty, the node's.
+    #[must_use]
+    pub fn address(&self) -> &str {
+        if self.service.address.is_empty() { &self.node.address } else { &self.service.address }
+    }
+
+    /// The service's locality or, if it has none, the node's.
+    #[must_use]
+    pub fn locality(&self) -> Option<&crate::model::Locality> {
+        self.service.locality.as_deref().or(self.node.locality.as_deref())
+    }
+
+    /// The weight for the current status.
+    #[must_use]
+    pub fn weight(&self) -> u32 {
+        match self.status() {
+            Status::Passing => self.service.weights.passing,
+            Status::Warning => self.service.weights.warning,
+            Status::Critical => 0,
+        }
+    }
+
+    /// Whether the instance has this tag, in any letter case.
+    #[must_use]
+    pub fn has_tag(&self, tag: &str) -> bool {
+        self.service.tags.iter().any(|t| t.eq_ignore_ascii_case(tag))
+    }
+}
+
+impl State {
+    /// The index of the last command or change applied.
+    #[must_use]
+    pub fn index(&self) -> Index {
+        self.index
+    }
+
+    /// What a restored archive of Consul had and nothing here uses, in its order.
+    pub fn consul_records(&self) -> impl Iterator<Item = &Arc<ConsulRecord>> {
+        self.consul.iter()
+    }
+
+    /// All nodes, by name.
+    pub fn nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.nodes.values().map(|entry| &entry.node)
+    }
+
+    /// The folded names of all nodes, in order.
+    pub fn node_names(&self) -> impl Iterator<Item = &Key> {
+        self.nodes.keys()
+    }
+
+    /// The node with this name, in any letter case.
+    #[must_use]
+    pub fn node(&self, name: &str) -> Option<&Arc<Node>> {
+        self.nodes.get(&Key::new(name)).map(|entry| &entry.node)
+    }
+
+    /// The node with this ID.
+    #[must_use]
+    pub fn node_by_id(&self, id: Uuid) -> Option<&Arc<Node>> {
+        self.ids.get(&id).and_then(|key| self.nodes.get(key)).map(|entry| &entry.node)
+    }
+
+    /// The services on a node, by ID; empty if the node is unknown.
+    pub fn node_services(&self, node: &str) -> impl Iterator<Item = &Arc<Service>> {
+        self.services.below([node])
+    }
+
+    #[must_use]
+    pub fn node_service(&self, node: &str, id: &str) -> Option<&Arc<Service>> {
+        self.services.get(&[node, id])
+    }
+
+    /// The checks on a node, including those of its services, by ID.
+    pub fn node_checks(&self, node: &str) -> impl Iterator<Item = &Arc<Check>> {
+        self.checks.below([node])
+    }
+
+    #[must_use]
+    pub fn node_check(&self, node: &str, id: &str) -> Option<&Arc<Check>> {
+        self.checks.get(&[node, id])
+    }
+
+    /// All checks, by node and ID.
+    pub fn checks(&self) -> impl Iterator<Item = &Arc<Check>> {
+        self.checks.iter()
+    }
+
+    /// The critical checks, by node and ID. The cost does not depend on the number of other checks.
+    pub fn critical_checks(&self) -> impl Iterator<Item = &Arc<Check>> {
+        self.critical.iter()
+    }
+
+    /// All services with instances, by name.
+    pub fn services(&self) -> impl Iterator<Item = &ServiceEntry> {
+        self.names.values()
+    }
+
+    /// The service with this name, in any letter case; `None` if it has no instance.
+    #[must_use]
+    pub fn service(&self, name: &str) -> Option<&ServiceEntry> {
+        self.names.get(&Key::new(name))
+    }
+
+    /// The instances of a service by node and ID, which is the order of every list of instances.
+    pub fn instances(&self, name: &str) -> impl Iterator<Item = &Arc<Instance>> {
+        let name = Key::new(name);
+        self.instances
+            .range((name.clone(), Key::default(), Key::default())..)
+            .take_while(move |((n, _, _), _)| *n == name)
+            .map(|(_, instance)| instance)
+    }
+
+    /// All instances, by service name, node and ID.
+    pub fn all_instances(&self) -> impl Iterator<Item = &Arc<Instance>> {
+        self.instances.values()
+    }
+
+    /// The instances whose service has this address of its own, in any letter case. The cost does not depend on the number
+    /// of other instances.
+    pub fn instances_at(&self, address: &str) -> impl Iterator<Item = &Arc<Instance>> {
+        let services = self.addressed.below([address]);
+        services.filter_map(|service| self.instances.get(&(service.name.key(), service.node.key(), service.id.key())))
+    }
+
+    /// The number of nodes.
+    #[must_use]
+    pub fn node_count(&self) -> usize {
+        self.nodes.len()
+    }
+
+    /// The number of instances of all services.
+    #[must_use]
+    pub fn instance_count(&self) -> usize {
+        self.instances.len()
+    }
+
+    /// The folded names of the services with instances that begin with `prefix`, in any letter case.
+    pub fn service_names_below(&self, prefix: &str) -> impl Iterator<Item = &Key> {
+        let prefix = Key::new(prefix);
+        let names = self.names.range(prefix.clone()..).map(|(name, _)| name);
+        names.take_while(move |name| name.as_str().starts_with(prefix.as_str()))
+    }
+
+    /// All coordinates, by node.
+    pub fn coordinates(&self) -> impl Iterator<Item = &Arc<NodeCoordinate>> {
+        self.coordinates.values()
+    }
+
+    /// The coordinate of the node with this name, in any letter case.
+    #[must_use]
+    pub fn coordinate(&self, node: &str) -> Option<&Arc<NodeCoordinate>> {
+        self.coordinates.get(&Key::new(node))
+    }
+
+    /// The autopilot configuration; `None` until the first leader has written it.
+    #[must_use]
+    pub fn autopilot(&self) -> Option<&Arc<Autopilot>> {
+        self.autopilot.as_ref()
+    }
+
+    /// The index of the topic's last change. It is never 0, so that clients can pass it to a blocking query, and never
+    /// decreases among the states that a view shows (see `minimum_index`). Only if a partial state does not have the
+    /// topic, it is 0.
+    #[must_use]
+    pub fn index_of(&self, topic: &Topic) -> Index {
+        if self.lacks(topic) { Index(0) } else { self.index_of_rows(topic).max(self.floor_of(topic)) }
+    }
+
+    /// The index of a topic without its floor.
+    fn index_of_rows(&self, topic: &Topic) -> Index {
+        let index = match topic {
+            Topic::Nodes => self.indexes.nodes,
+            Topic::Node(key) => self.nodes.get(key).map_or(self.indexes.nodes_gone, |entry| entry.index),
+            Topic::Services => self.indexes.services,
+            Topic::Service(key) => self.names.get(key).map_or(self.indexes.services_gone, |entry| entry.index),
+            Topic::Proxies(key) => self.index_of_proxies(key),
+            Topic::Checks => self.indexes.checks,
+            Topic::Status(status) => self.indexes.by_status[*status as usize],
+            Topic::Coordinates => self.indexes.coordinates,
+            Topic::Key(key) => self.keys.index_of(key),
+            Topic::Prefix(prefix) => self.keys.index_below(prefix),
+            Topic::Sessions => self.sessions.index,
+            Topic::Session(id) => self.sessions.index_of(*id),
+            Topic::SessionsOf(node) => self.sessions.index_on(node),
+            Topic::Queries => self.indexes.queries,
+            Topic::Access => self.indexes.access,
+            Topic::Query(id) => self.query(*id).map_or(self.indexes.queries_gone, |query| query.modify_index),
+        };
+        index.max(self.indexes.restored).max(Index(1))
+    }
+
+    /// The checks of one service on a node, or (empty ID) of the node itself, by ID.
+    pub fn checks_about<'a>(&'a self, node: &'a Key, service_id: &'a Key) -> impl Iterator<Item = &'a Arc<Check>> {
+        self.bound.below([node.as_str(), service_id.as_str()])
+    }
+
+    fn is_alive(&self, node: &NodeName) -> bool {
+        self.node_check(node, crate::model::SERF_HEALTH).is_some_and(|check| check.status != Status::Critical)
+    }
+}

@@ -1,0 +1,442 @@
+//! Inserts rows into the tables and removes them, one by one (changes) or all together (snapshots).
+//!
+//! [`State::put`] is the only function that modifies the tables. `apply` calls it on a server, `absorb` on a sidecar,
+//! and the [`Loader`] after a restart, so all three maintain the same indexes.
+
+use std::sync::Arc;
+
+use imbl::Vector;
+use lictor_base::time::Time;
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+use uuid::Uuid;
+
+use super::{AccessRow, ChangedTopics, CoordinationIndexes, Indexes, Instance, NodeEntry, ServiceEntry, State, Topic};
+use crate::{
+    history::{History, Position},
+    model::{
+        Autopilot, Check, CheckId, ConsulRecord, Index, Key, KeyValue, Node, NodeCoordinate, NodeName, PreparedQuery,
+        Service, ServiceId, ServiceName, Session, Status,
+    },
+};
+
+/// One row of a change. `...Gone` removes a row; its dependent rows are removed earlier in the same change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Row {
+    /// A new or changed node.
+    Node(Arc<Node>),
+    /// A removed node. Its services and checks were removed before.
+    NodeGone(NodeName),
+    /// A new or changed instance.
+    Service(Arc<Service>),
+    /// A removed instance. Its checks were removed before.
+    ServiceGone(NodeName, ServiceId),
+    /// A new or changed check.
+    Check(Arc<Check>),
+    /// A removed check.
+    CheckGone(NodeName, CheckId),
+    /// A new or changed coordinate.
+    Coordinate(Arc<NodeCoordinate>),
+    /// A removed coordinate.
+    CoordinateGone(NodeName),
+    /// The new autopilot configuration.
+    Autopilot(Arc<Autopilot>),
+    /// A new or changed prepared query. In a change, it has no token.
+    Query(Arc<PreparedQuery>),
+    /// A removed prepared query.
+    QueryGone(Uuid),
+    /// A row of the access control tables. In a change, it has no secrets.
+    Access(AccessRow),
+}
+
+/// The effects of one command, sufficient to repeat them on another node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Change {
+    /// The position of the state after the command.
+    pub position: Position,
+    /// The changed rows in order; empty if nothing changed.
+    pub rows: Vec<Row>,
+}
+
+/// A part of a complete state, in a snapshot or at the start of a watch stream.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Record {
+    /// A node with the index of the last change on it.
+    Node(Arc<Node>, Index),
+    /// An instance.
+    Service(Arc<Service>),
+    Check(Arc<Check>),
+    /// A service with the index of its last change.
+    ServiceIndex(ServiceName, Index),
+    /// A node's coordinate.
+    Coordinate(Arc<NodeCoordinate>),
+    /// The autopilot configuration.
+    Autopilot(Arc<Autopilot>),
+    /// A prepared query.
+    Query(Arc<PreparedQuery>),
+    /// A row of the access control tables, never a removal.
+    Access(AccessRow),
+    /// The catalog's indexes that do not belong to a row.
+    Indexes(Indexes),
+    /// The cluster and the epochs. Archives do not have it, because a restore does not change them.
+    History(History),
+    Key(Arc<KeyValue>),
+    /// A deleted key with the index of its deletion and its expiry time.
+    KeyGone(SmolStr, Index, Time),
+    /// A lock that cannot be acquired before this time.
+    LockDelay(SmolStr, Time),
+    Session(Arc<Session>),
+    /// The indexes of keys and sessions that do not belong to a row.
+    CoordinationIndexes(CoordinationIndexes),
+    /// A record of a restored Consul archive that Lictor does not use.
+    Consul(Arc<ConsulRecord>),
+    /// A restore in progress, and when its last part was received.
+    Restoring(Uuid, Time),
+    /// The next of its received parts.
+    Staged(Arc<[Record]>),
+    /// The last write of a writer. Archives have neither this nor the next.
+    LastWrite(Arc<super::LastWrite>),
+    /// The index of the latest write whose writer was forgotten.
+    WritesForgotten(Index),
+}
+
+impl State {
+    /// Applies a change from a server.
+    pub fn absorb(&mut self, change: &Change) -> ChangedTopics {
+        let mut touched = ChangedTopics::new();
+        self.move_to(change.position);
+        for row in &change.rows {
+            self.put(row, &mut touched);
+        }
+        touched
+    }
+
+    /// The complete state in an order that a [`Loader`] accepts, for snapshots on a server.
+    pub fn records(&self) -> impl Iterator<Item = Record> {
+        self.records_of(|_| true)
+    }
+
+    /// The indexes of keys and sessions that do not belong to a row.
+    pub(super) fn coordination_indexes(&self) -> CoordinationIndexes {
+        CoordinationIndexes {
+            keys: self.keys.index,
+            keys_forgotten: self.keys.forgotten,
+            sessions: self.sessions.index,
+            sessions_gone: self.sessions.gone,
+            ahead: self.ahead,
+        }
+    }
+
+    /// Inserts or removes one row, at the state's current index.
+    pub(super) fn put(&mut self, row: &Row, touched: &mut ChangedTopics) {
+        match row {
+            Row::Node(node) => self.put_node(node, touched),
+            Row::NodeGone(name) => self.remove_node(&name.key(), touched),
+            Row::Service(service) => self.put_service(service, touched),
+            Row::ServiceGone(node, id) => self.remove_service(node.key(), id.key(), touched),
+            Row::Check(check) => self.put_check(check, touched),
+            Row::CheckGone(node, id) => self.remove_check(node.key(), id.key(), touched),
+            Row::Coordinate(coordinate) => {
+                self.coordinates.insert(coordinate.node.key(), coordinate.clone());
+                self.touch_coordinates(touched);
+            }
+            Row::CoordinateGone(node) => {
+                self.coordinates.remove(&node.key());
+                self.touch_coordinates(touched);
+            }
+            Row::Autopilot(autopilot) => self.autopilot = Some(autopilot.clone()),
+            Row::Query(query) => self.put_query(query, touched),
+            Row::QueryGone(id) => self.remove_query(*id, touched),
+            Row::Access(row) => self.put_access(row, touched),
+        }
+    }
+
+    fn put_node(&mut self, node: &Arc<Node>, touched: &mut ChangedTopics) {
+        let key = node.name.key();
+        let old = self.nodes.insert(key.clone(), NodeEntry { node: node.clone(), index: self.index });
+        if let Some(id) = old.and_then(|entry| entry.node.id) {
+            self.ids.remove(&id);
+        }
+        if let Some(id) = node.id {
+            self.ids.insert(id, key.clone());
+        }
+        self.indexes.nodes = self.index;
+        touched.insert(Topic::Nodes);
+        touched.insert(Topic::Node(key.clone()));
+        self.refresh_node(&key, touched);
+    }
+
+    fn remove_node(&mut self, key: &Key, touched: &mut ChangedTopics) {
+        let Some(old) = self.nodes.remove(key) else { return };
+        if let Some(id) = old.node.id
+            && self.ids.get(&id) == Some(key)
+        {
+            self.ids.remove(&id);
+        }
+        self.indexes.nodes = self.index;
+        self.indexes.nodes_gone = self.index;
+        touched.insert(Topic::Nodes);
+        touched.insert(Topic::Node(key.clone()));
+    }
+
+    fn put_service(&mut self, service: &Arc<Service>, touched: &mut ChangedTopics) {
+        let (node, id) = (service.node.key(), service.id.key());
+        let name = service.name.key();
+        let old = self.services.insert(service.clone());
+        // The new one first: a proxy that is registered again does not go.
+        self.add_proxy(service);
+        if let Some(old) = &old {
+            self.remove_proxy(old, touched);
+        }
+        let same_name = old.as_ref().is_some_and(|old| old.name.key() == name);
+        if let Some(old) = old
+            && !same_name
+        {
+            self.remove_instance(old.name.key(), &node, &id, touched);
+        }
+        if !same_name {
+            let fresh = || ServiceEntry { name: service.name.clone(), index: self.index, instances: 0 };
+            self.names.entry(name).or_insert_with(fresh).instances += 1;
+        }
+        self.touch_services(&node, touched);
+        self.refresh_service(service, &node, touched);
+    }
+
+    fn remove_service(&mut self, node: Key, id: Key, touched: &mut ChangedTopics) {
+        let Some(old) = self.services.remove(&[node.as_str(), id.as_str()]) else { return };
+        self.remove_proxy(&old, touched);
+        self.remove_instance(old.name.key(), &node, &id, touched);
+        self.touch_services(&node, touched);
+    }
+
+    fn touch_services(&mut self, node: &Key, touched: &mut ChangedTopics) {
+        self.indexes.services = self.index;
+        touched.insert(Topic::Services);
+        self.touch_node(node, touched);
+    }
+
+    fn remove_instance(&mut self, name: Key, node: &Key, id: &Key, touched: &mut ChangedTopics) {
+        self.remove_instance_row(&(name.clone(), node.clone(), id.clone()));
+        if let Some(entry) = self.names.get_mut(&name) {
+            entry.instances -= 1;
+            entry.index = self.index;
+            if entry.instances == 0 {
+                self.names.remove(&name);
+                self.indexes.services_gone = self.index;
+            }
+        }
+        touched.insert(Topic::Service(name));
+    }
+
+    /// Inserts an instance into its table and the index of addresses.
+    pub(super) fn insert_instance_row(&mut self, key: (Key, Key, Key), instance: Arc<Instance>) {
+        let service = instance.service.clone();
+        match self.instances.insert(key, instance) {
+            Some(old) if Arc::ptr_eq(&old.service, &service) => return,
+            Some(old) => self.remove_address(&old.service),
+            None => {}
+        }
+        if !service.address.is_empty() {
+            self.addressed.put(service);
+        }
+    }
+
+    /// Removes an instance from its table and the index of addresses.
+    pub(super) fn remove_instance_row(&mut self, key: &(Key, Key, Key)) {
+        if let Some(old) = self.instances.remove(key) {
+            self.remove_address(&old.service);
+        }
+    }
+
+    fn remove_address(&mut self, service: &Arc<Service>) {
+        // In a partial state, a renamed instance may arrive under its new name first.
+        if self
+            .addressed
+            .get(&[&service.address, &service.node, &service.id])
+            .is_some_and(|row| Arc::ptr_eq(row, service))
+        {
+            self.addressed.remove_row(service);
+        }
+    }
+
+    fn put_check(&mut self, check: &Arc<Check>, touched: &mut ChangedTopics) {
+        let (node, about) = (check.node.key(), check.service_id.key());
+        if let Some(old) = self.insert_check_row(check) {
+            self.touch_check(&old, touched);
+            let was_about = old.service_id.key();
+            if was_about != about {
+                self.refresh_about(&node, &was_about, touched);
+            }
+        }
+        self.touch_check(check, touched);
+        self.refresh_about(&node, &about, touched);
+    }
+
+    fn remove_check(&mut self, node: Key, id: Key, touched: &mut ChangedTopics) {
+        let Some(old) = self.remove_check_row(node.as_str(), id.as_str()) else { return };
+        self.touch_check(&old, touched);
+        self.refresh_about(&node, &old.service_id.key(), touched);
+    }
+
+    /// Inserts a check into its table and the secondary indexes. Returns the row that it replaces.
+    pub(super) fn insert_check_row(&mut self, check: &Arc<Check>) -> Option<Arc<Check>> {
+        let old = self.checks.insert(check.clone());
+        if let Some(old) = old.as_ref().filter(|old| Key::compare(&old.service_id, &check.service_id).is_ne()) {
+            self.bound.remove_row(old);
+        }
+        self.bound.put(check.clone());
+        if check.status == Status::Critical {
+            self.critical.put(check.clone());
+        } else if old.as_ref().is_some_and(|old| old.status == Status::Critical) {
+            self.critical.remove_row(check);
+        }
+        old
+    }
+
+    /// Removes a check from its table and the secondary indexes.
+    pub(super) fn remove_check_row(&mut self, node: &str, id: &str) -> Option<Arc<Check>> {
+        let old = self.checks.remove(&[node, id])?;
+        self.bound.remove_row(&old);
+        self.critical.remove_row(&old);
+        Some(old)
+    }
+
+    fn touch_check(&mut self, check: &Check, touched: &mut ChangedTopics) {
+        self.indexes.checks = self.index;
+        self.indexes.by_status[check.status as usize] = self.index;
+        touched.insert(Topic::Checks);
+        touched.insert(Topic::Status(check.status));
+        self.touch_node(&check.node.key(), touched);
+    }
+
+    fn touch_coordinates(&mut self, touched: &mut ChangedTopics) {
+        self.indexes.coordinates = self.index;
+        touched.insert(Topic::Coordinates);
+    }
+
+    fn touch_node(&mut self, node: &Key, touched: &mut ChangedTopics) {
+        if let Some(entry) = self.nodes.get_mut(node) {
+            entry.index = self.index;
+            touched.insert(Topic::Node(node.clone()));
+        }
+    }
+
+    /// Rebuilds the instances that a check concerns: that of one service, or all on the node.
+    fn refresh_about(&mut self, node: &Key, service_id: &Key, touched: &mut ChangedTopics) {
+        if service_id.as_str().is_empty() {
+            self.refresh_node(node, touched);
+        } else {
+            self.refresh_instance(node, service_id, touched);
+        }
+    }
+
+    fn refresh_node(&mut self, node: &Key, touched: &mut ChangedTopics) {
+        let ids: Vec<Key> = self.node_services(node.as_str()).map(|service| service.id.key()).collect();
+        for id in ids {
+            self.refresh_instance(node, &id, touched);
+        }
+    }
+
+    pub(super) fn refresh_instance(&mut self, node_key: &Key, id: &Key, touched: &mut ChangedTopics) {
+        if let Some(service) = self.services.get(&[node_key.as_str(), id.as_str()]).cloned() {
+            self.refresh_service(&service, node_key, touched);
+        }
+    }
+
+    fn refresh_service(&mut self, service: &Arc<Service>, node_key: &Key, touched: &mut ChangedTopics) {
+        let Some(entry) = self.nodes.get(node_key) else { return };
+        let (own, id) = (Key::default(), service.id.key());
+        let checks = self.checks_about(node_key, &own).chain(self.checks_about(node_key, &id)).cloned().collect();
+        let instance = Instance { node: entry.node.clone(), service: service.clone(), checks };
+        let name = service.name.key();
+        if let Some(proxied) = service.proxied() {
+            touched.insert(Topic::Proxies(proxied));
+        }
+        self.insert_instance_row((name.clone(), node_key.clone(), id), Arc::new(instance));
+        if let Some(entry) = self.names.get_mut(&name) {
+            entry.index = self.index;
+        }
+        touched.insert(Topic::Service(name));
+    }
+}
+
+/// Builds a state incrementally from the records of another. A clone is as cheap as that of a state.
+#[derive(Clone, Debug, Default)]
+pub struct Loader {
+    state: State,
+    touched: ChangedTopics,
+    node_indexes: Vector<(Key, Index)>,
+    service_indexes: Vector<(ServiceName, Index)>,
+    indexes: Indexes,
+    history: History,
+}
+
+impl Loader {
+    /// Loads one record. Nodes must come before their services and checks. If checks come before their services, each
+    /// instance is built only once.
+    pub fn push(&mut self, record: Record) {
+        match record {
+            Record::Node(node, index) => {
+                self.node_indexes.push_back((node.name.key(), index));
+                self.state.put(&Row::Node(node), &mut self.touched);
+            }
+            Record::Service(service) => self.state.put(&Row::Service(service), &mut self.touched),
+            Record::Check(check) => self.state.put(&Row::Check(check), &mut self.touched),
+            Record::Coordinate(coordinate) => self.state.put(&Row::Coordinate(coordinate), &mut self.touched),
+            Record::Autopilot(autopilot) => self.state.put(&Row::Autopilot(autopilot), &mut self.touched),
+            Record::Query(query) => self.state.put(&Row::Query(query), &mut self.touched),
+            Record::Access(row) => self.state.put(&Row::Access(row), &mut self.touched),
+            Record::ServiceIndex(name, index) => self.service_indexes.push_back((name, index)),
+            Record::Indexes(indexes) => self.indexes = indexes,
+            Record::History(history) => self.history = history,
+            Record::Key(row) => {
+                let keys = &mut self.state.keys;
+                let former_holder = keys.rows.get(&row.key).and_then(|former| former.session);
+                keys.put(row, former_holder, Index(0));
+            }
+            Record::KeyGone(key, index, due) => self.state.keys.put_gone(key, index, due),
+            Record::LockDelay(key, due) => self.state.keys.put_delay(key, due),
+            Record::Session(session) => self.state.sessions.put(session),
+            Record::CoordinationIndexes(indexes) => {
+                let state = &mut self.state;
+                (state.keys.index, state.keys.forgotten) = (indexes.keys, indexes.keys_forgotten);
+                (state.sessions.index, state.sessions.gone) = (indexes.sessions, indexes.sessions_gone);
+                state.ahead = indexes.ahead;
+            }
+            Record::Consul(foreign) => self.state.consul.push_back(foreign),
+            Record::Restoring(id, time) => self.state.begin_restore(id, time),
+            Record::Staged(records) => self.state.stage(records),
+            Record::LastWrite(write) => self.state.writers.put(write),
+            Record::WritesForgotten(index) => self.state.writers.forgotten = index,
+        }
+        self.touched.clear();
+    }
+
+    /// Returns the complete state of a server at this log index.
+    #[must_use]
+    pub fn finish_at(self, log_index: u64) -> State {
+        let index = Index(log_index.saturating_add(self.state.ahead));
+        self.finish(index)
+    }
+
+    /// Returns the complete state at `index`.
+    #[must_use]
+    pub fn finish(self, index: Index) -> State {
+        let mut state = self.state;
+        for (node, index) in self.node_indexes {
+            if let Some(entry) = state.nodes.get_mut(&node) {
+                entry.index = index;
+            }
+        }
+        for (name, index) in self.service_indexes {
+            if let Some(entry) = state.names.get_mut(&name.key()) {
+                entry.index = index;
+                entry.name = name;
+            }
+        }
+        state.indexes = self.indexes;
+        (state.index, state.keys.rows.loaded) = (index, index);
+        state.load_history(self.history);
+        state
+    }
+}

@@ -1,0 +1,319 @@
+//! The tables of the registry. One row here says where a table goes: to a server's disk, to which sidecars, and into
+//! archives. All lists of tables derive from these rows. Two exhaustive matches below give a table's records and their changes.
+//!
+//! `CONTRIBUTING.md` describes how to add a table.
+
+use std::sync::Arc;
+
+use super::{
+    AccessRow, Edit, Record, State, Topic,
+    stored::{Edits, edits, key_edits, list_edits, row_edits},
+};
+use crate::model::{Index, Status};
+
+/// Where a server's database has a table. The names are part of the stored format.
+#[derive(Clone, Copy)]
+pub(super) enum Storage {
+    /// In a table of its own, with this name.
+    Rows(&'static str),
+    /// It has at most one record, under this key of the table `single`.
+    Single(&'static str),
+}
+
+/// The sidecars that get a table. They also keep it in their stored state.
+#[derive(Clone, Copy)]
+pub(super) enum Sidecars {
+    /// No sidecar.
+    None,
+    /// Those that copy the whole catalog; the others get parts of it, or nothing. A change of these topics is worth
+    /// writing the stored state.
+    Whole(&'static [Topic]),
+    /// All of them, as a part of this group.
+    All(CommonTables),
+}
+
+/// Whether archives have a table, so that a restore replaces it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Archives {
+    Yes,
+    No,
+}
+
+/// Defines [`Table`] from rows `Name: storage, sidecars, archives;`, in the order in which the tables must be loaded.
+macro_rules! tables {
+    ($($(#[$doc:meta])* $table:ident: $storage:expr, $sidecars:expr, $archives:expr;)*) => {
+        /// A table of the registry.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum Table {
+            $($(#[$doc])* $table,)*
+        }
+
+        impl Table {
+            /// All tables, in the order in which they must be loaded.
+            pub const ALL: &[Self] = &[$(Self::$table,)*];
+
+            fn description(self) -> (Storage, Sidecars, Archives) {
+                use {Archives::*, CommonTables::*, Sidecars::*, Storage::*};
+                match self {
+                    $(Self::$table => const { ($storage, $sidecars, $archives) },)*
+                }
+            }
+        }
+    };
+}
+
+const NODE_TOPICS: &[Topic] = &[Topic::Nodes];
+const SERVICE_TOPICS: &[Topic] = &[Topic::Services];
+const CHECK_TOPICS: &[Topic] =
+    &[Topic::Checks, Topic::Status(Status::Passing), Topic::Status(Status::Warning), Topic::Status(Status::Critical)];
+
+tables! {
+    /// Nodes, by folded name.
+    Nodes: Rows("nodes"), Whole(NODE_TOPICS), Yes;
+    /// Checks, by node and ID. They come before the services, so that loading builds each instance once.
+    Checks: Rows("checks"), Whole(CHECK_TOPICS), Yes;
+    /// Instances, by node and ID.
+    Services: Rows("services"), Whole(SERVICE_TOPICS), Yes;
+    /// The indexes of services, by folded name.
+    ServiceIndexes: Rows("service-indexes"), Whole(&[]), Yes;
+    /// Coordinates, by node. They change all the time.
+    Coordinates: Rows("coordinates"), Whole(&[]), Yes;
+    /// Prepared queries, by ID.
+    Queries: Rows("queries"), All(Queries), Yes;
+    /// Policies, by ID.
+    Policies: Rows("policies"), All(Access), Yes;
+    /// Roles, by ID.
+    Roles: Rows("roles"), All(Access), Yes;
+    /// Tokens, by accessor.
+    Tokens: Rows("tokens"), All(Access), Yes;
+    /// Auth methods, by name.
+    AuthMethods: Rows("auth-methods"), None, Yes;
+    /// Binding rules, by ID.
+    BindingRules: Rows("binding-rules"), None, Yes;
+    Keys: Rows("keys"), None, Yes;
+    DeletedKeys: Rows("deleted-keys"), None, Yes;
+    /// Lock delays, by key.
+    LockDelays: Rows("lock-delays"), None, Yes;
+    /// Sessions, by ID.
+    Sessions: Rows("sessions"), None, Yes;
+    /// Unused records of Consul, by position.
+    Consul: Rows("consul"), None, Yes;
+    /// The last write of each writer, by its number.
+    Writers: Rows("writers"), None, No;
+    /// The autopilot configuration.
+    Autopilot: Single("autopilot"), All(Autopilot), Yes;
+    /// The index at which the first token was created.
+    Bootstrapped: Single("bootstrapped"), All(Access), Yes;
+    /// The indexes of keys and sessions that do not belong to a row.
+    CoordinationIndexes: Single("coordination-indexes"), None, Yes;
+    /// The cluster and the epochs, which a restore does not change.
+    History: Single("history"), Whole(&[]), No;
+    /// The catalog's indexes that do not belong to a row.
+    Indexes: Single("indexes"), Whole(&[]), Yes;
+    /// The ID of a restore in progress.
+    Restoring: Single("restoring"), None, No;
+    /// The secret with which the servers act.
+    ServerSecret: Single("servers"), None, No;
+    /// The index of the latest write whose writer was forgotten.
+    WritesForgotten: Single("writes-forgotten"), None, No;
+    /// The parts of a restore in progress, by number.
+    Staged: Rows("staged"), None, No;
+}
+
+impl Table {
+    /// The name of the database's table that has this one.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self.storage() {
+            Storage::Rows(name) => name,
+            Storage::Single(_) => "single",
+        }
+    }
+
+    /// One table for each that the database has, in the order in which they must be loaded.
+    pub fn stored() -> impl Iterator<Item = Self> + Send {
+        Self::ALL.chunk_by(|one, other| one.name() == other.name()).map(|same| same[0])
+    }
+
+    pub(super) fn storage(self) -> Storage {
+        self.description().0
+    }
+
+    pub(super) fn sidecars(self) -> Sidecars {
+        self.description().1
+    }
+
+    pub(super) fn is_archived(self) -> bool {
+        self.description().2 == Archives::Yes
+    }
+}
+
+/// A group of tables that every sidecar has, also one with a partial state. They have one index and one topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CommonTables {
+    Queries,
+    Access,
+    Autopilot,
+}
+
+impl CommonTables {
+    /// Each group once.
+    pub fn all() -> impl Iterator<Item = Self> {
+        let group = |table: &Table| if let Sidecars::All(group) = table.sidecars() { Some(group) } else { None };
+        let is_first = move |at: usize, own| Table::ALL[..at].iter().all(|earlier| group(earlier) != Some(own));
+        Table::ALL.iter().enumerate().filter_map(move |(at, table)| group(table).filter(|own| is_first(at, *own)))
+    }
+
+    /// The topic of its changes, if readers can wait for them.
+    pub fn topic(self) -> Option<Topic> {
+        match self {
+            Self::Queries => Some(Topic::Queries),
+            Self::Access => Some(Topic::Access),
+            Self::Autopilot => None,
+        }
+    }
+}
+
+type Records<'a> = Box<dyn Iterator<Item = Record> + Send + 'a>;
+
+fn each<'a, T: 'a>(
+    rows: impl Iterator<Item = &'a Arc<T>> + Send + 'a,
+    record: impl Fn(Arc<T>) -> Record + Send + 'a,
+) -> Records<'a> {
+    Box::new(rows.cloned().map(record))
+}
+
+impl State {
+    /// The records of these tables, in an order that a [`Loader`](super::Loader) accepts.
+    pub(super) fn records_of(&self, is_wanted: impl Fn(Table) -> bool) -> impl Iterator<Item = Record> {
+        Table::ALL.iter().filter(move |table| is_wanted(**table)).flat_map(|table| self.table(*table))
+    }
+
+    pub(super) fn table(&self, table: Table) -> Records<'_> {
+        let (access, keys, staged) = (&self.access, &self.keys, self.staged.iter());
+        let single = |record: Option<Record>| -> Records<'_> { Box::new(record.into_iter()) };
+        match table {
+            Table::Nodes => Box::new(self.nodes.values().map(|entry| Record::Node(entry.node.clone(), entry.index))),
+            Table::Checks => each(self.checks.iter(), Record::Check),
+            Table::Services => each(self.services.iter(), Record::Service),
+            Table::ServiceIndexes => {
+                Box::new(self.names.values().map(|entry| Record::ServiceIndex(entry.name.clone(), entry.index)))
+            }
+            Table::Coordinates => each(self.coordinates.values(), Record::Coordinate),
+            Table::Queries => each(self.queries(), Record::Query),
+            Table::Policies => each(access.policies.values(), |row| Record::Access(AccessRow::Policy(row))),
+            Table::Roles => each(access.roles.values(), |row| Record::Access(AccessRow::Role(row))),
+            Table::Tokens => each(access.tokens.values(), |row| Record::Access(AccessRow::Token(row))),
+            Table::AuthMethods => each(access.auth_methods.values(), |row| Record::Access(AccessRow::AuthMethod(row))),
+            Table::BindingRules => {
+                each(access.binding_rules.values(), |row| Record::Access(AccessRow::BindingRule(row)))
+            }
+            Table::Keys => Box::new(keys.rows.below("").map(Record::Key)),
+            Table::DeletedKeys => {
+                Box::new(keys.gone().map(|(key, index, due)| Record::KeyGone(key.clone(), index, due)))
+            }
+            Table::LockDelays => Box::new(keys.delays().map(|(key, due)| Record::LockDelay(key.clone(), due))),
+            Table::Sessions => each(self.sessions(), Record::Session),
+            Table::Consul => each(self.consul_records(), Record::Consul),
+            Table::Writers => each(self.writers.rows.values(), Record::LastWrite),
+            Table::Autopilot => each(self.autopilot.iter(), Record::Autopilot),
+            Table::Bootstrapped => single(
+                (access.bootstrapped > Index(0))
+                    .then_some(Record::Access(AccessRow::Bootstrapped(access.bootstrapped))),
+            ),
+            Table::CoordinationIndexes => single(Some(Record::CoordinationIndexes(self.coordination_indexes()))),
+            Table::History => single(self.history_record()),
+            Table::Indexes => single(Some(Record::Indexes(self.indexes))),
+            Table::Restoring => Box::new(staged.map(|staged| Record::Restoring(staged.id, staged.time))),
+            Table::ServerSecret => {
+                single(access.servers.clone().map(|secret| Record::Access(AccessRow::Servers(secret))))
+            }
+            Table::WritesForgotten => single(self.writers.forgotten_record()),
+            Table::Staged => Box::new(staged.flat_map(|staged| staged.parts.iter().cloned().map(Record::Staged))),
+        }
+    }
+
+    /// The edits that turn the stored records of a table in `old` into those of this state.
+    pub(super) fn table_edits<'a>(&'a self, table: Table, old: &'a Self) -> Edits<'a> {
+        let (access, old_access, keys, old_keys) = (&self.access, &old.access, &self.keys, &old.keys);
+        let row = Record::Access;
+        match table {
+            Table::Nodes => edits(table, &old.nodes, &self.nodes, |_, entry| Record::Node(entry.node, entry.index)),
+            Table::Checks => row_edits(table, &old.checks, &self.checks, Record::Check),
+            Table::Services => row_edits(table, &old.services, &self.services, Record::Service),
+            Table::ServiceIndexes => {
+                edits(table, &old.names, &self.names, |_, entry| Record::ServiceIndex(entry.name, entry.index))
+            }
+            Table::Coordinates => edits(table, &old.coordinates, &self.coordinates, |_, new| Record::Coordinate(new)),
+            Table::Queries => edits(table, &old.queries.rows, &self.queries.rows, |_, new| Record::Query(new)),
+            Table::Policies => {
+                edits(table, &old_access.policies, &access.policies, move |_, new| row(AccessRow::Policy(new)))
+            }
+            Table::Roles => edits(table, &old_access.roles, &access.roles, move |_, new| row(AccessRow::Role(new))),
+            Table::Tokens => edits(table, &old_access.tokens, &access.tokens, move |_, new| row(AccessRow::Token(new))),
+            Table::AuthMethods => edits(table, &old_access.auth_methods, &access.auth_methods, move |_, new| {
+                row(AccessRow::AuthMethod(new))
+            }),
+            Table::BindingRules => edits(table, &old_access.binding_rules, &access.binding_rules, move |_, new| {
+                row(AccessRow::BindingRule(new))
+            }),
+            Table::Keys => Box::new(key_edits(&old_keys.rows, &keys.rows)),
+            Table::DeletedKeys => edits(table, &old_keys.gone.rows, &keys.gone.rows, |key, (due, index)| {
+                Record::KeyGone(key.clone(), index, due)
+            }),
+            Table::LockDelays => edits(table, &old_keys.delays.rows, &keys.delays.rows, |key, (due, ())| {
+                Record::LockDelay(key.clone(), due)
+            }),
+            Table::Sessions => edits(table, &old.sessions.rows, &self.sessions.rows, |_, new| Record::Session(new)),
+            Table::Consul => Box::new(list_edits(table, &old.consul, &self.consul, |new| Record::Consul(new.clone()))),
+            Table::Writers => edits(table, &old.writers.rows, &self.writers.rows, |_, new| Record::LastWrite(new)),
+            Table::Staged => Box::new(self.staged_edits(old)),
+            Table::Autopilot
+            | Table::Bootstrapped
+            | Table::CoordinationIndexes
+            | Table::History
+            | Table::Indexes
+            | Table::Restoring
+            | Table::ServerSecret
+            | Table::WritesForgotten => {
+                let (Storage::Single(key) | Storage::Rows(key), record) = (table.storage(), self.table(table).next());
+                let has_changed = record != old.table(table).next();
+                Box::new(has_changed.then(|| Edit { table, key: key.into(), record }).into_iter())
+            }
+        }
+    }
+
+    /// The topics of the tables that every sidecar has.
+    pub fn common_topics() -> impl Iterator<Item = Topic> {
+        CommonTables::all().filter_map(CommonTables::topic)
+    }
+
+    /// The indexes of a sidecar's state whose changes are worth storing it.
+    pub fn significant_indexes(&self) -> impl Iterator<Item = Index> {
+        let of_tables = Table::ALL.iter().flat_map(|table| match table.sidecars() {
+            Sidecars::Whole(topics) if !self.is_partial() => topics,
+            Sidecars::Whole(_) | Sidecars::All(_) | Sidecars::None => &[],
+        });
+        of_tables.chain(self.copied_topics()).map(|topic| self.index_of(topic)).chain([self.common_index()])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn no_two_tables_are_stored_in_one_place() {
+        let place = |table: &Table| (table.name(), if let Storage::Single(key) = table.storage() { key } else { "" });
+        assert_eq!(Table::ALL.iter().map(place).collect::<BTreeSet<_>>().len(), Table::ALL.len());
+        assert_eq!(Table::stored().map(Table::name).collect::<BTreeSet<_>>().len(), Table::stored().count());
+    }
+
+    #[test]
+    fn each_common_group_is_listed_once() {
+        use CommonTables::{Access, Autopilot, Queries};
+        assert_eq!(CommonTables::all().collect::<Vec<_>>(), [Queries, Access, Autopilot]);
+    }
+}

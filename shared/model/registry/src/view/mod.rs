@@ -1,0 +1,472 @@
+//! A node's view of the registry: one [`Writer`], any number of [`Reader`]s.
+//!
+//! A reader loads the current snapshot without locking or waiting. To wait for a change, a reader subscribes to a
+//! [`Topic`] and is woken only when that topic changes. To wait for an index (read-your-writes, barriers), it is
+//! woken once, when the index is reached. A reader of many topics uses a [`ChangeTracker`].
+//!
+//! **Two layers.** The *base* is the state received from the servers. Only the writer changes it; streams
+//! resume from its index, and the agent compares its own services with it. The *shown* state is the base plus
+//! those commands of this node that could not yet be sent to the servers ([`Reader::show`]). Usually there
+//! are none, and both are the same state.
+//!
+//! **Indexes.** The index of a topic in the shown state never decreases, and it grows whenever a response about the
+//! topic changes, whatever happens on the servers, this node and the network (`catalog::minimum_index`). So a response
+//! may be cached while the indexes of its topics stay the same. [`State::index`] is the index of the base. It decreases
+//! only when a state of another history replaces it ([`Writer::begin_anew`], [`State::replacements`]).
+//!
+//! **Keys.** A state with keys refers to one version of a server's database, which can reuse no space until that state is
+//! dropped. So readers get snapshots without keys, and may keep them for any time. Reading a key from one is a bug and
+//! panics. Only [`Reader::read_keys`] and [`Reader::base_with_keys`] give access to keys.
+//!
+//! **Partial states.** In a large registry, the base of a sidecar has only some services and nodes. [`Reader::copy`]
+//! waits until it has a topic, and the sidecar requests what readers wait for ([`Writer::demand`]).
+
+mod change_tracker;
+mod demand;
+
+use std::{
+    collections::BTreeMap,
+    future::Future,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use arc_swap::ArcSwap;
+use lictor_base::time::Time;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, futures::OwnedNotified, oneshot};
+
+pub use self::{change_tracker::ChangeTracker, demand::Demand};
+use self::{change_tracker::Trackers, demand::PendingDemand};
+use crate::{
+    command::Command,
+    model::Index,
+    state::{ChangedTopics, State, Topic, UseMarks, for_each_woken},
+};
+
+/// How current this node's knowledge of the servers is, for `X-Consul-Knownleader` and `X-Consul-Lastcontact`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Contact {
+    /// Whether this node knows a leader.
+    pub known_leader: bool,
+    /// Time since the last message from the leader (on a sidecar: from a server that has a leader).
+    pub last: Duration,
+}
+
+impl Contact {
+    /// Whether there is no leader and the last contact is at least `limit` ago. With `discovery_max_stale` as the
+    /// limit, the view is then too old to answer lookups.
+    #[must_use]
+    pub fn is_lost_for(&self, limit: Duration) -> bool {
+        !self.known_leader && self.last >= limit
+    }
+}
+
+/// Creates an empty view.
+#[must_use]
+pub fn new() -> (Writer, Reader) {
+    let shared = Arc::new(Shared::default());
+    (Writer { shared: shared.clone() }, Reader { shared })
+}
+
+#[derive(Default)]
+struct Shared {
+    /// The shown state, without its keys.
+    state: ArcSwap<State>,
+    /// The shown state. Stored first, so it is never older than `state`.
+    state_with_keys: ArcSwap<State>,
+    /// Locked while the shown state is computed.
+    layers: Mutex<Layers>,
+    /// Records the use of whole states, if that is needed.
+    use_marks: OnceLock<Arc<UseMarks>>,
+    topics: Mutex<BTreeMap<Topic, Arc<Notify>>>,
+    reaching: Mutex<BTreeMap<Index, Vec<oneshot::Sender<()>>>>,
+    demand: PendingDemand,
+    /// The number of readers that need the whole registry.
+    whole_readers: AtomicUsize,
+    is_withheld: AtomicBool,
+}
+
+/// The parts of the shown state.
+#[derive(Default)]
+struct Layers {
+    /// The base, without its keys.
+    base: Arc<State>,
+    base_with_keys: Arc<State>,
+    /// The readers that track changes of the base.
+    trackers: Trackers,
+    /// This node's commands that could not yet be sent to the servers, and when they were created.
+    local: Vec<Command>,
+    local_time: Time,
+    /// The topics that these commands change in the shown state.
+    local_touched: ChangedTopics,
+}
+
+/// How a new state differs from the previous one.
+enum Step<'a> {
+    /// Changes touched these topics.
+    ChangedTopics(&'a ChangedTopics),
+    /// The whole state was replaced.
+    Whole,
+    /// The whole state was replaced by one that may have other rows at the same indexes.
+    Anew {
+        /// Whether it is known to belong to another history.
+        has_diverged: bool,
+    },
+}
+
+/// The only writer of a view's base.
+pub struct Writer {
+    shared: Arc<Shared>,
+}
+
+impl Writer {
+    /// The base as last published, with its keys and without this node's pending commands.
+    #[must_use]
+    pub fn state(&self) -> Arc<State> {
+        self.shared.layers.lock().base_with_keys.clone()
+    }
+
+    /// Creates a reader of this view.
+    #[must_use]
+    pub fn reader(&self) -> Reader {
+        Reader { shared: self.shared.clone() }
+    }
+
+    /// Returns what readers wait for and a partial state does not have, as soon as there is anything. Cancel-safe, for one
+    /// caller at a time.
+    pub async fn demand(&self) -> Demand {
+        self.shared.demand.take().await
+    }
+
+    /// Records from now on which services and nodes are used ([`State::take_used`]), also while the state is whole.
+    pub fn record_uses(&mut self) {
+        self.shared.use_marks.get_or_init(Arc::default);
+    }
+
+    /// Whether a reader needs the whole registry.
+    #[must_use]
+    pub fn is_whole_required(&self) -> bool {
+        self.shared.whole_readers.load(Relaxed) > 0
+    }
+
+    /// Records whether the servers refuse to send their state to this node. A change wakes all waiting readers.
+    pub fn set_withheld(&mut self, is_withheld: bool) {
+        if self.shared.is_withheld.swap(is_withheld, Relaxed) != is_withheld {
+            self.shared.wake(&Step::Whole);
+        }
+    }
+
+    /// Publishes the next state and wakes the readers that wait for a topic in `touched`.
+    ///
+    /// A state older than the current one is ignored.
+    pub fn publish(&mut self, state: State, touched: &ChangedTopics) {
+        self.shared.put(state, &Step::ChangedTopics(touched));
+    }
+
+    /// Publishes a complete state (a snapshot) and wakes all waiting readers. A state
+    /// older than the current one is ignored.
+    pub fn replace(&mut self, state: State) {
+        self.shared.put(state, &Step::Whole);
+    }
+
+    /// Publishes the complete state of another history, whatever its index. Wakes all waiting readers and raises the index
+    /// of every topic.
+    pub fn begin_anew(&mut self, state: State) {
+        self.shared.put(state, &Step::Anew { has_diverged: true });
+    }
+
+    /// As [`Writer::replace`], for a state of which nobody can tell whether it continues the current one. Raises the index of
+    /// every topic, so that no cached response stays valid.
+    pub fn reload(&mut self, state: State) {
+        self.shared.put(state, &Step::Anew { has_diverged: false });
+    }
+}
+
+impl Shared {
+    fn put(&self, mut state: State, step: &Step<'_>) {
+        self.use_marks.get().iter().for_each(|marks| state.record_uses(Arc::clone(marks)));
+        let mut layers = self.layers.lock();
+        let index = state.index();
+        let (base, has_diverged) = (&layers.base, matches!(step, Step::Anew { has_diverged: true }));
+        if index < base.index() && !has_diverged {
+            return;
+        }
+        let is_restored = base.index() > Index(0) && state.restored() != base.restored();
+        state.replacements = base.replacements + u64::from(has_diverged || is_restored);
+        layers.base_with_keys = Arc::new(state);
+        layers.base = layers.base_with_keys.without_keys();
+        self.show(&mut layers, step);
+        let trackers = layers.trackers.mark(step);
+        drop(layers);
+        trackers.iter().for_each(|tracker| tracker.notify_one());
+        let mut reaching = self.reaching.lock();
+        let later = reaching.split_off(&Index(index.0 + 1));
+        let reached = std::mem::replace(&mut *reaching, later);
+        drop(reaching);
+        for caller in reached.into_values().flatten() {
+            // An error means that the caller gave up and dropped its receiver.
+            let _ = caller.send(());
+        }
+    }
+
+    /// Computes the shown state from the layers, and wakes the readers that wait for a topic that differs.
+    fn show(&self, layers: &mut Layers, step: &Step<'_>) {
+        let previous = self.state_with_keys.load();
+        let plain = layers.local.is_empty() && layers.local_touched.is_empty() && !previous.has_floors();
+        if plain && !matches!(step, Step::Anew { .. }) {
+            self.state_with_keys.store(layers.base_with_keys.clone());
+            self.state.store(layers.base.clone());
+            return self.wake(step);
+        }
+        let mut state = State::clone(&layers.base_with_keys);
+        let index = state.index();
+        // Include the topics that the previous commands changed, because they may change back now.
+        let mut touched = std::mem::take(&mut layers.local_touched);
+        for command in &layers.local {
+            layers.local_touched.extend(state.apply(index, layers.local_time, command).touched);
+        }
+        touched.extend(layers.local_touched.iter().cloned());
+        match step {
+            Step::ChangedTopics(others) => {
+                touched.extend(others.iter().cloned());
+                state.raise_indexes_over(&previous, &touched);
+            }
+            // The differences are unknown, so raise the index of every topic.
+            Step::Whole | Step::Anew { .. } => state.raise_all_indexes_over(&previous),
+        }
+        let state = Arc::new(state);
+        self.state_with_keys.store(state.clone());
+        self.state.store(state.without_keys());
+        match step {
+            Step::ChangedTopics(_) => self.wake(&Step::ChangedTopics(&touched)),
+            whole => self.wake(whole),
+        }
+    }
+
+    fn wake(&self, step: &Step<'_>) {
+        let mut waiting: Vec<(Topic, Arc<Notify>)> = Vec::new();
+        {
+            let topics = self.topics.lock();
+            let mut keep = |topic: &Topic, notify: &Arc<Notify>| waiting.push((topic.clone(), notify.clone()));
+            match step {
+                Step::ChangedTopics(touched) => {
+                    touched.iter().for_each(|topic| for_each_woken(&topics, topic, &mut keep))
+                }
+                Step::Whole | Step::Anew { .. } => topics.iter().for_each(|(topic, notify)| keep(topic, notify)),
+            }
+        }
+        // Without holding the lock: there may be ten thousand waiting readers, while others subscribe and unsubscribe.
+        waiting.iter().for_each(|(_, notify)| notify.notify_waiters());
+        let mut topics = self.topics.lock();
+        for (topic, notify) in waiting {
+            drop(notify);
+            forget_if_unused(&mut topics, &topic);
+        }
+    }
+}
+
+fn forget_if_unused(topics: &mut BTreeMap<Topic, Arc<Notify>>, topic: &Topic) {
+    if topics.get(topic).is_some_and(|notify| Arc::strong_count(notify) == 1) {
+        topics.remove(topic);
+    }
+}
+
+/// Reads a view. Cheap to clone.
+#[derive(Clone)]
+pub struct Reader {
+    shared: Arc<Shared>,
+}
+
+impl Reader {
+    /// The state received from the servers, without this node's pending commands.
+    #[must_use]
+    pub fn base(&self) -> Arc<State> {
+        self.shared.layers.lock().base.clone()
+    }
+
+    /// As [`Reader::base`], with the keys. The caller must limit how long it keeps the state.
+    #[must_use]
+    pub fn base_with_keys(&self) -> Arc<State> {
+        self.shared.layers.lock().base_with_keys.clone()
+    }
+
+    /// Calls `read` with the current snapshot, including its keys. The caller must limit how long it keeps a clone.
+    pub fn read_keys<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        read(&self.shared.state_with_keys.load())
+    }
+
+    /// Replaces this node's pending commands, which are applied on top of the base. They cannot be sent to the servers
+    /// at the moment. Called only by the node's agent.
+    pub fn show(&self, commands: Vec<Command>, time: Time) {
+        let mut layers = self.shared.layers.lock();
+        if commands.is_empty() && layers.local.is_empty() {
+            return;
+        }
+        (layers.local, layers.local_time) = (commands, time);
+        self.shared.show(&mut layers, &Step::ChangedTopics(&ChangedTopics::new()));
+    }
+
+    /// The current snapshot, without keys.
+    #[must_use]
+    pub fn load(&self) -> arc_swap::Guard<Arc<State>> {
+        self.shared.state.load()
+    }
+
+    /// Whether the servers answer, but refuse to send their state to this node. The view is then empty or outdated, and
+    /// questions go to them.
+    #[must_use]
+    pub fn is_withheld(&self) -> bool {
+        self.shared.is_withheld.load(Relaxed)
+    }
+
+    /// Wakes the subscribers of a topic, because something outside of the view has changed for them.
+    pub fn wake(&self, topic: Topic) {
+        self.shared.wake(&Step::ChangedTopics(&[topic].into_iter().collect()));
+    }
+
+    /// The current snapshot without keys, for long-term use.
+    #[must_use]
+    pub fn load_full(&self) -> Arc<State> {
+        self.shared.state.load_full()
+    }
+
+    /// Returns when the view has reached `index`. Cancel-safe.
+    pub async fn reach(&self, index: Index) {
+        let reached = {
+            let mut reaching = self.shared.reaching.lock();
+            // Checked under the lock: the writer stores the state first and takes the lock afterwards.
+            if self.load().index() >= index {
+                return;
+            }
+            let (sender, receiver) = oneshot::channel();
+            let callers = reaching.entry(index).or_default();
+            callers.retain(|caller| !caller.is_closed());
+            callers.push(sender);
+            receiver
+        };
+        if self.load().is_partial() {
+            self.shared.demand.add_index(index);
+        }
+        // Cannot fail: the sender stays in the map until the index is reached.
+        let _ = reached.await;
+    }
+
+    /// Returns a snapshot with everything about a service or a node. Use that snapshot, because the next may lack the topic
+    /// again. A partial state without it first gets a copy, which takes a round trip to a server. Never returns if there is
+    /// no server, so callers need a time limit. Cancel-safe.
+    pub async fn copy(&self, topic: &Topic) -> Arc<State> {
+        // An empty state may become a partial one.
+        let covering = || Some(self.load_full()).filter(|state| state.index() > Index(0) && state.covers(topic));
+        if let Some(state) = covering() {
+            return state;
+        }
+        let waiting = self.wait_for(topic);
+        loop {
+            let next = waiting.next();
+            if let Some(state) = covering() {
+                return state;
+            }
+            self.shared.demand.add_topic(topic);
+            next.await;
+        }
+    }
+
+    /// Requests a copy of a service or a node without waiting for it.
+    pub fn request_copy(&self, topic: &Topic) {
+        self.shared.demand.add_topic(topic);
+    }
+
+    /// Requests a copy of a service or a node that a server has just answered for. It is made a little later, together with
+    /// others.
+    pub fn request_copy_later(&self, topic: &Topic) {
+        self.shared.demand.add_topic_for_later(topic);
+    }
+
+    /// Requires the whole registry, even on a node that usually copies only a part, until the returned value is dropped.
+    #[must_use]
+    pub fn require_whole(&self) -> RequiresWhole {
+        self.shared.whole_readers.fetch_add(1, Relaxed);
+        RequiresWhole(self.shared.clone())
+    }
+
+    /// Returns when `topic` has changed after `index`, with a snapshot that includes the change. Not for topics of keys.
+    /// Cancel-safe.
+    pub async fn changed(&self, topic: &Topic, index: Index) -> Arc<State> {
+        let waiting = self.wait_for(topic);
+        loop {
+            let next = waiting.next();
+            if let Some(state) = Some(self.load_full()).filter(|state| state.index_of(topic) > index) {
+                return state;
+            }
+            next.await;
+        }
+    }
+
+    /// Subscribes to changes of a topic until the returned handle is dropped.
+    #[must_use]
+    pub fn wait_for(&self, topic: &Topic) -> Waiting {
+        let notify = self.shared.topics.lock().entry(topic.clone()).or_default().clone();
+        Waiting { shared: self.shared.clone(), topic: topic.clone(), notify: Some(notify) }
+    }
+
+    /// Whether a topic has subscribers.
+    #[must_use]
+    pub fn is_waited_for(&self, topic: &Topic) -> bool {
+        self.shared.topics.lock().contains_key(topic)
+    }
+
+    /// The services and nodes with subscribers.
+    #[must_use]
+    pub fn copies_waited_for(&self) -> Vec<Topic> {
+        self.shared.topics.lock().keys().filter(|topic| topic.can_be_copied()).cloned().collect()
+    }
+
+    /// The number of topics with subscribers, for metrics and tests.
+    #[must_use]
+    pub fn topics_waited_for(&self) -> usize {
+        self.shared.topics.lock().len()
+    }
+}
+
+/// Requires the whole registry. See [`Reader::require_whole`].
+pub struct RequiresWhole(Arc<Shared>);
+
+impl Drop for RequiresWhole {
+    fn drop(&mut self) {
+        self.0.whole_readers.fetch_sub(1, Relaxed);
+    }
+}
+
+/// A subscription to one topic.
+pub struct Waiting {
+    shared: Arc<Shared>,
+    topic: Topic,
+    notify: Option<Arc<Notify>>,
+}
+
+impl Waiting {
+    /// Resolves at the next change after this call, even if it is awaited later.
+    pub fn next(&self) -> impl Future<Output = ()> + use<> {
+        let next: Option<OwnedNotified> = self.notify.as_ref().map(|notify| notify.clone().notified_owned());
+        async move {
+            if let Some(next) = next {
+                next.await;
+            }
+        }
+    }
+}
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        let mut topics = self.shared.topics.lock();
+        self.notify = None;
+        forget_if_unused(&mut topics, &self.topic);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,11 @@
+//! The node as a member of the LAN and WAN pools: how it finds and joins them, and what it keeps for a restart.
+
+pub mod coordinates;
+mod discovery;
+pub mod join;
+pub mod keyring;
+pub mod rejoin;
+pub mod rejoin_addresses;
+pub mod server_addresses;
+pub mod wan;
+pub mod wan_flood_join;

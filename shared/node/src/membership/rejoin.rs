@@ -1,0 +1,70 @@
+//! Uses the join targets again when a node has lost all servers: they may be back at other addresses, or a new cluster may
+//! have replaced them.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::future::{join, join_all};
+use lictor_backend::Backend;
+use lictor_cloud_join::Client;
+use lictor_config::Config;
+use lictor_gossip::Pool;
+use tokio::time::sleep;
+
+use super::{discovery::Discovery, join::resolve_all};
+
+/// The longest average time between two attempts to reach the configured hosts. Cloud providers limit their rate of
+/// requests, and are asked once per `retry_interval`.
+const HOSTS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Keeps a node that has joined the LAN pool in contact with servers. Never returns.
+pub(crate) async fn run(config: Arc<Config>, pool: Pool, backend: Arc<dyn Backend>) {
+    Rejoin { config, pool, backend }.run().await;
+}
+
+struct Rejoin {
+    config: Arc<Config>,
+    pool: Pool,
+    backend: Arc<dyn Backend>,
+}
+
+impl Rejoin {
+    async fn run(&self) {
+        let (targets, client) = (&self.config.join, Client::default());
+        let hosts = async {
+            let hosts = [&targets.start[..], &targets.retry].concat();
+            loop {
+                self.wait_until_lost(targets.interval.min(HOSTS_INTERVAL)).await;
+                self.join(&hosts).await;
+            }
+        };
+        let providers = targets.providers.iter().map(async |source| {
+            let mut discovery = Discovery::new(source, "LAN", client.clone());
+            loop {
+                self.wait_until_lost(targets.interval).await;
+                self.join(&discovery.addresses().await.unwrap_or_default()).await;
+            }
+        });
+        let ((), _): ((), Vec<()>) = join(hosts, join_all(providers)).await;
+    }
+
+    /// Returns after a multiple of about `interval`, when neither a leader nor another server is known.
+    async fn wait_until_lost(&self, interval: Duration) {
+        loop {
+            sleep(interval.mul_f64(rand::random_range(0.5..1.5))).await;
+            if !self.backend.contact().known_leader && !self.pool.knows_server() {
+                return;
+            }
+        }
+    }
+
+    async fn join(&self, targets: &[String]) {
+        let (mut addresses, _) = resolve_all(targets, self.config.listen.serf_lan).await;
+        let own = self.pool.own().address;
+        addresses.retain(|address| *address != own);
+        match self.pool.rejoin(&addresses).await {
+            Ok(0) => {}
+            Ok(members) => tracing::info!(members, pool = "LAN", "joined"),
+            Err(error) => tracing::debug!(%error, pool = "LAN", "cannot join"),
+        }
+    }
+}

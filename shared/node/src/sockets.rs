@@ -1,0 +1,74 @@
+//! The sockets of all interfaces. They are bound before anything else happens, and served when the node is ready.
+
+use std::sync::Arc;
+
+use lictor_backend::LocalInterface;
+use lictor_base::tasks::Tasks;
+use lictor_config::Config;
+use lictor_grpc::Applications;
+use lictor_net::tls::Tls;
+use tokio::net::TcpListener;
+
+use super::{RoleError, applications};
+
+pub(super) struct Sockets {
+    http: Vec<lictor_http::Listener>,
+    dns: Vec<lictor_dns::Bound>,
+    grpc: Vec<TcpListener>,
+    grpc_tls: Vec<TcpListener>,
+}
+
+impl Sockets {
+    pub(super) async fn bind(config: &Config, tls: &Arc<Tls>) -> Result<Self, RoleError> {
+        let [grpc, grpc_tls] = applications::bind(&config.listen).await?;
+        let mut sockets = Self { http: Vec::new(), dns: Vec::new(), grpc, grpc_tls };
+        for address in &config.listen.http {
+            sockets.http.push(lictor_http::bind(*address).await?.into());
+        }
+        for address in &config.listen.https {
+            sockets.http.push(lictor_http::Listener::Tls(lictor_http::bind(*address).await?, tls.clone()));
+        }
+        for path in &config.listen.http_paths {
+            sockets.http.push(lictor_http::bind_path(path, config.listen.unix_sockets)?.into());
+        }
+        for address in &config.listen.dns {
+            sockets.dns.push(lictor_dns::bind(*address).await?);
+        }
+        for address in &config.listen.dns_tls {
+            sockets.dns.push(lictor_dns::bind_tls(*address, tls.clone()).await?);
+        }
+        for address in &config.listen.dns_https {
+            sockets.dns.push(lictor_dns::bind_https(*address, tls.clone()).await?);
+        }
+        for address in &config.listen.dns_quic {
+            sockets.dns.push(lictor_dns::bind_quic(*address, tls.clone())?);
+        }
+        Ok(sockets)
+    }
+
+    pub(super) fn serve(
+        self,
+        config: &Config,
+        context: &Arc<lictor_http::Context>,
+        interface: LocalInterface,
+        tls: &Arc<Tls>,
+        tasks: &Tasks,
+    ) {
+        for listener in self.http {
+            tasks.spawn("HTTP", lictor_http::serve(context.clone(), listener, tasks.clone()));
+        }
+        tasks.spawn("kept answers", lictor_http::evict_unused_periodically(context.answers.clone(), tasks.stopping()));
+        lictor_dns::serve(self.dns, config.dns.clone(), context.reads.clone(), tasks);
+        lictor_grpc::serve(Applications {
+            listeners: self.grpc,
+            secured: self.grpc_tls,
+            tls: tls.clone(),
+            domain: config.dns.domain.to_string().trim_end_matches('.').to_owned(),
+            reads: context.reads.clone(),
+            interface: config.is_server().then_some(interface),
+            tasks: tasks.clone(),
+            connections: config.grpc_limits,
+            streams_per_client: config.grpc_streams_per_client,
+        });
+    }
+}

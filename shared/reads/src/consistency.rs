@@ -1,0 +1,156 @@
+//! How current the view must be for a read.
+//!
+//! A stale read uses the view as it is. Other reads ask the leader for its index (a read barrier) and wait until the view
+//! has reached it. Without a leader, they use the last view, while the last contact is not older than
+//! [`Settings::max_stale`](crate::Settings::max_stale). Only a consistent read fails in this case.
+
+use std::time::Duration;
+
+use lictor_backend::{BackendError, forward::RETRY_PAUSE};
+use lictor_registry::{model::Index, view::Contact};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::Reads;
+
+/// How long a read waits for the leader's index and for the view to reach it. Afterwards it uses the current view.
+const LEADER_LIMIT: Duration = Duration::from_secs(2);
+
+/// The requested consistency.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// At least the state that the leader has applied.
+    Leader,
+    /// As `Leader`, confirmed by a quorum.
+    Consistent,
+    /// This node's current view (`?stale`, `?max_stale=`), if the last contact with the leader is recent enough.
+    Stale(Option<Duration>),
+    /// This node's current view, with the headers of a cached response (`?cached`).
+    Cached,
+}
+
+impl Mode {
+    /// Whether the caller accepts data that a leader has not confirmed.
+    #[must_use]
+    pub fn allows_stale(self) -> bool {
+        matches!(self, Self::Stale(_) | Self::Cached)
+    }
+
+    /// Whether data with this contact may answer without asking a server.
+    #[must_use]
+    pub fn accepts(self, contact: Contact) -> bool {
+        match self {
+            Self::Cached => true,
+            Self::Stale(limit) => limit.is_none_or(|limit| contact.last <= limit),
+            Self::Leader | Self::Consistent => false,
+        }
+    }
+}
+
+/// The consistency that a read has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Consistency {
+    /// No leader has confirmed the data.
+    Stale,
+    /// As [`Mode::Leader`] asks.
+    Leader,
+    /// As [`Mode::Consistent`] asks.
+    Consistent,
+}
+
+impl Consistency {
+    /// Consul's name for it.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Stale => "stale",
+            Self::Leader => "leader",
+            Self::Consistent => "consistent",
+        }
+    }
+}
+
+/// How current the data of an answer is.
+#[derive(Clone, Copy, Debug)]
+pub struct Freshness {
+    /// The last contact with a leader.
+    pub contact: Contact,
+    pub consistency: Consistency,
+}
+
+impl Reads {
+    /// Ensures the requested consistency or fails. Waits for an election, but not for servers that have long been without a leader.
+    ///
+    /// # Errors
+    /// No leader has confirmed the view, and `mode` needs that.
+    pub async fn require(&self, mode: Mode) -> Result<Freshness, BackendError> {
+        let (started, limit) = (Instant::now(), self.settings.leader_wait);
+        loop {
+            let error = match self.ensure(mode).await {
+                Ok(freshness) if freshness.consistency != Consistency::Stale || mode.allows_stale() => {
+                    return Ok(freshness);
+                }
+                Ok(_) => BackendError::NoLeader,
+                Err(error) => error,
+            };
+            let may_end = error == BackendError::NoLeader && self.backend.contact().last < limit;
+            if !may_end || started.elapsed() >= limit {
+                return Err(error);
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Ensures the requested consistency, if the servers can be asked.
+    ///
+    /// # Errors
+    /// They cannot, and the view is empty or too old, or `mode` is [`Mode::Consistent`].
+    pub async fn ensure(&self, mode: Mode) -> Result<Freshness, BackendError> {
+        if let Some(freshness) = self.without_servers(mode) {
+            return freshness;
+        }
+        let consistency = if mode == Mode::Consistent { Consistency::Consistent } else { Consistency::Leader };
+        let error = match timeout(LEADER_LIMIT, self.catch_up()).await {
+            Ok(Ok(())) => {
+                return Ok(Freshness { contact: Contact { known_leader: true, last: Duration::ZERO }, consistency });
+            }
+            Ok(Err(error)) => error,
+            Err(_) => BackendError::NoLeader,
+        };
+        let contact = Contact { known_leader: false, ..self.backend.contact() };
+        if mode == Mode::Consistent || contact.is_lost_for(self.settings.max_stale) {
+            return Err(error);
+        }
+        self.read_stale(contact)
+    }
+
+    /// Uses the current view if the mode allows that; `None` if the servers must be asked.
+    #[must_use]
+    pub fn without_servers(&self, mode: Mode) -> Option<Result<Freshness, BackendError>> {
+        let contact = self.backend.contact();
+        mode.accepts(contact).then(|| self.read_stale(contact))
+    }
+
+    /// Whether the view is too old for an answer that cannot state its age. Reads the clock.
+    #[must_use]
+    pub fn is_too_old(&self) -> bool {
+        self.backend.contact().is_lost_for(self.settings.max_stale)
+    }
+
+    /// Returns when the view has every write that was acknowledged before the call.
+    ///
+    /// # Errors
+    /// There is no leader to ask.
+    pub async fn catch_up(&self) -> Result<(), BackendError> {
+        let index = self.backend.barrier().await?;
+        self.reader.reach(index).await;
+        Ok(())
+    }
+
+    /// Fails if the node has never received a state and knows no leader.
+    fn read_stale(&self, contact: Contact) -> Result<Freshness, BackendError> {
+        if self.reader.load().index() == Index(0) && !contact.known_leader {
+            return Err(BackendError::NoLeader);
+        }
+        Ok(Freshness { contact, consistency: Consistency::Stale })
+    }
+}

@@ -1,0 +1,138 @@
+//! Follows data at a server with consecutive blocking queries.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use http::HeaderMap;
+use lictor_acl::Credential;
+use lictor_backend::{Backend, BackendError, Fetch};
+use lictor_base::backoff::Backoff;
+use tokio::time::{Instant, sleep_until, timeout};
+
+/// A server adds up to this fraction to the duration of a blocking query: 1/16.
+pub const JITTER_PART: u32 = 16;
+/// The time allowed for a response, in addition to the duration of a blocking query.
+const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+
+/// How closely data is followed, and how large it may be.
+#[derive(Clone, Copy, Debug)]
+pub struct Pace {
+    /// The duration of a blocking query, and thus the longest time between two confirmations.
+    pub wait: Duration,
+    /// The pause after a query, however often the data changes.
+    pub shortest_pause: Duration,
+    /// The longest pause while queries fail.
+    pub longest_pause: Duration,
+    /// The largest response, in bytes.
+    pub max_bytes: usize,
+}
+
+/// A response with data. A missing key is data, too.
+#[derive(Debug)]
+pub struct Followed {
+    /// 200 or 404.
+    pub status: u16,
+    pub headers: HeaderMap,
+    /// The complete body.
+    pub body: Bytes,
+    /// The index of the data.
+    pub index: u64,
+    /// Whether the index is lower than the last one: the server lags, or has another history.
+    pub is_older: bool,
+}
+
+/// Why a query has no data.
+#[derive(Debug, thiserror::Error)]
+pub enum FollowError {
+    /// No server has answered.
+    #[error(transparent)]
+    Unavailable(#[from] BackendError),
+    /// The server has answered with an error.
+    #[error("{reason}")]
+    Refused {
+        status: u16,
+        /// The body.
+        reason: String,
+    },
+    /// The response is larger than this many bytes.
+    #[error("the response exceeds {0} bytes")]
+    TooLarge(usize),
+    /// The response cannot be followed.
+    #[error("the response has no index")]
+    NoIndex,
+}
+
+/// The position of one reader in remote data.
+pub struct Follower {
+    backend: Arc<dyn Backend>,
+    /// The query that returns at once.
+    first: Fetch,
+    pace: Pace,
+    /// The index after which the next query waits for a change; 0: it returns at once.
+    index: u64,
+    backoff: Backoff,
+    not_before: Instant,
+}
+
+impl Follower {
+    /// Follows what `first` reads, whose path must have a query string. It is sent whenever the position is unknown. The
+    /// blocking queries after it go to any server.
+    #[must_use]
+    pub fn new(backend: Arc<dyn Backend>, first: Fetch, pace: Pace) -> Self {
+        let backoff = Backoff::new(pace.shortest_pause, pace.longest_pause);
+        Self { backend, first, pace, index: 0, backoff, not_before: Instant::now() }
+    }
+
+    /// The token of the queries.
+    #[must_use]
+    pub fn token(&self) -> &Credential {
+        &self.first.token
+    }
+
+    /// Forgets the position, so that the next query returns at once.
+    pub fn restart(&mut self) {
+        self.index = 0;
+    }
+
+    /// Returns the data after its next change, or unchanged after [`Pace::wait`]. Use it also if its index is the same: the
+    /// servers may have another history now. Cancel-safe.
+    ///
+    /// # Errors
+    /// [`FollowError`]. The next call pauses longer, and forgets the position, which may mean nothing to the servers that return.
+    pub async fn next(&mut self) -> Result<Followed, FollowError> {
+        sleep_until(self.not_before).await;
+        let followed = self.send().await;
+        self.index = followed.as_ref().map_or(0, |followed| if followed.is_older { 0 } else { followed.index });
+        if followed.is_ok() {
+            self.backoff.reset();
+        }
+        self.not_before = Instant::now() + self.backoff.pause().mul_f64(rand::random_range(0.75..1.25));
+        followed
+    }
+
+    fn query(&self) -> Fetch {
+        let (first, index, wait) = (self.first.clone(), self.index, self.pace.wait);
+        if index == 0 {
+            return first;
+        }
+        let stale = if first.any_server { "" } else { "&stale" };
+        let path_and_query = format!("{}{stale}&index={index}&wait={}s", first.path_and_query, wait.as_secs());
+        Fetch { path_and_query, any_server: true, limit: wait + wait / JITTER_PART + ANSWER_LIMIT, ..first }
+    }
+
+    async fn send(&self) -> Result<Followed, FollowError> {
+        let (mut fetched, max_bytes) = (self.backend.fetch(self.query()).await?, self.pace.max_bytes);
+        if fetched.body.len() as u64 + fetched.rest_bytes > max_bytes as u64 {
+            return Err(FollowError::TooLarge(max_bytes));
+        }
+        let (status, headers) = (fetched.status, std::mem::take(&mut fetched.headers));
+        let body = timeout(self.pace.wait, fetched.whole(max_bytes)).await;
+        let body = body.map_err(|_| BackendError::Failed("no response in time".into()))??;
+        if !matches!(status, 200 | 404) {
+            return Err(FollowError::Refused { status, reason: String::from_utf8_lossy(&body).into_owned() });
+        }
+        let index = headers.get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
+        let index = index.ok_or(FollowError::NoIndex)?;
+        Ok(Followed { status, headers, body, index, is_older: index < self.index })
+    }
+}

@@ -1,0 +1,129 @@
+//! The read layer of a node: where the data for a question comes from, and how current it is. HTTP, DNS and gRPC all use it.
+//!
+//! - [`Source`] decides whether the view, a copy or a server has the data, and `consistency` how current the view must be.
+//! - [`Lookup`] is a question that the view cannot answer. It is sent to a server, in this datacenter or another, and its
+//!   answer is a small state. `prepared` does that for prepared queries, and `failover` asks other datacenters for them.
+//! - [`Follower`] keeps remote data up to date. `remote_services` uses it for the configured services of other datacenters
+//!   (`cache.remote`), and `subscribed_services` for those that streams ask for.
+//!
+//! Nodes send each other requests of Consul's HTTP API, so that nodes of different releases work together.
+
+mod consistency;
+pub mod copy_terms;
+mod failover;
+mod follower;
+mod lookup;
+mod prepared;
+mod remote_services;
+mod shared_lookups;
+mod source;
+mod subscribed_services;
+#[cfg(test)]
+mod tests;
+
+use std::{sync::Arc, time::Duration};
+
+use lictor_acl::Authority;
+use lictor_backend::{Backend, forward::Timeouts};
+use lictor_base::tasks::Tasks;
+use lictor_gossip::Pool;
+use lictor_registry::{state::Protection, view::Reader};
+
+pub use self::{
+    consistency::{Consistency, Freshness, Mode},
+    failover::{FAILOVER_PATH, FailoverRequest},
+    follower::{FollowError, Followed, Follower, JITTER_PART, Pace},
+    lookup::{Lookup, LookupError, LookupSubject},
+    remote_services::{CachedInstance, CachedInstances, CachedService, MAX_CACHED_SERVICES, RemoteService},
+    source::Source,
+    subscribed_services::{MAX_SUBSCRIBED_SERVICES, SubscribedInstances},
+};
+use self::{shared_lookups::SharedLookups, subscribed_services::SubscribedServices};
+
+/// The settings of reads.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// This node's datacenter.
+    pub datacenter: String,
+    pub node_name: String,
+    /// Whether this node is a server, whose view has everything.
+    pub is_server: bool,
+    /// How long after the last contact with a leader lookups are still answered (`discovery_max_stale`). Zero: never
+    /// without a leader.
+    pub max_stale: Duration,
+    /// How long a read that needs a leader waits for one (`rpc_hold_timeout`).
+    pub leader_wait: Duration,
+    /// Whether answers about other datacenters have their WAN addresses (`translate_wan_addrs`).
+    pub translates_wan: bool,
+    /// When the instances of vanished nodes are served nevertheless; `None`: never.
+    pub protection: Option<Protection>,
+    /// The services of other datacenters that are always kept (`cache.remote`).
+    pub cached_services: Vec<RemoteService>,
+}
+
+impl Settings {
+    /// The settings of a sidecar that answers without a leader for any time.
+    #[must_use]
+    pub fn new(node_name: &str, datacenter: &str) -> Self {
+        Self {
+            datacenter: datacenter.into(),
+            node_name: node_name.into(),
+            is_server: false,
+            max_stale: Duration::MAX,
+            leader_wait: Timeouts::default().hold,
+            translates_wan: false,
+            protection: None,
+            cached_services: Vec::new(),
+        }
+    }
+}
+
+/// A node's access to the registry, for reading.
+pub struct Reads {
+    pub settings: Settings,
+    /// This node's view.
+    pub reader: Reader,
+    /// The connection to the servers.
+    pub backend: Arc<dyn Backend>,
+    /// Identifies callers.
+    pub authority: Arc<Authority>,
+    /// The WAN pool; `None` if this node is not in it.
+    pub wan: Option<Pool>,
+    cached_services: Vec<CachedService>,
+    subscribed_services: SubscribedServices,
+    shared_lookups: SharedLookups,
+    tasks: Tasks,
+}
+
+impl Reads {
+    /// Starts to follow the configured services of other datacenters, until `tasks` stop.
+    #[must_use]
+    pub fn start(
+        settings: Settings,
+        reader: Reader,
+        backend: Arc<dyn Backend>,
+        authority: Arc<Authority>,
+        wan: Option<Pool>,
+        tasks: &Tasks,
+    ) -> Arc<Self> {
+        let cached_services = remote_services::start(&settings, &backend, &authority, tasks);
+        let (subscribed_services, tasks) = (SubscribedServices::default(), tasks.clone());
+        Arc::new(Self {
+            settings,
+            reader,
+            backend,
+            authority,
+            wan,
+            cached_services,
+            subscribed_services,
+            shared_lookups: SharedLookups::default(),
+            tasks,
+        })
+    }
+
+    /// Whether a request that names this datacenter is for this node's own. An empty name is.
+    #[must_use]
+    pub fn is_local(&self, datacenter: &str) -> bool {
+        datacenter.is_empty() || datacenter.eq_ignore_ascii_case(&self.settings.datacenter)
+    }
+}

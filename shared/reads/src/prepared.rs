@@ -1,0 +1,102 @@
+//! Executes a prepared query of this datacenter for a [`Lookup`]: one that needs other datacenters, coordinates, mesh
+//! proxies or its own token.
+//!
+//! A server has all of these. A sidecar asks one and, if none answers, returns the instances in its own view.
+
+use std::net::IpAddr;
+
+use lictor_acl::Credential;
+use lictor_backend::prepared::{ExecutionOptions, OWN_NODE, execute};
+use lictor_consul_json::remote::RemoteRows;
+use lictor_registry::{
+    command::Registration,
+    model::{Key, Node, PreparedQuery, Service},
+    state::Topic,
+};
+
+use crate::{FailoverRequest, Lookup, LookupError, Reads, Source, lookup::Found};
+
+impl Reads {
+    pub(crate) async fn execute_query(
+        &self,
+        lookup: &Lookup,
+        name: &str,
+        asker: Option<IpAddr>,
+        token: &Credential,
+    ) -> Found {
+        if self.reader.is_withheld() {
+            return self.ask_server(lookup, None, token).await;
+        }
+        let Ok(Some(query)) = self.reader.load().find_query(name) else { return Ok(None) };
+        let from_view = async || self.execute_in_view(&query, name, asker, token).await;
+        if self.settings.is_server {
+            let local = from_view().await?;
+            if local.as_ref().is_some_and(RemoteRows::is_empty)
+                && let Some(body) = self.fail_over(&query, &FailoverRequest::stale(&query), token).await
+            {
+                return self.decode(lookup, &self.with_wan_addresses_of_others(serde_json::to_vec(&body)?.into()));
+            }
+            return Ok(local);
+        }
+        // The servers are probably unreachable, and the client does not wait long.
+        if !self.backend.contact().known_leader
+            && let Ok(Some(rows)) = from_view().await
+            && !(rows.is_empty() && query.service.failover.names_others())
+        {
+            return Ok(Some(rows));
+        }
+        let service = Topic::Service(Key::new(&query.service.service));
+        let rights = self.authority.recall(token).map(|caller| caller.rights.clone());
+        if rights.is_some()
+            && Source::of(&self.reader.load(), std::slice::from_ref(&service), rights.as_deref()) == Source::Copy
+        {
+            // For the time without servers.
+            self.reader.request_copy_later(&service);
+        }
+        let near = (query.service.near == OWN_NODE).then_some(self.settings.node_name.as_str());
+        match self.ask_server(lookup, near, token).await {
+            Err(error) => from_view().await.ok().flatten().map(Some).ok_or(error),
+            found => found,
+        }
+    }
+
+    /// The local instances of a query, if not in their order. `None` if only a server can execute it.
+    async fn execute_in_view(
+        &self,
+        query: &PreparedQuery,
+        name: &str,
+        asker: Option<IpAddr>,
+        token: &Credential,
+    ) -> Result<Option<RemoteRows>, LookupError> {
+        let has_token = !query.token.0.is_empty() && self.authority.is_enabled();
+        let mut caller = self.authority.identify(token).await?;
+        if has_token && self.settings.is_server {
+            caller = self.authority.identify(&Credential::new(&query.token.0)).await?;
+        } else if has_token {
+            return Ok(None);
+        }
+        let key = Key::new(&query.service.service);
+        let topics = [Topic::Service(key.clone()), Topic::Proxies(key)];
+        let needed = &topics[..if query.service.connect { 2 } else { 1 }];
+        let source = Source::of(&self.reader.load(), needed, Some(&caller.rights));
+        let state = match source {
+            Source::View | Source::Copy => self.backend.copy(&self.reader, &topics[0]).await?,
+            Source::Server | Source::Hidden => return Ok(None),
+        };
+        let options = ExecutionOptions {
+            own_node: &self.settings.node_name,
+            asker,
+            protection: self.settings.protection,
+            rights: Some(&caller.rights),
+            ..ExecutionOptions::default()
+        };
+        let instances = execute(&state, query, &options, &mut rand::rng()).into_iter().map(|instance| Registration {
+            node: Node::clone(&instance.node),
+            service: Some(Service::clone(&instance.service)),
+            checks: Vec::new(),
+            skip_node_update: false,
+        });
+        let datacenter = self.settings.datacenter.as_str().into();
+        Ok(Some(RemoteRows::of_query(name, &query.service.service, query.dns_ttl.clone(), datacenter, instances)))
+    }
+}

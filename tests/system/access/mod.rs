@@ -1,0 +1,13 @@
+//! Access control, TLS and other protections.
+
+mod acl;
+mod acl_cli;
+mod acl_datacenters;
+mod acl_replication;
+mod gossip_keys;
+mod guards;
+mod jwt;
+mod login;
+mod private_files;
+mod rules;
+mod tls;

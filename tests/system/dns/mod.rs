@@ -1,0 +1,5 @@
+//! DNS beyond the names of the catalog.
+
+mod encrypted;
+mod recursors;
+mod resolver;

@@ -1,0 +1,12 @@
+//! One host's agent: its services, checks and copy of the catalog.
+
+mod abuse;
+mod agent;
+mod bad_input;
+mod configuration_files;
+mod docker;
+mod outage;
+mod partial_copy;
+mod reload;
+mod sidecar;
+mod watches;

@@ -1,0 +1,9 @@
+//! Programs that use Consul, and moving from it.
+
+mod change_over;
+mod haproxy;
+mod mirror;
+mod mirror_restore;
+mod patroni;
+mod vault;
+mod victoria_metrics;

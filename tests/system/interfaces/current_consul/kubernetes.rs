@@ -1,0 +1,51 @@
+//! The calls with which consul-k8s finds a server and logs in.
+
+use lictor_acl::issuer::Issuer;
+use lictor_proto::consul::{
+    FeaturesRequest, LoginRequest, LogoutRequest, WatchServersRequest, acl_service_client::AclServiceClient,
+    dataplane_service_client::DataplaneServiceClient, server_discovery_service_client::ServerDiscoveryServiceClient,
+};
+use serde_json::json;
+use tonic::{Code, Request, transport::Channel};
+
+use super::secured;
+
+fn with_token<T>(message: T, token: &str) -> Request<T> {
+    let mut request = Request::new(message);
+    request.metadata_mut().insert("x-consul-token", token.parse().unwrap());
+    request
+}
+
+#[tokio::test]
+async fn a_controller_logs_in_and_watches_the_servers_until_it_logs_out() {
+    let (agent, issuer) = (secured("1.21"), Issuer::of("ES256"));
+    let method =
+        json!({"Name": "pods", "Type": "jwt", "Config": {"JWTValidationPubKeys": [issuer.pem()], "JWKSUseSNI": true}});
+    let rule = json!({"AuthMethod": "pods", "BindType": "service", "BindName": "sync"});
+    for (path, body) in [("/v1/acl/auth-method", method), ("/v1/acl/binding-rule", rule)] {
+        agent.http().require("PUT", path, body.to_string().as_bytes()).unwrap();
+    }
+    let channel = Channel::from_shared(format!("http://{}", agent.address(agent.ports.grpc))).unwrap().connect_lazy();
+    let (mut acl, mut features) =
+        (AclServiceClient::new(channel.clone()), DataplaneServiceClient::new(channel.clone()));
+    let login = |bearer_token| LoginRequest { auth_method: "pods".into(), bearer_token, ..LoginRequest::default() };
+    assert_eq!(acl.login(login("forged".into())).await.unwrap_err().code(), Code::PermissionDenied);
+    assert_eq!(
+        features.get_supported_dataplane_features(FeaturesRequest {}).await.unwrap_err().code(),
+        Code::Unauthenticated
+    );
+
+    let bearer = issuer.sign(&json!({"sub": "sync", "exp": 4_000_000_000_u64}));
+    let token = acl.login(login(bearer)).await.unwrap().into_inner().token.unwrap().secret_id;
+    let supported = features.get_supported_dataplane_features(with_token(FeaturesRequest {}, &token)).await;
+    assert!(supported.unwrap().into_inner().features[0].supported);
+    let mut discovery = ServerDiscoveryServiceClient::new(channel);
+    let mut servers =
+        discovery.watch_servers(with_token(WatchServersRequest { wan: false }, &token)).await.unwrap().into_inner();
+    let found = servers.message().await.unwrap().unwrap().servers;
+    assert_eq!((found.len(), found[0].address.as_str(), found[0].version.as_str()), (1, "127.0.0.1", "1.21.4"));
+    for _ in 0..2 {
+        acl.logout(LogoutRequest { token: token.clone(), datacenter: "dc1".into() }).await.unwrap();
+    }
+    assert_eq!(servers.message().await.unwrap_err().code(), Code::Unauthenticated);
+}

@@ -1,0 +1,14 @@
+//! The HTTP and gRPC interfaces, the commands and the web page.
+
+mod bodies;
+mod client;
+mod commands;
+mod conformance;
+mod current_consul;
+mod debug;
+mod keys;
+mod openapi;
+mod page;
+mod python_watch;
+mod queries;
+mod xds;

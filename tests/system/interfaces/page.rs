@@ -1,0 +1,131 @@
+//! The web UI in a real browser: Chromium, driven by Selenium, opens it at a server and at a sidecar.
+//!
+//! The browser tests are in `tests/page/everything.py`. Their PyPI packages are installed into the build directory,
+//! once, with the host's `python3 -m pip`. The script prints the result and measurements of each step. A test here
+//! starts the agents and fails if the script fails.
+
+use std::{
+    env,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use lictor_tests::{agent::Agent, cluster::Cluster, installed, process::Process, python, wait};
+use serde_json::json;
+
+/// The secret of the management token.
+const MANAGEMENT: &str = "7e1d1e4f-0000-4000-8000-000000000001";
+/// Time limit for one part.
+const LIMIT: Duration = Duration::from_secs(400);
+
+/// The directory of the scripts.
+fn scripts() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("page")
+}
+
+/// The directory of the installed packages.
+fn packages() -> PathBuf {
+    python::packages(&scripts().join("requirements.txt"), Path::new(env!("CARGO_TARGET_TMPDIR")).join("page"))
+}
+
+/// Whether a browser is installed. Prints the missing programs.
+fn is_possible() -> bool {
+    let browser = [("chromium", "chromium"), ("chromedriver", "chromium-driver"), ("python3", "python3-pip")];
+    browser.into_iter().all(|(program, package)| installed::find(program, package).is_some())
+}
+
+/// Runs one part of the scripts against a server and a sidecar, started with `configure` and the UI at `path`.
+fn look_at(part: &str, path: &str, configure: impl Fn(Agent) -> Agent) {
+    if !is_possible() {
+        return;
+    }
+    let cluster = Cluster::start_with(1, 1, |agent| {
+        configure(agent).argument("-ui").argument(format!("-ui-content-path={path}"))
+    });
+    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    run(part, server, sidecar, &[("LICTOR_PAGE_PATH", path.to_owned())]);
+}
+
+/// Runs one part of the scripts against these agents.
+fn run(part: &str, server: &Agent, sidecar: &Agent, more: &[(&str, String)]) {
+    let mut command = Command::new("python3");
+    command.arg(scripts().join("everything.py")).arg(part);
+    command.env("PYTHONPATH", packages()).env("PYTHONDONTWRITEBYTECODE", "1").env("PYTHONUNBUFFERED", "1");
+    command.env("LICTOR_SERVER", server.address(server.ports.http).to_string());
+    command.env("LICTOR_SIDECAR", sidecar.address(sidecar.ports.http).to_string());
+    command.env("LICTOR_NODE", &sidecar.name).env("LICTOR_TOKEN", MANAGEMENT);
+    command.envs(more.iter().map(|(name, value)| (name, value)));
+    // The browser driver and the agents are reached without a proxy.
+    command.env("NO_PROXY", "127.0.0.1,localhost").env("no_proxy", "127.0.0.1,localhost");
+    let mut scripts = Process::start("page", sidecar.directory(), &mut command);
+    let status = scripts.wait(LIMIT);
+    let output = scripts.output();
+    for line in output.lines().filter(|line| line.starts_with("figure ")) {
+        eprintln!("{line}");
+    }
+    let failed: Vec<&str> = output.lines().filter(|line| !line.starts_with("ok ")).collect();
+    assert!(status.success(), "{status}\n{}\n{}", failed.join("\n"), scripts.log());
+}
+
+#[test]
+fn every_view_shows_and_changes_what_there_is() {
+    let dashboards = r#"ui_config { dashboard_url_templates {
+        service = "https://example.com/d?service={{Service.Name}}&dc={{Datacenter}}" } }"#;
+    look_at("open", "/ui/", |agent| agent.argument(format!("-hcl={dashboards}")));
+}
+
+#[test]
+fn every_view_does_so_with_access_control_and_tells_nothing_else() {
+    if !installed::runs_long_scenario("the web page with access control") {
+        return;
+    }
+    let acl = format!(
+        r#"acl {{ enabled = true default_policy = "deny" policy_ttl = "2s"
+            tokens {{ initial_management = "{MANAGEMENT}" agent = "{MANAGEMENT}" }} }}"#
+    );
+    look_at("guarded", "/ui/", |agent| agent.argument(format!("-hcl={acl}")).shown(MANAGEMENT));
+}
+
+#[test]
+fn ten_thousand_instances_are_no_burden() {
+    if !installed::runs_long_scenario("the web page with 10,000 instances") {
+        return;
+    }
+    look_at("large", "/registry/ui/", |agent| agent);
+}
+
+#[test]
+fn another_datacenter_is_shown_as_it_changes_and_when_it_is_lost() {
+    if !installed::runs_long_scenario("the web page of another datacenter") {
+        return;
+    }
+    if !is_possible() {
+        return;
+    }
+    let of = |agent: Agent, datacenter: &str| agent.argument(format!("-datacenter={datacenter}")).argument("-ui");
+    let server = of(Agent::server("a", 1), "one").started();
+    let sidecar = of(Agent::sidecar("host"), "one").joining([&server.ports]).started();
+    let join = format!("-retry-join-wan=127.0.0.1:{}", server.ports.serf_wan);
+    let remote = of(Agent::server("c", 1), "two").argument(join).started();
+    for agent in [&sidecar, &remote] {
+        wait::until(&format!("{} has a leader", agent.name), LIMIT, || agent.http().json("/v1/catalog/nodes"));
+    }
+    run("far", &remote, &sidecar, &[("LICTOR_FAR", remote.pid().to_string())]);
+}
+
+#[test]
+fn another_leader_is_shown_at_once() {
+    if !installed::runs_long_scenario("the web page while another server leads") {
+        return;
+    }
+    if !is_possible() {
+        return;
+    }
+    let cluster = Cluster::start_with(3, 1, |agent| agent.argument("-ui"));
+    let row = |server: &Agent| json!({"name": server.name, "address": server.address(server.ports.server), "process": server.pid()});
+    let servers: Vec<_> = cluster.servers.iter().map(row).collect();
+    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    let more = [("LICTOR_SERVERS", json!(servers).to_string()), ("LICTOR_PROCESS", sidecar.pid().to_string())];
+    run("leader", server, sidecar, &more);
+}

@@ -1,0 +1,35 @@
+//! The whole-system tests: real processes, started and observed as users do.
+//!
+//! All of them are one program, so that independent tests run side by side and the libraries are linked once. They are in
+//! folders by subject. `cargo test -p lictor-tests NAME` runs those whose path contains `NAME`.
+
+#![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests, also where they are not in test functions")]
+
+mod access;
+mod dns;
+mod host;
+mod integrations;
+mod interfaces;
+mod manual;
+mod observability;
+mod packaging;
+mod servers;
+
+#[test]
+fn every_file_is_a_module() {
+    fn check(directory: &std::path::Path, root: &str) {
+        let Ok(parent) = std::fs::read_to_string(directory.join(root)) else { return };
+        for path in directory.read_dir().unwrap().map(|entry| entry.unwrap().path()) {
+            let is_module = path.extension().is_some_and(|extension| extension == "rs") || path.join("mod.rs").exists();
+            let line = format!("mod {};", path.file_stem().unwrap().display());
+            let is_listed = parent.lines().any(|own| own.ends_with(&line));
+            assert!(
+                is_listed || !is_module || path.ends_with(root),
+                "{} never runs: add `{line}` to {root}",
+                path.display()
+            );
+            check(&path, "mod.rs");
+        }
+    }
+    check(concat!(env!("CARGO_MANIFEST_DIR"), "/system").as_ref(), "main.rs");
+}

@@ -1,0 +1,271 @@
+//! Checks the documentation: the commands that readers type work, links
+//! in the book (`docs/`) resolve, and every log message is explained.
+//!
+//! A page runs from top to bottom in one shell, in separate namespaces (prepared by `documents/page.sh`). This needs
+//! root; elsewhere the test is skipped. Markup in a page:
+//!
+//! - `<!-- test: KIND -->` selects what runs before the first block: `none`, `agent`
+//!   (a `lictor agent -dev`), `cluster` (three servers, and the sidecar `host-a` at
+//!   the default ports), `secured` (one server and that sidecar, with access control and `consul_version = "1.21"`;
+//!   `CONSUL_HTTP_TOKEN` has full access), `debian` (the agent in a Debian container with systemd);
+//! - `<!-- needs: PROGRAM PACKAGE -->` names a program that the page needs, and its Debian package or `conda-forge`;
+//! - a block of the language `sh` is run, and so is hidden text between a line `<!-- sh` and a line `-->`;
+//! - in a block of the language `console`, text after a prompt (`$ `,
+//!   `# `) is run, and the other lines are its expected output;
+//! - a block after `<!-- by: FUNCTION -->` is passed to that function of the page's shell, as its last argument;
+//! - a block after `<!-- not run: WHY -->` is not run; it must be listed in [`NOT_RUN`];
+//! - a block after `<!-- file: PATH -->` is written to that file;
+//! - a block after `<!-- expect -->` is compared with the output of the last command:
+//!   it must contain each line of the block, in order, with other lines allowed
+//!   between them. Differences in whitespace are ignored, and `...` matches anything;
+//! - blocks of other languages (`text`, `hcl`, ...) are ignored.
+//!
+//! Other programs are the real ones, started and reloaded as their systemd
+//! units define. Only `systemctl`, `sudo` and `cargo` are replaced, by the scripts in
+//! `documents/bin`. `LICTOR_PAGE=nginx` runs only the pages with that name.
+
+#[path = "page.rs"]
+mod page;
+
+use std::{
+    collections::BTreeSet,
+    env,
+    ffi::OsStr,
+    fs,
+    path::{Component, Path, PathBuf},
+};
+
+use lictor_tests::{installed, skips::skip};
+use page::{NAMESPACES, Page, root};
+use regex::Regex;
+
+/// Programs that every page needs, and their Debian packages.
+const PROGRAMS: [(&str, &str); 8] = [
+    ("bash", "bash"),
+    ("curl", "curl"),
+    ("dig", "bind9-dnsutils"),
+    ("hostname", "hostname"),
+    ("ip", "iproute2"),
+    ("jq", "jq"),
+    ("python3", "python3"),
+    ("unshare", "util-linux"),
+];
+/// The first lines of the blocks that are not run. The page gives the reason.
+const NOT_RUN: [(&str, &str); 9] = [
+    ("CONTRIBUTING.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 30 --jobs 4"),
+    ("docs/src/guarantees.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 60"),
+    ("README.md", "tests/run                                  # all tests except the longest scenarios"),
+    ("docs/src/cookbooks/kubernetes.md", "kubectl apply -f servers.yaml -f sidecar.yaml -f dns.yaml"),
+    ("docs/src/first-five-minutes.md", "docker compose up -d && examples/multi-dc/tour.sh"),
+    (
+        "docs/src/interfaces.md",
+        r#"grpcurl -plaintext -d '{"service": "web"}' 127.0.0.1:8502 lictor.v1.Registry/WatchService"#,
+    ),
+    ("docs/src/proxies.md", "envoy -c envoy.yaml &"),
+    ("docs/src/operations/profiles.md", "go tool pprof -top cpu.prof"),
+    ("examples/deploy/README.md", "examples/deploy/deb.sh && sha256sum target/dist/lictor target/debian/*.deb"),
+];
+/// Environment variable: run only pages whose name contains this.
+const ONLY: &str = "LICTOR_PAGE";
+/// The page that explains log messages.
+const LOGS: &str = "operations/logs.md";
+/// The sources whose log messages must be explained.
+const LOGGING: [&str; 5] = ["shared", "server/src", "sidecar/src", "proto/src", "cli/src"];
+
+fn book() -> PathBuf {
+    root().join("docs/src")
+}
+
+/// The files below a directory with this extension, sorted. Build output and hidden files are skipped.
+fn files(directory: &Path, ending: &str) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        if path.is_dir() && name != "target" && !name.starts_with('.') {
+            found.extend(files(&path, ending));
+        } else if path.is_file() && path.extension().is_some_and(|extension| extension == ending) {
+            found.push(path);
+        }
+    }
+    found.sort();
+    found
+}
+
+/// All Markdown documents of the project.
+fn documents() -> impl Iterator<Item = Page> {
+    files(&root(), "md").into_iter().map(|path| Page::read(&root(), &path))
+}
+
+#[test]
+fn documented_commands_work() {
+    if !installed::runs_long_scenario("running the commands of every page") {
+        return;
+    }
+    if PROGRAMS.iter().any(|(program, package)| installed::find(program, package).is_none()) {
+        return;
+    }
+    if let Err(error) = Page::default().run() {
+        let flags = NAMESPACES.join(" ");
+        return skip("namespaces", &format!("no namespaces can be made here (as root: `unshare {flags}`): {error}"));
+    }
+    let only = env::var(ONLY).unwrap_or_default();
+    let pages = documents().filter(|page| page.name.contains(&only) && !page.is_for_reading());
+    let failed: Vec<String> = pages.filter_map(|page| page.run().err()).collect();
+    assert!(failed.is_empty(), "{} pages do not hold:\n\n{}", failed.len(), failed.join("\n\n"));
+}
+
+#[test]
+fn unexecuted_commands_are_listed() {
+    let listed: BTreeSet<(String, String)> = NOT_RUN.map(|(page, line)| (page.into(), line.into())).into();
+    let not_run = documents().flat_map(|page| page.not_run.into_iter().map(move |line| (page.name.clone(), line)));
+    assert_eq!(not_run.collect::<BTreeSet<_>>(), listed);
+}
+
+/// The text of a page without blocks, comments and code, which contain no links or headings.
+fn prose(path: &Path) -> String {
+    let hidden = Regex::new(r"(?s)<!--.*?-->|```.*?```").unwrap();
+    let code = Regex::new("`[^`\n]*`").unwrap();
+    let text = fs::read_to_string(path).unwrap();
+    code.replace_all(&hidden.replace_all(&text, ""), "").into_owned()
+}
+
+/// The anchors of a page's headings, as mdBook generates them.
+fn anchors(path: &Path) -> BTreeSet<String> {
+    let hidden = Regex::new(r"(?s)<!--.*?-->|```.*?```").unwrap();
+    let text = fs::read_to_string(path).unwrap();
+    let text = hidden.replace_all(&text, "").into_owned();
+    let headings = text.lines().filter(|line| line.starts_with('#')).map(|line| line.trim_start_matches('#').trim());
+    let name = |heading: &str| {
+        let kept = heading.chars().filter_map(|character| match character {
+            '_' | '-' => Some(character),
+            _ if character.is_alphanumeric() => Some(character.to_ascii_lowercase()),
+            _ if character.is_whitespace() => Some('-'),
+            _ => None,
+        });
+        kept.collect::<String>()
+    };
+    headings.map(name).collect()
+}
+
+/// The path without `.` and `..`.
+fn plain(path: &Path) -> PathBuf {
+    let mut plain = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::ParentDir => _ = plain.pop(),
+            Component::CurDir => {}
+            part => plain.push(part),
+        }
+    }
+    plain
+}
+
+/// The targets of a page's links and images, except external URLs.
+fn links(path: &Path) -> Vec<(PathBuf, Option<String>)> {
+    let link = Regex::new(r#"\]\(([^)\s]+)\)|(?:src|href)="([^"]+)""#).unwrap();
+    let text = prose(path);
+    let targets = link.captures_iter(&text).filter_map(|found| found.get(1).or(found.get(2)));
+    let inside = targets.map(|target| target.as_str()).filter(|target| !target.contains("://"));
+    let split = inside.map(|target| match target.split_once('#') {
+        Some((file, anchor)) => (file, Some(anchor.to_owned())),
+        None => (target, None),
+    });
+    let lead = split.map(|(file, anchor)| {
+        let to = if file.is_empty() { path.to_owned() } else { path.parent().unwrap().join(file) };
+        (plain(&to), anchor)
+    });
+    lead.collect()
+}
+
+#[test]
+fn links_lead_somewhere_and_no_page_is_missing() {
+    let (book, mut wrong) = (book(), Vec::new());
+    let summary = book.join("SUMMARY.md");
+    let pages = files(&book, "md");
+    for page in &pages {
+        for (to, anchor) in links(page) {
+            let from = page.display();
+            if !to.is_file() {
+                wrong.push(format!("{from}: there is no {}", to.display()));
+            } else if anchor.as_ref().is_some_and(|anchor| !anchors(&to).contains(anchor)) {
+                wrong.push(format!("{from}: {} has no {}", to.display(), anchor.unwrap_or_default()));
+            }
+        }
+    }
+    let listed: BTreeSet<PathBuf> = links(&summary).into_iter().map(|(page, _)| page).collect();
+    let unlisted = pages.iter().filter(|page| **page != summary && !listed.contains(*page));
+    wrong.extend(unlisted.map(|page| format!("{} is not in SUMMARY.md", page.display())));
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// The last string literal among the arguments of a macro.
+fn last_text(arguments: &str) -> Option<&str> {
+    let (mut depth, mut begin, mut found, mut is_escaped) = (1, None, None, false);
+    for (at, character) in arguments.char_indices() {
+        match (begin, character) {
+            _ if is_escaped => is_escaped = false,
+            (Some(_), '\\') => is_escaped = true,
+            (Some(from), '"') => (found, begin) = (Some(&arguments[from..at]), None),
+            (Some(_), _) => {}
+            (None, '"') => begin = Some(at + 1),
+            (None, '(') => depth += 1,
+            (None, ')') => depth -= 1,
+            (None, _) => {}
+        }
+        if depth == 0 {
+            break;
+        }
+    }
+    found
+}
+
+/// The source files that log, without tests, with each string literal joined into one line.
+fn sources() -> Vec<String> {
+    let continued = Regex::new(r"\\\n\s*").unwrap();
+    let is_test = |path: &PathBuf| {
+        let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        name.ends_with("tests")
+            || path
+                .components()
+                .any(|part| ["tests", "benches", "examples"].map(OsStr::new).contains(&part.as_os_str()))
+    };
+    let root = root();
+    let paths = LOGGING.iter().flat_map(|package| files(&root.join(package), "rs"));
+    let read = |path: PathBuf| {
+        let text = fs::read_to_string(path).unwrap();
+        let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        continued.replace_all(text, "").into_owned()
+    };
+    paths.filter(|path| !is_test(path)).map(read).collect()
+}
+
+/// The messages that a source file logs with these macros, with their level.
+fn messages(source: &str) -> Vec<(String, String)> {
+    let written = Regex::new(r"(?:^|[^a-z_])(info|warn|error)!\(").unwrap();
+    let message = |found: regex::Captures<'_>| {
+        let arguments = &source[found.get(0)?.end()..];
+        Some((found[1].to_owned(), last_text(arguments)?.to_owned()))
+    };
+    // A message that starts with a placeholder is built elsewhere.
+    written.captures_iter(source).filter_map(message).filter(|(_, text)| !text.starts_with('{')).collect()
+}
+
+#[test]
+fn every_line_of_the_log_is_explained() {
+    let row = Regex::new(r"(?m)^\| `([^`]+)` \| (info|warn|error) \|").unwrap();
+    let text = fs::read_to_string(book().join(LOGS)).unwrap();
+    let rows: Vec<(String, String)> =
+        row.captures_iter(&text).map(|found| (found[2].to_owned(), found[1].to_owned())).collect();
+    let sources = sources();
+    let messages: BTreeSet<_> = sources.iter().flat_map(|source| messages(source)).collect();
+    assert!(messages.len() > 50, "{messages:?}");
+    let explains = |(level, text): &(String, String), message: &(String, String)| {
+        *level == message.0 && message.1.contains(text.as_str())
+    };
+    let unknown = messages.iter().filter(|message| !rows.iter().any(|row| explains(row, message)));
+    let unknown = unknown.map(|(level, text)| format!("not explained: {level}: {text}"));
+    let gone = rows.iter().filter(|(_, text)| !sources.iter().any(|source| source.contains(text.as_str())));
+    let gone = gone.map(|(level, text)| format!("not written any more: {level}: {text}"));
+    let wrong: Vec<String> = unknown.chain(gone).collect();
+    assert!(wrong.is_empty(), "{LOGS}\n{}", wrong.join("\n"));
+}

@@ -1,0 +1,4 @@
+//! The manual against the program.
+
+mod documents;
+mod metrics_page;

@@ -1,0 +1,5 @@
+//! Metrics, alerts and traces.
+
+mod monitoring;
+mod telemetry;
+mod traces;

@@ -1,0 +1,7 @@
+//! Packages, images and dependencies.
+
+mod compose;
+mod dependencies;
+mod image;
+mod package;
+mod systemd;

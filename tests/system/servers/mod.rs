@@ -1,0 +1,15 @@
+//! The servers: consensus, their data, operations on them, and other datacenters.
+
+mod cloud_discovery;
+mod cluster;
+mod datacenters;
+mod full_disk;
+mod histories;
+mod large;
+mod leader_changes;
+mod operator;
+mod released;
+mod snapshot;
+mod snapshot_safeguards;
+pub mod upgrade;
+mod wan;
