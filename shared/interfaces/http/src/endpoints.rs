@@ -393,11 +393,11 @@ endpoints! {
     DELETE "/v1/acl/policy/" "{policy-id}" => acl::delete_policy, Needs(Acl, Writes),
         Write "Removes a policy." => [200: True, 401, 404];
     GET "/v1/acl/templated-policies" => acl::templates, READS_ACL,
-        Local "The built-in policy templates, by name." => [200: Map<TemplateRow>, 401];
+        Write "The built-in policy templates, by name." => [200: Map<TemplateRow>, 401];
     GET "/v1/acl/templated-policy/name/" "{template}" => acl::template, READS_ACL,
-        Local "A policy template." => [200: TemplateRow, 401];
+        Write "A policy template." => [200: TemplateRow, 401];
     POST "/v1/acl/templated-policy/preview/" "{template}" => acl::preview, READS_ACL,
-        Local "The policy that a template stands for with these variables."
+        Write "The policy that a template stands for with these variables."
         body(objects::TemplateValues, optional) => [200: PolicyRow, 401];
     GET "/v1/acl/roles" => acl::roles, READS_ACL,
         Read "All roles." query "policy" => [200: Vec<RoleRow>, 401];

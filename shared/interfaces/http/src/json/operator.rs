@@ -38,6 +38,8 @@ struct RaftServerRow<'a> {
     leader: bool,
     protocol_version: &'static str,
     voter: bool,
+    /// Absent if a server of an earlier release answers.
+    #[schemars(skip_serializing_if = "Option::is_none")]
     last_index: u64,
 }
 

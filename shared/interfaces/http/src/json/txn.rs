@@ -381,7 +381,8 @@ mod tests {
             (r#"{"KV": {"Verb": "get"}}"#, false, "Err(\"Must provide key\")"),
             (r#"{"KV": {"Verb": "get-tree", "Key": ""}}"#, false, "Err(\"Must provide key\")"),
             (r#"{"KV": {"Verb": "SET", "Key": "a"}}"#, false, "unknown KV verb \\\"SET\\\""),
-            (r#"{"KV": {"Verb": "lock", "Key": "a"}}"#, true, "Err(\"missing session\")"),
+            (r#"{"KV": {"Verb": "lock", "Key": "a"}}"#, true, "00000000-0000-0000-0000-000000000000"),
+            (r#"{"KV": {"Verb": "unlock", "Key": "a"}}"#, true, "Err(\"missing session\")"),
             (r#"{"Node": {"Verb": "delete", "Node": {"Node": "n"}}}"#, true, "Remove(Node("),
             (
                 r#"{"Node": {"Verb": "get", "Node": {"ID": "00000000-0000-0000-0000-000000000007", "Meta": null}}}"#,

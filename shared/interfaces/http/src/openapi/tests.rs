@@ -224,16 +224,6 @@ fn bodies_that_consul_took_are_described() {
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
-/// Fields of a check's definition that responses omit, as in Consul.
-const NOT_SHOWN: [&str; 6] = [
-    "disableredirects",
-    "failuresbeforecritical",
-    "failuresbeforewarning",
-    "h2pingusetls",
-    "successbeforepassing",
-    "tcpusetls",
-];
-
 /// A definition in which every field has a value.
 fn full_definition() -> CheckDefinition {
     let mut fields = serde_json::to_value(CheckDefinition::default()).unwrap();
@@ -257,9 +247,9 @@ fn every_field_of_a_check_definition_is_shown_and_described() {
     let described = |schema: &str| names(&DOCUMENT["components"]["schemas"][schema]["properties"]);
     let definition = full_definition();
     let fields = names(&serde_json::to_value(&definition).unwrap());
-    let check = Check { definition: definition.into(), ..Check::default() };
+    let check = Check { definition: definition.into(), session_name: "x".into(), ..Check::default() };
     let shown = names(&serde_json::to_value(CheckRow::new(&check, &[])).unwrap()["Definition"]);
-    assert_eq!(fields.difference(&shown).collect::<Vec<_>>(), NOT_SHOWN);
+    assert!(shown.is_superset(&fields), "{shown:?} lacks some of {fields:?}");
     assert_eq!(shown, described("CheckRun"));
     let settings = described("CheckSettings");
     assert_eq!(settings.symmetric_difference(&fields).collect::<Vec<_>>(), ["args"]);

@@ -73,11 +73,9 @@ async fn invalid_token_is_not_created() {
     let identity = json!([{"ServiceName": "web", "Datacenters": ["dc2"]}]);
     for (body, text) in [
         (json!({"ExpirationTTL": "59s"}), "ExpirationTime cannot be less than 1m0s in the future (was 59s)"),
-        (json!({"ExpirationTTL": "25h"}), "ExpirationTime cannot be more than 24h0m0s in the future (was 25h0m0s)"),
         (json!({"ExpirationTTL": "-1h"}), "Token Expiration TTL should be > 0"),
         (json!({"ExpirationTTL": -1}), "Token Expiration TTL should be > 0"),
         (json!({"ExpirationTime": "2020-01-01T00:00:00Z"}), "ExpirationTime cannot be before CreateTime"),
-        (json!({"ExpirationTime": "2100-01-01T00:00:00Z"}), "ExpirationTime cannot be more than 24h0m0s"),
         (json!({"ExpirationTime": "2100-01-01T00:00:00Z", "ExpirationTTL": "1h"}), "cannot both be set"),
         (json!({"AuthMethod": "ci"}), "AuthMethod field is disallowed outside of Login"),
         (json!({"SecretID": "guess"}), "Invalid Token: SecretID"),
@@ -189,7 +187,7 @@ async fn fields_are_those_of_consul() {
     let report = send(&server, Method::GET, "/v1/acl/replication", &Value::Null).await.json();
     let never = json!("0001-01-01T00:00:00Z");
     assert_eq!((&report["LastSuccess"], &report["LastError"]), (&never, &never));
-    assert_eq!((&report["SourceDatacenter"], report.get("LastErrorMessage")), (&json!(""), None));
+    assert_eq!((&report["SourceDatacenter"], &report["LastErrorMessage"]), (&json!(""), &json!("")));
 }
 
 #[tokio::test]

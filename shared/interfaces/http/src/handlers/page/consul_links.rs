@@ -10,26 +10,24 @@ const OWN_VIEWS: [&str; 7] = ["services", "nodes", "kv", "sessions", "queries", 
 pub(super) fn translated(path: &str, is_datacenter: impl Fn(&str) -> bool) -> Option<String> {
     let segments: Vec<&str> = path.trim_end_matches('/').split('/').collect();
     let (datacenter, rest) = segments.split_first().filter(|(first, _)| !OWN_VIEWS.contains(first))?;
-    let segment = |name: &str| encode(name).replace('/', "%2F");
     let (view, parameter) = match rest {
         [] if is_datacenter(datacenter) => (String::new(), None),
         ["overview", ..] => (String::new(), None),
         [view @ ("services" | "nodes" | "kv")] => ((*view).to_owned(), None),
         ["nodes", node, "lock-sessions"] => ("sessions".to_owned(), Some(("filter", (*node).to_owned()))),
-        [view @ ("services" | "nodes"), name, ..] => (format!("{view}/{}", segment(name)), None),
+        [view @ ("services" | "nodes"), name, ..] => (format!("{view}/{}", encode(name)), None),
         ["kv", "create"] => ("kv".to_owned(), None),
         ["kv", key @ .., "edit"] if !key.is_empty() => ("kv".to_owned(), Some(("key", key.join("/")))),
         ["kv", folder @ .., "create"] | ["kv", folder @ ..] => {
             ("kv".to_owned(), Some(("prefix", folder.join("/") + "/")))
         }
         ["acls"] => ("access".to_owned(), None),
-        ["acls", kind] | ["acls", kind, "create"] => (format!("access/{}", segment(kind)), None),
-        ["acls", kind, id, ..] => (format!("access/{}/{}", segment(kind), segment(id)), None),
+        ["acls", kind] | ["acls", kind, "create"] => (format!("access/{}", encode(kind)), None),
+        ["acls", kind, id, ..] => (format!("access/{}/{}", encode(kind), encode(id)), None),
         _ => return None,
     };
-    let value = |text: &str| encode(text).replace('+', "%2B");
-    let parameter = parameter.map(|(name, text)| format!("&{name}={}", value(&text))).unwrap_or_default();
-    Some(format!("{view}?dc={}{parameter}", value(datacenter)))
+    let parameter = parameter.map(|(name, text)| format!("&{name}={}", encode(&text))).unwrap_or_default();
+    Some(format!("{view}?dc={}{parameter}", encode(datacenter)))
 }
 
 #[cfg(test)]
@@ -46,8 +44,9 @@ mod tests {
             ("dc1/nodes/a b/health-checks", Some("nodes/a%20b?dc=dc1")),
             ("dc1/nodes/n1/lock-sessions", Some("sessions?dc=dc1&filter=n1")),
             ("dc1/kv/", Some("kv?dc=dc1")),
-            ("dc1/kv/a/b/", Some("kv?dc=dc1&prefix=a/b/")),
-            ("dc1/kv/a/b&c/edit", Some("kv?dc=dc1&key=a/b%26c")),
+            ("dc1/kv/a/b/", Some("kv?dc=dc1&prefix=a%2Fb%2F")),
+            ("dc1/kv/a/b&c/edit", Some("kv?dc=dc1&key=a%2Fb%26c")),
+            ("dc1/kv/c++/edit", Some("kv?dc=dc1&key=c%2B%2B")),
             ("dc1/acls/policies/3f8a", Some("access/policies/3f8a?dc=dc1")),
             ("dc1/acls/tokens/create", Some("access/tokens?dc=dc1")),
             ("", None),
