@@ -185,10 +185,14 @@ impl Follow {
     }
 
     fn apply_parts(&mut self, subscriptions: &mut SubscriptionState, position: Position, indexes: Indexes) {
-        let parts = &subscriptions.take_parts();
+        let (parts, cluster) = (subscriptions.take_parts(), self.settings.cluster.get());
+        let absorb = |state: &mut State| {
+            state.set_cluster(cluster);
+            state.absorb_parts(&parts, position, indexes.into())
+        };
         if self.decoder.replacement.is_some() {
             let mut state = State::default().restricted_to([]);
-            state.absorb_parts(parts, position, indexes.into());
+            absorb(&mut state);
             return self.decoder.replace(state);
         }
         let writer = &mut self.decoder.writer;
@@ -196,13 +200,13 @@ impl Follow {
         if base.is_partial() {
             let mut state = State::clone(&base);
             let mut touched = state.rejoin();
-            touched.extend(state.absorb_parts(parts, position, indexes.into()));
+            touched.extend(absorb(&mut state));
             writer.publish(state, &touched);
         } else {
             // Until now, the view had everything, or nothing. An empty one says nothing about the requested topics.
             let known = subscriptions.subscribed().iter().filter(|_| base.index() > Index(0)).cloned();
             let mut state = base.restricted_to(known);
-            state.absorb_parts(parts, position, indexes.into());
+            absorb(&mut state);
             writer.replace(state);
         }
     }

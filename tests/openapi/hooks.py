@@ -79,6 +79,9 @@ def before_process_path(context, path, methods):
 
 @schemathesis.hook
 def filter_failure(context, failure, case, response):
+    # Consul 1.10 has no message for a missing role, auth method or binding rule. Later versions have one.
+    if type(failure).__name__ == "MissingContentType" and case.path.startswith("/v1/acl/"):
+        return response.status_code != 404 or bool(response.content)
     if type(failure).__name__ != "ServerError":
         return True
     # This endpoint reports the service's health with its status code.

@@ -101,7 +101,7 @@ fn files() {
     for (text, words) in [
         (r#"{"datacentre": "dc1"}"#, &["datacentre", "datacenter"][..]),
         (r#"{"ports": {"htpp": 8500}}"#, &["htpp", "http"]),
-        (r#"{"ports": {"http": "8500"}}"#, &["http"]),
+        (r#"{"ports": {"http": "eighty"}}"#, &["http"]),
         (r#"{"server": "yes"}"#, &["server"]),
         (r#"{"node_name": "a","#, &["wrong.json:1:18"]),
         ("{\n  \"node_name\": \"a\"\n  \"server\": true\n}", &["wrong.json:3:3"]),

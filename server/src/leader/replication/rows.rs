@@ -5,6 +5,7 @@ use std::{fmt, sync::Arc};
 use lictor_base::time::{Time, parse_moment};
 use lictor_consul_json::{BodyError, acl, login};
 use lictor_registry::{
+    fields::Strictness::Lenient,
     model::{
         ANONYMOUS, ANONYMOUS_SECRET, AccessToken, AuthMethod, BindingRule, Index, MANAGEMENT_POLICY, Policy, Role,
         Secret,
@@ -166,14 +167,19 @@ impl RowId {
         }
         let body = || row.to_string().into_bytes();
         Ok(match self {
-            Self::Policy(id) => unless_equal!(Policy, Policy, acl::policy(&body())?, state.access_policy(*id)),
+            Self::Policy(id) => unless_equal!(Policy, Policy, acl::policy(&body(), Lenient)?, state.access_policy(*id)),
             // A role contains the names of its policies next to their IDs. Only the IDs are used.
-            Self::Role(id) => unless_equal!(Role, Role, acl::role(&body())?.0, state.access_role(*id)),
+            Self::Role(id) => unless_equal!(Role, Role, acl::role(&body(), Lenient)?.0, state.access_role(*id)),
             Self::AuthMethod(name) => {
-                unless_equal!(AuthMethod, AuthMethod, login::auth_method(&body(), name)?, state.auth_method(name))
+                unless_equal!(
+                    AuthMethod,
+                    AuthMethod,
+                    login::auth_method(&body(), name, Lenient)?,
+                    state.auth_method(name)
+                )
             }
             Self::BindingRule(id) => {
-                unless_equal!(BindingRule, BindingRule, login::binding_rule(&body())?, state.binding_rule(*id))
+                unless_equal!(BindingRule, BindingRule, login::binding_rule(&body(), Lenient)?, state.binding_rule(*id))
             }
             Self::Token(id) => unless_equal!(Token, AccessToken, token(*id, row, state)?, state.access_token(*id)),
         })

@@ -25,7 +25,7 @@ pub enum Change {
     /// `builtin/global-read-only` is listed before its first use.
     ReadOnlyPolicyListed,
     /// Requests are refused that were partly ignored: another namespace or partition, a service without a name, several
-    /// filters for tokens.
+    /// filters for tokens, unknown fields in the bodies of access control and of the keyring.
     RefusesIgnoredParts,
     /// An unknown path has a message, and the legacy endpoints of access control are unknown, not 410.
     UnknownPaths,

@@ -101,7 +101,7 @@ impl Local {
             || *address != found.address
             || *tagged_addresses != found.tagged_addresses
             || *meta != found.meta
-            || (stores_newer_fields(state) && *locality != found.locality)
+            || newer_field_differs(locality, &found.locality, state)
     }
 
     /// Whether the service keeps the tags in the registry, which other clients may change.
@@ -115,7 +115,8 @@ impl Local {
             || (!self.leaves_tags(group, wanted) && wanted.tags != found.tags)
             || wanted.address != found.address
             || wanted.port != found.port
-            || (stores_newer_fields(state) && (wanted.ports != found.ports || wanted.locality != found.locality))
+            || newer_field_differs(&wanted.ports, &found.ports, state)
+            || newer_field_differs(&wanted.locality, &found.locality, state)
             || wanted.meta != found.meta
             || wanted.tagged_addresses != found.tagged_addresses
             || wanted.weights != found.weights
@@ -136,9 +137,10 @@ impl Local {
     }
 }
 
-/// Until all servers are upgraded, the leader removes the fields that the previous release does not store.
-fn stores_newer_fields(state: &State) -> bool {
-    state.cluster().is_some()
+/// Until all servers are upgraded, the leader removes the fields that the previous release does not store. Writing them
+/// again would never end.
+fn newer_field_differs<T: Default + PartialEq>(wanted: &T, found: &T, state: &State) -> bool {
+    wanted != found && (state.cluster().is_some() || *found != T::default())
 }
 
 /// If only the output differs, the check is written when `output_due` has passed.

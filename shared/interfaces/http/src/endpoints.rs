@@ -352,11 +352,11 @@ endpoints! {
         Write "The gossip encryption keys, and the number of members that have each key."
         query "local-only relay-factor" => [200: Vec<keyring::KeyringRow>];
     POST "/v1/operator/keyring" => keyring::keyring, Needs(Keyring, Writes),
-        Write "Installs a gossip encryption key on all members." query "relay-factor" body(keyring::KeyBody) => [200];
+        Write "Installs a gossip encryption key on all members." query "relay-factor" body(objects::GossipKey) => [200];
     PUT "/v1/operator/keyring" => keyring::keyring, Needs(Keyring, Writes),
-        Write "Makes all members encrypt with an installed key." query "relay-factor" body(keyring::KeyBody) => [200];
+        Write "Makes all members encrypt with an installed key." query "relay-factor" body(objects::GossipKey) => [200];
     DELETE "/v1/operator/keyring" => keyring::keyring, Needs(Keyring, Writes),
-        Write "Removes a gossip encryption key from all members." query "relay-factor" body(keyring::KeyBody) => [200];
+        Write "Removes a gossip encryption key from all members." query "relay-factor" body(objects::GossipKey) => [200];
     PUT "/v1/acl/bootstrap" => acl::bootstrap, Open,
         Write "Creates the first token, which has full access. This works only once."
         body(objects::Bootstrap, optional) => [200: FirstTokenRow, 401];

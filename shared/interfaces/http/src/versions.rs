@@ -3,7 +3,7 @@
 use lictor_acl::Denial;
 use lictor_agent::AgentError;
 use lictor_base::{consul_version::Change, query::Query};
-use lictor_registry::model::ANONYMOUS;
+use lictor_registry::{fields::Strictness, model::ANONYMOUS};
 use uuid::Uuid;
 
 use crate::{Context, Failure};
@@ -68,6 +68,11 @@ impl Context {
             true => Failure::NotFound(format!("Unknown {kind} ID {id:?}. Give the {kind}'s ID, not its name.")),
             false => Failure::Rejected(format!("Unknown {kind} {id:?}")),
         }
+    }
+
+    /// How the bodies of access control and of the keyring are decoded.
+    pub(crate) fn strictness(&self) -> Strictness {
+        if self.has(Change::RefusesIgnoredParts) { Strictness::Body } else { Strictness::Lenient }
     }
 
     /// Refuses a request for a namespace or a partition, which would get the data of the default one.

@@ -132,6 +132,7 @@ impl<'a> CommandCheck<'a> {
                 && node.address == present.address
                 && node.meta == present.meta
                 && node.tagged_addresses == present.tagged_addresses
+                && node.locality == present.locality
         });
         if !keeps_node && !repeats {
             self.node(&node.name)?;
@@ -294,6 +295,18 @@ mod tests {
         assert_eq!(authorize(&Rights::none(), &state, &register("vault")), Ok(()));
         assert!(authorize(&Rights::none(), &state, &register("VAULT")).is_err());
         assert_eq!(authorize(&Rights::all(), &state, &register("VAULT")), Ok(()));
+    }
+
+    #[test]
+    fn another_locality_requires_write_permission() {
+        let register = |zone| {
+            let node = Node { locality: lictor_registry::model::Locality::new("r", zone), ..node("host", 1) };
+            Command::Register(Box::new(Registration { node, ..Registration::default() }))
+        };
+        let mut state = State::default();
+        state.apply(Index(1), Time(0), &register("a"));
+        assert_eq!(authorize(&Rights::none(), &state, &register("a")), Ok(()));
+        assert!(authorize(&Rights::none(), &state, &register("b")).is_err());
     }
 
     #[test]

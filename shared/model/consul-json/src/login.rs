@@ -14,7 +14,9 @@ use serde_json::Value;
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-use super::acl::{MAX_NAME_BYTES, VariablesRow, bounded, check_name, is_negative, is_plain, optional_id};
+use super::acl::{
+    MAX_NAME_BYTES, VariablesRow, bounded, check_name, finish, is_negative, is_plain, optional_id, template_variable,
+};
 use crate::BodyError;
 
 /// The prefix of the description of a token from a login, as in Consul.
@@ -132,10 +134,10 @@ impl<'a> BindingRuleRow<'a> {
 ///
 /// # Errors
 /// Status 400 if the body cannot be decoded, 500 (as in Consul) if it is invalid.
-pub fn auth_method(body: &[u8], in_path: &str) -> Result<AuthMethod, BodyError> {
+pub fn auth_method(body: &[u8], in_path: &str, strictness: Strictness) -> Result<AuthMethod, BodyError> {
     let refuse = |problem: String| Err(BodyError::Rejected(format!("Invalid Auth Method: {problem}")));
     let body = bounded(body)?;
-    let mut fields = Fields::of(&body, Strictness::Body)?;
+    let mut fields = Fields::of(&body, strictness)?;
     let name = fields.text("name")?;
     if !in_path.is_empty() && !name.is_empty() && name != in_path {
         return Err(BodyError::Invalid("AuthMethod Name in URL and payload do not match".into()));
@@ -159,7 +161,7 @@ pub fn auth_method(body: &[u8], in_path: &str) -> Result<AuthMethod, BodyError> 
     let Some((_, config @ Value::Object(_))) = fields.take("config") else {
         return refuse("Config is missing: an object that defines how logins are verified".into());
     };
-    Ok(AuthMethod {
+    let method = AuthMethod {
         name,
         kind,
         display_name: short(fields.text("displayname")?, "Auth Method: DisplayName")?,
@@ -170,17 +172,18 @@ pub fn auth_method(body: &[u8], in_path: &str) -> Result<AuthMethod, BodyError> 
         config: config.to_string().into(),
         create_index: Index(0),
         modify_index: Index(0),
-    })
+    };
+    finish(fields, method)
 }
 
 /// Decodes the body that writes a binding rule. The ID is nil if not set, and the auth method is empty.
 ///
 /// # Errors
 /// Status 400 if the body cannot be decoded, 500 (as in Consul) if it is invalid.
-pub fn binding_rule(body: &[u8]) -> Result<BindingRule, BodyError> {
+pub fn binding_rule(body: &[u8], strictness: Strictness) -> Result<BindingRule, BodyError> {
     let refuse = |problem: String| Err(BodyError::Rejected(format!("Invalid Binding Rule: {problem}")));
     let body = bounded(body)?;
-    let mut fields = Fields::of(&body, Strictness::Body)?;
+    let mut fields = Fields::of(&body, strictness)?;
     let id = optional_id(&fields.text("id")?, "Binding Rule: ID")?.unwrap_or_default();
     let auth_method = fields.text("authmethod")?;
     let bind_type = fields.text("bindtype")?;
@@ -194,14 +197,11 @@ pub fn binding_rule(body: &[u8]) -> Result<BindingRule, BodyError> {
     if bind_name.is_empty() {
         return refuse("no BindName is set".into());
     }
-    let template_variable = match fields.take("bindvars") {
-        Some((_, variables)) => Fields::of(variables, Strictness::Body)?.text("name")?,
-        None => SmolStr::default(),
-    };
+    let template_variable = template_variable(&mut fields, "bindvars")?;
     if !template_variable.is_empty() && bind != Bind::TemplatedPolicy {
         return refuse(format!("BindVars has no effect with BindType {bind_type:?}"));
     }
-    Ok(BindingRule {
+    let rule = BindingRule {
         id,
         description: short(fields.text("description")?, "Binding Rule: Description")?,
         auth_method,
@@ -211,7 +211,8 @@ pub fn binding_rule(body: &[u8]) -> Result<BindingRule, BodyError> {
         template_variable,
         create_index: Index(0),
         modify_index: Index(0),
-    })
+    };
+    finish(fields, rule)
 }
 
 fn short(text: SmolStr, what: &str) -> Result<SmolStr, BodyError> {
@@ -235,19 +236,19 @@ pub struct LoginBody {
 ///
 /// # Errors
 /// Status 400 if the body cannot be decoded or lacks a field, 413 if it is too long.
-pub fn login(body: &[u8]) -> Result<LoginBody, BodyError> {
+pub fn login(body: &[u8], strictness: Strictness) -> Result<LoginBody, BodyError> {
     if body.len() > MAX_LOGIN_BYTES {
         return Err(BodyError::TooLarge(MAX_LOGIN_BYTES));
     }
     let body = super::parse(body)?;
-    let mut fields = Fields::of(&body, Strictness::Body)?;
+    let mut fields = Fields::of(&body, strictness)?;
     let (method, bearer, meta) = (fields.text("authmethod")?, fields.text("bearertoken")?, fields.map("meta")?);
     for (what, text) in [("AuthMethod", &method), ("BearerToken", &bearer)] {
         if text.is_empty() {
             return Err(BodyError::Invalid(format!("Invalid Login request: no {what} is set")));
         }
     }
-    Ok(LoginBody { method, bearer, description: description(&meta)? })
+    finish(fields, LoginBody { method, bearer, description: description(&meta)? })
 }
 
 fn description(meta: &BTreeMap<SmolStr, SmolStr>) -> Result<SmolStr, BodyError> {

@@ -59,7 +59,8 @@ fn prometheus_watches_a_thousand_services_with_a_few_connections() {
     if !installed::runs_long_scenario("a thousand services in Prometheus") {
         return;
     }
-    let Some(program) = installed::find("prometheus", "prometheus") else { return };
+    let advice = "a link to a Prometheus that can discover services in Consul, which Debian's cannot";
+    let Some(program) = installed::find_or("prometheus-upstream", advice) else { return };
     let port = ports::free();
     let (agent, ca) = with_https(port, "");
     agent.http().put("/v1/catalog/register", &json!({"Node": "n", "Address": "127.0.0.1"})).unwrap();

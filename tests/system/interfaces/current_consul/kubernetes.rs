@@ -19,8 +19,8 @@ fn with_token<T>(message: T, token: &str) -> Request<T> {
 #[tokio::test]
 async fn a_controller_logs_in_and_watches_the_servers_until_it_logs_out() {
     let (agent, issuer) = (secured("1.21"), Issuer::of("ES256"));
-    let method =
-        json!({"Name": "pods", "Type": "jwt", "Config": {"JWTValidationPubKeys": [issuer.pem()], "JWKSUseSNI": true}});
+    let config = json!({"JWTValidationPubKeys": [issuer.pem()], "JWTSupportedAlgs": ["ES256"], "JWKSUseSNI": true});
+    let method = json!({"Name": "pods", "Type": "jwt", "Config": config});
     let rule = json!({"AuthMethod": "pods", "BindType": "service", "BindName": "sync"});
     for (path, body) in [("/v1/acl/auth-method", method), ("/v1/acl/binding-rule", rule)] {
         agent.http().require("PUT", path, body.to_string().as_bytes()).unwrap();
@@ -35,7 +35,7 @@ async fn a_controller_logs_in_and_watches_the_servers_until_it_logs_out() {
         Code::Unauthenticated
     );
 
-    let bearer = issuer.sign(&json!({"sub": "sync", "exp": 4_000_000_000_u64}));
+    let bearer = issuer.sign(&json!({"sub": "sync", "iat": 1_000_000_000, "exp": 4_000_000_000_u64}));
     let token = acl.login(login(bearer)).await.unwrap().into_inner().token.unwrap().secret_id;
     let supported = features.get_supported_dataplane_features(with_token(FeaturesRequest {}, &token)).await;
     assert!(supported.unwrap().into_inner().features[0].supported);

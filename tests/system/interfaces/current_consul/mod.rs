@@ -5,9 +5,9 @@ mod http2;
 mod kubernetes;
 mod versions;
 
-use std::time::Duration;
+use std::{process::Command, time::Duration};
 
-use lictor_tests::{agent::Agent, cluster::Cluster, wait};
+use lictor_tests::{agent::Agent, binary, cluster::Cluster, containers::succeeded, wait};
 use serde_json::json;
 
 /// Longest time to wait for a condition on a busy machine.
@@ -39,6 +39,10 @@ fn ports_and_localities_reach_every_agent_and_survive_both_kinds_of_snapshot() {
         host.http().put("/v1/agent/service/register", &json!({"Name": "web", "Ports": ports})).unwrap();
         ports
     };
+    wait::until("the cluster has an ID", LIMIT, || {
+        wait::ensure(host.data_directory().join("cluster-id").exists(), String::new)
+    });
+    host.http().put("/v1/agent/service/register", &json!({"Name": "web", "Port": 80})).unwrap();
     register(91);
     let ports = register(90);
     let external = json!({"Service": "db", "Ports": ports, "Locality": {"Region": "r2", "Zone": ""}});
@@ -64,7 +68,7 @@ fn ports_and_localities_reach_every_agent_and_survive_both_kinds_of_snapshot() {
         server.http().put("/v1/catalog/deregister", &json!({"Node": "n"})).unwrap();
         assert!(server.command(&["snapshot", "restore", &file]).status.success());
         wait::until("the ports are restored", LIMIT, is_complete);
-        let decoded = String::from_utf8(server.command(&["snapshot", "decode", &file]).stdout).unwrap();
+        let decoded = succeeded(Command::new(binary::path("lictor")).args(["snapshot", "decode", &file]));
         assert!(
             decoded.lines().any(|line| line.contains(r#""Service":"db""#) && line.contains(r#""Port":90"#)),
             "{decoded}"
@@ -92,7 +96,7 @@ fn changed_files_are_read_without_a_reload() {
 fn commands_give_and_show_templated_policies() {
     let agent = secured("1.21");
     let run = |line: &str| {
-        let output = agent.command(&line.split(' ').collect::<Vec<_>>());
+        let output = agent.command(&format!("{line} -token={ROOT}").split(' ').collect::<Vec<_>>());
         assert!(output.status.success(), "{line}: {output:?}");
         String::from_utf8(output.stdout).unwrap()
     };

@@ -8,7 +8,7 @@ use super::{ROOT, secured};
 /// A request, and the status and a part of the response for 1.10 and for 1.21. `ID` stands for an unused ID.
 type Row = (&'static str, &'static str, [(u16, &'static str); 2]);
 
-const ROWS: [Row; 21] = [
+const ROWS: [Row; 22] = [
     ("PUT agent/service/deregister/nope", "", [(500, "Unknown service \"nope"), (404, "Unknown service ID \"nope")]),
     ("PUT agent/check/pass/nope", "", [(500, "Unknown check \"nope"), (404, "Unknown check ID \"nope")]),
     (
@@ -37,6 +37,7 @@ const ROWS: [Row; 21] = [
     ("GET acl/list", "", [(410, "legacy"), (404, "Invalid URL path")]),
     ("GET agent/self", "", [(200, r#""Version":"1.10.12""#), (200, r#""consul-version":"1.21.4""#)]),
     ("GET agent/members", "", [(200, "1.10.12:lictor"), (200, "1.21.4:lictor")]),
+    ("PUT acl/token", r#"{"Polices": []}"#, [(200, "SecretID"), (400, r#""Polices" (did you mean "policies"?)"#)]),
     ("PUT acl/token", r#"{"ExpirationTTL": "48h"}"#, [(200, "ExpirationTime"), (200, "ExpirationTime")]),
 ];
 

@@ -8,18 +8,11 @@ use std::collections::BTreeMap;
 
 use http::Method;
 use lictor_gossip::{GossipKey, KeyringChange, KeyringReport, Pool};
+use lictor_registry::fields::{Fields, Strictness};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::{Context, Failure, answer::Answer, read::Rows, remote, route::Request};
-
-/// A gossip encryption key of 16 or 32 bytes.
-#[derive(Deserialize, JsonSchema)]
-#[serde(rename = "GossipKey", rename_all = "PascalCase")]
-pub(crate) struct KeyBody {
-    #[schemars(with = "lictor_consul_json::schema::Base64")]
-    key: String,
-}
 
 /// The gossip encryption keys of a pool, each with the number of members that have it.
 #[derive(Serialize, JsonSchema)]
@@ -42,7 +35,7 @@ pub(crate) async fn keyring(context: &Context, request: &Request) -> Result<Answ
     if local_only && request.method != Method::GET {
         return Err(Failure::BadRequest("Invalid use of local-only: it is valid only with GET".into()));
     }
-    let change = change(request)?;
+    let change = change(request, context.strictness())?;
     if !local_only && !context.holds_keys() {
         return remote::fetch(context, request).await;
     }
@@ -65,13 +58,15 @@ pub(crate) async fn keyring(context: &Context, request: &Request) -> Result<Answ
     Ok(Answer::json(Rows::wanted(request, None)?.value(&rows)))
 }
 
-fn change(request: &Request) -> Result<Option<KeyringChange>, Failure> {
+fn change(request: &Request, strictness: Strictness) -> Result<Option<KeyringChange>, Failure> {
     if request.method == Method::GET {
         return Ok(None);
     }
-    let wrong = |problem: String| Failure::BadRequest(format!("Request decode failed: {problem}"));
-    let body: KeyBody = serde_json::from_slice(&request.body).map_err(|error| wrong(error.to_string()))?;
-    let key = GossipKey::parse(&body.key).map_err(|error| wrong(format!("Key: {error}")))?;
+    let body = lictor_consul_json::parse(&request.body)?;
+    let mut fields = Fields::of(&body, strictness)?;
+    let key = GossipKey::parse(&fields.text("key")?);
+    fields.finish()?;
+    let key = key.map_err(|error| Failure::BadRequest(format!("Request decode failed: Key: {error}")))?;
     Ok(Some(match request.method {
         Method::POST => KeyringChange::Install(key),
         Method::PUT => KeyringChange::Use(key),

@@ -28,8 +28,9 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{DRAIN_LIMIT, HEAD_BYTES, IDLE_LIMIT, Server, WRITE_LIMIT, socket::Stream};
 use crate::answer::{Answer, Body};
 
-/// The most concurrent requests of a connection, as in Go's server. Clients open another connection for more.
-const STREAMS: u32 = 250;
+/// The most concurrent requests of a connection. Beyond it, Go's client dials once for each waiting request, and would
+/// exceed the limit on its connections.
+const STREAMS: u32 = 8192;
 /// The size of the parts of a response. The client must take each within [`WRITE_LIMIT`].
 const PART_BYTES: usize = 64 * 1024;
 /// The most bytes of request bodies that a connection holds before they are read.

@@ -179,6 +179,8 @@ objects! {
         ServerStabilizationTime: Span, RedundancyZoneTag: String, DisableUpgradeMigration: bool,
         UpgradeVersionTag: String
     };
+    /// A gossip encryption key of 16 or 32 bytes.
+    GossipKey required { Key: Base64 };
     /// The secret for the first token.
     Bootstrap optional { BootstrapSecret: String };
     /// A reference to a policy or role by ID or, without an ID, by name.

@@ -237,7 +237,7 @@ fn full_definition() -> CheckDefinition {
             _ => json!(Duration::from_secs(1)),
         };
     }
-    serde_json::from_value(fields).unwrap()
+    CheckDefinition { session_name: "x".into(), ..serde_json::from_value(fields).unwrap() }
 }
 
 #[test]
@@ -247,10 +247,10 @@ fn every_field_of_a_check_definition_is_shown_and_described() {
     let described = |schema: &str| names(&DOCUMENT["components"]["schemas"][schema]["properties"]);
     let definition = full_definition();
     let fields = names(&serde_json::to_value(&definition).unwrap());
-    let check = Check { definition: definition.into(), session_name: "x".into(), ..Check::default() };
+    let check = Check { definition: definition.into(), ..Check::default() };
     let shown = names(&serde_json::to_value(CheckRow::new(&check, &[])).unwrap()["Definition"]);
     assert!(shown.is_superset(&fields), "{shown:?} lacks some of {fields:?}");
     assert_eq!(shown, described("CheckRun"));
-    let settings = described("CheckSettings");
+    let settings = described("RegisteredCheckSettings");
     assert_eq!(settings.symmetric_difference(&fields).collect::<Vec<_>>(), ["args"]);
 }

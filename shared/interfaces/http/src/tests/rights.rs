@@ -364,7 +364,9 @@ async fn server() -> TestServer {
     put(&backend, AccessRow::Policy(Arc::new(policy)));
     let role = Role { id: ROLE.parse().unwrap(), name: "of-the-test".into(), ..Role::default() };
     put(&backend, AccessRow::Role(Arc::new(role)));
-    let method = lictor_consul_json::login::auth_method(METHOD.as_bytes(), "").unwrap();
+    let method =
+        lictor_consul_json::login::auth_method(METHOD.as_bytes(), "", lictor_registry::fields::Strictness::Body)
+            .unwrap();
     put(&backend, AccessRow::AuthMethod(Arc::new(method)));
     let rule = BindingRule { id: RULE.parse().unwrap(), auth_method: "ci".into(), ..BindingRule::default() };
     put(&backend, AccessRow::BindingRule(Arc::new(rule)));

@@ -31,6 +31,8 @@ const MAX_BODY_BYTES: usize = 128 << 10;
 const MAX_GRANTS: usize = 256;
 /// Go's format of an unset time.
 const UNSET_TIME: &str = "0001-01-01T00:00:00";
+/// Fields without an effect. Clients repeat them from an earlier response.
+const REPEATED: [&str; 5] = ["hash", "createtime", "legacy", "templateid", "authmethodnamespace"];
 
 /// The body that writes a token.
 pub struct TokenBody {
@@ -58,9 +60,9 @@ pub struct TokenBody {
 ///
 /// # Errors
 /// Status 400 if the body cannot be decoded, 500 (as in Consul) if it is invalid.
-pub fn token(body: &[u8]) -> Result<TokenBody, BodyError> {
+pub fn token(body: &[u8], strictness: Strictness) -> Result<TokenBody, BodyError> {
     let body = bounded(body)?;
-    let mut fields = Fields::of(&body, Strictness::Body)?;
+    let mut fields = Fields::of(&body, strictness)?;
     // These fields belong to the ACL system before Consul 1.4. Ignoring
     // them would create a token without the intended permissions.
     for (key, name) in [("rules", "Rules"), ("type", "Type")] {
@@ -81,7 +83,7 @@ pub fn token(body: &[u8]) -> Result<TokenBody, BodyError> {
         let problem = "cannot specify a list of datacenters on a local token";
         return Err(BodyError::Rejected(format!("{what} {:?} {problem}", name.as_str())));
     }
-    Ok(TokenBody {
+    let token = TokenBody {
         accessor: optional_id(&fields.text("accessorid")?, "AccessorID")?,
         secret: fields.text("secretid")?,
         description: fields.text("description")?,
@@ -91,7 +93,15 @@ pub fn token(body: &[u8]) -> Result<TokenBody, BodyError> {
         auth_method: fields.text("authmethod")?,
         ttl,
         expires,
-    })
+    };
+    finish(fields, token)
+}
+
+/// Returns `decoded` unless an unknown field is left.
+pub(crate) fn finish<T>(mut fields: Fields<'_>, decoded: T) -> Result<T, BodyError> {
+    fields.ignore(&REPEATED);
+    fields.finish()?;
+    Ok(decoded)
 }
 
 fn moment(text: &str) -> Result<Option<Time>, BodyError> {
@@ -116,14 +126,14 @@ pub(crate) fn is_negative(body: &Value, name: &str) -> bool {
 ///
 /// # Errors
 /// Status 400 if the body cannot be decoded, 500 (as in Consul) if it is invalid.
-pub fn policy(body: &[u8]) -> Result<Policy, BodyError> {
+pub fn policy(body: &[u8], strictness: Strictness) -> Result<Policy, BodyError> {
     let body = bounded(body)?;
-    let mut fields = Fields::of(&body, Strictness::Body)?;
+    let mut fields = Fields::of(&body, strictness)?;
     let name = fields.text("name")?;
     check_name("Policy", &name, is_policy_name(&name))?;
     let rules = fields.text("rules")?;
     Rules::parse(&rules).map_err(|error| BodyError::Rejected(error.to_string()))?;
-    Ok(Policy {
+    let policy = Policy {
         id: optional_id(&fields.text("id")?, "ID")?.unwrap_or_default(),
         name,
         description: fields.text("description")?,
@@ -131,22 +141,23 @@ pub fn policy(body: &[u8]) -> Result<Policy, BodyError> {
         datacenters: fields.texts("datacenters")?,
         create_index: Index(0),
         modify_index: Index(0),
-    })
+    };
+    finish(fields, policy)
 }
 
 /// Decodes the body that writes a role. The ID is nil if not set.
 ///
 /// # Errors
 /// Status 400 if the body cannot be decoded, 500 (as in Consul) if it is invalid.
-pub fn role(body: &[u8]) -> Result<(Role, Named), BodyError> {
+pub fn role(body: &[u8], strictness: Strictness) -> Result<(Role, Named), BodyError> {
     let body = bounded(body)?;
-    let mut fields = Fields::of(&body, Strictness::Body)?;
+    let mut fields = Fields::of(&body, strictness)?;
     let name = fields.text("name")?;
     check_name("Role", &name, is_plain(&name, MAX_ROLE_NAME_BYTES))?;
     let (grants, named) = grants(&mut fields, false)?;
     let id = optional_id(&fields.text("id")?, "ID")?.unwrap_or_default();
     let role = Role { id, name, description: fields.text("description")?, grants, ..Role::default() };
-    Ok((role, named))
+    finish(fields, (role, named))
 }
 
 /// An operation whose permission a client asks for.
@@ -175,16 +186,17 @@ impl Authorization {
 ///
 /// # Errors
 /// Status 400 if the body cannot be decoded.
-pub fn authorizations(body: &[u8]) -> Result<Vec<Authorization>, BodyError> {
+pub fn authorizations(body: &[u8], strictness: Strictness) -> Result<Vec<Authorization>, BodyError> {
     let body = bounded(body)?;
     let list = body.as_array().ok_or_else(|| DefinitionError::invalid("the body is not a list"))?;
     let read = |value: &Value| -> Result<Authorization, BodyError> {
-        let mut fields = Fields::of(value, Strictness::Body)?;
-        Ok(Authorization {
+        let mut fields = Fields::of(value, strictness)?;
+        let authorization = Authorization {
             resource: fields.text("resource")?,
             access: fields.text("access")?,
             segment: fields.text("segment")?,
-        })
+        };
+        finish(fields, authorization)
     };
     list.iter().map(read).collect()
 }
@@ -194,7 +206,7 @@ pub fn authorizations(body: &[u8]) -> Result<Vec<Authorization>, BodyError> {
 /// # Errors
 /// Status 400 if the row cannot be decoded, 500 if it is invalid.
 pub fn granted(row: &Value) -> Result<Grants, BodyError> {
-    Ok(grants(&mut Fields::of(row, Strictness::Body)?, true)?.0)
+    Ok(grants(&mut Fields::of(row, Strictness::Lenient)?, true)?.0)
 }
 
 pub(crate) fn bounded(body: &[u8]) -> Result<Value, BodyError> {
@@ -233,8 +245,9 @@ fn grants(fields: &mut Fields<'_>, of_token: bool) -> Result<(Grants, Named), Bo
         links(fields, "roles", &mut grants.roles, &mut named.roles)?;
     }
     for value in list(fields, "serviceidentities")? {
-        let mut identity = Fields::of(value, Strictness::Body)?;
+        let mut identity = Fields::of(value, fields.strictness())?;
         let (service, datacenters) = (identity.text("servicename")?, identity.texts("datacenters")?);
+        identity.finish()?;
         if !is_service_identity_name(&service) {
             let problem = "has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed";
             return Err(BodyError::Rejected(format!("Service identity {service:?} {problem}")));
@@ -242,8 +255,9 @@ fn grants(fields: &mut Fields<'_>, of_token: bool) -> Result<(Grants, Named), Bo
         grants.services.push(ServiceIdentity { service, datacenters });
     }
     for value in list(fields, "nodeidentities")? {
-        let mut identity = Fields::of(value, Strictness::Body)?;
+        let mut identity = Fields::of(value, fields.strictness())?;
         let (node, datacenter) = (identity.text("nodename")?, identity.text("datacenter")?);
+        identity.finish()?;
         if !is_node_identity_name(&node) {
             let problem = "has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed";
             return Err(BodyError::Rejected(format!("Node identity {node:?} {problem}")));
@@ -254,7 +268,7 @@ fn grants(fields: &mut Fields<'_>, of_token: bool) -> Result<(Grants, Named), Bo
         grants.nodes.push(NodeIdentity { node, datacenter });
     }
     for value in list(fields, "templatedpolicies")? {
-        let policy = templated(value)?;
+        let policy = templated(value, fields.strictness())?;
         if !grants.templated.contains(&policy) {
             grants.templated.push(policy);
         }
@@ -267,16 +281,20 @@ fn grants(fields: &mut Fields<'_>, of_token: bool) -> Result<(Grants, Named), Bo
     Ok((grants, named))
 }
 
-fn templated(value: &Value) -> Result<TemplatedPolicy, BodyError> {
-    let mut fields = Fields::of(value, Strictness::Body)?;
-    let name = match fields.fields("templatevariables")? {
-        Some(mut variables) => variables.text("name")?,
-        None => SmolStr::default(),
-    };
+fn templated(value: &Value, strictness: Strictness) -> Result<TemplatedPolicy, BodyError> {
+    let mut fields = Fields::of(value, strictness)?;
+    let name = template_variable(&mut fields, "templatevariables")?;
     let policy =
         TemplatedPolicy { template: fields.text("templatename")?, name, datacenters: fields.texts("datacenters")? };
     check_template(&policy).map_err(|error| BodyError::Rejected(error.to_string()))?;
-    Ok(policy)
+    finish(fields, policy)
+}
+
+/// Takes the variables of a template, and returns the only one; empty if absent.
+pub(crate) fn template_variable(fields: &mut Fields<'_>, key: &str) -> Result<SmolStr, BodyError> {
+    let Some(mut variables) = fields.fields(key)? else { return Ok(SmolStr::default()) };
+    let name = variables.text("name")?;
+    finish(variables, name)
 }
 
 /// Merges the identities of each service into one, with the datacenters of all of them.
@@ -299,8 +317,9 @@ fn merged(identities: Vec<ServiceIdentity>) -> Vec<ServiceIdentity> {
 
 fn links(fields: &mut Fields<'_>, key: &str, ids: &mut Vec<Uuid>, names: &mut Vec<SmolStr>) -> Result<(), BodyError> {
     for value in list(fields, key)? {
-        let mut link = Fields::of(value, Strictness::Body)?;
+        let mut link = Fields::of(value, fields.strictness())?;
         let (id, name) = (optional_id(&link.text("id")?, key)?, link.text("name")?);
+        link.finish()?;
         match id {
             Some(id) if !ids.contains(&id) => ids.push(id),
             Some(_) => {}

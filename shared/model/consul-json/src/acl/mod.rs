@@ -21,7 +21,9 @@ use smol_str::SmolStr;
 use uuid::Uuid;
 
 pub use self::body::{Authorization, TokenBody, authorizations, granted, policy, role, token};
-pub(crate) use self::body::{MAX_NAME_BYTES, bounded, check_name, is_negative, is_plain, optional_id};
+pub(crate) use self::body::{
+    MAX_NAME_BYTES, bounded, check_name, finish, is_negative, is_plain, optional_id, template_variable,
+};
 use crate::schema::Moment;
 
 /// Go's zero time. Clients interpret it as "never".

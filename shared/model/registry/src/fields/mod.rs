@@ -49,6 +49,8 @@ pub enum Strictness {
     File,
     /// A request body: a number without a unit is in nanoseconds.
     Body,
+    /// A body whose unknown fields are ignored: a row from another node, or a request that has always been allowed to have some.
+    Lenient,
 }
 
 /// An invalid definition: the problem and its location. `Display` is the message that Consul's clients see.
@@ -364,7 +366,7 @@ impl<'a> Fields<'a> {
     /// # Errors
     /// A key has another type.
     pub fn one_or_several(&mut self, one: &str, several: &str) -> Result<Vec<&'a Value>, DefinitionError> {
-        if self.strictness == Strictness::Body {
+        if self.strictness != Strictness::File {
             let one = self.take(one).map(|(_, value)| value);
             return Ok(one.into_iter().chain(self.list(several)?).collect());
         }
@@ -390,7 +392,11 @@ impl<'a> Fields<'a> {
     /// # Errors
     /// An unknown key is left. In a body, null values and fields without effect are accepted.
     pub fn finish(self) -> Result<(), DefinitionError> {
-        let is_body = self.strictness == Strictness::Body;
+        let is_body = match self.strictness {
+            Strictness::File => false,
+            Strictness::Body => true,
+            Strictness::Lenient => return Ok(()),
+        };
         let mut unknown = self
             .left
             .iter()

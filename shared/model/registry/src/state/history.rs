@@ -47,6 +47,11 @@ impl State {
         self.history.cluster
     }
 
+    /// Tells a partial copy its cluster, which its parts do not name.
+    pub fn set_cluster(&mut self, cluster: Option<ClusterId>) {
+        self.history.cluster = cluster;
+    }
+
     /// Executes [`Command::Identify`](crate::command::Command::Identify). The new epoch is the first one for a server
     /// whose state was stored by an earlier version.
     pub(super) fn identify(&mut self, cluster: ClusterId, time: Time) {

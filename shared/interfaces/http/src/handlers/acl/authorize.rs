@@ -11,7 +11,7 @@ const MAX_QUESTIONS: usize = 64;
 pub(crate) async fn authorize(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
     context.refuse_other_datacenter(datacenter_asked(&request.query))?;
-    let questions = authorizations(&request.body)?;
+    let questions = authorizations(&request.body, context.strictness())?;
     if questions.len() > MAX_QUESTIONS {
         let problem = format!("Refusing to process more than {MAX_QUESTIONS} authorizations at once");
         return Err(Failure::BadRequest(problem));

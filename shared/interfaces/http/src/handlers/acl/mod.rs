@@ -167,8 +167,9 @@ pub(crate) async fn bootstrap(context: &Context, request: &Request) -> Result<An
         None
     } else {
         let body = lictor_consul_json::parse(&request.body)?;
-        let mut fields = lictor_registry::fields::Fields::of(&body, lictor_registry::fields::Strictness::Body)?;
+        let mut fields = lictor_registry::fields::Fields::of(&body, context.strictness())?;
         let secret = fields.text("bootstrapsecret")?;
+        fields.finish()?;
         if !secret.is_empty() {
             uuid(&secret).map_err(|reason| Failure::BadRequest(format!("BootstrapSecret: {reason}")))?;
         }
@@ -260,7 +261,7 @@ async fn show_policy(
 pub(crate) async fn create_policy(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
     in_primary(context)?;
-    let policy = policy_body(&request.body)?;
+    let policy = policy_body(&request.body, context.strictness())?;
     if !policy.id.is_nil() {
         return Err(Failure::BadRequest("Cannot specify the ID when creating a new policy".into()));
     }
@@ -274,7 +275,7 @@ pub(crate) async fn change_policy(context: &Context, request: &Request) -> Resul
     enabled(context)?;
     in_primary(context)?;
     let id = uuid(&request.parameter).map_err(|reason| Failure::BadRequest(format!("Invalid policy ID: {reason}")))?;
-    let policy = policy_body(&request.body)?;
+    let policy = policy_body(&request.body, context.strictness())?;
     if !policy.id.is_nil() && policy.id != id {
         return Err(Failure::BadRequest("Policy ID in URL and payload do not match".into()));
     }
@@ -345,7 +346,7 @@ pub(crate) async fn role_named(context: &Context, request: &Request) -> Result<A
 pub(crate) async fn create_role(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
     in_primary(context)?;
-    let (role, named) = role_body(&request.body)?;
+    let (role, named) = role_body(&request.body, context.strictness())?;
     if !role.id.is_nil() {
         return Err(Failure::BadRequest("Cannot specify the ID when creating a new role".into()));
     }
@@ -359,7 +360,7 @@ pub(crate) async fn change_role(context: &Context, request: &Request) -> Result<
     enabled(context)?;
     in_primary(context)?;
     let id = uuid(&request.parameter).map_err(|reason| Failure::BadRequest(format!("Invalid role ID: {reason}")))?;
-    let (role, named) = role_body(&request.body)?;
+    let (role, named) = role_body(&request.body, context.strictness())?;
     if !role.id.is_nil() && role.id != id {
         return Err(Failure::BadRequest("Role ID in URL and payload do not match".into()));
     }

@@ -112,7 +112,7 @@ fn show(
 
 pub(crate) async fn create_token(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
-    let body = token_body(&request.body)?;
+    let body = token_body(&request.body, context.strictness())?;
     if !body.is_local {
         in_primary(context)?;
     }
@@ -198,7 +198,8 @@ pub(crate) async fn change_token(context: &Context, request: &Request) -> Result
         None => (request.parameter.as_str(), false),
     };
     let accessor = uuid(text).map_err(|reason| Failure::BadRequest(format!("Invalid AccessorID: {reason}")))?;
-    let body = if clones && request.body.is_empty() { None } else { Some(token_body(&request.body)?) };
+    let body =
+        if clones && request.body.is_empty() { None } else { Some(token_body(&request.body, context.strictness())?) };
     if !context.holds_keys() {
         return remote::fetch_once(context, request).await;
     }

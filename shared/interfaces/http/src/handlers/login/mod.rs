@@ -84,7 +84,7 @@ pub(crate) async fn method(context: &Context, request: &Request) -> Result<Answe
 pub(crate) async fn put_method(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
     in_primary(context)?;
-    let mut method = auth_method(&request.body, &request.parameter)?;
+    let mut method = auth_method(&request.body, &request.parameter, context.strictness())?;
     check_life(Duration::from_nanos(method.max_token_ttl_ns))?;
     if !context.holds_keys() {
         return remote::fetch_once(context, request).await;
@@ -150,7 +150,7 @@ pub(crate) async fn rule(context: &Context, request: &Request) -> Result<Answer,
 pub(crate) async fn create_rule(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
     in_primary(context)?;
-    let rule = binding_rule(&request.body)?;
+    let rule = binding_rule(&request.body, context.strictness())?;
     if !rule.id.is_nil() {
         return Err(Failure::BadRequest("Cannot specify the ID when creating a new binding rule".into()));
     }
@@ -164,7 +164,7 @@ pub(crate) async fn change_rule(context: &Context, request: &Request) -> Result<
     enabled(context)?;
     in_primary(context)?;
     let id = rule_id(request)?;
-    let rule = binding_rule(&request.body)?;
+    let rule = binding_rule(&request.body, context.strictness())?;
     if !rule.id.is_nil() && rule.id != id {
         return Err(Failure::BadRequest("BindingRule ID in URL and payload do not match".into()));
     }
@@ -212,7 +212,7 @@ pub(crate) async fn delete_rule(context: &Context, request: &Request) -> Result<
 
 pub(crate) async fn login(context: &Context, request: &Request) -> Result<Answer, Failure> {
     here(context, request)?;
-    let body = login_body(&request.body)?;
+    let body = login_body(&request.body, context.strictness())?;
     if !context.holds_keys() {
         return known_here(context, remote::fetch_once(context, request).await?).await;
     }
