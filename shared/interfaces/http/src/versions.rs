@@ -124,7 +124,11 @@ fn with_token(denial: &str, accessor: impl FnOnce() -> Option<Uuid>) -> Option<S
         None => format!("lacks permission '{missing}'"),
     };
     Some(match accessor()? {
-        ANONYMOUS => format!("Permission denied: anonymous token {lacks}. It applies to requests without a token."),
+        // Clients compare the whole text.
+        ANONYMOUS => format!(
+            "Permission denied: anonymous token {lacks}. \
+             The anonymous token is used implicitly when a request does not specify a token."
+        ),
         accessor => format!("Permission denied: token with AccessorID '{accessor}' {lacks}"),
     })
 }
