@@ -52,8 +52,9 @@ pub fn check(directory: &Path, limit: Option<Duration>, now: Time) -> Result<(),
     age.filter(|age| *age > limit).map_or(Ok(()), |age| Err(TooOld { age, limit, path }))
 }
 
-/// Notes the time now and then, and when the server stops.
-pub fn start(directory: PathBuf, limit: Duration, tasks: &Tasks) {
+/// Notes the time now and then, and when the server stops. Does nothing without a directory or a limit.
+pub fn start(directory: Option<PathBuf>, limit: Option<Duration>, tasks: &Tasks) {
+    let (Some(directory), Some(limit)) = (directory, limit) else { return };
     let (stopping, interval) = (tasks.stopping(), (limit / 4).clamp(Duration::from_secs(1), INTERVAL_MAX));
     tasks.spawn("last seen", async move {
         loop {

@@ -140,17 +140,11 @@ impl Role for ServerRole {
         let registry = RegistryService::new(parts, &config.datacenter, &tasks);
         let stream_monitor = WatchStreamMonitor::new(registry.watchers(), own_client());
         serve(prepared.listener, &config, registry, &raft, &tls, &tasks);
-        config
-            .data_dir
-            .clone()
-            .zip(config.rejoin_age_max)
-            .into_iter()
-            .for_each(|(dir, age)| last_seen::start(dir, age, &tasks));
+        last_seen::start(config.data_dir.clone(), config.rejoin_age_max, &tasks);
         reachability::start(raft.clone(), own_client().relayed(), &tasks);
         sessions::start(timers, raft.clone(), reader.clone(), &tasks);
-        let (tokens, replicates) = (config.acl.replicates_tokens, backend.clone());
-        let (raft_node, view) = (raft.clone(), reader.clone());
-        Replicator { backend: replicates, raft: raft_node, reader: view, authority: authority.clone(), tokens }
+        let (tokens, view) = (config.acl.replicates_tokens, reader.clone());
+        Replicator { backend: backend.clone(), raft: raft.clone(), reader: view, authority: authority.clone(), tokens }
             .start(&tasks);
         let duties = Duties {
             raft_id: prepared.raft_id,

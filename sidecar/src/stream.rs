@@ -14,14 +14,18 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use lictor_acl::Authority;
 use lictor_backend::forward::{AskError, Router};
-use lictor_base::backoff::Backoff;
+use lictor_base::{backoff::Backoff, cluster::ClusterId};
 use lictor_proto::{
     DecodeError,
     client::{Client, PROTOCOL_VERSION},
     decode_cluster,
     internal::{Heartbeat, Resumption, WatchEvent, WatchRequest},
 };
-use lictor_registry::{model::Index, view::Writer};
+use lictor_registry::{
+    model::{Index, Key},
+    state::{State, Topic},
+    view::Writer,
+};
 use rand::seq::SliceRandom;
 use tokio::{
     sync::watch,
@@ -329,6 +333,20 @@ impl Follow {
         }
     }
 
+    /// Puts the cluster's ID into the view, and wakes the agent: from now on, the servers store all fields of its registrations.
+    fn show_cluster(&mut self, cluster: Option<ClusterId>) {
+        let base = self.decoder.writer.state();
+        if cluster.is_some()
+            && base.cluster().is_none()
+            && base.index() > Index(0)
+            && self.decoder.replacement.is_none()
+        {
+            let mut state = State::clone(&base);
+            state.set_cluster(cluster);
+            self.decoder.writer.publish(state, &[Topic::Node(Key::new(&self.settings.node))].into_iter().collect());
+        }
+    }
+
     /// Handles a heartbeat.
     pub(super) fn take_heartbeat(
         &mut self,
@@ -356,6 +374,7 @@ impl Follow {
         self.last_refusal = None;
         self.remember_servers(server);
         cluster.into_iter().filter(|_| own.is_none()).for_each(|cluster| self.settings.cluster.set(cluster));
+        self.show_cluster(cluster);
         let (theirs, ours) = (Index(heartbeat.index), self.decoder.index());
         // Servers that do not say how many there are only send everything.
         let wants_everything = self.decoder.writer.is_whole_required()

@@ -185,14 +185,10 @@ impl Follow {
     }
 
     fn apply_parts(&mut self, subscriptions: &mut SubscriptionState, position: Position, indexes: Indexes) {
-        let (parts, cluster) = (subscriptions.take_parts(), self.settings.cluster.get());
-        let absorb = |state: &mut State| {
-            state.set_cluster(cluster);
-            state.absorb_parts(&parts, position, indexes.into())
-        };
+        let parts = &subscriptions.take_parts();
         if self.decoder.replacement.is_some() {
             let mut state = State::default().restricted_to([]);
-            absorb(&mut state);
+            state.absorb_parts(parts, position, indexes.into());
             return self.decoder.replace(state);
         }
         let writer = &mut self.decoder.writer;
@@ -200,13 +196,13 @@ impl Follow {
         if base.is_partial() {
             let mut state = State::clone(&base);
             let mut touched = state.rejoin();
-            touched.extend(absorb(&mut state));
+            touched.extend(state.absorb_parts(parts, position, indexes.into()));
             writer.publish(state, &touched);
         } else {
             // Until now, the view had everything, or nothing. An empty one says nothing about the requested topics.
             let known = subscriptions.subscribed().iter().filter(|_| base.index() > Index(0)).cloned();
             let mut state = base.restricted_to(known);
-            absorb(&mut state);
+            state.absorb_parts(parts, position, indexes.into());
             writer.replace(state);
         }
     }

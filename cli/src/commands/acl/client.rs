@@ -7,6 +7,7 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags, TargetError},
 };
+use lictor_base::consul_version::ConsulVersion;
 use serde_json::Value;
 
 use super::row::Row;
@@ -24,6 +25,16 @@ impl AclClient {
     /// The address or the token is invalid.
     pub fn new(flags: &HttpFlags) -> Result<Self, TargetError> {
         Ok(Self { agent: target::agent(flags)?, http: flags.clone() })
+    }
+
+    /// The agent's `consul_version`; the default if it reports none.
+    pub async fn version(&self) -> ConsulVersion {
+        let report: Value = self.agent.get("/v1/agent/version").await.unwrap_or_default();
+        if report["HumanVersion"] == ConsulVersion::V1_21.number() {
+            ConsulVersion::V1_21
+        } else {
+            ConsulVersion::default()
+        }
     }
 
     /// Sends a GET request and returns the response body unchanged.

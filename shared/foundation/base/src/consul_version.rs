@@ -27,6 +27,8 @@ pub enum Change {
     /// Requests are refused that were partly ignored: another namespace or partition, a service without a name, several
     /// filters for tokens, unknown fields in the bodies of access control and of the keyring.
     RefusesIgnoredParts,
+    /// `acl token update` keeps the kinds of permissions that its flags do not name, instead of removing them.
+    TokenUpdatesKeepKinds,
     /// An unknown path has a message, and the legacy endpoints of access control are unknown, not 410.
     UnknownPaths,
     /// Without recursors, the reverse name of an unknown address is NXDOMAIN, not SERVFAIL.

@@ -74,13 +74,7 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
         remote_copies: remote_copies(&given, &datacenter)?,
         catalog_copy: catalog_copy::catalog_copy(&given)?,
         log: log(&given)?,
-        join: join(
-            ["-join", "-retry-join"],
-            [&given.start_join, &given.retry_join],
-            given.retry_interval,
-            given.retry_max,
-            host,
-        )?,
+        join: join_lan(&given, host)?,
         join_wan: join_wan(&given, in_wan_pool, host)?,
         pid_file: given.pid_file,
         enable_debug: given.enable_debug.unwrap_or(dev),
@@ -229,6 +223,11 @@ fn node_id(given: &Partial) -> Resolved<Option<Uuid>> {
     let id = Uuid::parse_str(text);
     id.map(Some)
         .map_err(|_| ConfigError::setting("-node-id", format!("invalid UUID {text:?} (omit it to get a new one)")))
+}
+
+fn join_lan(given: &Partial, host: Host) -> Resolved<Join> {
+    let targets = [&given.start_join, &given.retry_join];
+    join(["-join", "-retry-join"], targets, given.retry_interval, given.retry_max, host)
 }
 
 /// Only servers are in the WAN pool. On other nodes `start_join_wan` is an error, as in Consul, and `retry_join_wan` is

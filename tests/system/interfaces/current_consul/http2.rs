@@ -42,6 +42,7 @@ fn both_protocols_carry_large_bodies_and_tell_a_client_over_the_limit() {
             format!("{version} 200")
         );
         assert!(ask(protocol, &[]) == format!("{value} {version} 200"), "{protocol}");
+        assert!(ask(protocol, &["--head"]).ends_with(&format!("\r\n {version} 405")), "{protocol}");
     }
     let _held: Vec<TcpStream> = (0..8).map(|_| TcpStream::connect(agent.address(agent.ports.http)).unwrap()).collect();
     for (protocol, version) in protocols {

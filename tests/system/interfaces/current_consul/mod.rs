@@ -7,7 +7,7 @@ mod versions;
 
 use std::{process::Command, time::Duration};
 
-use lictor_tests::{agent::Agent, binary, cluster::Cluster, containers::succeeded, wait};
+use lictor_tests::{agent::Agent, binary, cluster::Cluster, containers::succeeded, former, wait};
 use serde_json::json;
 
 /// Longest time to wait for a condition on a busy machine.
@@ -39,9 +39,6 @@ fn ports_and_localities_reach_every_agent_and_survive_both_kinds_of_snapshot() {
         host.http().put("/v1/agent/service/register", &json!({"Name": "web", "Ports": ports})).unwrap();
         ports
     };
-    wait::until("the cluster has an ID", LIMIT, || {
-        wait::ensure(host.data_directory().join("cluster-id").exists(), String::new)
-    });
     host.http().put("/v1/agent/service/register", &json!({"Name": "web", "Port": 80})).unwrap();
     register(91);
     let ports = register(90);
@@ -74,6 +71,29 @@ fn ports_and_localities_reach_every_agent_and_survive_both_kinds_of_snapshot() {
             "{decoded}"
         );
     }
+}
+
+#[test]
+fn ports_are_stored_when_the_last_server_has_been_upgraded() {
+    let Some(former) = former::find() else { return };
+    let mut cluster = Cluster::start_with(1, 2, |agent| match agent.name.as_str() {
+        "server-1" => agent.of_program(&former),
+        "sidecar-1" => agent.argument(r#"-hcl=catalog_copy { mode = "used" }"#),
+        _ => agent,
+    });
+    let ports = json!([{"Name": "http", "Port": 80}, {"Name": "admin", "Port": 90}]);
+    for host in &cluster.sidecars {
+        host.http().put("/v1/agent/service/register", &json!({"Name": "web", "Ports": ports})).unwrap();
+    }
+    let wait_for = |server: &Agent, name: &str, port: u16| {
+        wait::until(name, LIMIT, || {
+            let found = server.dns().ports(name)?;
+            wait::ensure(found == [port, port], || format!("{found:?}"))
+        });
+    };
+    wait_for(&cluster.servers[0], "web.service.consul.", 80);
+    crate::servers::upgrade::upgrade(&mut cluster.servers[0]);
+    wait_for(&cluster.servers[0], "web.service.admin.port.consul.", 90);
 }
 
 #[test]
@@ -110,6 +130,7 @@ fn commands_give_and_show_templated_policies() {
             "builtin/dns",
         ),
         ("acl token update -accessor-id=ID -append-templated-policy=builtin/dns", "builtin/node (Name: a,", "nomad"),
+        ("acl token update -accessor-id=ID -description=renamed", " - r\n", "nomad"),
         ("acl token read -accessor-id=ID -expanded", "acl = \"write\"", "key_prefix"),
         ("acl templated-policy list", "builtin/dns\n", "{"),
         ("acl templated-policy read -name=builtin/node", "node \"{{.Name}}\"", "web"),

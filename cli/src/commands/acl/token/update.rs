@@ -1,14 +1,15 @@
 //! `lictor acl token update`: replaces a token's permissions with those that the flags name, or adds to them.
 //!
-//! As in Consul, policies, roles and identities that are not named are removed, so that a token never keeps more than
+//! As in Consul 1.10, policies, roles and identities that are not named are removed, so that a token never keeps more than
 //! its update names. `-merge-KIND` keeps one kind. The `-append-...` flags, which Consul 1.10 does not have, add
-//! permissions: with one of them, kinds that are not named are kept.
+//! permissions: with one of them, kinds that are not named are kept. So they are at an agent with `consul_version = "1.21"`.
 
 use std::io;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use lictor_api_client::{query::Query, target::HttpFlags};
+use lictor_base::consul_version::Change;
 use serde_json::Value;
 
 use super::{
@@ -33,8 +34,11 @@ Examples:
     lictor acl token update -accessor-id=3f8a -description=\"for web-2\" -merge-policies -merge-roles
 
 Policies, roles and identities that are not given are removed, unless -merge-policies, -merge-roles,
--merge-service-identities or -merge-node-identities keeps them, or an -append or -replace flag is given. Templated policies
-stay unless -replace-templated-policy replaces them. The secret, the expiration time and whether the token is local cannot be changed: create another token.";
+-merge-service-identities or -merge-node-identities keeps them, or an -append or -replace flag is given. At an
+agent with consul_version = \"1.21\", only the kinds that are given are replaced. Templated policies stay unless
+-replace-templated-policy replaces them.
+
+The secret, the expiration time and whether the token is local cannot be changed: create another token.";
 
 /// Fields that an update cannot change, so they are not sent.
 const NOT_WRITTEN: [&str; 3] = ["SecretID", "CreateTime", "ExpirationTime"];
@@ -140,6 +144,7 @@ pub async fn run(flags: &UpdateFlags, out: &mut impl io::Write) -> anyhow::Resul
     ];
     let (templated, replaces) = flags.templates.given()?;
     let appends = !templated.is_empty() || kinds.iter().any(|(.., appended)| !appended.is_empty());
+    let keeps_others = appends || asked.version().await.has(Change::TokenUpdatesKeepKinds);
     if replaces {
         templated.replace(&mut token)
     } else {
@@ -150,7 +155,7 @@ pub async fn run(flags: &UpdateFlags, out: &mut impl io::Write) -> anyhow::Resul
             (false, false) => bail!("-{kind}... replaces and -append-{kind}... adds: give one of them"),
             (_, false) => appended.add(&mut token),
             _ if merges => named.add(&mut token),
-            (true, true) if appends => {}
+            (true, true) if keeps_others => {}
             _ => named.replace(&mut token),
         }
     }

@@ -53,7 +53,7 @@ settings! {
         /// contradict each other](differences.md#two-versions). Set `"1.21"` on all agents of a new cluster.
         consul_version: Option<SmolStr>, "consul_version", TEXT.shown("`\"1.10\"` or `\"1.21\"`", "\"1.21\""), RESTART,
             words("`\"1.10\"`");
-        /// The region of the node, and of its services that have none.
+        /// The region of the node, and in xDS and `lictor.v1` that of its services that have none.
         region: Option<SmolStr>, "locality.region", TEXT, RESTART;
         /// The zone, likewise.
         zone: Option<SmolStr>, "locality.zone", TEXT, RESTART;

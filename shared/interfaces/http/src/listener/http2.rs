@@ -15,7 +15,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderValue, header};
+use http::{HeaderValue, Method, header};
 use hyper::{
     body::{Frame, Incoming, SizeHint},
     server::conn::http2::Builder,
@@ -82,10 +82,15 @@ async fn respond(
         request.headers_mut().entry(header::HOST).or_insert(host);
     }
     let permit = server.context.connection_limiter.stream_permit(peer);
-    let response = match &permit {
+    let is_head = request.method() == Method::HEAD;
+    let mut response = match &permit {
         Ok(_) => server.handle_request(request, peer, true).await,
         Err(failure) => Answer::from(failure.clone()).into_response(false),
     };
+    // For HTTP/1, hyper drops the body itself.
+    if is_head {
+        *response.body_mut() = Body::Left(Bytes::new().into());
+    }
     let (unsent, held) = (Some(Arc::new(activity.mark(true))), Box::new((in_progress, permit)));
     Ok(response.map(|body| WatchedBody { body, rest: Bytes::new(), unsent, activity, _held: held }))
 }

@@ -93,7 +93,7 @@ objects! {
         Node: String, CheckID: String, Name: String, Status: StatusName, Notes: String, Output: String,
         ServiceID: String, Type: String, Interval: Span, Timeout: Span, Definition: RegisteredCheckSettings
     };
-    /// The definition of a check in the catalog. With `SessionName`, the check passes while its node has such a session.
+    /// The definition of a check in the catalog. With `SessionName`, the check follows the sessions with that name.
     RegisteredCheckSettings extends CheckSettings optional { SessionName: String };
     /// The check, the service, or, without either, the node to remove.
     Deregistration required { Node: Filled } optional { Datacenter: String, ServiceID: String, CheckID: String };

@@ -46,7 +46,8 @@ pub fn ports(fields: &mut Fields<'_>) -> Result<(u16, Vec<NamedPort>), Definitio
 fn named_port(mut fields: Fields<'_>) -> Result<NamedPort, DefinitionError> {
     let (name, port) = (fields.text("name")?, fields.number("port")?.unwrap_or_default());
     let read = NamedPort { name, port, is_default: fields.flag("default")? };
-    fields.finish().map(|()| read)
+    fields.finish()?;
+    if port == 0 { Err(DefinitionError::invalid("Invalid Ports: a port has no number; set Port")) } else { Ok(read) }
 }
 
 #[cfg(test)]
@@ -67,7 +68,8 @@ mod tests {
             (json!({"Port": 0, "Ports": [http]}), Ok(80)),
             (json!({"Port": 80, "Ports": [http, admin]}), Err("Port 80 differs from the default port 90")),
             (json!({"Ports": [http, {"Name": "HTTP", "Port": 81}]}), Err("two ports are named \"HTTP\"")),
-            (json!({"Ports": [admin, {"Name": "b", "Default": true}]}), Err("both \"admin\" and \"b\"")),
+            (json!({"Ports": [admin, {"Name": "b", "Port": 1, "Default": true}]}), Err("both \"admin\" and \"b\"")),
+            (json!({"Ports": [http, {"Name": "b"}]}), Err("port 2: Invalid Ports: a port has no number")),
             (json!({"Ports": [{"Name": "a", "Port": 70_000}]}), Err("port 1: Port: expected a number in range")),
             (json!({"Ports": [http, {"Nmae": "a"}]}), Err("port 2: unknown field \"Nmae\"")),
         ] {

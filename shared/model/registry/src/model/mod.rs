@@ -374,7 +374,7 @@ pub struct CheckDefinition {
     pub alias_service: SmolStr,
     /// Query the init system about this service.
     pub os_service: SmolStr,
-    /// A check of the kind [`SESSION`] passes while its node has a session with this name.
+    /// A check of the kind [`SESSION`] follows the beginning and the end of its node's sessions with this name.
     #[serde(skip_serializing_if = "SmolStr::is_empty")]
     pub session_name: SmolStr,
     /// The check turns critical unless it is reported within this time.

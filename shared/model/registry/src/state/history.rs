@@ -47,7 +47,7 @@ impl State {
         self.history.cluster
     }
 
-    /// Tells a partial copy its cluster, which its parts do not name.
+    /// Tells a sidecar's state its cluster. Changes and parts do not name it.
     pub fn set_cluster(&mut self, cluster: Option<ClusterId>) {
         self.history.cluster = cluster;
     }

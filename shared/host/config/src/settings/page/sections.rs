@@ -206,9 +206,9 @@ const SERVICE: &[Row] = rows! {
     "ports" "", format("list of `name`, `port` and `default`", "[{\"name\": \"http\", \"port\": 80}]"), NOTHING, RELOAD;
     "Several ports, instead of `port`; in DNS, `NAME.service.PORT.port.consul`. Other lookups get the one with \
      `default = true`, or else the first."
-    "locality.region" "", TEXT, words("the node's"), RELOAD;
+    "locality.region" "", TEXT, words("none; in xDS and `lictor.v1`, the node's"), RELOAD;
     "The region of the instance."
-    "locality.zone" "", TEXT, words("the node's"), RELOAD;
+    "locality.zone" "", TEXT, words("none; in xDS and `lictor.v1`, the node's"), RELOAD;
     "The zone of the instance."
     "meta" "", PAIRS, NOTHING, RELOAD;
     "Key-value pairs: at most 64, with keys of letters, digits, dashes and underscores."
