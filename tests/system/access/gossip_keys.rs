@@ -26,6 +26,22 @@ fn not_passing(agent: &Agent) -> Result<Vec<String>, String> {
 }
 
 #[test]
+fn a_rotation_changes_the_pools_of_all_datacenters() {
+    const NEW: &str = "BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBA=";
+    let server =
+        |name: &str| Agent::dev(name).argument(format!("-datacenter={name}")).argument(format!("-encrypt={OLD}"));
+    let one = server("one").started();
+    let _two = server("two").argument(format!("-retry-join-wan={}", one.address(one.ports.serf_wan))).started();
+    wait::until("the datacenters are joined", LIMIT, || one.http().json("/v1/catalog/nodes?dc=two"));
+    for step in [format!("keyring -install={NEW}"), format!("keyring -use={NEW}"), format!("keyring -remove={OLD}")] {
+        let (code, printed) = response(&one, &step);
+        assert_eq!(code, Some(0), "{step}: {printed}");
+    }
+    let (_, list) = response(&one, "keyring -list");
+    assert!(list.contains(&format!("two (LAN):\n  {NEW} [1/1]")) && !list.contains(OLD), "{list}");
+}
+
+#[test]
 fn keys_are_rotated_on_a_live_cluster_and_strangers_stay_outside() {
     let cluster = Cluster::start_with(3, 2, |agent| agent.argument(format!("-encrypt={OLD}")));
     let ports: Vec<Ports> = cluster.servers.iter().map(|agent| agent.ports).collect();

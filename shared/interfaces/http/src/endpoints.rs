@@ -480,7 +480,7 @@ endpoints! {
         Read "The ingress gateways of a service. Always empty." right "node:read service:read"
         => [200: Vec<InstanceRow>];
     GET "/v1/catalog/gateway-services/" "{service}" => mesh::gateway_services, Filtered,
-        Read "The services of a gateway. Always null." right "service:read" => [200: Value];
+        Read "The services of a gateway. Always null." right "service:read" => [200: Option<Vec<Value>>];
     GET "/v1/internal/ui/gateway-services-nodes/" "{service}" => mesh::gateway_nodes, Filtered,
         Read "The services of a gateway, for a web page. Always empty." right "service:read" => [200: Vec<Value>];
     GET "/v1/peerings" => mesh::peerings, Filtered,

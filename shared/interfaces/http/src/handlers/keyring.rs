@@ -1,18 +1,35 @@
-//! `/v1/operator/keyring`: the gossip encryption keys of all members of the answering server's pools.
+//! `/v1/operator/keyring`: the gossip encryption keys of all members of the WAN pool and of every LAN pool.
 //!
 //! A sidecar is only in one pool, so it forwards the request to a server. This module defines the
 //! formats; `gossip::key_rounds` executes the changes. `?relay-factor` is accepted but has no effect,
 //! because members are contacted directly.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
+use futures_util::future::join_all;
 use http::Method;
-use lictor_gossip::{GossipKey, KeyringChange, KeyringReport, Pool};
+use lictor_backend::Fetch;
+use lictor_gossip::{GossipKey, KeyringChange, KeyringReport, MemberStatus, Pool, tags};
 use lictor_registry::fields::{Fields, Strictness};
 use schemars::JsonSchema;
 use serde::Serialize;
+use serde_json::{Value, json};
 
-use crate::{Context, Failure, answer::Answer, read::Rows, remote, route::Request};
+use crate::{
+    Context, Failure,
+    answer::Answer,
+    read::Rows,
+    remote,
+    route::{Origin, Request},
+};
+
+/// Time limit of another datacenter, whose server asks every member.
+const REMOTE_LIMIT: Duration = Duration::from_secs(60);
+/// The size limit of its response, in bytes.
+const REMOTE_BYTES: usize = 1 << 20;
 
 /// The gossip encryption keys of a pool, each with the number of members that have it.
 #[derive(Serialize, JsonSchema)]
@@ -44,8 +61,20 @@ pub(crate) async fn keyring(context: &Context, request: &Request) -> Result<Answ
         let Some(pool) = pool else { continue };
         reports.push((wan, report(pool, change.as_ref(), local_only).await));
     }
-    let errors: Vec<String> =
+    let mut errors: Vec<String> =
         reports.iter().flat_map(|(wan, report)| errors(*wan, context.datacenter(), report)).collect();
+    let mut rows: Vec<Value> =
+        reports.iter().map(|(wan, report)| json!(row(*wan, context.datacenter(), report))).collect();
+    if errors.is_empty() && !local_only && request.origin == Origin::Here {
+        let others = other_datacenters(context);
+        let answers = join_all(others.iter().map(|datacenter| ask(context, request, datacenter))).await;
+        for (datacenter, answer) in others.iter().zip(answers) {
+            match answer {
+                Ok(theirs) => rows.extend(theirs.into_iter().filter(|row| row["WAN"] == false)),
+                Err(reason) => errors.push(format!("{datacenter} (LAN) error: {}", reason.trim_end())),
+            }
+        }
+    }
     if !errors.is_empty() {
         let lines: String = errors.iter().map(|error| format!("\t* {error}\n")).collect();
         return Err(Failure::Rejected(format!("{} errors occurred:\n{lines}\n", errors.len())));
@@ -53,9 +82,35 @@ pub(crate) async fn keyring(context: &Context, request: &Request) -> Result<Answ
     if change.is_some() {
         return Ok(Answer::empty());
     }
-    let rows: Vec<KeyringRow<'_>> =
-        reports.iter().map(|(wan, report)| row(*wan, context.datacenter(), report)).collect();
     Ok(Answer::json(Rows::wanted(request, None)?.value(&rows)))
+}
+
+/// The other datacenters that have a running server.
+fn other_datacenters(context: &Context) -> BTreeSet<String> {
+    let members = context.wan.as_ref().map(Pool::members).unwrap_or_default();
+    let alive = members.iter().filter(|member| member.status == MemberStatus::Alive);
+    alive.filter_map(tags::datacenter).filter(|name| !context.is_own_datacenter(name)).map(str::to_owned).collect()
+}
+
+/// Repeats the request in another datacenter, and returns the rows of its response. It includes the WAN pool again, which
+/// changes nothing there.
+async fn ask(context: &Context, request: &Request, datacenter: &str) -> Result<Vec<Value>, String> {
+    let fetch = Fetch {
+        method: request.method.to_string(),
+        path_and_query: "/v1/operator/keyring".into(),
+        body: request.body.clone(),
+        token: request.token.clone(),
+        datacenter: datacenter.to_owned(),
+        limit: REMOTE_LIMIT,
+        ..Fetch::default()
+    };
+    let fetched = context.backend.fetch(fetch).await.map_err(|error| error.to_string())?;
+    let (status, body) = (fetched.status, fetched.whole(REMOTE_BYTES).await.map_err(|error| error.to_string())?);
+    match status {
+        200 if body.is_empty() => Ok(Vec::new()),
+        200 => serde_json::from_slice(&body).map_err(|error| error.to_string()),
+        _ => Err(String::from_utf8_lossy(&body).into_owned()),
+    }
 }
 
 fn change(request: &Request, strictness: Strictness) -> Result<Option<KeyringChange>, Failure> {
