@@ -12,7 +12,7 @@
 x-server: &server
   image: ${LICTOR_IMAGE:-lictor}
   build: {context: ., dockerfile: examples/deploy/Dockerfile, target: lictor}
-  healthcheck: &healthcheck {test: [CMD, /lictor, info], interval: 5s, timeout: 3s, start_period: 10s}
+  healthcheck: &healthcheck {test: [CMD, /lictor, info], interval: 15s, timeout: 3s, start_period: 10s}
   environment: &environment {CONSUL_LOCAL_CONFIG: '{"consul_version": "1.21"}'}
 
 x-sidecar: &sidecar

@@ -59,7 +59,7 @@ fn each_command_asks_its_endpoint() {
             format!(r#"PUT /v1/acl/role {{"Name":"ops","NodeIdentities":[{{"Datacenter":"dc1","NodeName":"n"}}],"Policies":[{{"ID":"{POLICY_ID}"}}],"ServiceIdentities":[{{"Datacenters":["dc1"],"ServiceName":"web"}}]}}"#)),
         ("acl role read -name=ops", "GET /v1/acl/role/name/ops".into()),
         ("acl role update -name=ops -policy-name=web -no-merge -description=x",
-            format!(r#"PUT {role} {{"Description":"x","ID":"7c000000-0000-0000-0000-000000000001","Name":"ops","NodeIdentities":[],"Policies":[{{"Name":"web"}}],"ServiceIdentities":[]}}"#)),
+            format!(r#"PUT {role} {{"Description":"x","ID":"7c000000-0000-0000-0000-000000000001","Name":"ops","Policies":[{{"Name":"web"}}]}}"#)),
         ("acl role delete -id=7", format!("DELETE {role}")),
         ("acl role list", "GET /v1/acl/roles".into()),
         ("acl token create -policy-name=web -role-name=ops -local -expires-ttl=1h",
@@ -186,7 +186,7 @@ fn failure_prints_one_line_and_writes_no_file() {
         ("acl policy read -id=4", "No policy has an ID that starts with \"4\""),
         (
             "acl token create",
-            "A token needs permissions: give at least one -policy-name, -policy-id, -role-name, -role-id, -service-identity or -node-identity",
+            "A token needs permissions: give at least one -policy-name, -policy-id, -role-name, -role-id, -service-identity, -node-identity or -templated-policy",
         ),
         (
             "acl token create -policy-name=a -expires-ttl=5",

@@ -11,10 +11,11 @@ use std::{
 use lictor_tests::{containers, installed, skips::skip};
 use tempfile::TempDir;
 
-/// Time limit for the whole tour, in seconds.
-const TOUR_LIMIT: &str = "240";
+/// Time limit for the whole tour, in seconds. It only ends a hanging command: each condition has a shorter limit. Beside other tests,
+/// the tour takes several minutes, because all containers together get the processor time of one process.
+const TOUR_LIMIT: &str = "900";
 /// Time limit for starting or stopping all containers, in seconds.
-const COMPOSE_LIMIT: &str = "120";
+const COMPOSE_LIMIT: &str = "300";
 
 /// The Compose project, stopped and removed when dropped.
 struct Project {
