@@ -43,7 +43,7 @@ const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// How long no leader may be known before another certificate is requested.
 const UNREACHABLE_LIMIT: Duration = Duration::from_secs(30);
-/// The same after a renewal, until a leader is known again.
+/// That time doubles with each renewal after which no leader is known, up to this one. The CA may have changed again.
 const UNREACHABLE_AGAIN_LIMIT: Duration = Duration::from_secs(600);
 /// Sidecars spread their renewals over this time when the CA or the cluster has changed.
 const RENEWAL_SPREAD: Duration = Duration::from_secs(10);
@@ -127,7 +127,8 @@ impl Enrollment {
             match self.renew_once(known, &access.own_credential()).await {
                 Ok(()) => {
                     backoff.reset();
-                    (unreachable_limit, issuing_cluster) = (UNREACHABLE_AGAIN_LIMIT, asked_cluster);
+                    unreachable_limit = (unreachable_limit * 2).min(UNREACHABLE_AGAIN_LIMIT);
+                    issuing_cluster = asked_cluster;
                     self.use_issued_token(&access, &mut issued_tokens);
                     reported.clear();
                     match tls.set_issued(self.certificates()) {

@@ -79,11 +79,11 @@ fn keys_of_more_than_a_message_are_read_at_a_sidecar() {
     for number in 10..50 {
         assert_eq!(put(sidecar, &format!("/v1/kv/long/{number}"), &format!("{number}{value}")).unwrap(), true);
     }
-    let http = sidecar.http().with_time_out(Duration::from_secs(60));
-    let answer = http.get("/v1/kv/long/?recurse").unwrap();
+    let read = |agent: &Agent| agent.http().with_time_out(Duration::from_secs(60)).get("/v1/kv/long/?recurse").unwrap();
+    let answer = read(sidecar);
     assert_eq!(answer.status, 200);
     assert!(answer.body.len() > 24 << 20, "{} bytes", answer.body.len());
-    assert_eq!(answer.body, cluster.servers[0].http().get("/v1/kv/long/?recurse").unwrap().body);
+    assert_eq!(answer.body, read(&cluster.servers[0]).body);
 }
 
 #[test]

@@ -52,6 +52,13 @@ pub fn is_uninterrupted(earlier: Option<Position>, history: Option<&History>) ->
     [earlier, extended].into_iter().all(|position| history.continuity(position) == Continuity::Continues)
 }
 
+/// How a history relates to a journal's position; `None` if nothing is known. A journal without a position is older than the
+/// upgrade that has begun the epochs, so it is older than every restore in them.
+pub fn continuity(known: Option<Position>, history: &History) -> Option<Continuity> {
+    let is_restored = history.epochs.first().is_some_and(|first| first.start < history.restored);
+    known.map(|position| history.continuity(position)).or(is_restored.then_some(Continuity::Restored))
+}
+
 /// [`is_uninterrupted`] for both registries.
 pub fn are_uninterrupted(earlier: &Positions, histories: &Histories) -> bool {
     Side::BOTH.into_iter().all(|side| is_uninterrupted(earlier[side], histories[side].as_ref()))
@@ -113,6 +120,13 @@ mod tests {
         ] {
             assert_eq!(is_uninterrupted(earlier, Some(&later)), expected, "{later:?}");
             assert_eq!(last_interruption(&later), interruption, "{later:?}");
+        }
+    }
+
+    #[test]
+    fn a_restore_after_an_upgrade_is_noticed_without_a_position() {
+        for (restored, expected) in [(0, None), (10, None), (30, Some(Continuity::Restored))] {
+            assert_eq!(continuity(None, &history(&[20], restored, 90)), expected, "{restored}");
         }
     }
 

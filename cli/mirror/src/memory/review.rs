@@ -57,7 +57,11 @@ impl<D: Domain> Review<'_, D> {
     pub async fn run(&self, journal: &mut Journal, deletes: bool) -> anyhow::Result<bool> {
         let known = journal.origins().clone();
         let is_first = known.servers.consul.is_empty() || (self.is_start && self.shared.has_foreign_fence);
-        let continuity = Pair::each(|side| Some(self.histories[side].as_ref()?.continuity(known.positions[side]?)));
+        let continuity = Pair::each(|side| {
+            // A new journal describes nothing that a restore could have changed.
+            let position = known.positions[side];
+            history::continuity(position, self.histories[side].as_ref()?).filter(|_| position.is_some() || !is_first)
+        });
         let current = history::positions(self.histories);
         let is_doubtful = |side| continuity[side].map_or(current[side].is_some(), |it| it != Continuity::Continues);
         let mut servers = known.servers.clone();
