@@ -81,6 +81,8 @@ fn processor_seconds(agent: &Agent) -> f64 {
 #[test]
 fn without_any_descriptor_it_waits_without_spinning() {
     let agent = Agent::dev("none").started();
+    // A leader has no state until it has applied its first entry.
+    wait::until("the agent has a state", LIMIT, || agent.dns().ports("web.service.consul"));
     let pid = Pid::from_raw(i32::try_from(agent.pid()).unwrap());
     let usual = prlimit(pid, Resource::Nofile, Rlimit { current: Some(10), maximum: Some(1024) }).unwrap();
     let held: Vec<TcpStream> = [agent.ports.http, agent.ports.grpc, agent.ports.server, agent.ports.dns]
