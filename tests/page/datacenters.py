@@ -26,7 +26,7 @@ def fill(far):
     far.put("/v1/kv/limits/daily", b"25000")
     session, query = far.session(Name="nightly run"), far.query({"Name": "ledger-any", "Service": {"Service": "ledger"}})
     return [("", "Overview", "Critical checks"), ("services", "Services", "ledger"), ("services/ledger", "ledger", "ledger-2"), ("nodes", "Nodes", "far-3"), ("nodes/far-1", "far-1", "HTTP ledger"),
-            ("kv", "Key/value", "limits/"), ("kv?prefix=limits/", "limits/", "daily"), ("kv?key=limits/daily", "daily", "Flags"), ("sessions", "Sessions and locks", "nightly run"),
+            ("kv", "Key/value", "limits/"), ("kv?prefix=limits/", "limits/", "daily"), ("kv?key=limits/daily", "daily", "+ 25000"), ("sessions", "Sessions and locks", "nightly run"),
             (f"sessions/{session}", "nightly run", "Lock delay"), ("queries", "Prepared queries", "ledger-any"), (f"queries/{query}", "ledger-any", "Execute")]
 
 
@@ -89,6 +89,7 @@ def changes(page, far):
         return f"{attempt}"
 
     see("overview: a check is critical", there(""), check("overview", "far-1"))
+    see("overview: a recent change", there(""), lambda n: instance("recent", n), "return document.querySelector('overview-feed').innerText.includes(arguments[0])")
     see("services: one more", there("services"), lambda n: instance(f"late{n}", n).rsplit("-", 1)[0])
     see("a service: one more instance", there("services/ledger"), lambda n: instance("ledger", 70 + n))
     see("nodes: one more", there("nodes"), lambda n: far.register(f"late-node-{n}") or f"late-node-{n}")

@@ -14,6 +14,7 @@ import sys
 
 import datacenters
 import edits
+import history
 import hostile
 import large
 import leader
@@ -75,6 +76,7 @@ def small(is_guarded, wanted):
             "weight": lambda: is_guarded or large.weight(page),
             "live": lambda: live.all_views(page, server, fixture, is_guarded),
             "edits": lambda: edits.all_edits(page, sidecar, fixture, is_guarded),
+            "history": lambda: history.all_views(page, server, fixture, is_guarded),
             "hostile": lambda: is_guarded and hostile.all_views(page, server, sidecar, fixture, is_guarded),
             "secrecy": lambda: is_guarded and secrecy.all_views(page, server, fixture, os.environ["LICTOR_SIDECAR"]),
         }

@@ -8,6 +8,7 @@ import { go, look, place } from "../lib/route.js";
 import { empty, field, form, head, search, table, tell, trouble, waiting } from "../lib/parts.js";
 import { at, crumbs, folder, isUnaskable, path, plain, seen } from "./kv/names.js";
 import { button, keyBox } from "./kv/key.js";
+import "./kv/deleted.js";
 
 /// Above this number of rows, the list is filtered when typing stops, not at each keystroke.
 const MANY = 5000;
@@ -85,13 +86,16 @@ class Level extends Part {
 
   show() {
     const filter = place.value.query.get("filter") ?? "", prefix = this.prefix, rows = this.#filtered(filter), all = this.#names.length;
+    const showsDeleted = place.value.query.has("deleted");
     const folders = this.#names.findLastIndex((key) => key.endsWith("/") && key !== prefix) + 1;
     return [
       crumbs(prefix, true),
       head(prefix ? seen(prefix.slice(folder(prefix.slice(0, -1)).length)) : "Key/value", {
         sub: this.#keys && [`${count(folders, "folder", "folders")}, ${count(all - folders, "key", "keys")}`, filter && `; ${rows.length.toLocaleString("en")} shown`],
-        actions: [prefix && all > 0 && button("Delete all …", () => this.#delete(), { class: "danger" }), button("New key …", () => this.#create(), { class: "primary" })],
+        actions: [!isUnaskable(prefix) && button(showsDeleted ? "Hide deleted keys" : "Show deleted keys", () => look({ deleted: showsDeleted ? null : "1" })),
+          prefix && all > 0 && button("Delete all …", () => this.#delete(), { class: "danger" }), button("New key …", () => this.#create(), { class: "primary" })],
       }),
+      showsDeleted && !isUnaskable(prefix) && this.#keys && h("kv-deleted", { key: "deleted", class: "view", ".prefix": prefix, ".names": this.#keys }),
       h("div", { class: "bar", key: "bar" },
         search(filter, (text) => this.#search(text), "Search this level"),
         h("form", { class: "bar jump", onSubmit: (event) => { event.preventDefault(); this.#go(this.#jump.toWellFormed()); } },
@@ -136,7 +140,7 @@ class Level extends Part {
     const { prefix } = this;
     try { all = (await ask(path(prefix), { query: { keys: true }, orNothing: true })).body?.length ?? 0; } catch (error) { this.#error = error; this.update(); return; }
     await form(`Delete ${count(all, "key", "keys")}?`, () => [
-      h("p", null, "This deletes all keys that start with ", h("code", null, seen(prefix)), ", including locked ones. It cannot be undone."),
+      h("p", null, "This deletes all keys that start with ", h("code", null, seen(prefix)), ", including locked ones. Only keys that have a history can be restored."),
       field("Type the prefix to confirm", keyBox({ autofocus: true }, (text) => { typed = text; }), plain(prefix)),
     ], async () => {
       if (typed !== prefix && typed !== plain(prefix)) throw new Error("The text does not match the prefix.");

@@ -5,6 +5,7 @@ import { agent, Cell, datacenter, datacenters, freshness, leader } from "../lib/
 import { feed, POLL_MS, watch } from "../lib/live.js";
 import { to } from "../lib/route.js";
 import { aging, ago, badge, duration, empty, head, MARKS, pairs, panel, since, table, trouble, waiting } from "../lib/parts.js";
+import { eventItem, followTimeline } from "./overview/timeline.js";
 
 /// The totals: title, name in the response, and the view with the list.
 const COUNTED = [["Services", "Services", "services"], ["Instances", "Instances", "services"], ["Nodes", "Nodes", "nodes"], ["Checks", "Checks", "nodes"]];
@@ -114,7 +115,8 @@ class Critical extends Part {
   }
 }
 
-/// Recent changes. The user can pause the list. Screen readers receive only occasional summaries.
+/// Recent changes: the servers' timeline, or without it the changes that the agent has reported since the page was
+/// opened. The user can pause the list. Screen readers receive only occasional summaries.
 class Feed extends Part {
   #began = Date.now();
   #held = null;
@@ -122,20 +124,47 @@ class Feed extends Part {
   #seen = feed.items[0];
   #summary = "";
   #due = null;
+  /// The events of the timeline. `undefined`: not loaded yet. Null: unavailable.
+  #events = undefined;
+  /// Whether the list shows the timeline, and the index of its newest event when it began to.
+  #isTimeline = false;
+  #firstIndex = 0;
+
+  get #items() { return this.#isTimeline ? this.#events : feed.items; }
 
   start(signal) {
     const heard = () => {
       this.#due ??= setTimeout(() => { this.#due = null; this.#sum(); }, SUMMARY_MS);
       this.update();
     };
-    feed.listeners.add(heard);
-    signal.addEventListener("abort", () => { feed.listeners.delete(heard); clearTimeout(this.#due); this.#due = null; });
-    aging(() => feed.items.length && this.update(), signal, 1000);
+    const heardLive = () => this.#isTimeline || heard();
+    feed.listeners.add(heardLive);
+    followTimeline(signal, (events) => {
+      const isNews = this.#isTimeline && events && events[0]?.key !== this.#events[0]?.key;
+      this.#events = events;
+      this.#chooseSource();
+      if (isNews) heard();
+      else this.update();
+    });
+    freshness.listen(() => this.#chooseSource(), signal);
+    signal.addEventListener("abort", () => { feed.listeners.delete(heardLive); clearTimeout(this.#due); this.#due = null; });
+    aging(() => this.#items.length && this.update(), signal, 1000);
+  }
+
+  /// Switches between the timeline and the agent's reports. The timeline needs a leader.
+  #chooseSource() {
+    const isTimeline = Boolean(this.#events) && (freshness.value.knowsLeader || Boolean(datacenter()));
+    if (isTimeline === this.#isTimeline) return;
+    this.#isTimeline = isTimeline;
+    this.#seen = this.#items[0];
+    this.#firstIndex = this.#seen?.Index ?? 0;
+    this.#held &&= this.#items;
+    this.update();
   }
 
   #sum() {
     const fresh = this.#after(this.#seen);
-    this.#seen = feed.items[0];
+    this.#seen = this.#items[0];
     const critical = fresh.filter((change) => change.Is === "critical").length;
     if (!this.#held) this.#summary = `${count(fresh.length, "change")}${critical ? `, ${critical} to critical` : ""}.`;
     this.update();
@@ -143,19 +172,23 @@ class Feed extends Part {
 
   /// The changes after the given one.
   #after(change) {
+    if (this.#isTimeline) return this.#events.filter((event) => event.Index > (change?.Index ?? 0));
     const at = feed.items.indexOf(change);
     return at < 0 ? feed.items : feed.items.slice(0, at);
   }
 
   show() {
-    const all = this.#held ?? feed.items, shown = this.#isLong ? all : all.slice(0, SHOWN);
+    const all = this.#held ?? this.#items, shown = this.#isLong ? all : all.slice(0, SHOWN);
     const waits = this.#held ? this.#after(this.#held[0]).length : 0;
     return h("section", { class: "panel", "aria-label": "Recent changes" },
-      h("div", { class: "head" }, h("h2", null, "Recent changes"), !datacenter() && h("div", { class: "actions" },
-        h("button", { type: "button", class: "quiet", onClick: () => { this.#held = this.#held ? null : feed.items; this.update(); } },
+      h("div", { class: "head" }, h("h2", null, "Recent changes"), (this.#isTimeline || !datacenter()) && h("div", { class: "actions" },
+        h("button", { type: "button", class: "quiet", onClick: () => { this.#held = this.#held ? null : this.#items; this.update(); } },
           this.#held ? `Resume${waits ? ` (${waits} new)` : ""}` : "Pause"))),
       h("p", { class: "unseen", role: "status", "aria-live": "polite" }, this.#summary),
-      datacenter() ? empty(`Only agents in ${datacenter()} report its changes.`)
+      this.#isTimeline ? (all.length === 0 ? empty("No changes in the last 24 hours, or none that this token may see.")
+        : h("ul", { class: "lines" }, shown.map((event) => eventItem(event, event.Index > this.#firstIndex))))
+        : this.#events === undefined && freshness.value.knowsLeader && all.length === 0 ? waiting()
+        : datacenter() ? empty(`Only agents in ${datacenter()} report its changes.`)
         : feed.isPartial ? empty("This agent copies only the services that its host uses. The page of a server lists all changes.")
         : all.length === 0 ? empty("No changes since this page was opened.")
         : h("ul", { class: "lines" }, shown.map((change) => this.#change(change))),

@@ -6,6 +6,7 @@ import { agent, ask, datacenter, part } from "../lib/api.js";
 import { watch } from "../lib/live.js";
 import { look, place, to } from "../lib/route.js";
 import { badge, choice, counts, empty, field, form, head, line, matches, pairs, panel, search, shell, table, tags, tell, trouble, waiting } from "../lib/parts.js";
+import { HealthHistory } from "./services/health.js";
 
 const ORDER = { critical: 0, warning: 1, passing: 2 };
 const STATES = [["", "All"], ["critical", "Critical"], ["warning", "Warning"], ["passing", "Passing"]];
@@ -77,13 +78,15 @@ class ServicePage extends Part {
   #tags = [];
   #error = null;
   #open = new Set();
+  #history = null;
 
   start(signal) {
+    this.#history = new HealthHistory(this.name, signal, () => this.update());
     watch(`/v1/health/service/${part(this.name)}`, {
       query: { since: "1" },
       tables: ["services", "checks", "nodes"], service: this.name, signal,
       // Expensive work for thousands of instances is done once per response, not at each keystroke.
-      take: (rows) => { this.#rows = instances(rows ?? []); this.#tags = [...new Set(this.#rows.flatMap((row) => row.Service.Tags))].sort(); this.#error = null; this.update(); },
+      take: (rows) => { this.#rows = instances(rows ?? []); this.#tags = [...new Set(this.#rows.flatMap((row) => row.Service.Tags))].sort(); this.#history.follow(this.#rows); this.#error = null; this.update(); },
       fail: (error) => { this.#error = error; this.update(); },
     });
     for (const cell of [place, agent]) cell.listen(() => this.update(), signal);
@@ -93,6 +96,7 @@ class ServicePage extends Part {
     const query = place.value.query;
     const filter = query.get("filter") ?? "", wanted = query.get("state") ?? "";
     const all = this.#rows ?? [];
+    const hasHistory = this.#history.isAvailable;
     const count = (status) => all.filter((row) => row.state === status).length;
     const rows = all.filter((row) => (!wanted || row.state === wanted)
       && (!filter || matches(filter, [row.Service.ID, row.Node.Node, row.Service.Address, row.Node.Address, ...row.Service.Tags])));
@@ -102,13 +106,14 @@ class ServicePage extends Part {
       !this.#rows ? !this.#error && waiting() : all.length === 0 ? empty("No instances, or none that this token may see.") : [
         this.#ways(),
         h("div", { class: "bar", key: "bar" }, search(filter, (text) => look({ filter: text }), "Instance, node, address or tag"), choice("State", STATES, wanted, (value) => look({ state: value }))),
-        table("Instances", ["Instance", "State", "Address", "Node", "Checks", "Tags"], rows, (row) => row.key, (row) => [
+        table("Instances", ["Instance", "State", "Address", "Node", "Checks", "Tags", ...(hasHistory ? ["Last 24 hours"] : [])], rows, (row) => row.key, (row) => [
           h("button", { type: "button", class: "quiet", "aria-expanded": String(this.#open.has(row.key)), onClick: () => this.#toggle(row.key) }, this.#open.has(row.key) ? "▾ " : "▸ ", row.Service.ID),
           badge(row.state), h("code", null, `${row.Service.Address || row.Node.Address}:${row.Service.Port}`),
           h("a", { href: to("nodes", row.Node.Node) }, row.Node.Node),
           counts(...["passing", "warning", "critical"].map((status) => row.Checks.filter((check) => check.Status === status).length)),
-          tags(row.Service.Tags),
-        ], "instances"),
+          tags(row.Service.Tags), ...(hasHistory ? [this.#history.bar(row)] : []),
+        ], hasHistory ? "instances with-history" : "instances"),
+        this.#history.legend(),
         all.filter((row) => this.#open.has(row.key)).map((row) => this.#instance(row)),
       ],
     ];

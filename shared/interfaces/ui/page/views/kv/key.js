@@ -9,6 +9,7 @@ import { bytes, choice, confirm, copy, field, head, pairs, panel, tell, trouble,
 import { at, crumbs, folder, isUnaskable, path, plain, seen } from "./names.js";
 import { bytesOf, difference, fault, hex, kindOf, lineEnd, textOf } from "./text.js";
 import "./editor.js";
+import "./versions.js";
 
 /// The servers' default limit for a value, in bytes.
 const LIMIT = 512 * 1024;
@@ -126,6 +127,7 @@ class KeyPage extends Part {
       trouble(this.#error),
       !now ? !this.#error && !isUnaskable(this.name) && waiting()
         : h("div", { class: "kv-key", key: "key" }, this.#base.text === null ? this.#binary() : this.#editor(), this.#about(now.row)),
+      now && h("kv-versions", { key: "versions", class: "view", ".name": this.name, ".current": now.row ?? null, ".isEdited": this.#isEdited }),
     ];
   }
 
