@@ -25,6 +25,7 @@ use crate::{
         completion::CompletionFlags,
         debug::DebugFlags,
         event::EventFlags,
+        history::HistoryFlags,
         info::InfoFlags,
         keyring::KeyringFlags,
         kv::KvCommand,
@@ -92,6 +93,8 @@ pub enum Command {
     /// Let gRPC clients follow services at an agent
     #[command(subcommand)]
     Grpc(GrpcCommand),
+    /// Print what has happened to services, nodes, tokens and the cluster
+    History(HistoryFlags),
     /// Print information about an agent
     Info(InfoFlags),
     /// Make an agent join a cluster

@@ -22,7 +22,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "rtt",
         ],
     ),
-    ("Register and find services", &["services", "catalog", "watch", "envoy", "grpc"]),
+    ("Register and find services", &["services", "catalog", "history", "watch", "envoy", "grpc"]),
     ("Configuration and locks", &["kv", "lock"]),
     ("Access control", &["acl", "login", "logout"]),
     ("Learn", &["demo", "completion", "version"]),

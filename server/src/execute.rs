@@ -12,7 +12,10 @@ use lictor_backend::{
 use lictor_base::tasks::Tasks;
 use lictor_registry::{
     command::{Command, KeyCommand, Operation, SessionCommand},
-    model::Index,
+    model::{
+        Index,
+        timeline::{Author, Cause},
+    },
 };
 
 use crate::{
@@ -122,22 +125,29 @@ impl Executor {
                 None => Err(AskError::NotLeader { leader: self.consensus.leader() }),
             },
             Request::SaveArchive(options) => self.archives.save(*options).await.map(Response::Archive),
-            Request::RestoreArchive(archive) => self.archives.restore(mem::take(archive)).await.map(Response::Restored),
+            Request::RestoreArchive(archive) => {
+                let author = Author { token: self.authority.accessor(by), ..Cause::Request.into() };
+                self.archives.restore(mem::take(archive), author).await.map(Response::Restored)
+            }
             Request::ChangeServers(change) => self.consensus.change_servers(change).await.map(Response::Changed),
         }
     }
 
-    /// Checks that a write may be proposed now.
+    /// Checks that a write may be proposed now, and names its token.
     ///
     /// # Errors
     /// The caller lacks a permission, there is no leader, or the write is shed.
-    pub async fn admit(&self, command: &Command, by: &Credential) -> Result<(), AskError> {
+    pub async fn admit(&self, command: &mut Command, by: &Credential) -> Result<(), AskError> {
         // A leader without a majority would hold the write with an unknown outcome.
         if self.consensus.leader().is_none() {
             return Err(AskError::NotLeader { leader: None });
         }
         self.authority.authorize(by, command).await?;
-        if self.limiter.sheds_write(command) { Err(AskError::Rejected(SHED.into())) } else { Ok(()) }
+        if self.limiter.sheds_write(command) {
+            return Err(AskError::Rejected(SHED.into()));
+        }
+        command.set_token(self.authority.accessor(by));
+        Ok(())
     }
 
     /// Checks that the caller has the permission for a request.

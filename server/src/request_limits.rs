@@ -65,7 +65,7 @@ impl Limiters {
 
 fn may_shed(command: &Command) -> bool {
     match command {
-        Command::Once(_, command) => may_shed(command),
+        Command::Once(_, command) | Command::By(_, command) => may_shed(command),
         Command::Register(registration) => {
             registration.service.as_ref().is_some_and(|service| service.origin == Origin::Catalog)
         }
@@ -80,6 +80,7 @@ fn may_shed(command: &Command) -> bool {
         | Command::SetAutopilot { .. }
         | Command::Restore(_)
         | Command::Access(_)
+        | Command::Timeline(_)
         | Command::Identify(_) => false,
     }
 }

@@ -26,6 +26,7 @@ use crate::{
         Duties, leaving, reachability,
         replication::Replicator,
         sessions::{self, SessionTimers},
+        timeline,
         watch_streams::WatchStreamMonitor,
     },
     raft::{
@@ -142,6 +143,7 @@ impl Role for ServerRole {
         serve(prepared.listener, &config, registry, &raft, &tls, &tasks);
         last_seen::start(config.data_dir.clone(), config.rejoin_age_max, &tasks);
         reachability::start(raft.clone(), own_client().relayed(), &tasks);
+        timeline::start(&config, raft.clone(), reader.clone(), &tasks);
         sessions::start(timers, raft.clone(), reader.clone(), &tasks);
         let (tokens, view) = (config.acl.replicates_tokens, reader.clone());
         Replicator { backend: backend.clone(), raft: raft.clone(), reader: view, authority: authority.clone(), tokens }
@@ -164,6 +166,7 @@ impl Role for ServerRole {
             forget_after: config.gossip.reconnect_timeout,
             acl: config.acl.clone(),
             issues_certificates,
+            exclusions: timeline::exclusions(&config),
         };
         duties.start(&tasks)?;
         Ok(backend)

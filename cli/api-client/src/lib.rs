@@ -1,10 +1,11 @@
 //! The HTTP client that the commands, the mirror and the demo use to reach an agent of Lictor or Consul.
 //!
 //! [`target`] selects the agent from flags and variables, [`query`] builds paths, and [`client`] sends requests.
-//! [`keys`] and [`members`] have the responses that several commands read.
+//! [`keys`], [`history`] and [`members`] have the responses that several commands read.
 
 pub mod client;
 mod endpoint;
+pub mod history;
 pub mod keys;
 pub mod members;
 pub mod permission_advice;

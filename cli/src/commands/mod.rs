@@ -7,6 +7,7 @@ pub mod catalog;
 pub mod completion;
 pub mod debug;
 pub mod event;
+pub mod history;
 pub mod info;
 pub mod keyring;
 pub mod kv;
@@ -47,6 +48,7 @@ pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Event(flags) => event::run(flags, out).await,
         Command::ForceLeave(flags) => membership::force_leave(flags).await,
         Command::Grpc(command) => bootstrap::grpc(&command, out),
+        Command::History(flags) => history::run(flags, out).await,
         Command::Info(flags) => info::run(flags, out).await,
         Command::Join(flags) => membership::join(flags, out).await,
         Command::Keygen => keyring::generate(out),

@@ -3,4 +3,5 @@
 pub mod format;
 pub mod input;
 pub mod table;
+pub mod text;
 pub mod warning;

@@ -133,7 +133,14 @@ fn frames(
     while let Some((record, bytes)) = frames.next_sized().map_err(damaged)? {
         if matches!(
             record,
-            Record::Restoring(..) | Record::Staged(_) | Record::LastWrite(_) | Record::WritesForgotten(_)
+            Record::Restoring(..)
+                | Record::Staged(_)
+                | Record::LastWrite(_)
+                | Record::WritesForgotten(_)
+                | Record::TimelineHead(_)
+                | Record::Timeline(_)
+                | Record::Purge(..)
+                | Record::Series(..)
         ) {
             return Err(ArchiveError::Damaged(format!("{STATE} contains invalid records")));
         }

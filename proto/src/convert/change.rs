@@ -15,6 +15,7 @@ use super::{
     coordination::{self, id, id_bytes},
     required,
     restore::{part, records},
+    timeline,
 };
 use crate::internal::{self, record, row};
 
@@ -121,6 +122,16 @@ impl From<&Record> for internal::Record {
                 outcome: Some((&write.outcome).into()),
             }),
             Record::WritesForgotten(index) => record::Record::WritesForgotten(index.0),
+            Record::TimelineHead(head) => record::Record::TimelineHead(head.into()),
+            Record::Timeline(block) => record::Record::Timeline(block.into()),
+            Record::Purge(scope, at) => {
+                record::Record::Purge(internal::Purge { scope: Some(scope.into()), at: timeline::encode_mark(*at) })
+            }
+            Record::Series(check, series, end) => record::Record::Series(internal::OpenSeries {
+                check: check.to_string(),
+                series: Some((*series).into()),
+                end_ms: end.0,
+            }),
         };
         Self { record: Some(record), history }
     }
@@ -159,6 +170,14 @@ impl TryFrom<internal::Record> for Record {
                 Self::LastWrite(Arc::new(LastWrite { writer, sequence, index: Index(index), outcome }))
             }
             record::Record::WritesForgotten(index) => Self::WritesForgotten(Index(index)),
+            record::Record::TimelineHead(head) => Self::TimelineHead(head.into()),
+            record::Record::Timeline(block) => Self::Timeline(block.try_into()?),
+            record::Record::Purge(purge) => {
+                Self::Purge(required(purge.scope, "Purge.scope")?.into(), timeline::decode_mark(purge.at))
+            }
+            record::Record::Series(open) => {
+                Self::Series(open.check.into(), required(open.series, "OpenSeries.series")?.into(), Time(open.end_ms))
+            }
         })
     }
 }

@@ -5,7 +5,7 @@ use lictor_registry::{
         Command, Deregistration, Operation, OperationError, OperationResult, Outcome, Refusal, Registration, WriteId,
         Written,
     },
-    model::{Check, Index, NodeCoordinate, NodeName, Service},
+    model::{Check, Index, NodeCoordinate, NodeName, Service, timeline::Author},
 };
 
 use super::{
@@ -23,6 +23,8 @@ impl From<&Command> for internal::Command {
                 let id = internal::WriteId { writer: *writer, sequence: *sequence, after: after.0 };
                 return Self { id: Some(id), ..Self::from(&**command) };
             }
+            Command::By(author, command) => return Self { author: Some(author.into()), ..Self::from(&**command) },
+            Command::Timeline(what) => command::Command::Timeline(what.into()),
             Command::Identify(cluster) => {
                 identify = Some(*cluster);
                 command::Command::UpdateCoordinates(internal::UpdateCoordinates::default())
@@ -47,7 +49,7 @@ impl From<&Command> for internal::Command {
             Command::Restore(what) => command::Command::Restore(what.into()),
             Command::Access(what) => command::Command::Access(what.into()),
         };
-        Self { command: Some(command), identify: encode_cluster(identify), id: None }
+        Self { command: Some(command), identify: encode_cluster(identify), id: None, author: None }
     }
 }
 
@@ -62,7 +64,11 @@ impl TryFrom<internal::Command> for Command {
             let plain = internal::Command { id: None, ..command }.try_into()?;
             return Ok(Self::Once(WriteId { writer, sequence, after: Index(after) }, Box::new(plain)));
         }
+        if let Some(author) = command.author {
+            return Ok(Self::try_from(internal::Command { author: None, ..command })?.by(Author::try_from(author)?));
+        }
         Ok(match required(command.command, "Command.command")? {
+            command::Command::Timeline(what) => Self::Timeline(what.try_into()?),
             command::Command::Register(registration) => Self::Register(Box::new(registration.try_into()?)),
             command::Command::Deregister(what) => Self::Deregister(what.try_into()?),
             command::Command::UpdateCoordinates(what) => {

@@ -24,6 +24,7 @@ impl From<&Fetch> for FetchRequest {
             datacenter: fetch.datacenter.clone(),
             once: fetch.once,
             crossed: fetch.crossed,
+            sender: fetch.sender.as_ref().map(Into::into),
         }
     }
 }
@@ -41,6 +42,7 @@ impl From<FetchRequest> for Fetch {
             datacenter: request.datacenter,
             once: request.once,
             crossed: request.crossed,
+            sender: request.sender.map(Into::into),
         }
     }
 }

@@ -4,7 +4,7 @@
 //! field. No input causes a panic. `model` contains the rows, `command` the commands, `coordination` and
 //! `transaction` those for keys and sessions, `query` prepared queries, `access` tokens and policies,
 //! `fetch` forwarded HTTP requests, `change` the data for watchers and snapshots, `restore` the parts of
-//! a restore, `history` positions, `copy` the parts of partial copies, `servers` the leader's report on the servers, and `public` the messages
+//! a restore, `history` positions, `timeline` past changes, `copy` the parts of partial copies, `servers` the leader's report on the servers, and `public` the messages
 //! for applications.
 
 mod access;
@@ -22,6 +22,7 @@ mod restore;
 mod servers;
 #[cfg(test)]
 mod tests;
+mod timeline;
 mod transaction;
 
 use bytes::Bytes;

@@ -1070,6 +1070,223 @@ pub mod query_command {
         Delete(::prost::bytes::Bytes),
     }
 }
+/// Where a command has entered the cluster.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Sender {
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    /// The client's IP address: 4 or 16 bytes, or empty.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub address: ::prost::bytes::Bytes,
+}
+/// Who is responsible for a command.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Author {
+    #[prost(uint32, tag = "1")]
+    pub cause: u32,
+    /// The accessor ID of a token: 16 bytes, or empty.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub token: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "3")]
+    pub sender: ::core::option::Option<Sender>,
+}
+/// The index and the timestamp of a command.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Mark {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    #[prost(uint64, tag = "2")]
+    pub time_ms: u64,
+}
+/// One key, or all keys with a prefix.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Scope {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub is_prefix: bool,
+}
+/// The keys whose versions are not kept.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Exclusions {
+    #[prost(string, repeated, tag = "1")]
+    pub prefixes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "2")]
+    pub locked: bool,
+}
+/// A write of the timeline itself.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TimelineCommand {
+    #[prost(oneof = "timeline_command::Command", tags = "1, 2, 3")]
+    pub command: ::core::option::Option<timeline_command::Command>,
+}
+/// Nested message and enum types in `TimelineCommand`.
+pub mod timeline_command {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Command {
+        #[prost(message, tag = "1")]
+        Lead(super::Lead),
+        #[prost(message, tag = "2")]
+        Expire(super::Expire),
+        /// Deletes keys together with their versions.
+        #[prost(message, tag = "3")]
+        Purge(super::Scope),
+    }
+}
+/// Records a new leader, and applies its settings.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Lead {
+    #[prost(string, tag = "1")]
+    pub leader: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// Absent if nothing is to be recorded.
+    #[prost(message, optional, tag = "3")]
+    pub exclusions: ::core::option::Option<Exclusions>,
+}
+/// Removes the entries of a log up to an index.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Expire {
+    #[prost(uint32, tag = "1")]
+    pub log: u32,
+    #[prost(message, optional, tag = "2")]
+    pub up_to: ::core::option::Option<Mark>,
+}
+/// The settings and bounds of the timeline.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TimelineHead {
+    /// Absent while nothing is recorded.
+    #[prost(message, optional, tag = "1")]
+    pub exclusions: ::core::option::Option<Exclusions>,
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    #[prost(message, optional, tag = "3")]
+    pub versions_forgotten: ::core::option::Option<Mark>,
+    #[prost(message, optional, tag = "4")]
+    pub events_forgotten: ::core::option::Option<Mark>,
+    #[prost(message, optional, tag = "5")]
+    pub restored: ::core::option::Option<Mark>,
+    #[prost(uint64, tag = "6")]
+    pub last_event: u64,
+}
+/// Consecutive entries of one log, the newest first.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TimelineBlock {
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<TimelineEntry>,
+}
+/// One change.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TimelineEntry {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    #[prost(uint64, tag = "2")]
+    pub time_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub number: u64,
+    /// If absent, the author and the description are those of the previous entry.
+    #[prost(message, optional, tag = "4")]
+    pub author: ::core::option::Option<Author>,
+    #[prost(string, tag = "5")]
+    pub description: ::prost::alloc::string::String,
+    #[prost(oneof = "timeline_entry::Content", tags = "6, 7")]
+    pub content: ::core::option::Option<timeline_entry::Content>,
+}
+/// Nested message and enum types in `TimelineEntry`.
+pub mod timeline_entry {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Content {
+        #[prost(message, tag = "6")]
+        Version(super::KeyVersion),
+        #[prost(message, tag = "7")]
+        Event(super::TimelineEvent),
+    }
+}
+/// A change of a key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyVersion {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub operation: u32,
+    /// The key before the change. Absent if it did not exist, or was locked.
+    #[prost(message, optional, tag = "3")]
+    pub former: ::core::option::Option<FormerKey>,
+    /// A session held the key, so its value was not kept.
+    #[prost(bool, tag = "4")]
+    pub was_locked: bool,
+}
+/// A key's row without its name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FormerKey {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub value: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub flags: u64,
+    /// 16 bytes, or empty.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub session: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "4")]
+    pub lock_index: u64,
+    #[prost(uint64, tag = "5")]
+    pub create_index: u64,
+    #[prost(uint64, tag = "6")]
+    pub modify_index: u64,
+}
+/// A change of the catalog, of access control or of the cluster.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TimelineEvent {
+    #[prost(uint32, tag = "1")]
+    pub kind: u32,
+    #[prost(uint32, tag = "2")]
+    pub action: u32,
+    #[prost(string, tag = "3")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub service_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub name: ::prost::alloc::string::String,
+    /// The statuses of a check: 0 is passing, 1 warning, 2 critical.
+    #[prost(uint32, optional, tag = "8")]
+    pub was: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "9")]
+    pub is: ::core::option::Option<u32>,
+    #[prost(string, tag = "10")]
+    pub detail: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "11")]
+    pub series: ::core::option::Option<Series>,
+}
+/// Changes of a check's status that follow each other closely.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Series {
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
+    #[prost(message, optional, tag = "2")]
+    pub since: ::core::option::Option<Mark>,
+}
+/// A series that may continue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenSeries {
+    /// The folded name of the node, a zero byte, and the folded ID of the check.
+    #[prost(string, tag = "1")]
+    pub check: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub series: ::core::option::Option<Series>,
+    #[prost(uint64, tag = "3")]
+    pub end_ms: u64,
+}
+/// Keys whose versions were removed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Purge {
+    #[prost(message, optional, tag = "1")]
+    pub scope: ::core::option::Option<Scope>,
+    #[prost(message, optional, tag = "2")]
+    pub at: ::core::option::Option<Mark>,
+}
 /// A command.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Command {
@@ -1080,7 +1297,10 @@ pub struct Command {
     /// If present, the command is applied at most once. Sent only in a cluster with an ID.
     #[prost(message, optional, tag = "12")]
     pub id: ::core::option::Option<WriteId>,
-    #[prost(oneof = "command::Command", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    /// If absent, the author is the leader. Earlier versions ignore it.
+    #[prost(message, optional, tag = "13")]
+    pub author: ::core::option::Option<Author>,
+    #[prost(oneof = "command::Command", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 14")]
     pub command: ::core::option::Option<command::Command>,
 }
 /// Nested message and enum types in `Command`.
@@ -1107,6 +1327,9 @@ pub mod command {
         Restore(super::Restore),
         #[prost(message, tag = "10")]
         Access(super::AccessCommand),
+        /// Sent only in a cluster with an ID.
+        #[prost(message, tag = "14")]
+        Timeline(super::TimelineCommand),
     }
 }
 /// Identifies a write in all of its attempts.
@@ -1462,7 +1685,7 @@ pub struct Record {
     pub history: ::core::option::Option<History>,
     #[prost(
         oneof = "record::Record",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 40, 41"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 40, 41, 42, 43, 44, 45"
     )]
     pub record: ::core::option::Option<record::Record>,
 }
@@ -1514,6 +1737,14 @@ pub mod record {
         /// The index of the latest write whose writer was forgotten.
         #[prost(uint64, tag = "41")]
         WritesForgotten(u64),
+        #[prost(message, tag = "42")]
+        TimelineHead(super::TimelineHead),
+        #[prost(message, tag = "43")]
+        Timeline(super::TimelineBlock),
+        #[prost(message, tag = "44")]
+        Purge(super::Purge),
+        #[prost(message, tag = "45")]
+        Series(super::OpenSeries),
     }
 }
 /// The last write of a writer (see WriteId).
@@ -1959,6 +2190,9 @@ pub struct FetchRequest {
     /// Whether the request comes from another datacenter. It is then not forwarded again.
     #[prost(bool, tag = "7")]
     pub crossed: bool,
+    /// Where a write has entered the cluster.
+    #[prost(message, optional, tag = "8")]
+    pub sender: ::core::option::Option<Sender>,
 }
 /// The response. The first message has all fields, the following ones only the next part of the body.
 #[derive(Clone, PartialEq, ::prost::Message)]

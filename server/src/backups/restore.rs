@@ -18,7 +18,7 @@ use lictor_backend::{ByteStream, PreviousArchive, Restored, forward::AskError};
 use lictor_base::durable_files;
 use lictor_registry::{
     command::{Command, Outcome, RestoreCommand},
-    model::Index,
+    model::{Index, timeline::Author},
     state::{Record, State},
 };
 use tokio::sync::mpsc;
@@ -39,7 +39,7 @@ impl ArchiveService {
     ///
     /// # Errors
     /// [`AskError`]; only `Unknown` leaves the outcome open.
-    pub async fn restore(&self, pieces: ByteStream) -> Result<Restored, AskError> {
+    pub async fn restore(&self, pieces: ByteStream, author: Author) -> Result<Restored, AskError> {
         let busy = |_| AskError::Rejected("another restore is in progress; try again later".into());
         let _one_at_a_time = self.restores.try_acquire().map_err(busy)?;
         // Refuse early, before a client uploads gigabytes to a server that cannot restore them.
@@ -52,7 +52,7 @@ impl ArchiveService {
         let previous = self.keep_current_state().await?;
         let location = previous.as_ref().map(|path| self.locate(path));
         let warnings = self.announce(&manifest, &tokens, location.as_ref());
-        let replaced = self.replace(file, &manifest).await;
+        let replaced = self.replace(file, &manifest, author).await;
         if let Some(path) = previous {
             self.tidy(path, matches!(replaced, Ok(_) | Err(AskError::Unknown(_)))).await;
         }
@@ -134,12 +134,12 @@ impl ArchiveService {
     }
 
     /// Sends a verified archive through the log. Returns the registry's new index.
-    async fn replace(&self, file: File, manifest: &Manifest) -> Result<Index, AskError> {
+    async fn replace(&self, file: File, manifest: &Manifest, author: Author) -> Result<Index, AskError> {
         let (sender, parts) = mpsc::channel(AHEAD);
         let present = manifest.is_consul().then(|| self.reader.base());
         let reading = tokio::task::spawn_blocking(move || read_parts(file, present.as_deref(), &sender));
         let id = Uuid::new_v4();
-        let restored = self.propose_all(id, parts, Index(manifest.index)).await;
+        let restored = self.propose_all(id, parts, Index(manifest.index), author).await;
         if let Err(error) = &restored
             && !matches!(error, AskError::Unknown(_))
         {
@@ -155,19 +155,20 @@ impl ArchiveService {
         id: Uuid,
         mut parts: mpsc::Receiver<Result<Arc<[Record]>, ArchiveError>>,
         saved: Index,
+        author: Author,
     ) -> Result<Index, AskError> {
-        self.step(RestoreCommand::Begin(id)).await?;
+        self.step(Command::Restore(RestoreCommand::Begin(id))).await?;
         let mut number = 0;
         while let Some(records) = parts.recv().await {
             let records = records.map_err(|error| refused(&error))?;
-            self.step(RestoreCommand::Records { id, number, records }).await.map_err(unchanged)?;
+            self.step(Command::Restore(RestoreCommand::Records { id, number, records })).await.map_err(unchanged)?;
             number += 1;
         }
-        self.step(RestoreCommand::Commit { id, parts: number, saved }).await
+        self.step(Command::Restore(RestoreCommand::Commit { id, parts: number, saved }).by(author)).await
     }
 
-    async fn step(&self, step: RestoreCommand) -> Result<Index, AskError> {
-        let written = self.consensus.propose(Command::Restore(step)).await?;
+    async fn step(&self, step: Command) -> Result<Index, AskError> {
+        let written = self.consensus.propose(step).await?;
         match written.outcome {
             Outcome::Refused(refusal) => Err(AskError::Rejected(format!("{refusal}; nothing was changed"))),
             _ => Ok(written.index),

@@ -7,7 +7,7 @@ use lictor_proto::{
     internal::{self, Denied, Unknown, Unsent, WriteOutcome, write_outcome::Outcome},
     origin,
 };
-use lictor_registry::command::{Command, Written};
+use lictor_registry::command::{Command, TimelineCommand, Written};
 use tonic::Request;
 
 use super::{Inner, access, not_leader, rejected};
@@ -55,7 +55,9 @@ impl Inner {
         let (mut refusals, mut admitted) = (Vec::with_capacity(commands.len()), Vec::with_capacity(commands.len()));
         for (place, command) in commands {
             refusals.push(match command {
-                Ok(command) => self.executor.admit(&command, &by(place)).await.map(|()| admitted.push(command)).err(),
+                Ok(mut command) => {
+                    self.executor.admit(&mut command, &by(place)).await.map(|()| admitted.push(command)).err()
+                }
                 Err(error) => Some(error),
             });
         }
@@ -72,9 +74,14 @@ impl Inner {
 }
 
 fn decode(command: internal::Command) -> Result<Command, AskError> {
-    match Command::try_from(command) {
-        Ok(Command::Identify(_)) => Err(AskError::Rejected("only a leader creates the cluster's ID".into())),
-        decoded => decoded.map_err(|error| AskError::Rejected(format!("WriteRequest.commands: {error}"))),
+    let decoded = Command::try_from(command);
+    let command = decoded.map_err(|error| AskError::Rejected(format!("WriteRequest.commands: {error}")))?;
+    match command.plain() {
+        Command::Identify(_) => Err(AskError::Rejected("only a leader creates the cluster's ID".into())),
+        Command::Timeline(TimelineCommand::Lead { .. } | TimelineCommand::Expire(..)) => {
+            Err(AskError::Rejected("only a leader configures the history".into()))
+        }
+        _ => Ok(command),
     }
 }
 

@@ -17,6 +17,7 @@ pub mod servers;
 pub mod sessions;
 #[cfg(test)]
 mod test_members;
+pub mod timeline;
 pub mod watch_streams;
 
 use std::{
@@ -35,7 +36,10 @@ use lictor_http::json::operator::HealthRow;
 use lictor_proto::client::Client;
 use lictor_registry::{
     command::{Command, Outcome},
-    model::{Autopilot, Index, Key, NodeName},
+    model::{
+        Autopilot, Index, Key, NodeName,
+        timeline::{Cause, Exclusions},
+    },
     state::Topic,
     view::Reader,
 };
@@ -100,6 +104,8 @@ pub struct Duties {
     pub acl: Acl,
     /// Whether this server issues certificates to sidecars.
     pub issues_certificates: bool,
+    /// What the timeline does not record; `None`: everything.
+    pub exclusions: Option<Arc<Exclusions>>,
 }
 
 impl Duties {
@@ -298,9 +304,14 @@ impl Run {
             if let Some(identify) = identity::command(&state, duties.cluster.get(), &duties.raft.servers(), &members) {
                 propose(&duties.raft, identify).await;
             }
-            let mut commands =
-                reconcile::commands(&members, &state, &duties.datacenter, &lost, &may_fail, &self.trust());
-            commands.extend(reconcile::forget(&lost, &state, Time::now(), duties.forget_after));
+            let (name, term) = (&duties.address.name, duties.raft.term());
+            if let Some(lead) = timeline::command(&duties.reader.base(), name, term, duties.exclusions.clone()) {
+                propose(&duties.raft, lead).await;
+            }
+            let gossip = reconcile::commands(&members, &state, &duties.datacenter, &lost, &may_fail, &self.trust());
+            let mut commands: Vec<_> = gossip.into_iter().map(|command| command.by(Cause::Gossip)).collect();
+            let forgotten = reconcile::forget(&lost, &state, Time::now(), duties.forget_after);
+            commands.extend(forgotten.into_iter().map(|command| command.by(Cause::ReconnectTimeout)));
             commands.extend(reaper::commands(&state, Time::now()));
             commands.extend(access::commands(&state, &duties.acl, duties.issues_certificates, Time::now()));
             if state.autopilot().is_none() {

@@ -1,8 +1,8 @@
 //! Snapshots of the state, as servers send them to each other.
 //!
 //! The format is that of `lictor_proto::frames` with the magic `LICTSNAP`. The header is the log ID and the membership.
-//! The sender reads the records from its database (`store`). The receiver decodes them as they arrive, and writes keys to
-//! its own database at once, since there may be millions. All of it takes effect together, once the checksum at the end
+//! The sender reads the records from its database (`store`). The receiver decodes them as they arrive, and writes keys and the
+//! timeline to its own database at once, since there may be millions. All of it takes effect together, once the checksum at the end
 //! has been verified.
 
 use std::io::{self, Read, Write};
@@ -112,9 +112,12 @@ impl SnapshotReceiver {
         self.decoder.push(piece);
         let mut keys = Vec::new();
         while let Some((record, _)) = self.decoder.next_sized()? {
-            match record {
-                Record::Key(row) if self.keys.is_some() => keys.push(row),
-                record => self.loader.push(record),
+            match (record, &mut self.keys) {
+                (Record::Key(row), Some(_)) => keys.push(row),
+                (Record::Timeline(block), Some(incoming)) => {
+                    incoming.write_block(block).map_err(|error| SnapshotError::Io(error.into()))?;
+                }
+                (record, _) => self.loader.push(record),
             }
         }
         let written = self.keys.as_mut().map_or(Ok(()), |incoming| incoming.write(keys));

@@ -5,6 +5,7 @@ use std::{io, process::ExitCode};
 use anyhow::{Context, bail};
 use clap::Args;
 use lictor_api_client::{
+    history::{explain, key_path},
     keys::path,
     target::{self, HttpFlags},
 };
@@ -18,7 +19,9 @@ Examples:
   All keys with a prefix:
     lictor kv delete -recurse web/
   Only if the key still has index 42:
-    lictor kv delete -cas -modify-index=42 web/limit";
+    lictor kv delete -cas -modify-index=42 web/limit
+  A secret, with all its former values:
+    lictor kv delete -purge web/password";
 
 /// Flags of `kv delete`.
 #[derive(Args, Debug, Default)]
@@ -36,6 +39,9 @@ pub struct DeleteFlags {
     /// Delete all keys that start with KEY
     #[arg(long)]
     recurse: bool,
+    /// Also remove the former values from the history; this cannot be undone
+    #[arg(long, conflicts_with = "cas")]
+    purge: bool,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -54,6 +60,14 @@ pub async fn run(flags: DeleteFlags, out: &mut impl io::Write) -> anyhow::Result
         _ => {}
     }
     let key = if flags.recurse { flags.key.as_str() } else { named(&flags.key)? };
+    if flags.purge {
+        let query = key_path("keys", key, flags.recurse).in_datacenter(&flags.http);
+        let purged = target::agent(&flags.http)?.delete(query.as_str()).await.map_err(explain);
+        purged.with_context(|| format!("Error! Did not purge key {key}"))?;
+        let what = if flags.recurse { "Purged keys with prefix" } else { "Purged key" };
+        writeln!(out, "Success! {what}: {key}")?;
+        return Ok(ExitCode::SUCCESS);
+    }
     let query = if flags.recurse { path(key).pair("recurse", "") } else { path(key) };
     let query = if flags.cas { query.pair("cas", &flags.modify_index.to_string()) } else { query };
     let query = query.in_datacenter(&flags.http);

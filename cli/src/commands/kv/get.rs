@@ -8,10 +8,12 @@ use std::{
 use anyhow::bail;
 use clap::Args;
 use lictor_api_client::{
+    client::Agent,
+    history::{self, PAGE_LIMIT, Page, key_path},
     keys::{Entry, entries, path},
     target::{self, HttpFlags},
 };
-use lictor_terminal::table;
+use lictor_terminal::{table, warning::warn};
 
 use super::named;
 
@@ -24,7 +26,9 @@ Examples:
   All keys with a prefix, one per line:
     lictor kv get -recurse web/
   The keys of one level:
-    lictor kv get -keys -separator=/ web/";
+    lictor kv get -keys -separator=/ web/
+  The value ten minutes ago:
+    lictor kv get -at=10m web/limit";
 
 /// Flags of `kv get`.
 #[derive(Args, Debug, Default)]
@@ -33,6 +37,9 @@ pub struct GetFlags {
     /// The key; with -keys or -recurse, a prefix
     #[arg(value_name = "KEY", default_value = "", hide_default_value = true)]
     key: String,
+    /// The state at an earlier point: an index, a time in RFC 3339, or a duration such as 10m
+    #[arg(long, value_name = "POINT", conflicts_with = "keys")]
+    at: Option<String>,
     /// Print values in Base64
     #[arg(long)]
     base64: bool,
@@ -67,7 +74,10 @@ pub async fn run(flags: GetFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
         return Ok(ExitCode::SUCCESS);
     }
     let query = if flags.recurse { query.pair("recurse", "") } else { query };
-    let found = entries(&agent, &query.read(&flags.http)).await?;
+    let found = match &flags.at {
+        Some(at) => entries_at(&agent, &flags, at).await?,
+        None => entries(&agent, &query.read(&flags.http)).await?,
+    };
     if !flags.recurse {
         let Some(entry) = found.first() else { bail!("Error! No key exists at: {}", flags.key) };
         if flags.detailed {
@@ -90,6 +100,20 @@ pub async fn run(flags: GetFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
         writeln!(out)?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn entries_at(agent: &Agent, flags: &GetFlags, at: &str) -> anyhow::Result<Vec<Entry>> {
+    let query = key_path("values", &flags.key, flags.recurse).pair("limit", &PAGE_LIMIT.to_string()).read(&flags.http);
+    let (mut found, mut next) = (Vec::new(), query.clone().pair("at", at));
+    loop {
+        let page: Page<Entry> = history::page(agent, &next).await?;
+        page.omissions().for_each(|sentence| warn(&sentence));
+        found.extend(page.entries);
+        if page.next.is_empty() {
+            return Ok(found);
+        }
+        next = query.clone().pair("at", &page.index.to_string()).pair("after", &page.next);
+    }
 }
 
 fn value(flags: &GetFlags, entry: &Entry) -> anyhow::Result<Vec<u8>> {

@@ -1,19 +1,24 @@
 //! `lictor kv`: reads and writes one or many keys.
 //!
 //! `get`, `put` and `delete` work on keys by name; `export` and `import` transfer whole trees in Consul's format
-//! (`export_format`). Messages and exit codes are Consul's, because scripts depend on them.
+//! (`export_format`). Messages and exit codes are Consul's, because scripts depend on them. `history`, `diff` and `restore` use the
+//! former values that the servers keep.
 
 mod delete;
+mod diff;
 mod export;
-mod export_format;
+pub(super) mod export_format;
 mod get;
+mod history;
 mod import;
 mod put;
+mod restore;
 
 use std::{io, process::ExitCode};
 
 use anyhow::bail;
 use clap::Subcommand;
+use lictor_api_client::{history::key_path, query::Query};
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
@@ -28,6 +33,12 @@ pub enum KvCommand {
     Export(export::ExportFlags),
     /// Write keys from this JSON
     Import(import::ImportFlags),
+    /// Print who changed a key, or keys below a prefix, and when
+    History(history::HistoryFlags),
+    /// Print how a key, or keys below a prefix, have changed
+    Diff(diff::DiffFlags),
+    /// Bring a key, or all below a prefix, back to an earlier point
+    Restore(restore::RestoreFlags),
 }
 
 /// Runs the command.
@@ -41,7 +52,15 @@ pub async fn run(command: KvCommand, out: &mut impl io::Write) -> anyhow::Result
         KvCommand::Delete(flags) => delete::run(flags, out).await,
         KvCommand::Export(flags) => export::run(flags, out).await,
         KvCommand::Import(flags) => import::run(flags, out).await,
+        KvCommand::History(flags) => history::run(flags, out).await,
+        KvCommand::Diff(flags) => diff::run(flags, out).await,
+        KvCommand::Restore(flags) => restore::run(flags, out).await,
     }
+}
+
+/// The path of an endpoint of the history for a key or a prefix.
+fn history_path(endpoint: &str, key: &str, recurse: bool) -> anyhow::Result<Query> {
+    Ok(key_path(endpoint, if recurse { key } else { named(key)? }, recurse))
 }
 
 /// Checks that the key is not empty.

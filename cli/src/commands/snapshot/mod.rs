@@ -1,6 +1,7 @@
 //! `lictor snapshot`: saves the registry to a file and restores it. `lictor_archive` describes the file format.
 
 mod decode;
+mod extract;
 mod inspect;
 mod notices;
 mod restore;
@@ -31,6 +32,8 @@ pub enum SnapshotCommand {
     Inspect(inspect::InspectFlags),
     /// Print the contents of a file as JSON
     Decode(decode::DecodeFlags),
+    /// Print keys of a file as JSON for `kv import`
+    Extract(extract::ExtractFlags),
 }
 
 /// Runs the command.
@@ -42,6 +45,7 @@ pub async fn run(command: SnapshotCommand, out: &mut impl io::Write) -> anyhow::
         SnapshotCommand::Restore(flags) => restore::run(flags, out).await,
         SnapshotCommand::Inspect(flags) => inspect::run(&flags, out),
         SnapshotCommand::Decode(flags) => decode::run(&flags, out),
+        SnapshotCommand::Extract(flags) => extract::run(&flags, out),
     }
 }
 

@@ -10,7 +10,7 @@ use lictor_acl::Replication;
 use lictor_consul_json::acl;
 use lictor_registry::{
     command::{AccessCommand, Command},
-    model::Index,
+    model::{Index, timeline::Cause},
     state::AccessRow,
 };
 use serde_json::Value;
@@ -187,7 +187,13 @@ impl<'a> Round<'a> {
         let mut parts: Vec<_> = writes.chunks(ROWS).rev().collect();
         while let Some(part) = parts.pop() {
             let rows = part.iter().map(|write| write.row.clone()).collect();
-            match (self.replicator.raft.propose(Command::Access(AccessCommand::Replicate(rows))).await, part) {
+            match (
+                self.replicator
+                    .raft
+                    .propose(Command::Access(AccessCommand::Replicate(rows)).by(Cause::Replication))
+                    .await,
+                part,
+            ) {
                 (Ok(_), _) => part.iter().for_each(|Write { id, version, .. }| match version {
                     Some(version) => self.memory.remember(id.clone(), *version),
                     None => self.memory.forget(id),

@@ -163,14 +163,13 @@ impl RaftNode {
         }
     }
 
-    /// Stores the state when much of it is only in memory: after a restore, and when many keys have changed or were
-    /// deleted at once.
+    /// Stores the state when much of it is only in memory: after a restore, and when many keys have changed. Also
+    /// when it has rows to remove that the state only hides.
     async fn store_large_changes(&self) {
         let (log_index, restored, has_many_changes) = self.inner.reader.read_keys(|state| {
             let log_index = state.log_index();
             let restored = (state.restored().0 + log_index).saturating_sub(state.index().0);
-            let has_deleted_trees = state.deleted_trees().next().is_some();
-            (log_index, restored, has_deleted_trees || state.changed_key_bytes() > MAX_CHANGED_KEY_BYTES)
+            (log_index, restored, state.has_pending_removals() || state.changed_key_bytes() > MAX_CHANGED_KEY_BYTES)
         });
         let stored = self.inner.raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index);
         if restored > stored || (has_many_changes && log_index > stored) {

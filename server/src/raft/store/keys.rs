@@ -12,7 +12,10 @@
 use std::{collections::HashMap, fmt, iter, ops::Bound, sync::Arc};
 
 use lictor_registry::{
-    model::{Index, KeyValue},
+    model::{
+        Index, KeyValue,
+        timeline::{Block, Log},
+    },
     state::{HeldLock, Record, State, StoredKeys, Table, after_prefix},
 };
 use parking_lot::Mutex;
@@ -20,7 +23,10 @@ use redb::{AccessGuard, ReadOnlyTable, ReadTransaction, ReadableTable, TableDefi
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-use super::{Failure, OpenDatabase, RAFT, ReaderGuard, StoreError, begin, catch_damage, definition, encoded, record};
+use super::{
+    Failure, OpenDatabase, RAFT, ReaderGuard, StoreError, begin, catch_damage, definition, encoded, record,
+    timeline::{self, LogTable},
+};
 use crate::raft::SnapshotMeta;
 
 const LOCKS: TableDefinition<'static, &'static [u8], ()> = TableDefinition::new("locks");
@@ -30,14 +36,15 @@ const CACHED_FROM_KEYS: usize = 256;
 /// The most prefixes in that cache.
 const MAX_CACHED_PREFIXES: usize = 4096;
 
-/// The keys in one version of the database.
+/// The keys and the timeline in one version of the database.
 pub(super) struct KeyTable {
     rows: ReadOnlyTable<&'static [u8], &'static [u8]>,
+    pub(super) logs: [Option<LogTable>; 2],
     /// The results of [`StoredKeys::index_below`] that took long to find.
     prefix_indexes: Mutex<HashMap<SmolStr, Index>>,
     _reader: ReaderGuard,
     /// Declared after the table, which must be dropped first.
-    database: Arc<OpenDatabase>,
+    pub(super) database: Arc<OpenDatabase>,
 }
 
 impl fmt::Debug for KeyTable {
@@ -51,7 +58,8 @@ impl KeyTable {
     pub fn open(database: &Arc<OpenDatabase>) -> Result<Self, Failure> {
         let (transaction, reader) = database.read()?;
         let rows = transaction.open_table(definition(Table::Keys))?;
-        Ok(Self { rows, prefix_indexes: Mutex::default(), _reader: reader, database: database.clone() })
+        let logs = [LogTable::open(&transaction, Log::Versions)?, LogTable::open(&transaction, Log::Events)?];
+        Ok(Self { rows, logs, prefix_indexes: Mutex::default(), _reader: reader, database: database.clone() })
     }
 
     /// Converts the keys from this one on, each with its stored record.
@@ -73,7 +81,7 @@ impl KeyTable {
 
 impl OpenDatabase {
     /// Ends the server if a read fails, because the caller must not take a key that cannot be read for a missing one.
-    fn expect<T>(&self, read: impl FnOnce() -> Result<T, Failure>) -> T {
+    pub(super) fn expect<T>(&self, read: impl FnOnce() -> Result<T, Failure>) -> T {
         catch_damage(read).unwrap_or_else(|failure| panic!("{}", self.fatal(failure)))
     }
 }
@@ -150,7 +158,7 @@ pub(super) fn write_locks(
     Ok(())
 }
 
-/// The keys of a snapshot that this server receives. They are in the database, but not committed.
+/// The keys and the timeline of a snapshot that this server receives. They are in the database, but not committed.
 pub(in crate::raft) struct IncomingKeys {
     transaction: WriteTransaction,
     locks: Vec<HeldLock>,
@@ -162,6 +170,7 @@ impl IncomingKeys {
     pub(super) fn begin(database: &Arc<OpenDatabase>) -> Result<Self, Failure> {
         let transaction = begin(&database.redb)?;
         clear(&transaction)?;
+        timeline::clear(&transaction)?;
         Ok(Self { transaction, locks: Vec::new(), database: database.clone() })
     }
 
@@ -171,6 +180,14 @@ impl IncomingKeys {
     /// [`StoreError`]. The server ends, because the database refuses all I/O after a failed write.
     pub fn write(&mut self, keys: Vec<Arc<KeyValue>>) -> Result<(), StoreError> {
         self.insert(keys).map_err(|failure| self.database.fatal(failure))
+    }
+
+    /// Writes a block of the timeline.
+    ///
+    /// # Errors
+    /// As [`IncomingKeys::write`].
+    pub fn write_block(&mut self, block: Block) -> Result<(), StoreError> {
+        timeline::insert(&self.transaction, block).map_err(|failure| self.database.fatal(failure))
     }
 
     fn insert(&mut self, keys: Vec<Arc<KeyValue>>) -> Result<(), Failure> {

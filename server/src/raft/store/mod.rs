@@ -11,7 +11,7 @@
 //! has the entries that follow, because it is purged only after a commit. Only the purge waits for a commit.
 //!
 //! The state reads keys from the last committed version (`keys`), so memory holds only those that have changed since.
-//! Everything else is loaded at the start.
+//! The same holds for the entries of the timeline (`timeline`). Everything else is loaded at the start.
 //!
 //! Other servers receive a snapshot from a read transaction (`transfer`), while commits continue. `file` adapts the
 //! storage. Without a data directory, the database is in memory.
@@ -28,6 +28,7 @@ mod readers;
 mod record;
 #[cfg(test)]
 mod tests;
+mod timeline;
 mod transfer;
 
 use std::{
@@ -296,6 +297,9 @@ impl StateStore {
                 clear(&transaction)?;
                 stored.state.forget_keys();
             }
+            if !new.state.has_stored_timeline() {
+                timeline::clear(&transaction)?;
+            }
             self.finish(database, transaction, new, &mut stored)
         })
     }
@@ -419,13 +423,16 @@ fn write(transaction: &WriteTransaction, new: &Stored, old: &State) -> Result<()
     remove_trees(transaction, &new.state)?;
     let mut edits = new.state.edits(old).peekable();
     while let Some(table) = edits.peek().map(|edit| edit.table) {
-        let mut rows = transaction.open_table(definition(table))?;
+        let (mut rows, mut growth) = (transaction.open_table(definition(table))?, 0);
         while let Some(edit) = edits.next_if(|edit| edit.table == table) {
-            match edit.record {
-                Some(new) => drop(rows.insert(&*edit.key, &*record::encode(&edit.key, &new))?),
-                None => drop(rows.remove(&*edit.key)?),
-            }
+            let new = edit.record.map(|new| record::encode(&edit.key, &new));
+            let old = match &new {
+                Some(new) => rows.insert(&*edit.key, &**new)?,
+                None => rows.remove(&*edit.key)?,
+            };
+            growth += new.map_or(0, |new| new.len() as i64) - old.map_or(0, |old| old.value().len() as i64);
         }
+        timeline::count_bytes(transaction, table, growth)?;
     }
     write_locks(transaction, &new.state, old, &new.meta)?;
     let mut raft = transaction.open_table(RAFT)?;
@@ -459,7 +466,7 @@ fn load(database: &Arc<OpenDatabase>) -> Result<(Stored, Option<LatestKeys>), Fa
     let transaction = database.redb.begin_read()?;
     let Some(meta) = read_meta(&transaction)? else { return Ok(Default::default()) };
     let mut loader = Loader::default();
-    for table in Table::stored().filter(|table| *table != Table::Keys) {
+    for table in Table::stored().filter(|table| !table.stays_on_disk()) {
         let rows = match transaction.open_table(definition(table)) {
             Err(TableError::TableDoesNotExist(_)) => continue,
             rows => rows?,

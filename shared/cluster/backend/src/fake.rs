@@ -141,7 +141,9 @@ impl Fake {
             return Err(BackendError::NoLeader);
         }
         self.authority().authorize(by, command).now_or_never().expect("it has no source of tokens")?;
-        Ok(self.apply(command))
+        let mut command = command.clone();
+        command.set_token(self.authority().accessor(by));
+        Ok(self.apply(&command))
     }
 
     fn barrier(&self) -> Result<Index, BackendError> {

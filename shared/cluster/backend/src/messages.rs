@@ -13,7 +13,7 @@ use http::HeaderMap;
 use lictor_acl::Credential;
 use lictor_base::time::Time;
 use lictor_registry::{
-    model::{Index, NodeName},
+    model::{Index, NodeName, timeline::Sender},
     view::Contact,
 };
 use uuid::Uuid;
@@ -71,6 +71,8 @@ pub struct Fetch {
     pub once: bool,
     /// Whether the request came from another datacenter. It is then not forwarded to a third one.
     pub crossed: bool,
+    /// Where a write has entered the cluster.
+    pub sender: Option<Sender>,
 }
 
 impl Fetch {

@@ -29,7 +29,10 @@ use lictor_backend::{BackendError, forward::REACH_LIMIT};
 use lictor_base::{backoff::Backoff, time::Time};
 use lictor_registry::{
     command::{Command, Deregistration, Outcome, Refusal, Written},
-    model::{CheckId, Index, Key, ServiceId},
+    model::{
+        CheckId, Index, Key, ServiceId,
+        timeline::{Author, Cause, Sender},
+    },
     state::{State, Topic},
 };
 use lictor_telemetry::metrics::UNSENT_GROUPS;
@@ -555,6 +558,8 @@ async fn write(
 async fn write_all(agent: &Agent, commands: Vec<Command>, by: &[Credential]) -> Result<Index, WriteError> {
     let mut last = Index(0);
     for command in commands {
+        let sender = Sender { node: agent.inner.node.name.clone(), address: None };
+        let command = command.by(Author { sender, ..Cause::Agent.into() });
         let mut written = Err(BackendError::NoServers);
         for credential in by {
             let result = agent.inner.backend.write(command.clone(), credential).await;

@@ -45,6 +45,7 @@ impl ConsulServices {
             datacenter: String::new(),
             once: true,
             crossed: false,
+            sender: None,
         };
         let answer =
             self.interface.answer(fetch).await.ok_or_else(|| Status::unavailable("this server is starting"))?;

@@ -11,7 +11,10 @@ use lictor_gossip::Pool;
 use lictor_reads::Reads;
 use lictor_registry::{
     command::{Command, Outcome, Written},
-    model::{Key, SERF_HEALTH, Status},
+    model::{
+        Key, SERF_HEALTH, Status,
+        timeline::{Author, Cause, Sender},
+    },
     state::Topic,
     view::Reader,
 };
@@ -217,8 +220,33 @@ impl Context {
         }
     }
 
+    /// Where a request has entered the cluster, as the servers of a datacenter name it. The empty name is this datacenter's.
+    pub(super) fn sender(&self, request: &Request, datacenter: &str) -> Sender {
+        let own = || Sender { node: self.settings.identity.node_name.as_str().into(), address: request.peer };
+        let mut sender = request.sender.clone().unwrap_or_else(own);
+        if !datacenter.is_empty() && !self.is_own_datacenter(datacenter) {
+            sender.node = format!("{}.{}", sender.node, self.datacenter()).into();
+        }
+        sender
+    }
+
+    /// The author of the commands for a request. The servers add its token.
+    pub(super) fn author(&self, request: &Request, cause: Cause) -> Author {
+        Author { cause, token: None, sender: self.sender(request, "") }
+    }
+
     /// Checks the size limits of a command and proposes it with the caller's credential.
     pub(super) async fn propose(&self, request: &Request, command: Command) -> Result<Written, Failure> {
+        self.propose_for(Cause::Request, request, command).await
+    }
+
+    /// As [`Context::propose`], with another cause.
+    pub(super) async fn propose_for(
+        &self,
+        cause: Cause,
+        request: &Request,
+        command: Command,
+    ) -> Result<Written, Failure> {
         command.check_sizes()?;
         let node = &self.settings.identity.node_name;
         if command.needs_node(node) && !self.reader.is_withheld() && !is_alive(&self.reader, node) {
@@ -226,10 +254,10 @@ impl Context {
         }
         let written_keys = match command {
             Command::Key(_) => Some(request.parameter.as_str()),
-            Command::Session(_) | Command::Transaction(_) => Some(""),
+            Command::Session(_) | Command::Transaction(_) | Command::Timeline(_) => Some(""),
             _ => None,
         };
-        let written = self.backend.write(command, &request.token).await;
+        let written = self.backend.write(command.by(self.author(request, cause)), &request.token).await;
         written_keys.into_iter().for_each(|key| self.key_copies.restart(key));
         Ok(written?)
     }

@@ -47,13 +47,14 @@ use super::{
     json::{
         agent::{AgentHealthRow, AgentServiceRow, MemberRow},
         event::EventRow,
+        history::{Changes, DifferenceRow, HealthHistory, KeyChangeRow, Keys, RestoredRow, TimelineRow},
         operator::{AutopilotRow, HealthRow, RaftConfigurationRow, StateRow},
         txn::{ReadTransactionRow, TransactionRow},
         ui::{NodeDumpRow, NodeSummaryRow, Overview, ServiceSummaryRow},
     },
     openapi::{
         self, Body,
-        Kind::{Local, Plain, Read, Write},
+        Kind::{Local, Past, Plain, Read, Write},
         Operation,
         media::{Css, Empty, Gzip, Html, Octets, Script, Svg, Text},
         objects::{self, Map, True},
@@ -63,8 +64,8 @@ use super::{
 use crate::handlers::{
     acl,
     agent::{self, description, diagnostics, maintenance, profile},
-    catalog, changes, coordinate, event, health, internal, keyring, kv, login, mesh, operator, page, prepared, session,
-    snapshot, status, txn,
+    catalog, changes, coordinate, event, health, history, internal, keyring, kv, login, mesh, operator, page, prepared,
+    session, snapshot, status, txn,
 };
 
 /// Responds to a request.
@@ -276,6 +277,31 @@ endpoints! {
     DELETE "/v1/kv/" "{key}" => kv::delete, Written,
         Write "Removes a key, or all keys with this prefix (`recurse`). Returns false if the condition (`cas`) is not met."
         right "key:write" query "recurse cas" => [200: bool];
+    GET "/v1/lictor/history/keys/" "{key}" => history::keys::changes, CheckedByHandler,
+        Past "The changes of a key, or of all keys with this prefix (`recurse`), the newest first."
+        right "key:read; key:write for former values" query "history.recurse history.since before limit"
+        => [200: Changes<KeyChangeRow>, 409: Text];
+    DELETE "/v1/lictor/history/keys/" "{key}" => history::keys::purge, Written,
+        Write "Removes a key, or all keys with this prefix (`recurse`), together with all former values."
+        right "key:write" query "history.recurse" => [200: True];
+    GET "/v1/lictor/history/values/" "{key}" => history::keys::values, CheckedByHandler,
+        Past "A key, or all keys with this prefix (`recurse`), at an earlier point."
+        right "key:write" query "history.recurse at after limit" => [200: Keys<KeyRow>, 409: Text];
+    GET "/v1/lictor/history/diff/" "{key}" => history::keys::differences, CheckedByHandler,
+        Past "The keys whose value or flags differ between two points."
+        right "key:write" query "history.recurse from diff.to after limit"
+        => [200: Keys<DifferenceRow>, 409: Text];
+    POST "/v1/lictor/history/restore/" "{key}" => history::restore::restore, CheckedByHandler,
+        Write "Brings a key, or a page of the keys with this prefix (`recurse`), back to an earlier point."
+        right "key:write" query "history.recurse restore.to dry-run after limit" => [200: Keys<RestoredRow>, 409: Text];
+    GET "/v1/lictor/history/events" => history::events::events, Filtered,
+        Read "The timeline of the catalog, of access control and of the cluster, the newest event first."
+        right "that to read the subject of each event"
+        query "history.service history.node history.kind history.since before limit"
+        => [200: Changes<TimelineRow>, 409: Text];
+    GET "/v1/lictor/history/health/" "{service}" => history::events::health, Filtered,
+        Past "The health of a service's instances over time."
+        right "node:read service:read" query "health.since" => [200: HealthHistory, 409: Text];
     PUT "/v1/txn" => txn::transact, CheckedByHandler,
         Write "Executes several operations atomically. Transactions that only read support the consistency modes."
         right "that of each operation" query "stale consistent cached max_stale"

@@ -9,6 +9,7 @@ use lictor_filter::FilterError;
 use lictor_registry::{
     command::{Refusal, sizes::TooLarge},
     fields::DefinitionError,
+    state::Incomplete,
 };
 
 use super::answer::Answer;
@@ -124,6 +125,9 @@ pub enum Failure {
     /// A value in a registration exceeds its size limit: 400.
     #[error(transparent)]
     Size(#[from] TooLarge),
+    /// The history cannot answer: 409.
+    #[error(transparent)]
+    Incomplete(#[from] Incomplete),
     /// The registry refused the write: 500.
     #[error(transparent)]
     Refused(#[from] Refusal),
@@ -144,6 +148,7 @@ impl Failure {
             | Self::Refused(Refusal::Bootstrapped(_)) => StatusCode::FORBIDDEN,
             Self::NoAccessControl | Self::NoToken => StatusCode::UNAUTHORIZED,
             Self::NotFound(_) | Self::NoEndpoint | Self::Agent(AgentError::NoService(_)) => StatusCode::NOT_FOUND,
+            Self::Incomplete(_) => StatusCode::CONFLICT,
             Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::TooLarge(_) | Self::TooMany { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Self::TooSlow => StatusCode::REQUEST_TIMEOUT,

@@ -11,7 +11,7 @@ use futures_util::stream;
 use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 use lictor_acl::Credential;
-use lictor_backend::ByteStream;
+use lictor_backend::{ByteStream, Fetch};
 use lictor_base::query::Query;
 use lictor_registry::model::Index;
 use lictor_watch::{Seen, Source};
@@ -45,17 +45,17 @@ impl HttpInterface {
         &self.context
     }
 
-    /// Executes a request with this credential or, if it is empty, with the token in the query.
-    pub(super) async fn answer(
-        &self,
-        origin: Origin,
-        method: Method,
-        target: &str,
-        body: Bytes,
-        token: Credential,
-    ) -> Answer {
+    /// Executes a `GET` request of this process.
+    pub(super) async fn read(&self, target: &str, token: Credential) -> Answer {
+        self.answer(Method::GET, Fetch { path_and_query: target.into(), token, ..Fetch::default() }).await
+    }
+
+    /// Executes a request with its credential or, if that is empty, with the token in the query.
+    pub(super) async fn answer(&self, method: Method, fetch: Fetch) -> Answer {
+        let Fetch { path_and_query: target, body, token, crossed, sender, .. } = fetch;
+        let origin = if crossed { Origin::OtherDatacenter } else { Origin::Here };
         let answer = async {
-            let (path, query) = target.split_once('?').unwrap_or((target, ""));
+            let (path, query) = target.split_once('?').unwrap_or((&target, ""));
             let found = self.router.find(&method, path)?;
             let query = Query::parse(query);
             let token = token.or(&query.filled("token").map(Credential::new).unwrap_or_default());
@@ -63,13 +63,14 @@ impl HttpInterface {
             let request = Request {
                 origin,
                 method,
-                target: target.into(),
+                target: target.as_str().into(),
                 query,
                 endpoint: found.place,
                 parameter: found.parameter,
                 body,
                 peer: None,
                 client: None,
+                sender: Some(sender.unwrap_or_default()),
                 token,
                 caller: self.context.authority.nobody(),
                 pieces: Mutex::new(pieces),
@@ -95,7 +96,7 @@ impl Source for HttpInterface {
             true => Credential::none(),
             false => self.context.authority.own().default.clone(),
         };
-        let answer = self.answer(Origin::Here, Method::GET, path, Bytes::new(), token).await;
+        let answer = self.read(path, token).await;
         let (head, body) = answer.into_response(false).into_parts();
         let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
         let found = head.status != StatusCode::NOT_FOUND;

@@ -40,7 +40,7 @@ use crate::{
 
 /// Timeout of a response, in addition to the duration of a blocking query.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
-/// The same for keys of this datacenter. A large listing waits for its turn among the scans, and a silent server is left sooner.
+/// The same for the history, and for keys of this datacenter. A large listing waits for its turn among the scans, and a silent server is left sooner.
 const KEYS_LIMIT: Duration = Duration::from_secs(60);
 /// Timeout for saving or restoring a snapshot.
 const SNAPSHOT_LIMIT: Duration = Duration::from_secs(120);
@@ -51,8 +51,11 @@ const RESTORE_BYTES: usize = 15 << 20;
 const RESTORES: usize = 2;
 static RESTORE_PLACES: Semaphore = Semaphore::const_new(RESTORES);
 const SNAPSHOT: &str = "/v1/snapshot";
+const HISTORY: &str = "/v1/lictor/history/";
 /// The endpoints that other nodes of this datacenter may call. All others concern the called node itself.
-const ANSWERED: [(Method, &str); 20] = [
+const ANSWERED: [(Method, &str); 22] = [
+    (Method::GET, HISTORY),
+    (Method::POST, HISTORY),
     (Method::GET, "/v1/catalog/"),
     (Method::GET, "/v1/health/"),
     (Method::GET, "/v1/internal/ui/"),
@@ -75,7 +78,8 @@ const ANSWERED: [(Method, &str); 20] = [
     (Method::DELETE, "/v1/acl/"),
 ];
 /// The paths that are forwarded to other datacenters, with any method.
-const CROSSING: [&str; 14] = [
+const CROSSING: [&str; 15] = [
+    HISTORY,
     "/v1/catalog/",
     "/v1/health/",
     "/v1/internal/ui/",
@@ -189,7 +193,9 @@ async fn ask(context: &Context, request: &Request, fetch: Fetch) -> Result<Answe
     let wait = if options.index.0 > 0 { with_jitter(options.wait) } else { Duration::ZERO };
     let limit = if request.target.starts_with(SNAPSHOT) {
         SNAPSHOT_LIMIT
-    } else if request.target.starts_with("/v1/kv/") && fetch.datacenter.is_empty() {
+    } else if request.target.starts_with(HISTORY)
+        || (request.target.starts_with("/v1/kv/") && fetch.datacenter.is_empty())
+    {
         KEYS_LIMIT
     } else {
         ANSWER_LIMIT
@@ -203,6 +209,7 @@ async fn ask(context: &Context, request: &Request, fetch: Fetch) -> Result<Answe
         token: request.token.clone(),
         any_server: fetch.any_server || options.mode.allows_stale(),
         limit: wait + limit,
+        sender: (request.method != Method::GET).then(|| context.sender(request, &fetch.datacenter)),
         ..fetch
     };
     // A blocking query is not shared: a caller may give up, and the others would wait for the next one.
@@ -266,13 +273,13 @@ impl FetchHandler for HttpInterface {
             true => is_answered(method, &fetch.path_and_query),
             false => may_cross_datacenters(&fetch.path_and_query),
         };
-        let origin = if fetch.crossed { Origin::OtherDatacenter } else { Origin::Here };
+        let is_snapshot = fetch.path_and_query.starts_with(SNAPSHOT);
         let method = Method::try_from(fetch.method.as_str()).ok();
         let answer = match method.filter(|method| context.holds_keys() && is_allowed(method)) {
-            Some(method) => self.answer(origin, method, &fetch.path_and_query, fetch.body, fetch.token).await,
+            Some(method) => self.answer(method, fetch).await,
             None => Failure::NoEndpoint.into(),
         };
-        if !fetch.path_and_query.starts_with(SNAPSHOT) {
+        if !is_snapshot {
             return answer.into_fetched();
         }
         let too_long = |_| {

@@ -16,6 +16,7 @@ use http::{HeaderValue, Method, StatusCode, header};
 use lictor_acl::{AuthenticatedCaller, Credential};
 use lictor_backend::ByteStream;
 use lictor_base::query::{Query, decode_path};
+use lictor_registry::model::timeline::Sender;
 use lictor_telemetry::metrics::{Distribution, Durations, HTTP_REQUESTS, Series, as_f64};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -57,6 +58,8 @@ pub(super) struct Request {
     /// The client's address, as given by the nearest proxy or by the connection. `None` on a
     /// unix socket and within this process.
     pub client: Option<IpAddr>,
+    /// Where the request has entered the cluster, if that was not a listener of this node.
+    pub sender: Option<Sender>,
     /// The caller's credential, which is sent along when the request is forwarded.
     pub token: Credential,
     /// The authenticated caller.

@@ -29,6 +29,7 @@ pub(super) fn is_large(state: &State, topic: &Topic) -> bool {
         Topic::Nodes | Topic::Coordinates => state.node_count(),
         Topic::Services | Topic::Checks | Topic::Status(_) => state.instance_count(),
         Topic::Prefix(prefix) => return is_large_tree(state, prefix),
+        Topic::Timeline => return true,
         _ => 0,
     };
     rows > LARGE_ROWS

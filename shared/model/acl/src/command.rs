@@ -9,7 +9,7 @@
 use lictor_registry::{
     command::{
         CatalogName, CatalogRow, Command, Deregistration, KeyCommand, Operation, QueryCommand, Registration,
-        SessionCommand,
+        SessionCommand, TimelineCommand,
     },
     model::{Check, Node, NodeName, PreparedQuery, Service, ServiceId},
     state::State,
@@ -30,7 +30,9 @@ pub fn authorize(rights: &Rights, state: &State, command: &Command) -> Result<()
         Command::Deregister(Deregistration::Check(node, id)) => asked.remove_check(node, id),
         Command::UpdateCoordinates(updates) => updates.iter().try_for_each(|update| asked.node(&update.node)),
         Command::SetAutopilot { .. } => rights.require(Resource::Operator, Level::Write, ""),
-        Command::Once(_, command) => authorize(rights, state, command),
+        Command::Once(_, command) | Command::By(_, command) => authorize(rights, state, command),
+        Command::Timeline(TimelineCommand::Purge(scope)) if scope.is_prefix => asked.tree(Level::Write, &scope.key),
+        Command::Timeline(TimelineCommand::Purge(scope)) => rights.require(Resource::Key, Level::Write, &scope.key),
         Command::Key(command) => asked.key(command),
         Command::Session(SessionCommand::Create(session)) => asked.session(&session.node),
         Command::Session(SessionCommand::Destroy(id)) => asked.end_session(*id),
@@ -40,7 +42,7 @@ pub fn authorize(rights: &Rights, state: &State, command: &Command) -> Result<()
         }
         // A server decides whether bootstrapping is allowed, based on a file on its disk, and
         // executes that with its own credential.
-        Command::Access(_) | Command::Restore(_) | Command::Identify(_) => {
+        Command::Access(_) | Command::Restore(_) | Command::Identify(_) | Command::Timeline(_) => {
             rights.require(Resource::Acl, Level::Write, "")
         }
     }

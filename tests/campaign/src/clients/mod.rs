@@ -5,6 +5,7 @@
 
 mod caller;
 mod health;
+mod history;
 mod keys;
 mod locks;
 mod lookups;
@@ -65,6 +66,8 @@ pub enum Kind {
     XdsStreams,
     /// Keys in the other registry of a mirror (needs mirror)
     Mirrored,
+    /// Transactions that read a tree, which the history must show later
+    History,
 }
 
 impl Kind {
@@ -89,6 +92,7 @@ impl Kind {
             Self::GrpcWatches => Box::new(observers::Observers::of(observers::Interface::Grpc)),
             Self::XdsStreams => Box::new(observers::Observers::of(observers::Interface::Xds)),
             Self::Mirrored => Box::<mirrored::Mirrored>::default(),
+            Self::History => Box::<history::History>::default(),
         }
     }
 }

@@ -18,7 +18,10 @@ use crate::{
 };
 
 /// Each response has private data if the token may read it. No path has [`PRIVATE_MARK`].
-const READS: [&str; 8] = [
+const READS: [&str; 11] = [
+    "/v1/lictor/history/keys/shared/?recurse&limit=20",
+    "/v1/lictor/history/diff/shared/?recurse&from=2s",
+    "/v1/lictor/history/events?service=private",
     "/v1/kv/shared/?recurse&stale",
     "/v1/kv/shared/?recurse&stale",
     "/v1/kv/shared/?recurse",

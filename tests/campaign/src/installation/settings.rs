@@ -7,6 +7,8 @@ use crate::schedule::Feature;
 
 /// The start of the credential that each agent's check sends. The agent's name follows.
 pub const CHECK_CREDENTIAL: &str = "check-credential-of-";
+/// The limit of the history. Large writes exceed it, so the bounds on disks and memory depend on its expiry.
+const HISTORY_BYTES: u64 = 4 << 20;
 
 impl Installation {
     pub fn settings(&self, node: &Node) -> Value {
@@ -29,6 +31,9 @@ impl Installation {
         });
         if node.is_server {
             merge(&mut settings, json!({"retry_join_wan": addresses(false), "retry_interval_wan": "1s"}));
+        }
+        if node.is_server && !node.runs_previous_release {
+            settings["history"] = json!({"max_bytes": HISTORY_BYTES});
         }
         if let Some(servers) = node.bootstrap_expect {
             settings["bootstrap_expect"] = servers.into();
@@ -62,7 +67,12 @@ impl Installation {
             }
             Feature::StayOnTerminate => json!({"leave_on_terminate": false}),
             Feature::CurrentConsul => json!({"consul_version": "1.21"}),
-            Feature::UsedCopies | Feature::RemoteCopies | Feature::FrequentSnapshots => json!({}),
+            Feature::ShortHistory if node.is_server && !node.runs_previous_release => {
+                json!({"history": {"max_age": "10s"}})
+            }
+            Feature::UsedCopies | Feature::RemoteCopies | Feature::FrequentSnapshots | Feature::ShortHistory => {
+                json!({})
+            }
             // These are not settings.
             Feature::LaxSidecar
             | Feature::Mirror

@@ -44,7 +44,7 @@ pub const TOKENS: [(&str, &str); 6] = [
     (GUEST, "public"),
 ];
 
-fn accessor(secret: &str) -> String {
+pub fn accessor(secret: &str) -> String {
     secret.replace(SECRET_PREFIX, "acce5500-")
 }
 

@@ -28,6 +28,7 @@ pub enum Oracle {
     Availability,
     Lookups,
     Health,
+    History,
     Resources,
     Processes,
     Procedures,

@@ -84,6 +84,8 @@ pub enum Feature {
     BusyClients,
     /// `consul_version = "1.21"` (not with previous-release or fake-clocks)
     CurrentConsul,
+    /// Entries of the history expire after ten seconds
+    ShortHistory,
 }
 
 impl Feature {

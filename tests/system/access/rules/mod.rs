@@ -2,6 +2,7 @@
 
 mod checks;
 mod datacenters;
+mod history;
 mod holdings;
 mod nodes;
 mod random_reads;

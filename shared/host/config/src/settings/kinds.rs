@@ -95,6 +95,33 @@ pub const HOSTS: Kind<Vec<String>> = STRINGS.shown("list of hosts", "[\"127.0.0.
 pub const PAIRS: Kind<Meta> =
     Kind { read: |fields, key| fields.map(key), format: format("map of texts", "{\"a\": \"x\"}") };
 
+/// A list of key prefixes that replaces the default, also if it is empty.
+pub const PREFIXES: Kind<Option<Vec<SmolStr>>> = Kind {
+    read: |fields, key| {
+        let is_set = fields.has(key);
+        fields.texts(key).map(|prefixes| is_set.then_some(prefixes))
+    },
+    format: format("list of key prefixes", "[\"vault/\", \"secrets/\"]"),
+};
+pub const HISTORY_AGE: Kind<Option<Duration>> = Kind {
+    read: |fields, key| match fields.optional_duration(key)? {
+        Some(age) if age < Duration::from_secs(1) => Err(too_little_history(key, &duration::show(age), "1s")),
+        age => Ok(age),
+    },
+    ..TIME
+};
+pub const HISTORY_SIZE: Kind<Option<usize>> = Kind {
+    read: |fields, key| match (SIZE.read)(fields, key)? {
+        Some(bytes) if bytes < 1 << 16 => Err(too_little_history(key, &bytes, "65536")),
+        bytes => Ok(bytes),
+    },
+    format: format("number of bytes", "1073741824"),
+};
+
+fn too_little_history(key: &str, value: &dyn std::fmt::Display, least: &str) -> DefinitionError {
+    DefinitionError::invalid(format!("history: {key}: {value} is less than {least}; to keep none, set enabled = false"))
+}
+
 /// Which introductions servers accept.
 pub const INTRODUCTIONS: Kind<Option<Introductions>> = Kind {
     read: |fields, key| {

@@ -514,6 +514,20 @@ settings! {
             RESTART;
     }
 
+    section HISTORY {
+        /// Whether the servers keep former values of keys and a timeline of events. `false` also removes what they have kept.
+        history_enabled: Option<bool> = true, "history.enabled", SWITCH.shown("true or false", "false"), RESTART;
+        /// How long entries are kept. At least one second.
+        history_max_age: Option<Duration> = hours(7 * 24), "history.max_age", HISTORY_AGE, RESTART;
+        /// The size of all entries on a server's disk, beyond which the oldest expire. At least 65536. A negative number: no
+        /// limit.
+        history_max_bytes: Option<usize> = 256 << 20, "history.max_bytes", HISTORY_SIZE, RESTART;
+        /// Keys with these prefixes have no history. A list replaces the default. Adding a prefix removes its history.
+        history_exclude_prefixes: Option<Vec<SmolStr>> = vec!["vault/".into()], "history.exclude_prefixes", PREFIXES, RESTART;
+        /// Whether the values that a key has while a session holds it are left out.
+        history_exclude_locked: Option<bool> = true, "history.exclude_locked", SWITCH.shown("true or false", "false"), RESTART;
+    }
+
     section CHECKS {
         /// Allow all checks to run commands, including those registered over HTTP. Every client that may register a
         /// check can then run any command as the agent's user.

@@ -70,7 +70,7 @@ pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, 
 
 /// Checks whether the caller may read this key, or list keys with this prefix. Keys that it may not see are omitted,
 /// unless listing requires its own permission.
-fn require(context: &Context, request: &Request, below: bool, rights: &Rights) -> Result<(), Failure> {
+pub(super) fn require(context: &Context, request: &Request, below: bool, rights: &Rights) -> Result<(), Failure> {
     let level = match (below, context.authority.settings().key_list_policy) {
         (true, true) => Level::List,
         (true, false) => return Ok(()),
@@ -132,7 +132,7 @@ async fn write(context: &Context, request: &Request, command: KeyCommand) -> Res
     }
 }
 
-fn name(request: &Request) -> Result<&str, Failure> {
+pub(super) fn name(request: &Request) -> Result<&str, Failure> {
     if request.parameter.is_empty() {
         return Err(Failure::BadRequest("Missing key name".into()));
     }

@@ -9,6 +9,7 @@ pub mod event;
 pub mod failover;
 pub mod foreign_tokens;
 pub mod health;
+pub mod history;
 pub mod internal;
 pub mod key_listing;
 pub mod keyring;

@@ -373,6 +373,7 @@ impl Server {
             pieces,
             peer,
             client: forwarded_for.or(peer),
+            sender: None,
             token,
             caller: self.context.authority.nobody(),
             stopping,

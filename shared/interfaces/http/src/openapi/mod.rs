@@ -37,11 +37,12 @@ const JSON: &str = "application/json";
 /// The meaning of statuses whose body is more than an error message.
 const RESULTS: [(u16, &str); 3] = [(200, "Success."), (301, "Moved to another path."), (409, "Not executed.")];
 /// The meaning of statuses whose body is an error message.
-const REFUSALS: [(u16, &str); 10] = [
+const REFUSALS: [(u16, &str); 11] = [
     (400, "The request is invalid."),
     (401, "Access control is disabled."),
     (403, "The token is invalid or lacks the permission."),
     (404, "The requested object does not exist."),
+    (409, "The history is switched off, or does not have the requested point."),
     (410, "The endpoint was removed from Consul and has a replacement."),
     (413, "The request body is too large."),
     (429, "The client exceeds a limit on requests or blocking queries. Of health endpoints: the status is warning."),
@@ -136,6 +137,7 @@ impl Kind {
     fn query(self) -> &'static str {
         match self {
             Self::Read => "dc index wait stale consistent cached max_stale pretty",
+            Self::Past => "dc stale consistent max_stale pretty",
             Self::Write => "dc pretty",
             Self::Local => "pretty",
             Self::Plain => "",
@@ -145,7 +147,7 @@ impl Kind {
     /// The error statuses that are common to this kind of endpoint.
     fn refusals(self) -> &'static [u16] {
         match self {
-            Self::Read => &[400, 403, 429, 500, 503],
+            Self::Read | Self::Past => &[400, 403, 429, 500, 503],
             Self::Write => &[400, 403, 413, 429, 500, 503],
             Self::Local => &[400, 403, 413, 429],
             Self::Plain => &[400, 403, 429],

@@ -12,7 +12,6 @@ use super::{
 use crate::{
     answer::encode,
     handlers::key_listing::{MAX_WHOLE_BYTES, PIECE_LIMIT},
-    route::Origin,
     scans::pause,
 };
 
@@ -73,7 +72,7 @@ async fn a_client_that_stops_reading_loses_its_listing() {
     let server = large_server().await;
     let row = server.context.reader.read_keys(|state| state.key("large/15")).unwrap();
     let interface = HttpInterface::new(server.context.clone(), server.tasks.stopping());
-    let answer = interface.answer(Origin::Here, Method::GET, "/v1/kv/?recurse", Bytes::new(), Credential::none()).await;
+    let answer = interface.read("/v1/kv/?recurse", Credential::none()).await;
     server.backend.apply(&Command::Key(KeyCommand::DeleteTree("large/".into())));
     tokio::time::pause();
     for _ in 0..100 {

@@ -9,7 +9,6 @@ use super::*;
 use crate::{
     answer::Answer,
     cache::{large_responses::LIMIT_BYTES, response_cache::ANSWER_BYTES},
-    route::Origin,
     scans::pause,
 };
 
@@ -50,7 +49,7 @@ async fn limit_refuses_only_large_responses() {
 async fn a_response_is_shared_while_it_is_being_sent() {
     let server = server().await;
     let interface = HttpInterface::new(server.context.clone(), server.tasks.stopping());
-    let ask = || interface.answer(Origin::Here, Method::GET, ALL_CHECKS, Bytes::new(), Credential::none());
+    let ask = || interface.read(ALL_CHECKS, Credential::none());
     let first = ask().await.into_fetched().unwrap().body;
     let _others = reach_limit(&server);
     let second = ask().await.into_fetched().unwrap().body;

@@ -9,6 +9,7 @@ mod diagnostics;
 mod events;
 mod guards;
 mod health;
+mod history;
 mod issuers;
 mod key_copies;
 mod key_listing;
@@ -42,8 +43,8 @@ use lictor_base::tasks::Tasks;
 use lictor_config::http::{Limits, Page};
 use lictor_reads::RemoteService;
 use lictor_registry::{
-    command::{Command, Registration},
-    model::{Check, Node, SERF_HEALTH, SERVER_SERVICE, Service, Status},
+    command::{Command, Registration, TimelineCommand},
+    model::{Check, Node, SERF_HEALTH, SERVER_SERVICE, Service, Status, timeline::Exclusions},
 };
 use lictor_telemetry::monitor::Monitor;
 use serde_json::Value;
@@ -134,6 +135,12 @@ impl TestServer {
         server.agent.start(&server.tasks);
         server.agent.adopted().await;
         server
+    }
+
+    /// Begins the history, as a leader with the default settings does.
+    fn record_history(&self) {
+        let exclusions = Some(Arc::new(Exclusions { prefixes: vec!["vault/".into()], locked: true }));
+        self.backend.apply(&Command::Timeline(TimelineCommand::Lead { leader: "node-a".into(), term: 2, exclusions }));
     }
 
     /// Registers what the leader registers for its own node.

@@ -101,6 +101,7 @@ impl Desk {
             body: Bytes::new(),
             peer: None,
             client: None,
+            sender: None,
             token: Credential::none(),
             caller: self.context.authority.nobody(),
             pieces: parking_lot::Mutex::default(),

@@ -71,6 +71,7 @@ const GOSSIP_KEY: &str = r#"{"Key": "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s
 /// and the expected result. Endpoints that delete something come last.
 fn rows() -> Vec<Row> {
     let mut rows = reading();
+    rows.extend(history());
     rows.extend(writing());
     rows.extend(removing());
     rows
@@ -168,6 +169,23 @@ fn reading() -> Vec<Row> {
         Row(GET, "/v1/status/leader", "", "", "", Open(200)),
         Row(GET, "/v1/status/cluster", "", "", "", Member(200)),
         Row(GET, "/v1/status/peers", "", "", "", Open(200)),
+    ]
+}
+
+fn history() -> Vec<Row> {
+    let (reads, writes) = (r#"key "a" { policy = "read" }"#, r#"key "a" { policy = "write" }"#);
+    vec![
+        Row(GET, "/v1/lictor/history/keys/*", "a", "", reads, Denied(200)),
+        Row(GET, "/v1/lictor/history/keys/*", "?recurse", "", reads, Hidden("create")),
+        Row(GET, "/v1/lictor/history/values/*", "a?at=0s", "", writes, Denied(200)),
+        Row(GET, "/v1/lictor/history/values/*", "?recurse&at=0s", "", writes, Hidden("ModifyIndex")),
+        Row(GET, "/v1/lictor/history/diff/*", "a?from=12", "", writes, Denied(200)),
+        Row(GET, "/v1/lictor/history/diff/*", "?recurse&from=12", "", writes, Hidden("ModifyIndex")),
+        Row(POST, "/v1/lictor/history/restore/*", "a?to=0s", "", writes, Denied(200)),
+        Row(GET, "/v1/lictor/history/events", "?kind=service", "", WEB, Hidden("on-web")),
+        Row(GET, "/v1/lictor/history/events", "?kind=policy&limit=1000", "", READS_ACL, Hidden("of-the-test")),
+        Row(GET, "/v1/lictor/history/health/*", "web", "", WEB, Hidden("on-web")),
+        Row(DELETE, "/v1/lictor/history/keys/*", "b", "", r#"key "b" { policy = "write" }"#, Denied(200)),
     ]
 }
 
@@ -325,6 +343,7 @@ async fn server() -> TestServer {
         accessor: Uuid::from_u128(0xf1),
         servers: Secret::new("s".repeat(72)),
     };
+    server.record_history();
     backend.apply(&Command::Access(initialise));
     server.register_itself();
     server.register("web", 80);

@@ -17,8 +17,7 @@ async fn read_together(sidecar: &TestServer, reads: &[(&str, &str)]) -> (Vec<Byt
     let interface = HttpInterface::new(sidecar.context.clone(), sidecar.tasks.stopping());
     let before = sidecar.backend.fetches().len();
     let read = async |(path, token): &(&str, &str)| {
-        let answer =
-            interface.answer(route::Origin::Here, Method::GET, path, Bytes::new(), Credential::new(token)).await;
+        let answer = interface.read(path, Credential::new(token)).await;
         answer.into_response(false).into_body().collect().await.unwrap().to_bytes()
     };
     (join_all(reads.iter().map(read)).await, sidecar.backend.fetches().len() - before)

@@ -298,6 +298,12 @@ impl Authority {
         self.kept_elsewhere.get(&key, basis).or_else(|| self.kept_elsewhere.put(&key, basis, token, &state, datacenter))
     }
 
+    /// The accessor ID of a credential that was just authorized. `None` without access control, and for the servers' secret.
+    #[must_use]
+    pub fn accessor(&self, credential: &Credential) -> Option<Uuid> {
+        self.recall(credential)?.accessor
+    }
+
     /// The permissions of the token with this accessor ID, if the view has it.
     #[must_use]
     pub fn rights_of(&self, accessor: Uuid) -> Option<Rights> {

@@ -9,6 +9,7 @@ mod previous_release;
 mod queries;
 mod restore;
 pub mod sizes;
+mod timeline;
 
 use lictor_base::cluster::ClusterId;
 use serde::{Deserialize, Serialize};
@@ -23,8 +24,12 @@ pub use self::{
         SessionCommand,
     },
     queries::QueryCommand,
+    timeline::TimelineCommand,
 };
-use crate::model::{Autopilot, Check, CheckId, Index, Node, NodeCoordinate, NodeName, Service, ServiceId};
+use crate::model::{
+    Autopilot, Check, CheckId, Index, Node, NodeCoordinate, NodeName, Service, ServiceId,
+    timeline::{Author, Cause},
+};
 
 /// A write to the registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +64,9 @@ pub enum Command {
     /// Execute another command, unless a write with this ID has been executed: then return its outcome. Only for a cluster
     /// with an ID, whose servers all know this.
     Once(WriteId, Box<Command>),
+    /// Execute another command, and name this author in the timeline. Without it, the author is the leader.
+    By(Author, Box<Command>),
+    Timeline(TimelineCommand),
 }
 
 /// Identifies a write in all of its attempts.
@@ -96,10 +104,28 @@ pub enum Deregistration {
 }
 
 impl Command {
-    /// The command without its [`WriteId`].
+    /// The command without its [`WriteId`] and its author.
     #[must_use]
     pub fn plain(&self) -> &Self {
-        if let Self::Once(_, command) = self { command } else { self }
+        if let Self::Once(_, command) | Self::By(_, command) = self { command.plain() } else { self }
+    }
+
+    /// Adds the author.
+    #[must_use]
+    pub fn by(self, author: impl Into<Author>) -> Self {
+        Self::By(author.into(), Box::new(self))
+    }
+
+    /// Names the token that has authorized the command, whatever its sender has claimed.
+    pub fn set_token(&mut self, token: Option<Uuid>) {
+        match self {
+            Self::Once(_, command) => command.set_token(token),
+            Self::By(author, _) => author.token = token,
+            _ => {
+                let command = std::mem::replace(self, Self::UpdateCoordinates(Vec::new()));
+                *self = command.by(Author { token, ..Cause::Request.into() });
+            }
+        }
     }
 
     /// Whether the command is refused unless the node `name` is registered.
@@ -122,11 +148,12 @@ impl Command {
     pub fn is_idempotent(&self) -> bool {
         match self {
             Self::Register(_) | Self::Deregister(_) | Self::UpdateCoordinates(_) | Self::Identify(_) => true,
-            Self::Once(..) => true,
+            Self::Once(..) | Self::Timeline(TimelineCommand::Lead { .. } | TimelineCommand::Expire(..)) => true,
+            Self::By(_, command) => command.is_idempotent(),
             // The second attempt would find the modify index that the first one wrote.
             Self::SetAutopilot { expected, .. } => expected.is_none(),
             // Another client may have written between the two attempts, and the second would overwrite that.
-            Self::Key(_) | Self::Transaction(_) => false,
+            Self::Key(_) | Self::Transaction(_) | Self::Timeline(TimelineCommand::Purge(_)) => false,
             // The second attempt would conflict with the result of the first.
             Self::Restore(_) | Self::Access(_) => false,
             // IDs are never reused for another session or query.

@@ -5,8 +5,8 @@
 
 use std::mem::take;
 
-use super::{CatalogRow, Command, Operation};
-use crate::model::{Check, CheckDefinition, Node, Service};
+use super::{CatalogRow, Command, KeyCommand, Operation, TimelineCommand};
+use crate::model::{Check, CheckDefinition, Node, Service, timeline::Scope};
 
 impl Command {
     /// Removes the fields that the previous release does not store. Returns whether any was set.
@@ -25,7 +25,13 @@ impl Command {
                     _ => false,
                 }
             }),
-            Self::Once(_, command) => command.remove_newer_fields(),
+            Self::Once(_, command) | Self::By(_, command) => command.remove_newer_fields(),
+            // There are no versions yet.
+            Self::Timeline(TimelineCommand::Purge(Scope { is_prefix, key })) => {
+                let key = take(key);
+                *self = Self::Key(if *is_prefix { KeyCommand::DeleteTree(key) } else { KeyCommand::Delete(key) });
+                false
+            }
             _ => false,
         }
     }

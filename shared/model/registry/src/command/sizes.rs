@@ -6,7 +6,7 @@
 
 use serde::Serialize;
 
-use super::{CatalogRow, Command, KeyCommand, Operation, QueryCommand, Registration, SessionCommand};
+use super::{CatalogRow, Command, KeyCommand, Operation, QueryCommand, Registration, SessionCommand, TimelineCommand};
 use crate::model::{Check, CheckDefinition, Locality, Meta, Node, PreparedQuery, Service, Session};
 
 /// Length of a name, an ID or an address, in bytes.
@@ -197,7 +197,10 @@ impl Command {
             Self::Session(SessionCommand::Create(row)) => session(row),
             Self::Query(QueryCommand::Create(row) | QueryCommand::Update(row)) => query(row),
             Self::Transaction(operations) => operations.iter().try_for_each(operation),
-            Self::Once(_, command) => command.check_sizes(),
+            Self::Once(_, command) | Self::By(_, command) => command.check_sizes(),
+            Self::Timeline(TimelineCommand::Purge(scope)) => {
+                key(&KeyCommand::Set(super::KeyEntry { key: scope.key.clone(), ..Default::default() }))
+            }
             // These commands store no texts of the caller.
             Self::Deregister(_)
             | Self::UpdateCoordinates(_)
@@ -205,6 +208,7 @@ impl Command {
             | Self::Session(SessionCommand::Destroy(_))
             | Self::Query(QueryCommand::Delete(_))
             | Self::Restore(_)
+            | Self::Timeline(_)
             | Self::Identify(_) => Ok(()),
         }
     }

@@ -10,6 +10,7 @@ mod coordination;
 pub mod mesh;
 mod placement;
 mod prepared;
+pub mod timeline;
 
 use std::{borrow::Borrow, cmp::Ordering, collections::BTreeMap, fmt, ops::Deref, sync::LazyLock, time::Duration};
 

@@ -10,7 +10,7 @@ use lictor_base::time::Time;
 use super::{Change, ChangedTopics, Row, State};
 use crate::{
     command::{Command, Deregistration, Outcome, Refusal, Registration},
-    model::{Autopilot, Check, Index, Key, Node, NodeCoordinate, NodeName, Service},
+    model::{Autopilot, Check, Index, Key, Node, NodeCoordinate, NodeName, Service, timeline::Author},
 };
 
 /// The result of [`State::apply`].
@@ -32,6 +32,7 @@ impl State {
     pub fn apply(&mut self, index: Index, time: Time, command: &Command) -> Applied {
         self.index = index;
         self.keys.forget(time);
+        self.timeline.forget(time);
         self.forget_stale_restore(time);
         let (mut changes, mut replaced) = (Changes::at(time), false);
         let outcome = self.execute(command, &mut changes, &mut replaced);
@@ -47,6 +48,14 @@ impl State {
                 self.writers.remember(*id, self.index, &outcome);
                 outcome
             }),
+            Command::By(author, command) => {
+                changes.author = author.clone();
+                self.execute(command, changes, replaced)
+            }
+            Command::Timeline(command) => {
+                self.write_timeline(command, changes);
+                Outcome::Done
+            }
             Command::Register(registration) => match self.register(registration, changes) {
                 Ok(()) => Outcome::Done,
                 Err(refusal) => Outcome::Refused(refusal),
@@ -82,7 +91,7 @@ impl State {
                 Outcome::Done
             }
             Command::Transaction(operations) => self.transact(operations, changes),
-            Command::Restore(command) => match self.restore(command, time) {
+            Command::Restore(command) => match self.restore(command, changes) {
                 Ok(done) => {
                     *replaced = done;
                     Outcome::Done
@@ -231,6 +240,7 @@ impl State {
     }
 
     fn deregister_service(&mut self, service: &Service, changes: &mut Changes) {
+        self.record_removal(service, changes);
         let checks: Vec<_> = self.checks_about(&service.node.key(), &service.id.key()).cloned().collect();
         for check in checks {
             self.change(Row::CheckGone(check.node.clone(), check.id.clone()), changes);
@@ -265,6 +275,7 @@ impl State {
     }
 
     pub(super) fn change(&mut self, row: Row, changes: &mut Changes) {
+        self.record_row(&row, changes);
         self.put(&row, &mut changes.touched);
         // Before the rows of its consequences, which may change the same check again.
         changes.tell(row.clone());
@@ -276,6 +287,7 @@ impl State {
 pub(super) struct Changes {
     /// The leader's timestamp of the command.
     pub time: Time,
+    pub author: Author,
     rows: Vec<Row>,
     /// The touched topics.
     pub touched: ChangedTopics,
@@ -284,7 +296,12 @@ pub(super) struct Changes {
 impl Changes {
     /// Creates an empty set of changes for a command with this timestamp.
     pub fn at(time: Time) -> Self {
-        Self { time, rows: Vec::new(), touched: ChangedTopics::new() }
+        Self { time, author: Author::default(), rows: Vec::new(), touched: ChangedTopics::new() }
+    }
+
+    /// Creates an empty set of changes for a part of the command.
+    pub fn part(&self) -> Self {
+        Self { author: self.author.clone(), ..Self::at(self.time) }
     }
 
     /// Adds a row, in the form that other nodes may see.

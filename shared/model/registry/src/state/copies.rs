@@ -234,6 +234,7 @@ impl State {
             Topic::Queries | Topic::Query(_) | Topic::Access => true,
             Topic::Service(_) => self.has_own_only(topic),
             Topic::Nodes
+            | Topic::Timeline
             | Topic::Node(_)
             | Topic::Services
             | Topic::Proxies(_)

@@ -61,7 +61,11 @@ impl State {
             | Record::Restoring(..)
             | Record::Staged(_)
             | Record::LastWrite(_)
-            | Record::WritesForgotten(_) => None,
+            | Record::WritesForgotten(_)
+            | Record::TimelineHead(_)
+            | Record::Timeline(_)
+            | Record::Purge(..)
+            | Record::Series(..) => None,
         })
     }
 

@@ -19,8 +19,8 @@
 //! | `addressed` | address, node, service ID | the service of such an instance, if it has an address of its own |
 //!
 //! The state also contains the autopilot configuration. Separate modules hold the tables of prepared queries
-//! (`queries`), tokens and policies (`access`), keys (`keys`) and sessions (`sessions`); sidecars do not
-//! have the last two. `transaction` covers all tables, `restore` replaces the whole state, and `history` says which
+//! (`queries`), tokens and policies (`access`), keys (`keys`), sessions (`sessions`) and past changes (`timeline`); sidecars do not
+//! have the last three. `transaction` covers all tables, `restore` replaces the whole state, and `history` says which
 //! state of which registry this is.
 //!
 //! A clone costs a few reference counts. `row_set` orders rows by names in them, so that large tables need no keys. `tables`
@@ -50,6 +50,7 @@ mod stored;
 mod tables;
 #[cfg(test)]
 pub(crate) mod tests;
+mod timeline;
 mod topic;
 mod transaction;
 mod use_marks;
@@ -74,6 +75,10 @@ pub use self::{
     rows::{Change, Loader, Record, Row},
     stored::Edit,
     tables::Table,
+    timeline::{
+        Gap, GapReason, Incomplete, InstanceHealth, KeyDifference, KeyPage, PageLimits, Point, Retention, Slot,
+        StoredTimeline,
+    },
     topic::{ChangedTopics, CoordinationIndexes, Indexes, Topic, common_prefix, for_each_woken},
     use_marks::UseMarks,
     writers::LastWrite,
@@ -115,6 +120,8 @@ pub struct State {
     sessions: Sessions,
     /// Empty on sidecars.
     writers: writers::Writers,
+    /// Empty on sidecars.
+    timeline: timeline::Timeline,
     /// What a restored archive of Consul had and nothing here uses; empty on sidecars.
     consul: Vector<Arc<ConsulRecord>>,
     indexes: Indexes,
@@ -357,6 +364,7 @@ impl State {
             Topic::SessionsOf(node) => self.sessions.index_on(node),
             Topic::Queries => self.indexes.queries,
             Topic::Access => self.indexes.access,
+            Topic::Timeline => self.timeline.head.last_event,
             Topic::Query(id) => self.query(*id).map_or(self.indexes.queries_gone, |query| query.modify_index),
         };
         index.max(self.indexes.restored).max(Index(1))

@@ -15,7 +15,7 @@ use imbl::Vector;
 use lictor_base::time::Time;
 use uuid::Uuid;
 
-use super::{Loader, Record, State};
+use super::{Loader, Record, State, apply::Changes};
 use crate::{
     command::{Refusal, RestoreCommand},
     model::Index,
@@ -57,7 +57,8 @@ impl State {
     }
 
     /// Executes a command. Returns whether the whole state was replaced.
-    pub(super) fn restore(&mut self, command: &RestoreCommand, time: Time) -> Result<bool, Refusal> {
+    pub(super) fn restore(&mut self, command: &RestoreCommand, changes: &mut Changes) -> Result<bool, Refusal> {
+        let time = changes.time;
         match command {
             RestoreCommand::Begin(id) => self.begin_restore(*id, time),
             RestoreCommand::Records { id, number, records } => {
@@ -70,6 +71,7 @@ impl State {
             RestoreCommand::Commit { id, parts, saved } => {
                 self.expect_restore(*id, *parts)?;
                 self.finish_restore(*saved);
+                self.record_restore(*saved, changes);
                 return Ok(true);
             }
             RestoreCommand::Abandon(id) => self.staged = self.staged.take().filter(|staged| staged.id != *id),
@@ -111,6 +113,7 @@ impl State {
         // The saved state may itself be the result of a restore.
         (state.ahead, state.indexes.restored, state.staged) = (ahead, index, None);
         (state.history, state.writers) = (self.history.clone(), self.writers.clone());
+        state.timeline = self.timeline.clone();
         *self = state;
     }
 }

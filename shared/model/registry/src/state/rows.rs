@@ -17,6 +17,7 @@ use crate::{
     model::{
         Autopilot, Check, CheckId, ConsulRecord, Index, Key, KeyValue, Node, NodeCoordinate, NodeName, PreparedQuery,
         Service, ServiceId, ServiceName, Session, Status,
+        timeline::{Block, Head, Mark, Scope, Series},
     },
 };
 
@@ -98,6 +99,14 @@ pub enum Record {
     LastWrite(Arc<super::LastWrite>),
     /// The index of the latest write whose writer was forgotten.
     WritesForgotten(Index),
+    /// The settings and bounds of the timeline. Archives have neither this nor the next three.
+    TimelineHead(Head),
+    /// Entries of the timeline.
+    Timeline(Block),
+    /// Keys whose versions were removed, and when.
+    Purge(Scope, Mark),
+    /// The recent changes of a check, by its node and ID, and when their series ends.
+    Series(SmolStr, Series, Time),
 }
 
 impl State {
@@ -408,6 +417,10 @@ impl Loader {
             Record::Staged(records) => self.state.stage(records),
             Record::LastWrite(write) => self.state.writers.put(write),
             Record::WritesForgotten(index) => self.state.writers.forgotten = index,
+            Record::TimelineHead(head) => self.state.timeline.head = head,
+            Record::Timeline(block) => self.state.timeline.logs.load(&block),
+            Record::Purge(scope, mark) => _ = self.state.timeline.purges.insert(scope, mark),
+            Record::Series(check, series, end) => self.state.timeline.series.insert(check, end, series),
         }
         self.touched.clear();
     }
@@ -435,7 +448,7 @@ impl Loader {
             }
         }
         state.indexes = self.indexes;
-        (state.index, state.keys.rows.loaded) = (index, index);
+        (state.index, state.keys.rows.loaded, state.timeline.logs.loaded) = (index, index, index);
         state.load_history(self.history);
         state
     }

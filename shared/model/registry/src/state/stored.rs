@@ -19,7 +19,7 @@ use super::{
     keys::rows::KeyRows,
     row_set::{ByNode, Order, RowSet},
 };
-use crate::model::Key;
+use crate::model::{Key, timeline::Scope};
 
 /// An edit of a table of stored records.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub struct Edit {
 }
 
 impl State {
-    /// The edits that turn the stored records of `old` into those of this state, in the order of tables and keys. No
+    /// The edits that turn the stored records of `old` into those of this state, in the order of tables. No
     /// records are stored for `State::default()`. The removal of [`State::deleted_trees`] comes first and is not included.
     pub fn edits<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = Edit> + 'a {
         Table::ALL.iter().flat_map(move |table| self.table_edits(*table, old))
@@ -135,6 +135,12 @@ impl StoredKey for Key {
     }
 }
 
+impl StoredKey for Scope {
+    fn stored(&self) -> Vec<u8> {
+        [&[u8::from(self.is_prefix)], self.key.as_bytes()].concat()
+    }
+}
+
 impl StoredKey for u64 {
     fn stored(&self) -> Vec<u8> {
         self.to_be_bytes().to_vec()
@@ -164,13 +170,36 @@ pub(super) mod tests {
     use super::*;
     use crate::{
         command::{Command, KeyCommand, KeyEntry},
-        model::{Index, KeyValue},
-        state::{Loader, StoredKeys},
+        model::{
+            Index, KeyValue,
+            timeline::{Block, Log, Place},
+        },
+        state::{Loader, StoredKeys, StoredTimeline},
     };
 
-    /// A version of the keys in the database.
+    /// A version of the keys and the timeline in the database.
     #[derive(Debug)]
-    struct KeyVersion(BTreeMap<String, Arc<KeyValue>>);
+    struct KeyVersion(BTreeMap<String, Arc<KeyValue>>, Vec<Block>);
+
+    impl StoredTimeline for KeyVersion {
+        fn blocks(&self, log: Log, from: Place, _: Index, text: &str) -> Box<dyn Iterator<Item = Block> + Send> {
+            let has_text = |block: &Block| {
+                block.entries().iter().any(|entry| entry.version().is_none_or(|version| version.key.contains(text)))
+            };
+            let blocks = self.1.iter().rev().filter(|block| block.log() == log && block.place() <= from);
+            Box::new(blocks.filter(|block| has_text(block)).cloned().collect::<Vec<_>>().into_iter())
+        }
+
+        fn block_sizes(&self, log: Log) -> Box<dyn Iterator<Item = (Place, u64)> + Send> {
+            let blocks = self.1.iter().filter(|block| block.log() == log);
+            let sizes = blocks.map(|block| (block.place(), 100 * block.entries().len() as u64));
+            Box::new(sizes.collect::<Vec<_>>().into_iter())
+        }
+
+        fn bytes(&self, log: Log) -> u64 {
+            self.block_sizes(log).map(|(_, bytes)| bytes).sum()
+        }
+    }
 
     impl StoredKeys for KeyVersion {
         fn get(&self, key: &str) -> Option<Arc<KeyValue>> {
@@ -210,6 +239,9 @@ pub(super) mod tests {
                 self.locks.clear();
                 self.followed.forget_keys();
             }
+            if !state.has_stored_timeline() {
+                self.records.retain(|_, record| !matches!(record, Record::Timeline(_)));
+            }
             for (lock, is_held) in state.lock_edits(&self.followed) {
                 assert!(if is_held { self.locks.insert(lock.clone()) } else { self.locks.remove(lock) });
             }
@@ -218,7 +250,7 @@ pub(super) mod tests {
             }
             let edits: Vec<Edit> = state.edits(&self.followed).collect();
             let count = edits.len();
-            assert!(edits.windows(2).all(|pair| (pair[0].table, &pair[0].key) < (pair[1].table, &pair[1].key)));
+            assert!(edits.is_sorted_by_key(|edit| edit.table));
             for Edit { table, key, record } in edits {
                 match record {
                     Some(record) => drop(self.records.insert((table, key), record)),
@@ -230,11 +262,18 @@ pub(super) mod tests {
                 Record::Key(row) => Some((row.key.to_string(), row.clone())),
                 _ => None,
             });
-            let keys: Arc<dyn StoredKeys> = Arc::new(KeyVersion(keys.collect()));
+            let keys: Arc<dyn StoredKeys> = Arc::new(KeyVersion(keys.collect(), self.blocks().cloned().collect()));
             let index = state.index();
             assert!(state.store_keys(&keys, index));
             (self.followed, self.keys) = (state, Some(keys));
             count
+        }
+
+        /// The blocks of the timeline.
+        pub fn blocks(&self) -> impl Iterator<Item = &Block> {
+            self.records
+                .values()
+                .filter_map(|record| if let Record::Timeline(block) = record { Some(block) } else { None })
         }
 
         /// Lets a state read its keys from the database, if that has those of its history.
@@ -245,8 +284,8 @@ pub(super) mod tests {
         /// Loads the state.
         pub fn load(&self) -> State {
             let mut loader = Loader::default();
-            let others = self.records.values().filter(|record| !matches!(record, Record::Key(_)));
-            others.for_each(|record| loader.push(record.clone()));
+            let others = self.records.iter().filter(|((table, _), _)| !table.stays_on_disk());
+            others.for_each(|(_, record)| loader.push(record.clone()));
             let mut state = loader.finish(self.followed.index());
             if self.keys.is_some() {
                 state.load_locks(self.locks.iter().cloned());

@@ -9,7 +9,7 @@ use super::{
     AccessRow, Edit, Record, State, Topic,
     stored::{Edits, edits, key_edits, list_edits, row_edits},
 };
-use crate::model::{Index, Status};
+use crate::model::{Index, Status, timeline::Log};
 
 /// Where a server's database has a table. The names are part of the stored format.
 #[derive(Clone, Copy)]
@@ -100,6 +100,14 @@ tables! {
     Consul: Rows("consul"), None, Yes;
     /// The last write of each writer, by its number.
     Writers: Rows("writers"), None, No;
+    /// Blocks of the timeline's changes of keys, by the place of their oldest entry.
+    Versions: Rows("versions"), None, No;
+    /// Blocks of its events, likewise.
+    Events: Rows("events"), None, No;
+    /// The purges of versions, by key or prefix.
+    Purges: Rows("purges"), None, No;
+    /// The recent changes of checks, by node and ID.
+    Series: Rows("series"), None, No;
     /// The autopilot configuration.
     Autopilot: Single("autopilot"), All(Autopilot), Yes;
     /// The index at which the first token was created.
@@ -116,6 +124,8 @@ tables! {
     ServerSecret: Single("servers"), None, No;
     /// The index of the latest write whose writer was forgotten.
     WritesForgotten: Single("writes-forgotten"), None, No;
+    /// The settings and bounds of the timeline.
+    TimelineHead: Single("timeline"), None, No;
     /// The parts of a restore in progress, by number.
     Staged: Rows("staged"), None, No;
 }
@@ -133,6 +143,12 @@ impl Table {
     /// One table for each that the database has, in the order in which they must be loaded.
     pub fn stored() -> impl Iterator<Item = Self> + Send {
         Self::ALL.chunk_by(|one, other| one.name() == other.name()).map(|same| same[0])
+    }
+
+    /// Whether a state reads the table from the database, and does not load it.
+    #[must_use]
+    pub fn stays_on_disk(self) -> bool {
+        matches!(self, Self::Keys | Self::Versions | Self::Events)
     }
 
     pub(super) fn storage(self) -> Storage {
@@ -190,7 +206,7 @@ impl State {
     }
 
     pub(super) fn table(&self, table: Table) -> Records<'_> {
-        let (access, keys, staged) = (&self.access, &self.keys, self.staged.iter());
+        let (access, keys, timeline, staged) = (&self.access, &self.keys, &self.timeline, self.staged.iter());
         let single = |record: Option<Record>| -> Records<'_> { Box::new(record.into_iter()) };
         match table {
             Table::Nodes => Box::new(self.nodes.values().map(|entry| Record::Node(entry.node.clone(), entry.index))),
@@ -216,6 +232,13 @@ impl State {
             Table::Sessions => each(self.sessions(), Record::Session),
             Table::Consul => each(self.consul_records(), Record::Consul),
             Table::Writers => each(self.writers.rows.values(), Record::LastWrite),
+            Table::Versions => Box::new(timeline.records(Log::Versions)),
+            Table::Events => Box::new(timeline.records(Log::Events)),
+            Table::Purges => Box::new(timeline.purges.iter().map(|(scope, mark)| Record::Purge(scope.clone(), *mark))),
+            Table::Series => Box::new(
+                timeline.series.iter().map(|(check, (end, series))| Record::Series(check.clone(), *series, *end)),
+            ),
+            Table::TimelineHead => single(timeline.head_record()),
             Table::Autopilot => each(self.autopilot.iter(), Record::Autopilot),
             Table::Bootstrapped => single(
                 (access.bootstrapped > Index(0))
@@ -268,7 +291,12 @@ impl State {
             Table::Consul => Box::new(list_edits(table, &old.consul, &self.consul, |new| Record::Consul(new.clone()))),
             Table::Writers => edits(table, &old.writers.rows, &self.writers.rows, |_, new| Record::LastWrite(new)),
             Table::Staged => Box::new(self.staged_edits(old)),
+            Table::Versions => self.timeline.log_edits(Log::Versions),
+            Table::Events => self.timeline.log_edits(Log::Events),
+            Table::Purges => self.timeline.purge_edits(&old.timeline),
+            Table::Series => self.timeline.series_edits(&old.timeline),
             Table::Autopilot
+            | Table::TimelineHead
             | Table::Bootstrapped
             | Table::CoordinationIndexes
             | Table::History

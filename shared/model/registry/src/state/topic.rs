@@ -46,6 +46,8 @@ pub enum Topic {
     Query(Uuid),
     /// All access control data.
     Access,
+    /// The events of the timeline.
+    Timeline,
 }
 
 /// The topics that a change has touched.

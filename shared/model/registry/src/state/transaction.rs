@@ -22,7 +22,7 @@ const ROW_BYTES: usize = 64;
 impl State {
     /// Executes all operations, or none.
     pub(super) fn transact(&mut self, operations: &[Operation], changes: &mut Changes) -> Outcome {
-        let (mut next, mut made) = (self.clone(), Changes::at(changes.time));
+        let (mut next, mut made) = (self.clone(), changes.part());
         match next.operate_all(operations, &mut made) {
             Ok(results) => {
                 *self = next;

@@ -181,8 +181,13 @@ fn answer(state: &State, topic: &Topic) -> String {
             format!("{:?}", state.checks().filter(|check| check.status == *status).collect::<Vec<_>>())
         }
         Topic::Coordinates => format!("{:?}", state.coordinates().collect::<Vec<_>>()),
-        Topic::Key(_) | Topic::Prefix(_) | Topic::Sessions | Topic::Session(_) | Topic::SessionsOf(_) => {
-            unreachable!("only servers hold keys and sessions, and only sidecars have two layers")
+        Topic::Key(_)
+        | Topic::Prefix(_)
+        | Topic::Sessions
+        | Topic::Session(_)
+        | Topic::SessionsOf(_)
+        | Topic::Timeline => {
+            unreachable!("only servers hold these, and only sidecars have two layers")
         }
         Topic::Queries => format!("{:?}", state.queries().collect::<Vec<_>>()),
         Topic::Query(id) => format!("{:?}", state.query(*id)),

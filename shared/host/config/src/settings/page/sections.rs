@@ -95,6 +95,11 @@ pub const SECTIONS: &[Section] = &[
         rows: WITHOUT_SERVERS,
     },
     Section {
+        title: "History",
+        intro: "What the servers keep of [past changes](history.md). The leader's settings apply, so give all servers the same.",
+        rows: HISTORY,
+    },
+    Section {
         title: "Checks",
         intro: "These settings apply to all checks of an agent. [Fields of a check](#fields-of-a-check) has the \
                 settings of a single check.",

@@ -18,7 +18,7 @@ use lictor_backend::BackendError;
 use lictor_base::consul_version::Change;
 use lictor_registry::{
     command::{AccessCommand, Command, Named, Outcome, Presence},
-    model::{AccessToken, Index, Policy, Role, Secret},
+    model::{AccessToken, Index, Policy, Role, Secret, timeline::Cause},
     state::{AccessRow, State, Topic},
 };
 use uuid::Uuid;
@@ -87,7 +87,7 @@ pub(crate) async fn write(
     command: AccessCommand,
     row: impl FnOnce(&State, &Rows) -> Option<Bytes>,
 ) -> Result<Answer, Failure> {
-    let written = context.backend.write(Command::Access(command), &request.token).await?;
+    let written = context.propose(request, Command::Access(command)).await?;
     show_written(context, request, written.outcome, row)
 }
 
@@ -98,7 +98,7 @@ pub(crate) async fn write_as_server(
     command: AccessCommand,
     row: impl FnOnce(&State, &Rows) -> Option<Bytes>,
 ) -> Result<Answer, Failure> {
-    let command = Command::Access(command);
+    let command = Command::Access(command).by(context.author(request, Cause::Request));
     let mut written = context.backend.write(command.clone(), &context.authority.own_credential()).await;
     if matches!(written, Err(BackendError::Denied(_))) {
         // The leader may just have replaced the servers' secret.

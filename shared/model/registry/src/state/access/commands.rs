@@ -25,6 +25,7 @@ impl State {
     }
 
     fn change_access(&mut self, row: AccessRow, changes: &mut Changes) {
+        self.record_access(&row, changes);
         self.put_access(&row, &mut changes.touched);
         if let Some(row) = row.for_sidecars() {
             changes.tell(Row::Access(row));

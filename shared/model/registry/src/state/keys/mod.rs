@@ -12,7 +12,7 @@
 //!
 //! Keys are never part of a [`super::Change`]: sidecars do not hold them, and servers apply the commands.
 
-mod expiring;
+pub(super) mod expiring;
 pub(super) mod rows;
 
 use std::{sync::Arc, time::Duration};
@@ -24,10 +24,10 @@ use smol_str::SmolStr;
 use uuid::Uuid;
 
 use self::{expiring::Expiring, rows::KeyRows};
-use super::{ChangedTopics, State, StoredKeys, Topic, apply::Changes};
+use super::{State, StoredKeys, Topic, apply::Changes};
 use crate::{
     command::{KeyCommand, KeyEntry, Refusal},
-    model::{Behavior, Index, KeyValue, Session},
+    model::{Behavior, Index, KeyValue, Session, timeline::KeyOperation},
 };
 
 /// How long a deletion is remembered: Consul's `tombstone_ttl`.
@@ -136,24 +136,33 @@ impl State {
         self.keys.rows.scan(prefix, start)
     }
 
-    /// This state without its keys, so that it keeps no version of a database in use. Reading a key from it panics.
+    /// This state without its keys and the entries of its timeline, so that it keeps no version of a database in use. Reading
+    /// these from it panics.
     pub(crate) fn without_keys(self: &Arc<Self>) -> Arc<Self> {
-        let Some(rows) = self.keys.rows.detached() else { return self.clone() };
+        let (rows, logs) = (self.keys.rows.detached(), self.timeline.logs.detached());
+        if rows.is_none() && logs.is_none() {
+            return self.clone();
+        }
         let mut state = Self::clone(self);
-        state.keys.rows = rows;
+        (state.keys.rows, state.timeline.logs) = (rows.unwrap_or_default(), logs.unwrap_or_default());
         Arc::new(state)
     }
 
     /// Uses the keys in a database that has those of this state at the index `at`, and keeps only later changes in
-    /// memory. Returns false, and does nothing, if all keys were replaced after that, or the state is older.
+    /// memory. Returns false, and keeps the keys, if all of them were replaced after that, or the state is older. Does the same for
+    /// the timeline ([`State::has_stored_timeline`]).
     pub fn store_keys(&mut self, stored: &Arc<dyn StoredKeys>, at: Index) -> bool {
-        at <= self.index && self.keys.rows.store(stored, at)
+        if at > self.index {
+            return false;
+        }
+        self.timeline.logs.store(stored.clone(), at);
+        self.keys.rows.store(stored, at)
     }
 
-    /// The estimated memory of keys that have changed since the last [`State::store_keys`], in bytes.
+    /// The estimated memory of the keys and entries of the timeline that are newer than the last [`State::store_keys`], in bytes.
     #[must_use]
     pub fn changed_key_bytes(&self) -> usize {
-        self.keys.rows.changed_bytes
+        self.keys.rows.changed_bytes + self.timeline.logs.memory()
     }
 
     /// The prefixes of the trees that were deleted as a whole since the last [`State::store_keys`]. A database must remove
@@ -196,12 +205,12 @@ impl State {
                 let lock = Lock { session: None, lock_index: old.lock_index };
                 self.put_entry(entry, Some(lock), changes);
             }
-            KeyCommand::Delete(key) => self.delete_key(key, changes),
+            KeyCommand::Delete(key) => self.delete_key(key, KeyOperation::Delete, changes),
             KeyCommand::DeleteCas(key, expected) => {
                 if self.key(key).is_some_and(|row| row.modify_index != *expected) {
                     return Ok(false);
                 }
-                self.delete_key(key, changes);
+                self.delete_key(key, KeyOperation::Delete, changes);
             }
             KeyCommand::DeleteTree(prefix) => self.delete_tree(prefix, changes),
         }
@@ -238,24 +247,33 @@ impl State {
             create_index: self.index,
             modify_index: self.index,
         };
-        if let Some(old) = old {
+        if let Some(old) = &old {
             row.create_index = old.create_index;
             let unchanged = KeyValue { modify_index: old.modify_index, ..row.clone() };
-            if unchanged == *old {
+            if unchanged == **old {
                 return;
             }
         }
-        self.put_key(row, former_holder, &mut changes.touched);
+        self.put_key(row, old, changes);
     }
 
-    fn put_key(&mut self, row: KeyValue, former_holder: Option<Uuid>, touched: &mut ChangedTopics) {
+    fn put_key(&mut self, row: KeyValue, old: Option<Arc<KeyValue>>, changes: &mut Changes) {
+        let former_holder = old.as_ref().and_then(|old| old.session);
+        let operation = match (former_holder, row.session) {
+            (None, Some(_)) => KeyOperation::Lock,
+            (Some(_), None) => KeyOperation::Unlock,
+            _ if old.is_some() => KeyOperation::Update,
+            _ => KeyOperation::Create,
+        };
+        self.record_key(&row.key, operation, old, changes);
         self.keys.index = self.index;
-        touched.insert(Topic::Key(row.key.clone()));
+        changes.touched.insert(Topic::Key(row.key.clone()));
         self.keys.put(Arc::new(row), former_holder, self.index);
     }
 
-    fn delete_key(&mut self, key: &SmolStr, changes: &mut Changes) {
+    fn delete_key(&mut self, key: &SmolStr, operation: KeyOperation, changes: &mut Changes) {
         let Some(old) = self.key(key) else { return };
+        self.record_key(key, operation, Some(old.clone()), changes);
         self.keys.rows.remove(key, self.index);
         if let Some(session) = old.session {
             self.keys.held.remove(&(session, key.clone()));
@@ -270,8 +288,10 @@ impl State {
         let limit = if self.history.cluster.is_some() { MAX_DELETED_ONE_BY_ONE } else { usize::MAX };
         let keys: Vec<_> = self.key_names_from(prefix, prefix).take(limit.saturating_add(1)).collect();
         if keys.len() <= limit {
-            return keys.iter().for_each(|key| self.delete_key(key, changes));
+            // The timeline is read backwards, and then has them in their order.
+            return keys.iter().rev().for_each(|key| self.delete_key(key, KeyOperation::DeleteTree, changes));
         }
+        self.record_tree(prefix, changes);
         self.keys.rows.remove_tree(prefix, self.index);
         let locks = self.keys.held.iter().filter(|(_, key)| key.starts_with(prefix.as_str()));
         for lock in locks.cloned().collect::<Vec<_>>() {
@@ -287,11 +307,11 @@ impl State {
         let keys: Vec<_> = held.take_while(|(id, _)| *id == session.id).map(|(_, key)| key.clone()).collect();
         for key in keys {
             match session.behavior {
-                Behavior::Delete => self.delete_key(&key, changes),
+                Behavior::Delete => self.delete_key(&key, KeyOperation::Delete, changes),
                 Behavior::Release => {
                     let Some(old) = self.key(&key) else { continue };
                     let row = KeyValue { session: None, modify_index: self.index, ..(*old).clone() };
-                    self.put_key(row, Some(session.id), &mut changes.touched);
+                    self.put_key(row, Some(old), changes);
                 }
             }
             if !session.lock_delay.is_zero() {

@@ -11,7 +11,6 @@
 //! rows are detached (`view`).
 
 use std::{
-    fmt,
     iter::{self, Peekable},
     sync::Arc,
 };
@@ -20,12 +19,12 @@ use imbl::OrdMap;
 use smol_str::SmolStr;
 
 use crate::model::{Index, KeyValue};
-use crate::state::common_prefix;
+use crate::state::{StoredTimeline, common_prefix};
 
-/// One version of a database of keys.
+/// One version of a database of keys, which also has the timeline.
 ///
 /// The methods do not fail: a server cannot continue with keys that it cannot read, so an implementation ends it.
-pub trait StoredKeys: fmt::Debug + Send + Sync {
+pub trait StoredKeys: StoredTimeline {
     /// The row of this key.
     fn get(&self, key: &str) -> Option<Arc<KeyValue>>;
 

@@ -1,0 +1,62 @@
+//! The leader's duties for the timeline: it applies its settings, and lets old entries expire.
+
+use std::{sync::Arc, time::Duration};
+
+use lictor_base::{tasks::Tasks, time::Time};
+use lictor_config::Config;
+use lictor_registry::{
+    command::{Command, TimelineCommand},
+    model::{NodeName, timeline::Exclusions},
+    state::{Retention, State},
+    view::Reader,
+};
+use tokio::task::JoinError;
+
+use crate::raft::RaftNode;
+
+/// The time between two comparisons of the timeline with its limits.
+const EXPIRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// What this server does not record; `None`: everything.
+#[must_use]
+pub fn exclusions(config: &Config) -> Option<Arc<Exclusions>> {
+    let values = &config.values;
+    let (prefixes, locked) = (values.history_exclude_prefixes.clone(), values.history_exclude_locked);
+    values.history_enabled.then(|| Arc::new(Exclusions { prefixes, locked }))
+}
+
+/// The command with which a leader begins its term, unless `state` has it. It waits for the cluster's ID, because a server of the
+/// previous release could not apply it.
+pub(super) fn command(
+    state: &State,
+    leader: &NodeName,
+    term: u64,
+    exclusions: Option<Arc<Exclusions>>,
+) -> Option<Command> {
+    let head = state.timeline();
+    let is_applied = head.exclusions == exclusions && (head.term == term || exclusions.is_none());
+    let lead = TimelineCommand::Lead { leader: leader.clone(), term, exclusions };
+    (state.cluster().is_some() && !is_applied).then_some(Command::Timeline(lead))
+}
+
+/// Starts the task that proposes expiries while this server leads.
+pub fn start(config: &Config, raft: RaftNode, reader: Reader, tasks: &Tasks) {
+    let retention =
+        Retention { max_age: config.values.history_max_age, max_bytes: config.values.history_max_bytes as u64 };
+    let stopping = tasks.stopping();
+    tasks.spawn("expiry of the history", async move {
+        while stopping.run_until_cancelled(tokio::time::sleep(EXPIRY_PAUSE)).await.is_some() {
+            if !raft.is_leader() {
+                continue;
+            }
+            let state = reader.base_with_keys();
+            let expiry = tokio::task::spawn_blocking(move || state.expiry(retention, Time::now()));
+            if let Some(expiry) = expiry.await?
+                && let Some(Err(error)) = stopping.run_until_cancelled(raft.propose(Command::Timeline(expiry))).await
+            {
+                tracing::debug!(%error, "cannot expire old entries of the history; retrying");
+            }
+        }
+        Ok::<_, JoinError>(())
+    });
+}

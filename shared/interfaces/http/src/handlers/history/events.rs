@@ -1,0 +1,107 @@
+//! The timeline of events, and the health of a service's instances over time. A caller sees an event if it may read its subject.
+
+use std::collections::HashSet;
+
+use lictor_acl::Level;
+use lictor_base::{query::Query, time::Time};
+use lictor_registry::{
+    model::{
+        Key,
+        timeline::{Event, EventKind, Log},
+    },
+    state::{Point, State, Topic},
+};
+
+use super::{Paging, answer, point};
+use crate::{
+    Context, Failure,
+    answer::Answer,
+    json::history::{Changes, HealthHistory, TimelineRow, allows, time},
+    read::{Read, Rows, read},
+    remote,
+    route::Request,
+};
+
+/// The number of parts in which the health of a period is reported.
+const SLOTS: usize = 48;
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// The requested events. An empty field matches all.
+struct Selection {
+    service: Key,
+    node: Key,
+    kinds: Vec<EventKind>,
+}
+
+impl Selection {
+    fn parse(query: &Query) -> Result<Self, Failure> {
+        let kind = |text: &str| {
+            EventKind::ALL.iter().copied().find(|kind| kind.as_str().eq_ignore_ascii_case(text)).ok_or_else(|| {
+                let kinds: Vec<_> = EventKind::ALL.iter().map(|kind| kind.as_str()).collect();
+                Failure::BadRequest(format!("Unknown kind {text:?}: use {}", kinds.join(", ")))
+            })
+        };
+        let kinds = query.all("kind").flat_map(|kinds| kinds.split(',')).filter(|kind| !kind.is_empty()).map(kind);
+        let name = |parameter| Key::new(query.get(parameter).unwrap_or_default());
+        Ok(Self { service: name("service"), node: name("node"), kinds: kinds.collect::<Result<_, _>>()? })
+    }
+
+    /// `hosts` are the nodes with an instance of the service: their own health is part of that of the instance.
+    fn has(&self, event: &Event, hosts: &HashSet<Key>) -> bool {
+        let is_of_host =
+            || event.service.is_empty() && event.was.or(event.is).is_some() && hosts.contains(&event.node.key());
+        (self.kinds.is_empty() || self.kinds.contains(&event.kind))
+            && (self.node.as_str().is_empty() || event.node.key() == self.node)
+            && (self.service.as_str().is_empty() || event.service.key() == self.service || is_of_host())
+    }
+}
+
+pub(crate) async fn events(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let (selection, paging) = (Selection::parse(&request.query)?, Paging::parse(&request.query)?);
+    if !context.holds_keys() {
+        return remote::fetch(context, request).await;
+    }
+    let question = Read { headers_on_failure: false, requires_leader: true, ..Read::uncached(vec![Topic::Timeline]) };
+    // The shown state may have this agent's unsent changes, which are no events yet.
+    let encode = |rows: &Rows| page(&context.reader.base_with_keys(), rows, &selection, paging);
+    read(context, request, question, |_, rows| encode(rows).unwrap_or_else(Answer::from)).await
+}
+
+fn page(state: &State, rows: &Rows, selection: &Selection, paging: Paging) -> Result<Answer, Failure> {
+    let (rights, instances) = (rows.rights(), state.instances(selection.service.as_str()));
+    let instances = instances.filter(|instance| rights.sees_instance(&instance.node.name, &instance.service.name));
+    let hosts = instances.map(|instance| instance.node.name.key()).collect();
+    let is_wanted = |event: &Event| selection.has(event, &hosts) && rows.sees(allows(rights, Level::Read, event));
+    let entries = state.events(paging.from, paging.after(state, Log::Events)?, is_wanted);
+    let (entries, next) = paging.take(entries, |entry| entry.event().map_or(0, |event| event.detail.len()));
+    let page = Changes {
+        entries: entries
+            .iter()
+            .filter_map(|entry| Some(TimelineRow::new(&entry.stamp, entry.event()?, rights)))
+            .collect(),
+        next,
+        index: state.index().0,
+        complete_since: state.timeline().forgotten[Log::Events as usize].into(),
+        gaps: Vec::new(),
+    };
+    Ok(rows.value(&page).into())
+}
+
+pub(crate) async fn health(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let end = Time::now();
+    let start = match point(&request.query, "since")? {
+        None => Time(end.0.saturating_sub(DAY_MS)),
+        Some(Point::Time(start)) => start.min(end),
+        Some(Point::Index(index)) => {
+            return Err(Failure::BadRequest(format!("since is the index {index}: use a time or a duration")));
+        }
+    };
+    answer(context, request, |state, rows| {
+        let mut instances = state.health_over(&request.parameter, (start, end), SLOTS)?;
+        instances
+            .retain(|health| rows.sees(rows.rights().sees_instance(&health.instance.node.name, &request.parameter)));
+        let instances = instances.iter().map(Into::into).collect();
+        Ok(rows.value(&HealthHistory { start: time(start), end: time(end), instances }).into())
+    })
+    .await
+}

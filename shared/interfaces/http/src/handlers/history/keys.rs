@@ -1,0 +1,127 @@
+//! The versions of keys. Seeing that a key has changed requires `key:read`, and seeing an earlier value `key:write`: whoever may only
+//! read a key today was perhaps never meant to see what it had before.
+
+use lictor_acl::{Level, Resource};
+use lictor_consul_json::kv::KeyRow;
+use lictor_registry::{
+    command::{Command, TimelineCommand},
+    model::timeline::{Log, Past, Place, Scope},
+    state::PageLimits,
+};
+
+use super::{PAGE_BYTES, Paging, answer, limit, point, required_point};
+use crate::{
+    Context, Failure,
+    answer::Answer,
+    context::datacenter_asked,
+    handlers::kv,
+    json::history::{Changes, DifferenceRow, KeyChangeRow, Keys},
+    params::switch,
+    read::Rows,
+    route::Request,
+};
+
+/// The key or the prefix in the path. Fails for another datacenter.
+pub(super) fn scope(context: &Context, request: &Request) -> Result<Scope, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    Ok(match switch(&request.query, "recurse")? {
+        true => Scope::prefix(request.parameter.as_str()),
+        false => Scope::key(kv::name(request)?),
+    })
+}
+
+/// The scope of a request for earlier values. Of a prefix, the keys that the caller may not write are left out.
+fn scope_of_values(context: &Context, request: &Request) -> Result<Scope, Failure> {
+    let (scope, rights) = (scope(context, request)?, &request.caller.rights);
+    match scope.is_prefix {
+        true => kv::require(context, request, true, rights)?,
+        false => rights.require(Resource::Key, Level::Write, &scope.key)?,
+    }
+    Ok(scope)
+}
+
+/// The requested page of keys.
+pub(super) fn page_limits<'a>(
+    request: &'a Request,
+    is_visible: &'a dyn Fn(&str) -> bool,
+) -> Result<PageLimits<'a>, Failure> {
+    let (after, keys) = (request.query.filled("after"), limit(&request.query, 1000)?);
+    Ok(PageLimits { after, keys, bytes: PAGE_BYTES, is_visible })
+}
+
+fn sees(rows: &Rows, level: Level, key: &str) -> bool {
+    rows.sees(rows.rights().allow(Resource::Key, level, key))
+}
+
+pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let (scope, paging) = (scope(context, request)?, Paging::parse(&request.query)?);
+    kv::require(context, request, scope.is_prefix, &request.caller.rights)?;
+    answer(context, request, |state, rows| {
+        let after = paging.after(state, Log::Versions)?;
+        let entries = state.key_changes(&scope, paging.from, after);
+        let entries =
+            entries.filter(|entry| entry.version().is_some_and(|version| sees(rows, Level::Read, &version.key)));
+        let (entries, next) = paging.take(entries, |entry| match entry.version().map(|version| &version.former) {
+            Some(Past::Row(row)) => row.value.len(),
+            _ => 0,
+        });
+        let mut gaps = if paging.from == Place::END { state.gaps(&scope, after) } else { Vec::new() };
+        gaps.retain(|gap| sees(rows, Level::Read, &gap.scope.key));
+        let entries =
+            entries.iter().filter_map(|entry| Some(KeyChangeRow::new(&entry.stamp, entry.version()?, rows.rights())));
+        let head = state.timeline();
+        let page = Changes {
+            entries: entries.collect(),
+            next,
+            index: state.index().0,
+            complete_since: head.forgotten[Log::Versions as usize].max(head.restored).into(),
+            gaps: gaps.iter().map(Into::into).collect(),
+        };
+        Ok(rows.value(&page).into())
+    })
+    .await
+}
+
+pub(crate) async fn values(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let (scope, at) = (scope_of_values(context, request)?, required_point(&request.query, "at")?);
+    answer(context, request, |state, rows| {
+        let (at, is_visible) = (state.keys_index_at(at)?, |key: &str| sees(rows, Level::Write, key));
+        let page = state.keys_at(&scope, at, page_limits(request, &is_visible)?)?;
+        let page = Keys {
+            entries: page.rows.iter().map(|row| KeyRow::new(row)).collect(),
+            next: page.next.as_deref().unwrap_or_default(),
+            index: at.0,
+            to_index: None,
+            gaps: page.gaps.iter().map(Into::into).collect(),
+        };
+        Ok(rows.value(&page).into())
+    })
+    .await
+}
+
+pub(crate) async fn differences(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let scope = scope_of_values(context, request)?;
+    let (from, to) = (required_point(&request.query, "from")?, point(&request.query, "to")?);
+    answer(context, request, |state, rows| {
+        let from = state.keys_index_at(from)?;
+        let to = to.map_or(Ok(state.index()), |to| state.keys_index_at(to))?;
+        if from > to {
+            return Err(Failure::BadRequest(format!("from (index {from}) is later than to (index {to}): swap them")));
+        }
+        let is_visible = |key: &str| sees(rows, Level::Write, key);
+        let page = state.key_differences(&scope, (from, to), page_limits(request, &is_visible)?)?;
+        let page = Keys {
+            entries: page.rows.iter().map(DifferenceRow::from).collect(),
+            next: page.next.as_deref().unwrap_or_default(),
+            index: from.0,
+            to_index: Some(to.0),
+            gaps: page.gaps.iter().map(Into::into).collect(),
+        };
+        Ok(rows.value(&page).into())
+    })
+    .await
+}
+
+pub(crate) async fn purge(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.write(request, Command::Timeline(TimelineCommand::Purge(scope(context, request)?))).await
+}

@@ -1,0 +1,117 @@
+//! Brings keys back to an earlier point, one page for each request, with ordinary writes.
+//!
+//! Each write requires the modify index that its key had when the page was planned. So a key that is written or locked meanwhile stays
+//! as it is. The writes go in small transactions, between which other clients get their turn. Repeating a restore is harmless.
+
+use std::collections::HashSet;
+
+use lictor_acl::{Denial, Level, Resource};
+use lictor_reads::Mode;
+use lictor_registry::{
+    command::{Command, KeyCommand, KeyEntry, Operation, Outcome},
+    model::{Index, timeline::Cause},
+    state::KeyDifference,
+};
+
+use super::{
+    keys::{page_limits, scope},
+    required_point,
+};
+use crate::{
+    Context, Failure,
+    answer::{Answer, encode},
+    json::history::{GapRow, Keys, RestoredRow},
+    params::switch,
+    remote,
+    route::Request,
+    scans,
+};
+
+/// The most writes in a transaction.
+const WRITES_AT_ONCE: usize = 128;
+/// A transaction ends after this many bytes of values.
+const BYTES_AT_ONCE: usize = 512 << 10;
+
+pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let (scope, query, rights) = (scope(context, request)?, &request.query, &request.caller.rights);
+    let (to, is_dry_run) = (required_point(query, "to")?, switch(query, "dry-run")?);
+    let may_write = match scope.is_prefix {
+        true => rights.allow_all_below(Resource::Key, Level::Write, &scope.key),
+        false => rights.allow(Resource::Key, Level::Write, &scope.key),
+    };
+    if !may_write {
+        return Err(Denial::missing(Resource::Key, Level::Write, &scope.key).into());
+    }
+    if !context.holds_keys() {
+        let answer = remote::fetch_once(context, request).await;
+        context.key_copies.restart("");
+        return answer;
+    }
+    context.reads.require(Mode::Leader).await?;
+    let plan = scans::run(|| {
+        let state = context.reader.base_with_keys();
+        let to = state.keys_index_at(to)?;
+        Ok::<_, Failure>((to, state.key_differences(&scope, (to, state.index()), page_limits(request, &|_| true)?)?))
+    });
+    let (to, page) = plan.await?;
+    let is_held = |difference: &&KeyDifference| difference.after.as_ref().is_some_and(|row| row.session.is_some());
+    let (held, mut writes): (Vec<_>, Vec<_>) = page.rows.iter().partition(is_held);
+    let conflicts = if is_dry_run { Vec::new() } else { write_all(context, request, &writes).await? };
+    let skipped: HashSet<&str> = conflicts.iter().copied().collect();
+    writes.retain(|write| !skipped.contains(write.key.as_str()));
+    let gaps = (page.gaps.iter().map(GapRow::from))
+        .chain(held.iter().map(|held| GapRow::skipped(&held.key, "locked", "a session holds it")))
+        .chain(conflicts.iter().map(|key| GapRow::skipped(key, "conflict", "it was written during the restore")));
+    let page = Keys {
+        entries: writes.into_iter().map(RestoredRow::from).collect(),
+        next: page.next.as_deref().unwrap_or_default(),
+        index: to.0,
+        to_index: None,
+        gaps: gaps.collect(),
+    };
+    Ok(Answer::json(encode(&page, query.has("pretty"))))
+}
+
+/// Returns the keys that have changed since they were read.
+async fn write_all<'a>(
+    context: &Context,
+    request: &Request,
+    writes: &[&'a KeyDifference],
+) -> Result<Vec<&'a str>, Failure> {
+    let (mut rest, mut batch, mut conflicts) = (writes, Vec::new(), Vec::new());
+    loop {
+        if batch.is_empty() {
+            batch = take_batch(&mut rest).to_vec();
+        }
+        if batch.is_empty() {
+            return Ok(conflicts);
+        }
+        let transaction = Command::Transaction(batch.iter().copied().map(operation).collect());
+        match context.propose_for(Cause::KeyRestore, request, transaction).await?.outcome {
+            Outcome::Aborted(errors) => {
+                conflicts.extend(errors.iter().rev().map(|error| batch.remove(error.place as usize).key.as_str()));
+            }
+            Outcome::Refused(refusal) => return Err(refusal.into()),
+            _ => batch.clear(),
+        }
+    }
+}
+
+/// Splits the writes for one transaction off the beginning.
+fn take_batch<'w, 'a>(writes: &mut &'w [&'a KeyDifference]) -> &'w [&'a KeyDifference] {
+    let mut bytes = 0;
+    let batch = writes.iter().take(WRITES_AT_ONCE).take_while(|write| {
+        let has_room = bytes < BYTES_AT_ONCE;
+        bytes += write.before.as_ref().map_or(0, |row| row.value.len());
+        has_room
+    });
+    writes.split_off(..batch.count()).unwrap_or_default()
+}
+
+fn operation(KeyDifference { key, before, after }: &KeyDifference) -> Operation {
+    let (key, present) = (key.clone(), after.as_ref().map_or(Index(0), |row| row.modify_index));
+    Operation::Key(match before {
+        Some(row) => KeyCommand::Cas(KeyEntry { key, value: row.value.clone(), flags: row.flags }, present),
+        None => KeyCommand::DeleteCas(key, present),
+    })
+}
