@@ -144,7 +144,7 @@ pub async fn run(flags: &UpdateFlags, out: &mut impl io::Write) -> anyhow::Resul
     ];
     let (templated, replaces) = flags.templates.given()?;
     let appends = !templated.is_empty() || kinds.iter().any(|(.., appended)| !appended.is_empty());
-    let keeps_others = appends || asked.version().await.has(Change::TokenUpdatesKeepKinds);
+    let keeps_others = appends || asked.version().await?.has(Change::TokenUpdatesKeepKinds);
     if replaces {
         templated.replace(&mut token)
     } else {
