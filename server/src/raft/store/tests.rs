@@ -8,9 +8,12 @@ use std::{
 
 use lictor_base::{cluster::ClusterId, time::Time};
 use lictor_registry::{
-    command::{Command, KeyCommand, KeyEntry, SessionCommand},
-    model::{Index, KeyValue, Session},
-    state::Topic,
+    command::{Command, KeyCommand, KeyEntry, SessionCommand, TimelineCommand},
+    model::{
+        Index, KeyValue, Session,
+        timeline::{Log, Place, Scope},
+    },
+    state::{Retention, Topic},
 };
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use uuid::Uuid;
@@ -320,6 +323,57 @@ fn a_commit_removes_a_deleted_tree_and_keeps_later_keys() {
     assert_eq!((after.state.deleted_trees().count(), names(&before.state).len()), (0, 1102));
     drop(store);
     assert_same(&on(segment).unwrap().1, &after);
+}
+
+fn sent_by(store: &StateStore) -> Vec<u8> {
+    let SnapshotData::Stored(snapshot) = store.snapshot().unwrap().unwrap().snapshot else { panic!("not stored") };
+    let mut bytes = Vec::new();
+    snapshot.read().read_to_end(&mut bytes).unwrap();
+    bytes
+}
+
+#[test]
+fn a_new_server_gets_the_timeline_without_what_is_purged_or_has_expired() {
+    const MAX_BYTES: u64 = 200_000;
+    let set = |key: &str, value: &'static str| {
+        Command::Key(KeyCommand::Set(KeyEntry { key: key.into(), value: value.into(), flags: 0 }))
+    };
+    let lead = TimelineCommand::Lead { leader: "one".into(), term: 3, exclusions: Some(Arc::default()) };
+    let start = [Command::Identify(ClusterId(Uuid::from_u128(1))), Command::Timeline(lead)];
+    let (sender, _) = StateStore::open(None, |reason| panic!("{reason}")).unwrap();
+    let commit = |mut state: Stored| {
+        sender.commit(&state).unwrap();
+        assert!(sender.store_keys(&mut state.state));
+        state
+    };
+    let first = with_commands(&with_commands(&stored(1), start), [set("a", "expires"), set("a", "stays")]);
+    let delete = || [Command::Key(KeyCommand::DeleteTree("key/".into()))];
+    let mut state = commit(with_commands(&commit(with_keys(&first, 0..1000)), delete()));
+    state = commit(with_commands(&with_keys(&state, 0..1000), [set("secret", "is purged"), set("secret", "")]));
+    let has = |text: &str| memchr::memmem::find(&sent_by(&sender), text.as_bytes()).is_some();
+    assert!(has("expires") && has("is purged"));
+
+    state = commit(with_commands(
+        &state,
+        delete().into_iter().chain([Command::Timeline(TimelineCommand::Purge(Scope::key("secret")))]),
+    ));
+    let expiry = |state: &State| state.expiry(Retention { max_age: Duration::MAX, max_bytes: MAX_BYTES }, Time(2000));
+    let first_expiry = expiry(&state.state).unwrap();
+    assert!(matches!(first_expiry, TimelineCommand::Expire(Log::Versions, _)));
+    state = commit(with_commands(&state, [Command::Timeline(first_expiry)]));
+    assert!(!has("expires") && !has("is purged") && expiry(&state.state).is_none());
+
+    let segment: Arc<dyn Segment> = Arc::new(Mutex::new(Vec::<u8>::new()));
+    let (receiver, _) = on(segment.clone()).unwrap();
+    receiver.commit(&first).unwrap();
+    let mut incoming = snapshot::SnapshotReceiver::new(Some(receiver.receive_keys().unwrap()));
+    incoming.push(&sent_by(&sender)).unwrap();
+    let installed = receiver.install(incoming.finish().unwrap()).unwrap();
+    assert!(installed.records().eq(state.state.records()));
+    let changes = installed.key_changes(&Scope::key("key/00000500"), Place::END, Index(0)).count();
+    assert!(changes > 0 && expiry(&installed).is_none());
+    drop((installed, receiver));
+    assert_same(&on(segment).unwrap().1, &state);
 }
 
 #[test]

@@ -105,14 +105,14 @@ pub const PREFIXES: Kind<Option<Vec<SmolStr>>> = Kind {
 };
 pub const HISTORY_AGE: Kind<Option<Duration>> = Kind {
     read: |fields, key| match fields.optional_duration(key)? {
-        Some(age) if age < Duration::from_secs(1) => Err(too_little_history(key, &duration::show(age), "1s")),
+        Some(age) if age < Duration::from_secs(1) => Err(too_little_history("max_age", &duration::show(age), "1s")),
         age => Ok(age),
     },
     ..TIME
 };
 pub const HISTORY_SIZE: Kind<Option<usize>> = Kind {
     read: |fields, key| match (SIZE.read)(fields, key)? {
-        Some(bytes) if bytes < 1 << 16 => Err(too_little_history(key, &bytes, "65536")),
+        Some(bytes) if bytes < 1 << 16 => Err(too_little_history("max_bytes", &bytes, "65536")),
         bytes => Ok(bytes),
     },
     format: format("number of bytes", "1073741824"),

@@ -241,6 +241,11 @@ fn files_that_are_wrong_are_named_with_the_key() {
         (r#"{"dns_config": {"recursor_strategy": "any"}}"#, "invalid strategy"),
         (r#"{"discovery_protection": {"threshold": "half"}}"#, "threshold: invalid number \"half\""),
         (r#"{"discovery_protection": {"share": 0.5}}"#, "discovery_protection: unknown key \"share\""),
+        (
+            r#"{"history": {"max_age": "0s"}}"#,
+            "history: max_age: 0s is less than 1s; to keep none, set enabled = false",
+        ),
+        (r#"{"history": {"max_bytes": 256}}"#, "history: max_bytes: 256 is less than 65536"),
         (r#"{"verify_incoming": "x"}"#, "verify_incoming: expected"),
         (
             r#"{"services": [{"name": "hello", "check": {"tcp": "a:1", "interval": "10"}}]}"#,

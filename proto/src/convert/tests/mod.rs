@@ -1,5 +1,7 @@
 //! Tests that every value survives a round trip, and that invalid input is an error that names the field.
 
+mod timeline;
+
 use std::{sync::Arc, time::Duration};
 
 use lictor_backend::{ServerName, ServerReport, ServersChange, ServersReport};
@@ -244,7 +246,9 @@ fn command() -> BoxedStrategy<Command> {
     ];
     let query = query.prop_map(Command::Query);
     let identify = id().prop_map(|id| Command::Identify(ClusterId(id)));
-    prop_oneof![registration, gone, coordinates, autopilot, coordination, query, identify].boxed()
+    let authored = (key_command(), timeline::author()).prop_map(|(write, author)| Command::Key(write).by(author));
+    let timeline = timeline::command().prop_map(Command::Timeline);
+    prop_oneof![registration, gone, coordinates, autopilot, coordination, query, identify, authored, timeline].boxed()
 }
 
 fn id() -> impl Strategy<Value = Uuid> {
@@ -474,6 +478,7 @@ fn record() -> BoxedStrategy<Record> {
         vec(coordination_record(), 0..4).prop_map(|records| Record::Staged(records.into())),
         indexes,
         history().prop_map(Record::History),
+        timeline::record(),
     ]
     .boxed()
 }
