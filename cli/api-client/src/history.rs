@@ -36,7 +36,7 @@ pub struct Page<T> {
     #[serde(default)]
     pub complete_since: Mark,
     pub gaps: Vec<Gap>,
-    /// Whether entries that the token may not see are missing.
+    /// Whether the token may not see all that was requested.
     #[serde(skip)]
     pub is_filtered: bool,
 }
@@ -139,7 +139,12 @@ pub async fn changes(agent: &Agent, query: &Query, limit: usize) -> anyhow::Resu
 impl<T> Page<T> {
     /// What the page leaves out, as sentences.
     pub fn omissions(&self) -> impl Iterator<Item = String> {
-        let filtered = self.is_filtered.then(|| "Not included: entries that the token may not see".to_owned());
+        // Only lists of changes say since when they are complete.
+        let hidden = match self.complete_since.time.is_empty() {
+            true => "keys that the token may not write; former values need key:write",
+            false => "entries that the token may not read",
+        };
+        let filtered = self.is_filtered.then(|| format!("Not included: {hidden}"));
         self.gaps.iter().map(|gap| format!("Not included: {gap}")).chain(filtered)
     }
 

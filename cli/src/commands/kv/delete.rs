@@ -5,12 +5,13 @@ use std::{io, process::ExitCode};
 use anyhow::{Context, bail};
 use clap::Args;
 use lictor_api_client::{
-    history::{explain, key_path},
+    history::{changes, explain, key_path},
     keys::path,
     target::{self, HttpFlags},
 };
+use lictor_terminal::warning::warn;
 
-use super::named;
+use super::{named, recursion_hint};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -61,12 +62,7 @@ pub async fn run(flags: DeleteFlags, out: &mut impl io::Write) -> anyhow::Result
     }
     let key = if flags.recurse { flags.key.as_str() } else { named(&flags.key)? };
     if flags.purge {
-        let query = key_path("keys", key, flags.recurse).in_datacenter(&flags.http);
-        let purged = target::agent(&flags.http)?.delete(query.as_str()).await.map_err(explain);
-        purged.with_context(|| format!("Error! Did not purge key {key}"))?;
-        let what = if flags.recurse { "Purged keys with prefix" } else { "Purged key" };
-        writeln!(out, "Success! {what}: {key}")?;
-        return Ok(ExitCode::SUCCESS);
+        return purge(&flags, key, out).await;
     }
     let query = if flags.recurse { path(key).pair("recurse", "") } else { path(key) };
     let query = if flags.cas { query.pair("cas", &flags.modify_index.to_string()) } else { query };
@@ -77,6 +73,21 @@ pub async fn run(flags: DeleteFlags, out: &mut impl io::Write) -> anyhow::Result
         bail!("Error! Did not delete key {key}: CAS failed");
     }
     let what = if flags.recurse { "Deleted keys with prefix" } else { "Deleted key" };
+    writeln!(out, "Success! {what}: {key}")?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn purge(flags: &DeleteFlags, key: &str, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+    let (agent, query) = (target::agent(&flags.http)?, key_path("keys", key, flags.recurse).in_datacenter(&flags.http));
+    // A mistyped name must not pass for a removed secret. Without the permission to look, the purge goes ahead in silence.
+    let present = if flags.recurse { path(key).pair("keys", "").pair("separator", "/") } else { path(key) };
+    let is_absent = agent.find(present.in_datacenter(&flags.http).as_str()).await.is_ok_and(|answer| !answer.found);
+    let is_unknown = is_absent && changes(&agent, &query, 1).await.is_ok_and(|page| page.entries.is_empty());
+    agent.delete(query.as_str()).await.map_err(explain).with_context(|| format!("Error! Did not purge key {key}"))?;
+    if is_unknown {
+        warn(&format!("{key:?} had neither a value nor a history{}", recursion_hint(key, flags.recurse)));
+    }
+    let what = if flags.recurse { "Purged keys with prefix" } else { "Purged key" };
     writeln!(out, "Success! {what}: {key}")?;
     Ok(ExitCode::SUCCESS)
 }

@@ -16,7 +16,7 @@ use lictor_terminal::{
 };
 use serde::Deserialize;
 
-use super::history_path;
+use super::{history_path, recursion_hint};
 
 const EXAMPLES: &str = "\
 A POINT is an index, a time such as 2026-01-31T14:00:00Z, or a duration before now such as 10m or 2d.
@@ -79,8 +79,7 @@ pub async fn run(flags: HistoryFlags, out: &mut impl io::Write) -> anyhow::Resul
     }
     let rows = page.entries.iter().map(|entry| row(Change::deserialize(entry)?)).collect::<anyhow::Result<Vec<_>>>()?;
     if rows.is_empty() {
-        let hint =
-            if !flags.recurse && flags.key.ends_with('/') { "; for the keys below it, add -recurse" } else { "" };
+        let hint = recursion_hint(&flags.key, flags.recurse);
         warn(&format!("No changes of {:?} are recorded{hint}", flags.key));
     } else {
         write!(out, "{}", table::aligned(&["Index", "Time", "Operation", "Key", "Former value", "By"], rows))?;

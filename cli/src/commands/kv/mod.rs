@@ -63,6 +63,11 @@ fn history_path(endpoint: &str, key: &str, recurse: bool) -> anyhow::Result<Quer
     Ok(key_path(endpoint, if recurse { key } else { named(key)? }, recurse))
 }
 
+/// The end of a message about a key at which nothing was found.
+fn recursion_hint(key: &str, recurse: bool) -> &'static str {
+    if !recurse && key.ends_with('/') { "; for the keys below it, add -recurse" } else { "" }
+}
+
 /// Checks that the key is not empty.
 fn named(key: &str) -> anyhow::Result<&str> {
     if key.is_empty() {

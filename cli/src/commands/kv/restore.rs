@@ -13,11 +13,11 @@ use lictor_api_client::{
 use lictor_terminal::{text::one_line, warning::warn};
 use serde::Deserialize;
 
-use super::history_path;
+use super::{history_path, recursion_hint};
 
 const EXAMPLES: &str = "\
 A POINT is an index, a time such as 2026-01-31T14:00:00Z, or a duration before now such as 10m or 2d.
-Keys that were created since are deleted. A key that a session holds, or that is written meanwhile, is
+Keys that were created since are deleted. A key that is locked, purged, excluded or written meanwhile is
 skipped; the exit code is then 2. The restore consists of ordinary writes, so it can be undone too.
 
 Examples:
@@ -41,7 +41,7 @@ pub struct RestoreFlags {
     /// All keys that start with KEY
     #[arg(long)]
     recurse: bool,
-    /// The point to go back to
+    /// The point to go back to: an index, a time in RFC 3339, or a duration such as 10m
     #[arg(long, value_name = "POINT", required = true)]
     to: String,
     /// Only print what would change
@@ -78,11 +78,18 @@ pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Resul
         page.entries.iter().try_for_each(|write| writeln!(out, "{} {}", write.operation, one_line(&write.key)))?;
         page.gaps.iter().for_each(|gap| warn(&format!("Skipped {gap}")));
         written += page.entries.len();
-        skipped += page.gaps.iter().filter(|gap| gap.reason == "locked" || gap.reason == "conflict").count();
+        skipped += page.gaps.len();
         after = page.next;
         if after.is_empty() {
             break;
         }
+    }
+    if written + skipped == 0 {
+        warn(&format!(
+            "Nothing at {:?} differs from index {index}{}",
+            flags.key,
+            recursion_hint(&flags.key, flags.recurse)
+        ));
     }
     let keys = if written == 1 { "1 key".into() } else { format!("{written} keys") };
     let verb = if flags.dry_run { "Would restore" } else { "Restored" };

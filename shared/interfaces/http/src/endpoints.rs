@@ -283,7 +283,7 @@ endpoints! {
         => [200: Changes<KeyChangeRow>, 409: Text];
     DELETE "/v1/lictor/history/keys/" "{key}" => history::keys::purge, Written,
         Write "Removes a key, or all keys with this prefix (`recurse`), together with all former values."
-        right "key:write" query "history.recurse" => [200: True];
+        right "key:write" query "history.recurse" => [200: True, 409: Text];
     GET "/v1/lictor/history/values/" "{key}" => history::keys::values, CheckedByHandler,
         Past "A key, or all keys with this prefix (`recurse`), at an earlier point."
         right "key:write" query "history.recurse at after limit" => [200: Keys<KeyRow>, 409: Text];

@@ -68,4 +68,11 @@ fn a_deleted_tree_comes_back_and_its_history_names_the_token() {
     );
     assert!(events.matches("server became the leader").count() >= 2 && !events.contains(writer), "{events}");
     assert_eq!(run(&sidecar, reader, "history"), "");
+    // Whether a hidden key has existed makes no difference.
+    let [existing, missing] = ["oth", "otx"].map(|prefix| {
+        let answer =
+            sidecar.http().showing(Some(reader)).get(&format!("/v1/lictor/history/keys/{prefix}?recurse")).unwrap();
+        answer.header("x-consul-results-filtered-by-acls").map(str::to_owned)
+    });
+    assert_eq!((existing.as_deref(), missing.as_deref()), (Some("true"), Some("true")));
 }

@@ -99,7 +99,12 @@ pub const PAIRS: Kind<Meta> =
 pub const PREFIXES: Kind<Option<Vec<SmolStr>>> = Kind {
     read: |fields, key| {
         let is_set = fields.has(key);
-        fields.texts(key).map(|prefixes| is_set.then_some(prefixes))
+        let prefixes = fields.texts(key)?;
+        if let Some(prefix) = prefixes.iter().find(|prefix| prefix.starts_with('/')) {
+            let problem = format!("history: exclude_prefixes: {prefix:?} matches no key; remove the leading slash");
+            return Err(DefinitionError::invalid(problem));
+        }
+        Ok(is_set.then_some(prefixes))
     },
     format: format("list of key prefixes", "[\"vault/\", \"secrets/\"]"),
 };

@@ -245,6 +245,7 @@ fn files_that_are_wrong_are_named_with_the_key() {
             r#"{"history": {"max_age": "0s"}}"#,
             "history: max_age: 0s is less than 1s; to keep none, set enabled = false",
         ),
+        (r#"{"history": {"exclude_prefixes": ["/a/"]}}"#, "\"/a/\" matches no key; remove the leading slash"),
         (r#"{"history": {"max_bytes": 256}}"#, "history: max_bytes: 256 is less than 65536"),
         (r#"{"verify_incoming": "x"}"#, "verify_incoming: expected"),
         (

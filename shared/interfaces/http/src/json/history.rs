@@ -74,7 +74,7 @@ pub struct GapRow<'a> {
     key: &'a str,
     /// Whether all keys with this prefix are meant.
     recurse: bool,
-    /// `excluded`, `purged`, `locked`, or for a restore also `conflict`.
+    /// `excluded`, `purged`, `restored`, `locked`, or for a restore also `conflict`.
     reason: &'static str,
     /// The reason as a phrase.
     summary: String,
@@ -93,6 +93,7 @@ impl<'a> From<&'a Gap> for GapRow<'a> {
         let name = match reason {
             GapReason::Excluded => "excluded",
             GapReason::Purged(_) => "purged",
+            GapReason::Restored(_) => "restored",
             GapReason::Locked => "locked",
         };
         Self { key, recurse: *is_prefix, reason: name, summary: reason.to_string() }
@@ -229,21 +230,30 @@ pub struct TimelineRow<'a> {
     author: AuthorRow<'a>,
 }
 
+/// The resource whose permission protects events of a kind. Those of a node may also be about a service on it.
+#[must_use]
+pub fn subject_of(kind: EventKind) -> Resource {
+    match kind {
+        EventKind::Node | EventKind::Service | EventKind::Health | EventKind::Maintenance | EventKind::Leader => {
+            Resource::Node
+        }
+        EventKind::Token | EventKind::Policy | EventKind::Role | EventKind::AuthMethod | EventKind::BindingRule => {
+            Resource::Acl
+        }
+        EventKind::Restore => Resource::Operator,
+    }
+}
+
 /// Whether the caller has this level of access to the subject of an event.
 #[must_use]
 pub fn allows(rights: &Rights, level: Level, event: &Event) -> bool {
-    match event.kind {
-        EventKind::Node | EventKind::Service | EventKind::Health | EventKind::Maintenance | EventKind::Leader => {
-            rights.sees_check(&event.node, &event.service)
-                && match event.service.is_empty() {
-                    true => rights.allow(Resource::Node, level, &event.node),
-                    false => rights.allow(Resource::Service, level, &event.service),
-                }
+    match subject_of(event.kind) {
+        Resource::Node if event.service.is_empty() => rights.allow(Resource::Node, level, &event.node),
+        Resource::Node => {
+            rights.allow(Resource::Node, Level::Read, &event.node)
+                && rights.allow(Resource::Service, level, &event.service)
         }
-        EventKind::Token | EventKind::Policy | EventKind::Role | EventKind::AuthMethod | EventKind::BindingRule => {
-            rights.allow(Resource::Acl, level, "")
-        }
-        EventKind::Restore => rights.allow(Resource::Operator, level, ""),
+        resource => rights.allow(resource, level, ""),
     }
 }
 
@@ -285,7 +295,9 @@ fn summary(event: &Event, cause: Cause) -> String {
     match (event.kind, event.action, event.is) {
         (EventKind::Node, _, Some(Status::Passing)) => format!("{subject} is alive again"),
         (EventKind::Node, _, Some(_)) => format!("{subject} failed"),
-        (EventKind::Node, Action::Removed, _) if !event.id.is_empty() => format!("{subject}: {} removed", event.id),
+        (EventKind::Node, Action::Removed, _) if !event.id.is_empty() => {
+            format!("{subject} did not recover before its removal")
+        }
         (EventKind::Node, Action::Added, _) if cause == Cause::Gossip => format!("{subject} joined"),
         (EventKind::Node, Action::Removed, _) if cause == Cause::Gossip => format!("{subject} left"),
         (EventKind::Node | EventKind::Service, Action::Added, _) => format!("{subject} registered"),

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use lictor_acl::Level;
+use lictor_acl::{Level, Resource, Rights};
 use lictor_base::{query::Query, time::Time};
 use lictor_registry::{
     model::{
@@ -16,7 +16,7 @@ use super::{Paging, answer, point};
 use crate::{
     Context, Failure,
     answer::Answer,
-    json::history::{Changes, HealthHistory, TimelineRow, allows, time},
+    json::history::{Changes, HealthHistory, TimelineRow, allows, subject_of, time},
     read::{Read, Rows, read},
     remote,
     route::Request,
@@ -46,6 +46,20 @@ impl Selection {
         Ok(Self { service: name("service"), node: name("node"), kinds: kinds.collect::<Result<_, _>>()? })
     }
 
+    /// Whether the caller may see every event that could match.
+    fn is_wholly_visible(&self, rights: &Rights) -> bool {
+        let reads = |resource, name: &Key| match name.as_str() {
+            "" => rights.allow_all_below(resource, Level::Read, ""),
+            name => rights.allow(resource, Level::Read, name),
+        };
+        let is_about_catalog = !self.service.as_str().is_empty() || !self.node.as_str().is_empty();
+        let kinds = if self.kinds.is_empty() { EventKind::ALL } else { &self.kinds };
+        kinds.iter().all(|kind| match subject_of(*kind) {
+            Resource::Node => reads(Resource::Node, &self.node) && reads(Resource::Service, &self.service),
+            resource => is_about_catalog || rights.allow(resource, Level::Read, ""),
+        })
+    }
+
     /// `hosts` are the nodes with an instance of the service: their own health is part of that of the instance.
     fn has(&self, event: &Event, hosts: &HashSet<Key>) -> bool {
         let is_of_host =
@@ -71,7 +85,8 @@ fn page(state: &State, rows: &Rows, selection: &Selection, paging: Paging) -> Re
     let (rights, instances) = (rows.rights(), state.instances(selection.service.as_str()));
     let instances = instances.filter(|instance| rights.sees_instance(&instance.node.name, &instance.service.name));
     let hosts = instances.map(|instance| instance.node.name.key()).collect();
-    let is_wanted = |event: &Event| selection.has(event, &hosts) && rows.sees(allows(rights, Level::Read, event));
+    let is_wanted = |event: &Event| selection.has(event, &hosts) && allows(rights, Level::Read, event);
+    rows.sees(selection.is_wholly_visible(rights));
     let entries = state.events(paging.from, paging.after(state, Log::Events)?, is_wanted);
     let (entries, next) = paging.take(entries, |entry| entry.event().map_or(0, |event| event.detail.len()));
     let page = Changes {
@@ -98,8 +113,12 @@ pub(crate) async fn health(context: &Context, request: &Request) -> Result<Answe
     };
     answer(context, request, |state, rows| {
         let mut instances = state.health_over(&request.parameter, (start, end), SLOTS)?;
-        instances
-            .retain(|health| rows.sees(rows.rights().sees_instance(&health.instance.node.name, &request.parameter)));
+        let (rights, service) = (rows.rights(), request.parameter.as_str());
+        instances.retain(|health| rights.sees_instance(&health.instance.node.name, service));
+        rows.sees(
+            rights.allow_all_below(Resource::Node, Level::Read, "")
+                && rights.allow(Resource::Service, Level::Read, service),
+        );
         let instances = instances.iter().map(Into::into).collect();
         Ok(rows.value(&HealthHistory { start: time(start), end: time(end), instances }).into())
     })

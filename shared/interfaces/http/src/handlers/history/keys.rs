@@ -2,11 +2,12 @@
 //! read a key today was perhaps never meant to see what it had before.
 
 use lictor_acl::{Level, Resource};
+use lictor_backend::BackendError;
 use lictor_consul_json::kv::KeyRow;
 use lictor_registry::{
     command::{Command, TimelineCommand},
     model::timeline::{Log, Past, Place, Scope},
-    state::PageLimits,
+    state::{Incomplete, PageLimits},
 };
 
 use super::{PAGE_BYTES, Paging, answer, limit, point, required_point};
@@ -49,24 +50,25 @@ pub(super) fn page_limits<'a>(
     Ok(PageLimits { after, keys, bytes: PAGE_BYTES, is_visible })
 }
 
-fn sees(rows: &Rows, level: Level, key: &str) -> bool {
-    rows.sees(rows.rights().allow(Resource::Key, level, key))
+/// Tells the keys for which the caller has a level of access, and marks the response if these are not all of the scope.
+fn visibility<'a>(rows: &'a Rows, level: Level, scope: &Scope) -> impl Fn(&str) -> bool + use<'a> {
+    rows.sees(!scope.is_prefix || rows.rights().allow_all_below(Resource::Key, level, &scope.key));
+    move |key| rows.rights().allow(Resource::Key, level, key)
 }
 
 pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let (scope, paging) = (scope(context, request)?, Paging::parse(&request.query)?);
     kv::require(context, request, scope.is_prefix, &request.caller.rights)?;
     answer(context, request, |state, rows| {
-        let after = paging.after(state, Log::Versions)?;
+        let (after, is_visible) = (paging.after(state, Log::Versions)?, visibility(rows, Level::Read, &scope));
         let entries = state.key_changes(&scope, paging.from, after);
-        let entries =
-            entries.filter(|entry| entry.version().is_some_and(|version| sees(rows, Level::Read, &version.key)));
+        let entries = entries.filter(|entry| entry.version().is_some_and(|version| is_visible(&version.key)));
         let (entries, next) = paging.take(entries, |entry| match entry.version().map(|version| &version.former) {
             Some(Past::Row(row)) => row.value.len(),
             _ => 0,
         });
         let mut gaps = if paging.from == Place::END { state.gaps(&scope, after) } else { Vec::new() };
-        gaps.retain(|gap| sees(rows, Level::Read, &gap.scope.key));
+        gaps.retain(|gap| is_visible(&gap.scope.key));
         let entries =
             entries.iter().filter_map(|entry| Some(KeyChangeRow::new(&entry.stamp, entry.version()?, rows.rights())));
         let head = state.timeline();
@@ -85,7 +87,7 @@ pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answ
 pub(crate) async fn values(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let (scope, at) = (scope_of_values(context, request)?, required_point(&request.query, "at")?);
     answer(context, request, |state, rows| {
-        let (at, is_visible) = (state.keys_index_at(at)?, |key: &str| sees(rows, Level::Write, key));
+        let (at, is_visible) = (state.keys_index_at(at)?, visibility(rows, Level::Write, &scope));
         let page = state.keys_at(&scope, at, page_limits(request, &is_visible)?)?;
         let page = Keys {
             entries: page.rows.iter().map(|row| KeyRow::new(row)).collect(),
@@ -108,7 +110,7 @@ pub(crate) async fn differences(context: &Context, request: &Request) -> Result<
         if from > to {
             return Err(Failure::BadRequest(format!("from (index {from}) is later than to (index {to}): swap them")));
         }
-        let is_visible = |key: &str| sees(rows, Level::Write, key);
+        let is_visible = visibility(rows, Level::Write, &scope);
         let page = state.key_differences(&scope, (from, to), page_limits(request, &is_visible)?)?;
         let page = Keys {
             entries: page.rows.iter().map(DifferenceRow::from).collect(),
@@ -123,5 +125,11 @@ pub(crate) async fn differences(context: &Context, request: &Request) -> Result<
 }
 
 pub(crate) async fn purge(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.write(request, Command::Timeline(TimelineCommand::Purge(scope(context, request)?))).await
+    match context.write(request, Command::Timeline(TimelineCommand::Purge(scope(context, request)?))).await {
+        // A leader of the previous release does not know the command.
+        Err(Failure::Backend(BackendError::Failed(_))) if context.reader.load().cluster().is_none() => {
+            Err(Incomplete::NotRecorded.into())
+        }
+        answered => answered,
+    }
 }

@@ -2,6 +2,9 @@
 //!
 //! `keys` has the versions of keys, `restore` writes them back, and `events` has the timeline. This file has what they share: points
 //! in time, paging, and the way to a server's state. Every read may scan the whole history, so it runs as a scan.
+//!
+//! The header for filtered results depends only on the caller's permissions. If it depended on the entries, it would give away the names of
+//! deleted keys letter by letter.
 
 pub mod events;
 pub mod keys;

@@ -10,7 +10,8 @@ use crate::{
     model::{
         Check, Grants, Index, KeyValue, MAINTENANCE, Node, SERF_HEALTH, Service, Status,
         timeline::{
-            Action, Content, Entry, Event, EventKind, KeyOperation, Log, Mark, Past, Scope, Series, Stamp, Version,
+            Action, Cause, Content, Entry, Event, EventKind, KeyOperation, Log, Mark, Past, Scope, Series, Stamp,
+            Version,
         },
     },
     state::{AccessRow, Row, State, Topic, apply::Changes},
@@ -18,6 +19,8 @@ use crate::{
 
 /// A change of a check's status continues a series if it follows the previous one within this many milliseconds.
 pub(super) const SERIES_GAP_MS: u64 = 5 * 60_000;
+/// An agent counts the time that a check is critical from up to this long before the registry does.
+const REPORT_DELAY: Duration = Duration::from_secs(5);
 /// The most bytes that an event has of a check's output, and a stamp of a token's description.
 const MAX_TEXT_BYTES: usize = 1024;
 
@@ -123,11 +126,15 @@ impl State {
     /// Records the removal of a service, while it still has its checks.
     pub(in crate::state) fn record_removal(&mut self, service: &Service, changes: &mut Changes) {
         let (node, id) = (service.node.key(), service.id.key());
-        let reason = self.checks_about(&node, &id).find_map(|check| {
+        let may_reap = matches!(changes.author.cause, Cause::Agent | Cause::Leader);
+        let reason = self.checks_about(&node, &id).filter(|_| may_reap).find_map(|check| {
             let limit = check.runs.as_ref()?.removes_service_after().filter(|_| check.status == Status::Critical)?;
             let critical = Duration::from_secs((changes.time.0.saturating_sub(check.since.0) + 500) / 1000);
+            let is_due = critical + REPORT_DELAY >= limit;
             let (name, critical, limit) = (&check.name, duration::show(critical), duration::show(limit));
-            Some(format!("check {name:?} was critical for {critical}; DeregisterCriticalServiceAfter is {limit}"))
+            is_due.then(|| {
+                format!("check {name:?} was critical for {critical}; DeregisterCriticalServiceAfter is {limit}")
+            })
         });
         let detail = reason.unwrap_or_default().into();
         self.record(Event { action: Action::Removed, detail, ..about_service(service) }, changes);
@@ -136,7 +143,8 @@ impl State {
     /// The event for a check that gets this status, or is removed. A passing check comes and goes without one, because it does
     /// not affect the health of an instance.
     fn check_event(&mut self, check: &Check, is: Option<Status>, time: Time) -> Option<Event> {
-        let was = self.node_check(&check.node, &check.id).map(|old| old.status);
+        let old = self.node_check(&check.node, &check.id).cloned();
+        let was = old.as_ref().map(|old| old.status);
         if was.unwrap_or(Status::Passing) == is.unwrap_or(Status::Passing) {
             return None;
         }
@@ -146,6 +154,15 @@ impl State {
             _ => (EventKind::Health, &check.output),
         };
         let action = action(was.is_some(), is.is_some());
+        let series = (action == Action::Changed).then(|| self.continue_series(check, time));
+        let detail = match (is, old) {
+            (None, _) => SmolStr::default(),
+            // This event stands for its whole series.
+            (Some(Status::Passing), Some(old)) if series.is_some_and(Series::is_flapping) => {
+                format!("last failure: {}", shortened(&old.output)).into()
+            }
+            _ => shortened(detail),
+        };
         Some(Event {
             kind,
             action,
@@ -156,8 +173,8 @@ impl State {
             name: check.name.clone(),
             was,
             is,
-            detail: if is.is_some() { shortened(detail) } else { SmolStr::default() },
-            series: (action == Action::Changed).then(|| self.continue_series(check, time)),
+            detail,
+            series,
         })
     }
 
@@ -263,8 +280,9 @@ fn service_event(old: Option<&Arc<Service>>, new: &Service) -> Event {
     let detail = old.map_or_else(
         || place(new).into(),
         |old| {
+            let has_moved = (&old.address, old.port) != (&new.address, new.port);
             differences([
-                (&format!("{} to {}", place(old), place(new)), place(old) != place(new)),
+                (&format!("{} to {}", place(old), place(new)), has_moved),
                 ("ports", old.ports != new.ports),
                 ("tags", old.tags != new.tags),
                 ("tagged addresses", old.tagged_addresses != new.tagged_addresses),

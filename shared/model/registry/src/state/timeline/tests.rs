@@ -366,6 +366,7 @@ fn a_flapping_check_is_one_event_on_any_page() {
     let all: Vec<Entry> = server.state.events(Place::END, registered, |_| true).collect();
     let counts: Vec<u32> = all.iter().filter_map(|entry| Some(entry.event()?.series?.count)).collect();
     assert_eq!(counts, [3, 2, 1, 10, 2, 1]);
+    assert_eq!(server.events().iter().filter(|event| event.detail == "last failure: critical").count(), 1);
     for (at, entry) in all.iter().enumerate() {
         assert_eq!(server.state.events(entry.place(), registered, |_| true).collect::<Vec<_>>(), all[at..]);
     }

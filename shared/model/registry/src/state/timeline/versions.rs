@@ -55,6 +55,8 @@ pub enum GapReason {
     Excluded,
     #[error("it was purged or excluded up to index {} ({})", .0.index, moment(.0.time))]
     Purged(Mark),
+    #[error("the changes by the snapshot that was restored at index {} ({}) are not recorded", .0.index, moment(.0.time))]
+    Restored(Mark),
     #[error("a session held it, and history.exclude_locked excludes such values")]
     Locked,
 }
@@ -179,14 +181,22 @@ impl State {
         entries.filter(|entry| entry.version().is_some_and(|version| scope.has(&version.key)))
     }
 
-    /// The keys in or around a scope whose changes after an index are excluded or purged.
+    /// The keys in or around a scope whose changes after an index are not all there.
     #[must_use]
     pub fn gaps(&self, scope: &Scope, after: Index) -> Vec<Gap> {
         let excluded = self.timeline.head.exclusions.iter().flat_map(|exclusions| &exclusions.prefixes);
         let excluded = excluded.map(|prefix| Gap { scope: Scope::prefix(prefix.clone()), reason: GapReason::Excluded });
-        let purged = self.timeline.purges.iter().filter(|(_, mark)| mark.index > after);
+        let purged = self.timeline.purges.iter().filter(|(scope, mark)| {
+            mark.index > after && !self.exclusions().is_ok_and(|excluded| excluded.has(&scope.key))
+        });
         let purged = purged.map(|(scope, mark)| Gap { scope: scope.clone(), reason: GapReason::Purged(*mark) });
-        excluded.chain(purged).filter(|gap| gap.scope.covers(scope) || scope.covers(&gap.scope)).collect()
+        let restored = Some(self.timeline.head.restored).filter(|restored| restored.index > after);
+        let restored = restored.map(|mark| Gap { scope: scope.clone(), reason: GapReason::Restored(mark) });
+        excluded
+            .chain(purged)
+            .chain(restored)
+            .filter(|gap| gap.scope.covers(scope) || scope.covers(&gap.scope))
+            .collect()
     }
 
     /// The rows that keys had at an index, as [`State::keys_index_at`] returns it.
