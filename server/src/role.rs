@@ -102,9 +102,7 @@ impl Role for ServerRole {
         let RoleConfig::Server { expect, .. } = config.role else {
             return Err("not a server configuration".into());
         };
-        let rpc = SocketAddr::new(config.advertise, config.listen.server).to_string();
-        let address =
-            ServerAddress { rpc: rpc.clone(), node_id: prepared.node_id, name: config.node_name.as_str().into() };
+        let address = own_address(&config, prepared.node_id);
         let defaults =
             RaftSettings { cluster: cluster.clone(), ..RaftSettings::new(prepared.raft_id, address.clone()) };
         let settings = raft_settings(&config, defaults, &tls);
@@ -112,7 +110,7 @@ impl Role for ServerRole {
         let raft = RaftNode::start(settings, writer, fanout.clone(), &tasks).await?;
         let origin = Origin { cluster: cluster.clone(), view: Some(reader.clone()) };
         let own_client = || own_client(&config, &tls, &authority, &origin);
-        let (node_id, client) = (prepared.node_id, own_client());
+        let (node_id, client, rpc) = (prepared.node_id, own_client(), address.rpc.clone());
         self.running = Some(Running { raft: raft.clone(), node_id, client, authority: authority.clone() });
 
         let consensus: Arc<dyn Consensus> = Arc::new(raft.clone());
@@ -200,6 +198,12 @@ impl Role for ServerRole {
             raft.shutdown().await;
         }
     }
+}
+
+/// This server, as the other servers know it.
+fn own_address(config: &Config, node_id: Uuid) -> ServerAddress {
+    let rpc = SocketAddr::new(config.advertise, config.listen.server).to_string();
+    ServerAddress { rpc, node_id, name: config.node_name.as_str().into() }
 }
 
 /// A client for the other servers of this datacenter.

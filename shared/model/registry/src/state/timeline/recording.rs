@@ -245,7 +245,10 @@ fn action(existed: bool, exists: bool) -> Action {
 }
 
 fn shortened(text: &SmolStr) -> SmolStr {
-    if text.len() <= MAX_TEXT_BYTES { text.clone() } else { text[..text.floor_char_boundary(MAX_TEXT_BYTES)].into() }
+    if text.len() <= MAX_TEXT_BYTES {
+        return text.clone();
+    }
+    (0..=MAX_TEXT_BYTES).rev().find_map(|end| text.get(..end)).unwrap_or_default().into()
 }
 
 /// The names of the fields that differ.
