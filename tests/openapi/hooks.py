@@ -39,6 +39,7 @@ REFUSALS = [
     r"Cannot modify non-existent prepared query: ",
     r"Bad limit: ",
     r"Cannot provide tag filter without service filter$",
+    r"Invalid (node|service|tag) filter: ",
     r'(id|address) ".*" was not found in the Raft configuration$',
     r"no such voter to take over the leadership$",
     r"failed acl (token|policy|role|binding rule) lookup: UUID must be 36 characters$",

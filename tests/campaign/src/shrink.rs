@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn only_what_the_failure_needs_is_left() {
         let fails = |schedule: &Schedule| {
-            let actions = schedule.steps.iter().map(|step| step.action);
+            let actions = schedule.steps.iter().filter(|step| step.datacenter == 0).map(|step| step.action);
             schedule.has(Feature::Tls)
                 && actions.skip_while(|action| *action != Action::Kill).any(|action| action == Action::Restore)
         };
