@@ -4,6 +4,7 @@
 //! A node gets a certificate if one of these holds:
 //!
 //! - It has a valid introduction. Then it also gets the settings for joining: the gossip key and a token, for example.
+//! - It has a valid invitation. Then the settings also have a token for DNS, and the servers' `consul_version`.
 //! - Access control is enabled, and its token has write permission for the node. This also applies to renewals.
 //! - Access control is disabled, and it has a valid certificate already or `auto_encrypt.allow_tls` is set.
 
@@ -13,7 +14,7 @@ mod trusted;
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use lictor_acl::{Authority, Credential, login::LoginError};
+use lictor_acl::{Authority, Credential, invitation::Invitee, login::LoginError};
 use lictor_backend::forward::AskError;
 use lictor_base::{tasks::Tasks, time::Time};
 use lictor_config::Config;
@@ -23,11 +24,11 @@ use lictor_net::tls::{Issued, Tls};
 use lictor_proto::internal::{EnrollRequest, Enrolled, NodeSettings};
 use lictor_registry::{
     command::{AccessCommand, Command, Named, Presence},
-    model::{AccessToken, Grants, NodeIdentity, Secret},
+    model::{AccessToken, Grants, NodeIdentity, Secret, SecretDigest},
     state::{AccessRow, State, Topic},
     view::Reader,
 };
-use smol_str::format_smolstr;
+use smol_str::{SmolStr, format_smolstr};
 use tokio::{
     sync::watch,
     time::{Instant, sleep_until},
@@ -77,7 +78,8 @@ impl EnrollmentService {
         consensus: &Arc<dyn Consensus>,
     ) -> Option<Arc<Self>> {
         let enrollment = &config.enrollment;
-        let issues = enrollment.issues_certificates || enrollment.introductions.is_some();
+        let issues =
+            enrollment.issues_certificates || enrollment.introductions.is_some() || enrollment.accepts_invitations;
         (issues && tls.secures_rpc() && config.tls.internal_rpc.has_ca()).then(|| {
             Arc::new(Self {
                 config: config.clone(),
@@ -136,13 +138,17 @@ impl EnrollmentService {
         current.as_ref().map(|authority| authority.fingerprint()).unwrap_or_default()
     }
 
-    /// Issues a certificate, and settings if there is an introduction.
+    /// Issues a certificate, and settings if there is an introduction or an invitation.
     ///
     /// # Errors
     /// [`AskError`]: `NotLeader` if only the leader can execute the request.
     pub async fn enroll(&self, request: EnrollRequest, caller: &Caller) -> Result<Enrolled, AskError> {
-        let EnrollRequest { node, public_key, dns_names, ip_addresses, introduction } = request;
-        self.authorize(&node, &introduction, caller).await?;
+        let EnrollRequest { node, public_key, dns_names, ip_addresses, introduction, invitation } = request;
+        let is_invited = !invitation.is_empty();
+        match is_invited {
+            true => self.check_invitation(&node, &invitation).await?,
+            false => self.authorize(&node, &introduction, caller).await?,
+        }
         let mut current = self.current.subscribe();
         let ready = tokio::time::timeout(READY_LIMIT, current.wait_for(Option::is_some)).await;
         let authority = ready.ok().and_then(Result::ok).and_then(|authority| authority.clone());
@@ -152,7 +158,11 @@ impl EnrollmentService {
         let certified =
             CertificateRequest { node: node.clone(), public_key: public_key.to_vec(), dns_names, ip_addresses };
         let (certificate, expires) = authority.issue(certified).map_err(AskError::Rejected)?;
-        let settings = if introduction.is_empty() { None } else { Some(self.settings(&node).await?) };
+        let settings = match is_invited {
+            true => Some(self.settings_of_invited(&node).await?),
+            false if introduction.is_empty() => None,
+            false => Some(self.settings(&node).await?),
+        };
         tracing::info!(node, with_settings = settings.is_some(), "certificate issued");
         Ok(Enrolled {
             certificate: certificate.to_vec().into(),
@@ -166,6 +176,32 @@ impl EnrollmentService {
                 .collect(),
             settings,
         })
+    }
+
+    /// Only the leader decides, because a refusal ends the new agent.
+    async fn check_invitation(&self, node: &str, secret: &str) -> Result<(), AskError> {
+        self.reader.reach(self.consensus.read_index().await?).await;
+        let denied = |reason: String| Err(AskError::Denied(reason));
+        if !self.config.enrollment.accepts_invitations || !self.authority.is_enabled() {
+            return denied(
+                "the leader accepts no invitations (set auto_config.allow_invitations on all servers)".into(),
+            );
+        }
+        let state = self.reader.load();
+        let token = state.access_token_by_secret(SecretDigest::of(secret)).filter(|own| own.is_valid_at(Time::now()));
+        match token.and_then(|token| Invitee::of(token)) {
+            None => {
+                denied("the invitation has expired or was revoked (create another one with `lictor invite`)".into())
+            }
+            Some(Invitee::Node(invited)) if !invited.eq_ignore_ascii_case(node) => {
+                denied(format!("the invitation is for the node {invited:?} (set -node to that name)"))
+            }
+            Some(Invitee::AnyNewNode) if state.node(node).is_some() => denied(format!(
+                "a node named {node:?} exists (choose another name with -node, or replace that node with an invitation from \
+                 `lictor invite -node=NAME`)"
+            )),
+            Some(_) => Ok(()),
+        }
     }
 
     async fn authorize(&self, node: &str, introduction: &str, caller: &Caller) -> Result<(), AskError> {
@@ -212,18 +248,38 @@ impl EnrollmentService {
             acl_allows_by_default: acl.settings.allowed_otherwise,
             acl_key_list_policy: acl.settings.key_list_policy,
             agent_token: if acl.settings.enabled { self.agent_token(node).await? } else { String::new() },
+            ..NodeSettings::default()
         })
     }
 
-    /// The secret of the token for a node's agent. A node that is introduced again gets the same one.
+    async fn settings_of_invited(&self, node: &str) -> Result<NodeSettings, AskError> {
+        // A global token also answers questions about other datacenters.
+        let (description, is_local) = (
+            format_smolstr!("DNS of node {node}, issued by auto_config"),
+            self.config.acl.settings.has_other_primary(),
+        );
+        Ok(NodeSettings {
+            dns_token: self.token(description, lictor_acl::dns_grants(), is_local).await?,
+            consul_version: self.config.consul_version.name().into(),
+            verify_server_hostname: true,
+            ..self.settings(node).await?
+        })
+    }
+
     async fn agent_token(&self, node: &str) -> Result<String, AskError> {
-        let secret = Uuid::new_v4().to_string();
         let identity =
             NodeIdentity { node: node.to_lowercase().into(), datacenter: self.config.datacenter.as_str().into() };
+        let grants = Grants { nodes: vec![identity], ..Grants::default() };
+        self.token(format_smolstr!("Agent of node {node}, issued by auto_config"), grants, true).await
+    }
+
+    /// The secret of a token for a node. A node that is introduced again gets the same one.
+    async fn token(&self, description: SmolStr, grants: Grants, is_local: bool) -> Result<String, AskError> {
+        let secret = Uuid::new_v4().to_string();
         let token = AccessToken {
-            description: format_smolstr!("Agent of node {node}, issued by auto_config"),
-            grants: Grants { nodes: vec![identity], ..Grants::default() },
-            is_local: true,
+            description,
+            grants,
+            is_local,
             ..AccessToken::new(Uuid::new_v4(), Secret::new(secret.as_str()))
         };
         self.reader.reach(self.consensus.read_index().await?).await;
@@ -243,7 +299,7 @@ impl EnrollmentService {
 /// The secret of a token that equals `new`, and that no operator has changed.
 fn issued_before(state: &State, new: &AccessToken) -> Option<String> {
     let is_same = |token: &&Arc<AccessToken>| {
-        token.is_local && token.description == new.description && token.grants == new.grants
+        token.is_local == new.is_local && token.description == new.description && token.grants == new.grants
     };
     let valid = state.access_tokens().filter(is_same).filter(|token| token.is_valid_at(Time::now()));
     valid.filter_map(|token| token.secret.text()).map(str::to_owned).next()

@@ -1,11 +1,13 @@
 //! The leader's task for access control: creates the built-in policies and tokens, and deletes expired
 //! tokens. An expired token is already invalid before that, because every node checks the expiry time itself.
 
+use std::sync::Arc;
+
 use lictor_base::time::Time;
 use lictor_config::Acl;
 use lictor_registry::{
-    command::{AccessCommand, Command},
-    model::{ANONYMOUS, Index, MANAGEMENT_POLICY, Secret},
+    command::{AccessCommand, Command, Named, Presence},
+    model::{ANONYMOUS, AccessToken, Index, MANAGEMENT_POLICY, Secret},
     state::{AccessRow, State},
 };
 use uuid::Uuid;
@@ -18,7 +20,25 @@ pub fn commands(state: &State, acl: &Acl, issues_certificates: bool, now: Time) 
     if !acl.settings.enabled && (!issues_certificates || state.servers_secret().is_some()) {
         return Vec::new();
     }
-    initialise(state, acl).into_iter().chain(expire(state, now)).map(Command::Access).collect()
+    let commands = [dns_token(state, acl), initialise(state, acl), expire(state, now)];
+    commands.into_iter().flatten().map(Command::Access).collect()
+}
+
+/// Creates the token of `initial_dns`. It must precede the servers' secret, whose absence marks a new or restored registry.
+fn dns_token(state: &State, acl: &Acl) -> Option<AccessCommand> {
+    let secret = Secret::new(acl.initial_dns.expose());
+    let is_wanted = acl.settings.enabled && !acl.initial_dns.is_none() && state.servers_secret().is_none();
+    if !is_wanted || state.access_token_by_secret(secret.digest()).is_some() {
+        return None;
+    }
+    let token = AccessToken {
+        description: "Initial DNS Token".into(),
+        grants: lictor_acl::dns_grants(),
+        is_local: acl.settings.has_other_primary(),
+        ..AccessToken::new(Uuid::new_v4(), secret)
+    };
+    let row = AccessRow::Token(Arc::new(token));
+    Some(AccessCommand::Put { row, named: Named::default(), presence: Presence::Absent })
 }
 
 fn initialise(state: &State, acl: &Acl) -> Option<AccessCommand> {
@@ -48,12 +68,9 @@ fn expire(state: &State, now: Time) -> Option<AccessCommand> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use lictor_acl::{Credential, Settings};
     use lictor_registry::{
-        command::{Named, Presence},
-        model::{AccessToken, Grants, SubMillisecondNanos},
+        model::{Grants, SubMillisecondNanos},
         state::{Loader, Record},
     };
 
@@ -88,6 +105,17 @@ mod tests {
         // An operator may delete it permanently.
         apply(&mut state, vec![Command::Access(AccessCommand::Remove(vec![AccessRow::TokenGone(token)]))]);
         assert!(commands(&state, &acl(SECRET), false, Time(1)).is_empty());
+    }
+
+    #[test]
+    fn the_token_for_dns_is_created_once() {
+        let (mut state, acl) = (State::default(), Acl { initial_dns: Credential::new(SECRET), ..acl("") });
+        let first = commands(&state, &acl, false, Time(1));
+        apply(&mut state, first);
+        let token = state.access_token_by_secret(Secret::new(SECRET).digest()).unwrap().clone();
+        assert_eq!(token.grants, lictor_acl::dns_grants());
+        apply(&mut state, vec![Command::Access(AccessCommand::Remove(vec![AccessRow::TokenGone(token.accessor)]))]);
+        assert!(commands(&state, &acl, false, Time(1)).is_empty());
     }
 
     #[test]

@@ -1,42 +1,36 @@
-//! Gets this node's certificate from the servers, and with an introduction its settings (`auto_encrypt` and `auto_config`
-//! in Consul).
+//! Gets this node's certificate from the servers, and with an introduction or an invitation its settings (`auto_encrypt` and
+//! `auto_config` in Consul).
 //!
 //! A sidecar requests them before it joins, and waits until a server responds. They are `stored` in the data directory, so
 //! that the next start needs no servers. The certificate is renewed after half of its life, after a reload of the
 //! configuration, when the servers have another CA, and when they may have one: the node has changed its cluster, or can follow
 //! no server.
 
+mod request;
 mod stored;
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lictor_acl::{Authority, Credential, OwnTokens};
-use lictor_backend::{Backend, forward::AskError};
+use lictor_backend::Backend;
 use lictor_base::{
     backoff::Backoff,
     cluster::{ClusterId, OwnCluster},
     tasks::Tasks,
     time::Time,
 };
-use lictor_config::{Config, EnrollmentRequest, IntroToken};
+use lictor_config::{Config, EnrollmentRequest, Proof};
 use lictor_net::tls::{Issued, Tls, fingerprint};
 use lictor_node::server_addresses;
-use lictor_proto::{
-    client::Client,
-    internal::{self, EnrollRequest, NodeSettings, enroll_reply::Reply},
-};
-use ring::{
-    rand::SystemRandom,
-    signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair},
-};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::{Notify, watch};
 
-use self::stored::{Encoded, Enrolled};
+use self::{
+    request::{RESPONSE_LIMIT, RequestError, digest_of, request},
+    stored::{Encoded, Enrolled},
+};
 
-/// Time limit for the response of a server. It may have to ask the issuer of introductions.
-const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 /// The pause after the first failed attempt; it doubles with each one.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// The longest pause.
@@ -50,6 +44,8 @@ const RENEWAL_SPREAD: Duration = Duration::from_secs(10);
 
 /// The parts of a running sidecar that renewals use.
 pub struct RunningNode {
+    /// The configuration, with the issued settings.
+    pub config: Arc<Config>,
     /// Gets the new certificate.
     pub tls: Arc<Tls>,
     /// The known RPC addresses.
@@ -65,8 +61,6 @@ pub struct RunningNode {
 
 /// The certificate of a running sidecar.
 pub struct Enrollment {
-    config: Arc<Config>,
-    request: EnrollmentRequest,
     current: Enrolled,
     /// Requests a renewal now.
     pub renew: Arc<Notify>,
@@ -74,17 +68,36 @@ pub struct Enrollment {
 
 impl Enrollment {
     /// Loads what the servers have issued to this node, or requests it until a server responds. Returns `None` if the
-    /// configuration requests nothing.
-    pub async fn begin(config: &Config) -> Option<Self> {
-        let request = config.enrollment.request.clone()?;
-        let stored = config.data_dir.as_deref().and_then(|data_dir| Enrolled::load(data_dir, &config.node_name));
+    /// configuration requests nothing, and the node has not joined with an invitation.
+    ///
+    /// # Errors
+    /// The servers refuse the invitation.
+    pub async fn begin(config: &Config) -> Result<Option<Self>, String> {
+        let stored = config.data_dir.as_deref().and_then(Enrolled::load);
+        let asked = config.enrollment.request.as_ref();
         // With another configuration, the node may need settings that it has not requested so far.
-        let stored = stored.filter(|stored| stored.settings.is_some() == request.introduction.is_some());
-        let current = match stored {
-            Some(stored) => stored,
-            None => request_until_issued(config, &request).await,
+        let fits = |stored: &Enrolled| match (&stored.invitation, asked.map(|asked| &asked.proof)) {
+            (Some(_), proof) => !matches!(proof, Some(Some(Proof::Introduction(_)))),
+            (None, Some(proof)) => stored.node == config.node_name && stored.settings.is_some() == proof.is_some(),
+            (None, None) => false,
         };
-        Some(Self { config: Arc::new(config.clone()), request, current, renew: Arc::default() })
+        let current = match (stored.filter(fits), asked) {
+            (Some(stored), Some(asked)) => with_newer_invitation(config, asked, stored).await,
+            (Some(stored), None) => stored,
+            (None, Some(asked)) => request_until_issued(config, asked).await?,
+            (None, None) => return Ok(None),
+        };
+        Ok(Some(Self { current, renew: Arc::default() }))
+    }
+
+    /// Fails if the node has another name than the one that its token is for.
+    pub fn check_name(&self, node: &str) -> Result<(), String> {
+        match &self.current.node {
+            own if own.eq_ignore_ascii_case(node) => Ok(()),
+            own => Err(format!(
+                "data_dir belongs to the invited node {own:?}, not to {node:?} (keep that name, or start with a new invitation)"
+            )),
+        }
     }
 
     /// The certificates to use.
@@ -107,7 +120,8 @@ impl Enrollment {
     }
 
     async fn renew_regularly(mut self, node: RunningNode) {
-        let RunningNode { tls, servers, backend, cluster, access, mut current_authority } = node;
+        let RunningNode { config, tls, servers, backend, cluster, access, mut current_authority } = node;
+        let Some(asked) = &config.enrollment.request else { return };
         let mut issuing_cluster = cluster.get();
         let renew = self.renew.clone();
         let (mut unreachable_limit, mut issued_tokens) = (UNREACHABLE_LIMIT, Vec::new());
@@ -122,14 +136,14 @@ impl Enrollment {
             }
             let asked_cluster = cluster.get();
             // A reload brings back the token that this process has started with.
-            self.use_issued_token(&access, &mut issued_tokens);
+            self.use_issued_tokens(&access, &mut issued_tokens);
             let known = servers.borrow().clone();
-            match self.renew_once(known, &access.own_credential()).await {
+            match self.renew_once(&config, asked, known, &access.own_credential()).await {
                 Ok(()) => {
                     backoff.reset();
                     unreachable_limit = (unreachable_limit * 2).min(UNREACHABLE_AGAIN_LIMIT);
                     issuing_cluster = asked_cluster;
-                    self.use_issued_token(&access, &mut issued_tokens);
+                    self.use_issued_tokens(&access, &mut issued_tokens);
                     reported.clear();
                     match tls.set_issued(self.certificates()) {
                         Ok(()) => tracing::info!("certificate renewed"),
@@ -149,167 +163,95 @@ impl Enrollment {
         }
     }
 
-    /// Replaces the agent's token if it is one that the servers have issued before. `issued` collects those.
-    fn use_issued_token(&self, access: &Authority, issued: &mut Vec<Credential>) {
-        let token = self.settings().and_then(|settings| settings["acl"]["tokens"]["agent"].as_str());
-        let Some(token) = token.map(Credential::new) else { return };
+    /// Replaces the tokens of the agent and of DNS if the servers have issued them before. `issued` collects such tokens.
+    fn use_issued_tokens(&self, access: &Authority, issued: &mut Vec<Credential>) {
         let own = access.own();
-        if own.agent != token && issued.contains(&own.agent) {
-            access.set_own(OwnTokens { agent: token.clone(), ..OwnTokens::clone(&own) });
+        let mut tokens = OwnTokens::clone(&own);
+        for (key, used) in [("agent", &mut tokens.agent), ("dns", &mut tokens.dns)] {
+            let token = self.settings().and_then(|settings| settings["acl"]["tokens"][key].as_str());
+            let Some(token) = token.map(Credential::new) else { continue };
+            if issued.contains(used) {
+                *used = token.clone();
+            }
+            if !issued.contains(&token) {
+                issued.push(token);
+            }
         }
-        if !issued.contains(&token) {
-            issued.push(token);
+        if tokens != *own {
+            access.set_own(tokens);
         }
     }
 
-    /// Requests another certificate: with the current one, then with the token alone, then with the introduction.
-    async fn renew_once(&mut self, mut servers: Vec<SocketAddr>, token: &Credential) -> Result<(), String> {
+    /// Requests another certificate: with the current one, then with the token alone, then with the proof.
+    async fn renew_once(
+        &mut self,
+        config: &Config,
+        asked: &EnrollmentRequest,
+        mut servers: Vec<SocketAddr>,
+        token: &Credential,
+    ) -> Result<(), String> {
         if servers.is_empty() {
-            servers = server_addresses(&self.config).await?;
+            servers = server_addresses(config).await?;
         }
         let certificates = self.certificates();
         let anonymous = Issued { own: None, ..certificates.clone() };
         let attempts = [
             certificates.own.is_some().then_some((certificates, false)),
             Some((anonymous.clone(), false)),
-            self.request.introduction.is_some().then_some((anonymous, true)),
+            asked.proof.is_some().then_some((anonymous, true)),
         ];
         let mut renewed = Err(String::new());
         for (certificates, is_new) in attempts.into_iter().flatten() {
-            renewed = request(&self.config, &self.request, &servers, (certificates, token), is_new).await;
+            renewed = request(config, asked, &servers, (certificates, token), is_new).await.map_err(|e| e.to_string());
             let Err(error) = &renewed else { break };
             tracing::debug!(%error, "request for a certificate failed");
         }
         let renewed = renewed?;
         let settings = renewed.settings.or_else(|| self.current.settings.take());
-        self.current = Enrolled { settings, ..renewed };
-        store(&self.config, &self.current);
+        let invitation = renewed.invitation.or_else(|| self.current.invitation.take());
+        self.current = Enrolled { settings, invitation, ..renewed };
+        store(config, &self.current);
         Ok(())
     }
 }
 
-/// Requests a certificate until a server issues one.
-async fn request_until_issued(config: &Config, asked: &EnrollmentRequest) -> Enrolled {
+/// Requests everything as a new node, and stores it.
+async fn request_as_new(config: &Config, asked: &EnrollmentRequest) -> Result<Enrolled, RequestError> {
+    let (servers, token) = (server_addresses(config).await?, config.acl.tokens.agent.or(&config.acl.tokens.default));
+    let enrolled = request(config, asked, &servers, (Issued::default(), &token), true).await?;
+    tracing::info!("the servers have issued this node's certificate");
+    store(config, &enrolled);
+    Ok(enrolled)
+}
+
+/// Tries an invitation that the node has not used yet, once: it may have expired, and a restart must not need the servers.
+async fn with_newer_invitation(config: &Config, asked: &EnrollmentRequest, stored: Enrolled) -> Enrolled {
+    if !matches!(&asked.proof, Some(Proof::Invitation(new)) if stored.invitation != Some(digest_of(new))) {
+        return stored;
+    }
+    let result = tokio::time::timeout(RESPONSE_LIMIT, request_as_new(config, asked)).await;
+    result.unwrap_or_else(|_| Err(format!("no response within {RESPONSE_LIMIT:?}").into())).unwrap_or_else(|error| {
+        tracing::warn!(%error, "invitation not used; starting with the stored certificate");
+        stored
+    })
+}
+
+/// Requests a certificate until a server issues one, or the servers refuse the invitation.
+async fn request_until_issued(config: &Config, asked: &EnrollmentRequest) -> Result<Enrolled, String> {
     let (mut backoff, mut reported) = (Backoff::new(FIRST_PAUSE, MAX_PAUSE), String::new());
-    let token = config.acl.tokens.agent.or(&config.acl.tokens.default);
     loop {
-        let result = match server_addresses(config).await {
-            Ok(servers) => request(config, asked, &servers, (Issued::default(), &token), true).await,
-            Err(error) => Err(error),
-        };
-        match result {
-            Ok(enrolled) => {
-                tracing::info!("the servers have issued this node's certificate");
-                store(config, &enrolled);
-                return enrolled;
-            }
+        match request_as_new(config, asked).await {
+            Ok(enrolled) => return Ok(enrolled),
+            Err(RequestError::Refused(reason)) => return Err(format!("the servers refuse this node: {reason}")),
             // Each reason is logged once.
-            Err(error) if error != reported => {
+            Err(RequestError::Failed(error)) if error != reported => {
                 tracing::warn!(%error, "waiting for a certificate from the servers");
                 reported = error;
             }
-            Err(_) => {}
+            Err(RequestError::Failed(_)) => {}
         }
         tokio::time::sleep(backoff.pause().mul_f64(rand::random_range(0.5..1.5))).await;
     }
-}
-
-/// Requests a certificate from the servers in turn. `is_new` nodes present their introduction.
-async fn request(
-    config: &Config,
-    asked: &EnrollmentRequest,
-    servers: &[SocketAddr],
-    (certificates, token): (Issued, &Credential),
-    is_new: bool,
-) -> Result<Enrolled, String> {
-    let introduction = match &asked.introduction {
-        Some(introduction) if is_new => read_introduction(&introduction.token)?,
-        _ => String::new(),
-    };
-    let (key, public_key) = new_key()?;
-    let message = EnrollRequest {
-        node: config.node_name.clone(),
-        public_key: public_key.into(),
-        dns_names: asked.dns_names.clone(),
-        ip_addresses: asked.ip_addresses.iter().map(ToString::to_string).collect(),
-        introduction,
-    };
-    let tls = Tls::open_issued(&config.tls, certificates).map_err(|error| error.to_string())?;
-    let token = token.clone();
-    let client =
-        Client::secured(tls, &config.datacenter).of_node(config.node_name.as_str().into(), move || token.clone());
-    let mut errors = Vec::new();
-    let mut remaining: Vec<String> = servers.iter().rev().map(ToString::to_string).collect();
-    let mut asked_leader = false;
-    while let Some(server) = remaining.pop() {
-        let response = tokio::time::timeout(RESPONSE_LIMIT, client.enroll(&server, message.clone())).await;
-        match response.unwrap_or_else(|_| Err(AskError::Unknown(format!("no response within {RESPONSE_LIMIT:?}")))) {
-            Ok(Reply::Enrolled(enrolled)) => return Ok(accept(config, key, enrolled)),
-            Ok(Reply::Leader(leader)) if !leader.is_empty() && !asked_leader => {
-                asked_leader = true;
-                remaining.push(leader);
-            }
-            Ok(Reply::Leader(_)) => errors.push(format!("{server}: the servers have no leader")),
-            Err(error) => errors.push(format!("{server}: {error}")),
-        }
-    }
-    Err(errors.join("; "))
-}
-
-fn accept(config: &Config, key: Vec<u8>, enrolled: internal::Enrolled) -> Enrolled {
-    let internal::Enrolled { certificate, authority, expires, server_authorities, settings } = enrolled;
-    Enrolled {
-        node: config.node_name.clone(),
-        key: Encoded(key),
-        certificate: Encoded(certificate.to_vec()),
-        authority: Encoded(authority.to_vec()),
-        issued: now(),
-        expires,
-        server_authorities: server_authorities.into_iter().map(|authority| Encoded(authority.to_vec())).collect(),
-        settings: settings.map(settings_file),
-    }
-}
-
-/// The settings as in a configuration file. Only these keys are accepted from a server.
-fn settings_file(settings: NodeSettings) -> Value {
-    let mut file = json!({
-        "datacenter": settings.datacenter,
-        "primary_datacenter": settings.primary_datacenter,
-        "retry_join": settings.retry_join,
-        "encrypt": settings.encrypt,
-        "encrypt_verify_incoming": settings.encrypt_verify_incoming,
-        "encrypt_verify_outgoing": settings.encrypt_verify_outgoing,
-        "tls": {"internal_rpc": {"verify_server_hostname": settings.verify_server_hostname}},
-        "acl": {
-            "enabled": settings.acl_enabled,
-            "default_policy": if settings.acl_allows_by_default { "allow" } else { "deny" },
-            "enable_key_list_policy": settings.acl_key_list_policy,
-        },
-    });
-    if !settings.agent_token.is_empty() {
-        file["acl"]["tokens"] = json!({"agent": settings.agent_token});
-    }
-    file
-}
-
-fn read_introduction(token: &IntroToken) -> Result<String, String> {
-    match token {
-        IntroToken::Text(token) => Ok(Credential::expose(token).to_owned()),
-        IntroToken::File(path) => {
-            let text = std::fs::read_to_string(path)
-                .map_err(|error| format!("intro_token_file: {}: {error}", path.display()))?;
-            Ok(text.trim().to_owned())
-        }
-    }
-}
-
-/// Creates a private key (PKCS #8) and its public key, a point on P-256.
-fn new_key() -> Result<(Vec<u8>, Vec<u8>), String> {
-    let random = SystemRandom::new();
-    let algorithm = &ECDSA_P256_SHA256_ASN1_SIGNING;
-    let key = EcdsaKeyPair::generate_pkcs8(algorithm, &random).map_err(|_| "cannot create a key: no random numbers")?;
-    let pair = EcdsaKeyPair::from_pkcs8(algorithm, key.as_ref(), &random).map_err(|error| error.to_string())?;
-    Ok((key.as_ref().to_vec(), pair.public_key().as_ref().to_vec()))
 }
 
 /// Stores the certificate if there is a data directory. A sidecar also works without the file.
@@ -402,26 +344,10 @@ mod tests {
             expires: 3000,
             server_authorities: Vec::new(),
             settings: None,
+            invitation: None,
         };
         for (now, expected) in [(1000, 1000), (1500, 500), (2000, 0), (9000, 0)] {
             assert_eq!(until_renewal(&current, now), Duration::from_secs(expected), "{now}");
         }
-    }
-
-    #[test]
-    fn issued_settings_are_valid_in_a_configuration_file() {
-        let settings = NodeSettings {
-            datacenter: "dc2".into(),
-            retry_join: vec!["10.0.0.1:8301".into()],
-            acl_enabled: true,
-            agent_token: "secret".into(),
-            ..NodeSettings::default()
-        };
-        let file = settings_file(settings);
-        lictor_config::check_keys(&file).unwrap();
-        assert_eq!(
-            (&file["acl"]["default_policy"], &file["acl"]["tokens"]["agent"]),
-            (&json!("deny"), &json!("secret"))
-        );
     }
 }

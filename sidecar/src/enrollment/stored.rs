@@ -1,7 +1,7 @@
 //! What the servers have issued to this node, in a file of the data directory. With it, a sidecar starts without servers.
 //!
-//! The file is private, because it contains the certificate's key, the gossip key and a token. Nothing depends on it: if
-//! it is missing or damaged, the sidecar requests everything again.
+//! The file is private, because it contains the certificate's key, the gossip key and tokens. If it is missing or damaged,
+//! the sidecar requests everything again, for which an invited one needs a valid invitation.
 
 use std::{fmt, fs, io, path::Path};
 
@@ -34,20 +34,23 @@ pub struct Enrolled {
     pub server_authorities: Vec<Encoded>,
     /// The settings; `None`: the node did not request any.
     pub settings: Option<Value>,
+    /// The digest of the invitation with which the node has joined, if any.
+    #[serde(default)]
+    pub invitation: Option<Encoded>,
 }
 
 impl Enrolled {
-    /// Reads the file. Returns `None` if it cannot be used for this node.
-    pub fn load(data_dir: &Path, node: &str) -> Option<Self> {
+    /// Reads the file. Returns `None` if it is missing or damaged.
+    pub fn load(data_dir: &Path) -> Option<Self> {
         let path = data_dir.join(FILE);
         let read = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
             read => read.map_err(|error| error.to_string()),
         };
         match read.and_then(|text| serde_json::from_slice::<Self>(&text).map_err(|error| error.to_string())) {
-            Ok(enrolled) => Some(enrolled).filter(|enrolled| enrolled.node == node),
+            Ok(enrolled) => Some(enrolled),
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "stored certificate cannot be read; requesting another one");
+                tracing::warn!(path = %path.display(), %error, "stored certificate cannot be read");
                 None
             }
         }
@@ -111,19 +114,19 @@ mod tests {
             expires: 20,
             server_authorities,
             settings,
+            invitation: Some(bytes(6)),
         }
     }
 
     #[test]
-    fn a_stored_certificate_is_for_one_node() {
+    fn only_a_whole_file_is_loaded() {
         let directory = tempfile::tempdir().unwrap();
         let data_dir = directory.path().join("data");
-        assert_eq!(Enrolled::load(&data_dir, "a"), None);
+        assert_eq!(Enrolled::load(&data_dir), None);
         enrolled().store(&data_dir).unwrap();
-        assert_eq!(Enrolled::load(&data_dir, "a"), Some(enrolled()));
-        assert_eq!(Enrolled::load(&data_dir, "b"), None);
+        assert_eq!(Enrolled::load(&data_dir), Some(enrolled()));
         fs::write(data_dir.join(FILE), "{").unwrap();
-        assert_eq!(Enrolled::load(&data_dir, "a"), None, "damaged");
+        assert_eq!(Enrolled::load(&data_dir), None, "damaged");
     }
 
     #[test]

@@ -73,6 +73,9 @@ pub struct AgentFlags {
     /// Addresses for HTTP and DNS, separated by spaces [default: 127.0.0.1]
     #[arg(long = "client", value_name = "IP")]
     pub(super) client_addr: Option<SmolStr>,
+    /// Join a protected cluster with what `lictor invite` has printed; needed only at the first start
+    #[arg(long, value_name = "TEXT")]
+    pub(super) invitation: Option<SmolStr>,
     /// Member to join at startup; the agent exits if that fails; repeatable
     #[arg(long = "join", value_name = "HOST[:PORT]", action = ArgAction::Append)]
     pub(super) start_join: Vec<String>,

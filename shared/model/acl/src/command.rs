@@ -8,8 +8,8 @@
 
 use lictor_registry::{
     command::{
-        CatalogName, CatalogRow, Command, Deregistration, KeyCommand, Operation, QueryCommand, Registration,
-        SessionCommand, TimelineCommand,
+        CatalogName, CatalogRow, Command, Deregistration, DrainCommand, KeyCommand, Operation, QueryCommand,
+        Registration, SessionCommand, TimelineCommand,
     },
     model::{Check, Node, NodeName, PreparedQuery, Service, ServiceId},
     state::State,
@@ -33,6 +33,8 @@ pub fn authorize(rights: &Rights, state: &State, command: &Command) -> Result<()
         Command::Once(_, command) | Command::By(_, command) => authorize(rights, state, command),
         Command::Timeline(TimelineCommand::Purge(scope)) if scope.is_prefix => asked.tree(Level::Write, &scope.key),
         Command::Timeline(TimelineCommand::Purge(scope)) => rights.require(Resource::Key, Level::Write, &scope.key),
+        Command::Drain(DrainCommand::Begin(drain)) => asked.service(&drain.selector.service),
+        Command::Drain(DrainCommand::End(selector)) => asked.service(&selector.service),
         Command::Key(command) => asked.key(command),
         Command::Session(SessionCommand::Create(session)) => asked.session(&session.node),
         Command::Session(SessionCommand::Destroy(id)) => asked.end_session(*id),
@@ -42,9 +44,11 @@ pub fn authorize(rights: &Rights, state: &State, command: &Command) -> Result<()
         }
         // A server decides whether bootstrapping is allowed, based on a file on its disk, and
         // executes that with its own credential.
-        Command::Access(_) | Command::Restore(_) | Command::Identify(_) | Command::Timeline(_) => {
-            rights.require(Resource::Acl, Level::Write, "")
-        }
+        Command::Access(_)
+        | Command::Restore(_)
+        | Command::Identify(_)
+        | Command::Timeline(_)
+        | Command::Drain(DrainCommand::Expire) => rights.require(Resource::Acl, Level::Write, ""),
     }
 }
 

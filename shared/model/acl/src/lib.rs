@@ -7,7 +7,7 @@
 //! - `settings` has the settings, of which a sidecar applies the stricter of its own and its servers'.
 //! - `identity` has the rules of service and node identities, `template` those of templated policies.
 //! - `command` defines the permissions that each write requires.
-//! - `login` issues tokens to clients that an external issuer has authenticated.
+//! - `login` issues tokens to clients that an external issuer has authenticated, and `invitation` admits new hosts.
 //!
 //! The node that receives a read authorizes it, with its own copy of tokens and policies (a sidecar has digests of
 //! secrets, never secrets). The server that proposes a write authorizes it, whichever node forwarded it. The table of
@@ -17,6 +17,7 @@
 
 mod command;
 mod identity;
+pub mod invitation;
 #[cfg(any(test, feature = "issuer"))]
 pub mod issuer;
 pub mod login;
@@ -41,7 +42,7 @@ pub use self::{
     },
     rules::{Level, Resource, Rules, RulesError},
     settings::{DownPolicy, ServerSettings, Settings},
-    template::{TEMPLATES, Template, TemplateError, check_template, implied_policies},
+    template::{TEMPLATES, Template, TemplateError, check_template, dns_grants, implied_policies},
 };
 
 /// The credential of a caller: the secret of a token, or nothing. `Debug` does not reveal it.

@@ -61,6 +61,13 @@ impl Template {
     }
 }
 
+/// The permissions of a token that only answers DNS.
+#[must_use]
+pub fn dns_grants() -> Grants {
+    let dns = TemplatedPolicy { template: "builtin/dns".into(), name: SmolStr::default(), datacenters: Vec::new() };
+    Grants { templated: vec![dns], ..Grants::default() }
+}
+
 /// The policies that identities and templated policies stand for.
 pub fn implied_policies(grants: &Grants) -> impl Iterator<Item = Policy> {
     let services = grants.services.iter().map(|own| ("builtin/service", &own.service, &own.datacenters[..]));

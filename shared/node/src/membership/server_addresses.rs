@@ -3,19 +3,20 @@
 use std::net::SocketAddr;
 
 use lictor_cloud_join::Client;
-use lictor_config::Config;
+use lictor_config::{Config, Proof};
 use lictor_net::resolve;
 
-/// Resolves the RPC addresses of servers: those that accept introductions, or else the members to join, with the port of
+/// Resolves the RPC addresses of servers: those of the introduction or invitation, or else the members to join, with the port of
 /// servers in this node's settings.
 ///
 /// # Errors
 /// No address was found: the reasons.
 pub async fn server_addresses(config: &Config) -> Result<Vec<SocketAddr>, String> {
     let port = config.listen.server;
-    let introduction = config.enrollment.request.as_ref().and_then(|request| request.introduction.as_ref());
-    let (mut targets, providers) = match introduction {
-        Some(introduction) => (introduction.servers.clone(), &introduction.providers),
+    let proof = config.enrollment.request.as_ref().and_then(|request| request.proof.as_ref());
+    let (mut targets, providers) = match proof {
+        Some(Proof::Introduction(introduction)) => (introduction.servers.clone(), &introduction.providers),
+        Some(Proof::Invitation(invitation)) => (invitation.servers.clone(), &Vec::new()),
         None => ([&config.join.start[..], &config.join.retry].concat(), &config.join.providers),
     };
     let (mut found, mut errors) = (Vec::new(), Vec::new());
@@ -28,7 +29,7 @@ pub async fn server_addresses(config: &Config) -> Result<Vec<SocketAddr>, String
     for target in &targets {
         match resolve::addresses(target, port).await {
             // Members to join have the port of gossip.
-            Ok(addresses) if introduction.is_none() => {
+            Ok(addresses) if proof.is_none() => {
                 found.extend(addresses.into_iter().map(|address| SocketAddr::new(address.ip(), port)));
             }
             Ok(addresses) => found.extend(addresses),

@@ -20,6 +20,8 @@ pub struct Acl {
     pub tokens: OwnTokens,
     /// The secret of a token with all permissions, which the first leader creates; none: no such token.
     pub initial_management: Credential,
+    /// The same for a token that answers DNS.
+    pub initial_dns: Credential,
     /// Whether tokens that are set while the agent runs are stored in the data directory.
     pub keeps_tokens: bool,
     /// Whether a server outside the primary datacenter copies global tokens, in addition to policies and roles.
@@ -78,10 +80,11 @@ pub(crate) fn acl(given: &Partial, datacenter: &str, node_name: &str, is_server:
             agent: secret(&given.acl_agent_token),
             replication: secret(&given.acl_replication_token),
             recovery: secret(&given.acl_recovery_token),
-            dns: secret(&given.acl_dns_token),
+            dns: secret(&given.acl_dns_token).or(&secret(&given.acl_initial_dns)),
             registration: secret(&given.acl_registration_token),
         },
         initial_management: secret(&given.acl_initial_management),
+        initial_dns: secret(&given.acl_initial_dns),
         keeps_tokens: given.acl_token_persistence.unwrap_or(false),
         replicates_tokens,
     })

@@ -1,9 +1,11 @@
-//! How sidecars get certificates and settings from the servers: Consul's stanzas `auto_encrypt` and `auto_config`.
+//! How sidecars get certificates and settings from the servers: Consul's stanzas `auto_encrypt` and `auto_config`, and
+//! invitations.
 
 use std::{net::IpAddr, path::PathBuf};
 
-use lictor_acl::{Credential, login::Introductions};
+use lictor_acl::{Credential, invitation::Invitation, login::Introductions};
 use lictor_cloud_join::Source;
+use smol_str::SmolStr;
 
 use super::providers;
 use crate::{error::ConfigError, host::Host, layer::Partial};
@@ -22,17 +24,28 @@ pub struct Enrollment {
     pub issues_certificates: bool,
     /// The introductions that a server accepts; `None`: none.
     pub introductions: Option<Introductions>,
+    /// Whether a server creates and accepts invitations.
+    pub accepts_invitations: bool,
 }
 
 /// What a sidecar requests from the servers before it joins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EnrollmentRequest {
-    /// Its introduction, for which it also gets settings; `None`: it requests only a certificate.
-    pub introduction: Option<Introduction>,
+    /// With a proof it also gets settings; `None`: it requests only a certificate.
+    pub proof: Option<Proof>,
     /// Additional DNS names in the certificate.
     pub dns_names: Vec<String>,
     /// Additional IP addresses in the certificate.
     pub ip_addresses: Vec<IpAddr>,
+}
+
+/// Shows that a new sidecar may join.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Proof {
+    /// From an external issuer.
+    Introduction(Introduction),
+    /// From the servers.
+    Invitation(Invitation),
 }
 
 /// The introduction of a sidecar.
@@ -57,7 +70,40 @@ pub enum IntroToken {
 
 /// Whether a sidecar gets its certificate from the servers.
 pub(crate) fn requests_certificate(given: &Partial) -> bool {
-    given.requests_certificate == Some(true) || given.requests_settings == Some(true)
+    given.requests_certificate == Some(true) || given.requests_settings == Some(true) || given.invitation.is_some()
+}
+
+fn invitation(given: &Partial) -> Result<Option<Invitation>, ConfigError> {
+    let parsed = given.invitation.as_deref().map(str::parse::<Invitation>).transpose();
+    parsed.map_err(|error| ConfigError::setting("-invitation", error.to_string()))
+}
+
+/// Adds the settings that an invitation determines.
+pub(crate) fn with_invitation(mut given: Partial) -> Result<Partial, ConfigError> {
+    let Some(invitation) = invitation(&given)? else { return Ok(given) };
+    let wrong = |problem: String| Err(ConfigError::setting("-invitation", problem));
+    if given.server.or(given.dev) == Some(true) {
+        return wrong("only sidecars join with an invitation (remove it, or -server and -dev)".into());
+    }
+    if given.requests_settings == Some(true) {
+        return wrong("cannot be combined with auto_config.enabled (remove one of them)".into());
+    }
+    if given.data_dir.is_none() {
+        return wrong("the agent must store what it receives (add -data-dir)".into());
+    }
+    for (key, own, invited) in [
+        ("datacenter", &mut given.datacenter, Some(invitation.datacenter)),
+        ("domain", &mut given.domain, Some(invitation.domain)),
+        ("node_name", &mut given.node_name, invitation.node),
+    ] {
+        let Some(invited) = invited else { continue };
+        let own = own.get_or_insert_with(|| invited.as_str().into());
+        if !own.trim_end_matches('.').eq_ignore_ascii_case(invited.trim_end_matches('.')) {
+            return wrong(format!("it is for {key} = {invited:?}, not {own:?} (remove that setting)"));
+        }
+    }
+    given.tls.insert("tls.internal_rpc.verify_server_hostname".into(), "true".into());
+    Ok(given)
 }
 
 /// Resolves the settings.
@@ -73,16 +119,18 @@ pub(crate) fn enrollment(given: &Partial, is_server: bool, host: Host) -> Result
     }
     let introductions = given.introductions.clone().filter(|_| given.accepts_introductions == Some(true));
     let request = || {
+        let introduction = settings.then(|| introduction(given, host)).transpose()?;
         Ok(EnrollmentRequest {
-            introduction: settings.then(|| introduction(given, host)).transpose()?,
+            proof: invitation(given)?.map(Proof::Invitation).or(introduction.map(Proof::Introduction)),
             dns_names: dns_names(given)?,
             ip_addresses: ip_addresses(given)?,
         })
     };
     Ok(Enrollment {
-        request: (certificate || settings).then(request).transpose()?,
+        request: requests_certificate(given).then(request).transpose()?,
         issues_certificates: is_server && given.issues_certificates == Some(true),
         introductions: introductions.filter(|_| is_server),
+        accepts_invitations: is_server && given.accepts_invitations == Some(true),
     })
 }
 
@@ -119,7 +167,7 @@ fn dns_names(given: &Partial) -> Result<Vec<String>, ConfigError> {
 
 fn ip_addresses(given: &Partial) -> Result<Vec<IpAddr>, ConfigError> {
     check_count("auto_encrypt.ip_san", given.certificate_addresses.len())?;
-    let address = |text: &smol_str::SmolStr| {
+    let address = |text: &SmolStr| {
         let invalid = |_| ConfigError::setting("auto_encrypt.ip_san", format!("invalid IP address {text:?}"));
         text.parse().map_err(invalid)
     };
@@ -138,6 +186,7 @@ pub(crate) fn warnings(given: &Partial, has_certificate: bool) -> Vec<String> {
     let issues = [
         (given.issues_certificates, "auto_encrypt.allow_tls"),
         (given.accepts_introductions, "auto_config.authorization.enabled"),
+        (given.accepts_invitations, "auto_config.allow_invitations"),
     ];
     let is_server = given.server.unwrap_or(given.dev.unwrap_or(false));
     let enabled = issues.into_iter().filter(|(enabled, _)| is_server && *enabled == Some(true));

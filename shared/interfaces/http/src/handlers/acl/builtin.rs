@@ -55,7 +55,7 @@ pub(super) async fn provide(
     let row = AccessRow::Policy(Arc::new(POLICY.clone()));
     let put = AccessCommand::Put { row, named: Named::default(), presence: Presence::Absent };
     // Has no effect if a concurrent request has created the policy.
-    context.backend.write(Command::Access(put), &request.token).await?;
+    context.propose(request, Command::Access(put)).await?;
     Ok(())
 }
 

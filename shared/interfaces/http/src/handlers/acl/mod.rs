@@ -7,6 +7,7 @@
 
 mod authorize;
 mod builtin;
+pub(crate) mod invitations;
 mod templates;
 mod tokens;
 
