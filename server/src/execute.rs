@@ -61,13 +61,13 @@ impl Recipient for Proposals {
     /// The values of keys. Everything else is small.
     fn bytes(command: &Command) -> usize {
         match command.plain() {
-            Command::Key(write) => value_bytes(write),
+            Command::Key(write) => write.value_bytes(),
             Command::Transaction(operations) => {
                 let writes = operations.iter().filter_map(|operation| match operation {
                     Operation::Key(write) => Some(write),
                     _ => None,
                 });
-                writes.map(value_bytes).sum()
+                writes.map(KeyCommand::value_bytes).sum()
             }
             _ => 0,
         }
@@ -75,16 +75,6 @@ impl Recipient for Proposals {
 
     async fn execute(&self, writes: Vec<Command>) -> Result<Vec<WriteResult>, AskError> {
         Ok(self.0.propose_all(writes).await)
-    }
-}
-
-fn value_bytes(write: &KeyCommand) -> usize {
-    match write {
-        KeyCommand::Set(entry)
-        | KeyCommand::Cas(entry, _)
-        | KeyCommand::Acquire(entry, _)
-        | KeyCommand::Release(entry, _) => entry.value.len(),
-        KeyCommand::Delete(_) | KeyCommand::DeleteCas(..) | KeyCommand::DeleteTree(_) => 0,
     }
 }
 

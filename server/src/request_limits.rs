@@ -1,7 +1,7 @@
 //! Sheds load at a server (`limits.request_limits`): writes at the leader, and the reads that other nodes send.
 //!
 //! What keeps the registry true, and what an operator needs in an emergency, is never shed: the registrations and checks of
-//! agents, deletions, the renewal and end of sessions, the release of locks, and access control. Nor are blocking queries: the
+//! agents, deletions, drains, the renewal and end of sessions, the release of locks, and access control. Nor are blocking queries: the
 //! holder of a lock watches it with one, and gives it up after an error.
 
 use std::{sync::Arc, time::Instant};
@@ -15,6 +15,10 @@ use lictor_registry::{
     model::Origin,
 };
 use lictor_telemetry::metrics::ExceededLimit;
+
+/// The reads that are never shed.
+const VITAL_READS: [&str; 5] =
+    ["/v1/acl/", "/v1/operator/", "/v1/status/", "/v1/lictor/drains/", "/v1/lictor/usage/top"];
 
 /// The limits in effect.
 #[derive(Default)]
@@ -45,7 +49,7 @@ impl RequestLimiter {
     /// Counts an HTTP request of another node. Returns whether it must be refused. Writes count when they are proposed.
     pub fn sheds_read(&self, fetch: &Fetch) -> bool {
         let (limiters, target) = (self.0.load(), &fetch.path_and_query);
-        let is_vital = ["/v1/acl/", "/v1/operator/", "/v1/status/"].iter().any(|path| target.starts_with(path));
+        let is_vital = VITAL_READS.iter().any(|path| target.starts_with(path));
         fetch.method == "GET"
             && !is_vital
             && !fetch.is_blocking()
@@ -81,6 +85,7 @@ fn may_shed(command: &Command) -> bool {
         | Command::Restore(_)
         | Command::Access(_)
         | Command::Timeline(_)
+        | Command::Drain(_)
         | Command::Identify(_) => false,
     }
 }

@@ -10,6 +10,7 @@ use lictor_config::{Config, RoleConfig};
 use lictor_net::tls::Tls;
 use lictor_node::{NodeContext, Role, RoleError};
 use lictor_proto::{client::Client, origin::Origin, trace_spans::TracedService};
+use lictor_registry::view::Reader;
 use tokio::net::TcpListener;
 use uuid::Uuid;
 
@@ -23,7 +24,7 @@ use crate::{
     grpc::{self, DirectRaft, PeerAuthorization, RegistryService, ServerParts},
     last_seen,
     leader::{
-        Duties, leaving, reachability,
+        Duties, drains, leaving, reachability,
         replication::Replicator,
         sessions::{self, SessionTimers},
         timeline,
@@ -141,8 +142,7 @@ impl Role for ServerRole {
         serve(prepared.listener, &config, registry, &raft, &tls, &tasks);
         last_seen::start(config.data_dir.clone(), config.rejoin_age_max, &tasks);
         reachability::start(raft.clone(), own_client().relayed(), &tasks);
-        timeline::start(&config, raft.clone(), reader.clone(), &tasks);
-        sessions::start(timers, raft.clone(), reader.clone(), &tasks);
+        start_expiry(&config, timers, &raft, &reader, &tasks);
         let (tokens, view) = (config.acl.replicates_tokens, reader.clone());
         Replicator { backend: backend.clone(), raft: raft.clone(), reader: view, authority: authority.clone(), tokens }
             .start(&tasks);
@@ -198,6 +198,13 @@ impl Role for ServerRole {
             raft.shutdown().await;
         }
     }
+}
+
+/// Starts the leader's tasks that remove what has expired.
+fn start_expiry(config: &Config, timers: Arc<SessionTimers>, raft: &RaftNode, reader: &Reader, tasks: &Tasks) {
+    timeline::start(config, raft.clone(), reader.clone(), tasks);
+    drains::start(raft.clone(), reader.clone(), tasks);
+    sessions::start(timers, raft.clone(), reader.clone(), tasks);
 }
 
 /// This server, as the other servers know it.

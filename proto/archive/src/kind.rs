@@ -26,6 +26,7 @@ pub fn of(record: &Record) -> Cow<'static, str> {
             AccessRow::BindingRule(_) | AccessRow::BindingRuleGone(_) => "ACLBindingRule",
             AccessRow::Bootstrapped(_) => "ACLBootstrap",
         },
+        Record::Drain(_) => "Drain",
         Record::Consul(foreign) => return kinds::name(foreign.kind),
         // Consul has no such table.
         _ => "Lictor",

@@ -87,7 +87,15 @@ impl Registry {
     fn serve(&self, listener: TcpListener) -> Tasks {
         let tasks = Tasks::new();
         let (settings, authority) = (Settings::new("n", "dc1"), Arc::new(Authority::open(self.reader.clone())));
-        let reads = Reads::start(settings, self.reader.clone(), Arc::new(OfflineBackend), authority, None, &tasks);
+        let reads = Reads::start(
+            settings,
+            self.reader.clone(),
+            Arc::new(OfflineBackend),
+            authority,
+            None,
+            lictor_reads::Usage::new(false, self.reader.clone()),
+            &tasks,
+        );
         lictor_grpc::serve(Applications {
             listeners: vec![listener],
             secured: Vec::new(),

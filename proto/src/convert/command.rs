@@ -25,6 +25,7 @@ impl From<&Command> for internal::Command {
             }
             Command::By(author, command) => return Self { author: Some(author.into()), ..Self::from(&**command) },
             Command::Timeline(what) => command::Command::Timeline(what.into()),
+            Command::Drain(what) => command::Command::Drain(what.into()),
             Command::Identify(cluster) => {
                 identify = Some(*cluster);
                 command::Command::UpdateCoordinates(internal::UpdateCoordinates::default())
@@ -69,6 +70,7 @@ impl TryFrom<internal::Command> for Command {
         }
         Ok(match required(command.command, "Command.command")? {
             command::Command::Timeline(what) => Self::Timeline(what.try_into()?),
+            command::Command::Drain(what) => Self::Drain(what.try_into()?),
             command::Command::Register(registration) => Self::Register(Box::new(registration.try_into()?)),
             command::Command::Deregister(what) => Self::Deregister(what.try_into()?),
             command::Command::UpdateCoordinates(what) => {
@@ -200,6 +202,7 @@ impl From<&Refusal> for internal::Refusal {
             Refusal::TemplateForAllTaken => refusal::Reason::TemplateForAllTaken(internal::TemplateForAllTaken {}),
             Refusal::TooManyQueries(most) => refusal::Reason::TooManyQueries(*most),
             Refusal::Access(reason) => refusal::Reason::Access(reason.clone()),
+            Refusal::Drain(reason) => refusal::Reason::Drain(reason.clone()),
             Refusal::Bootstrapped(index) => refusal::Reason::Bootstrapped(index.0),
             Refusal::Forgotten => refusal::Reason::Forgotten(internal::Forgotten {}),
             Refusal::NotRestoring(restore) => refusal::Reason::NotRestoring(id_bytes(*restore)),
@@ -227,6 +230,7 @@ impl TryFrom<internal::Refusal> for Refusal {
             refusal::Reason::TemplateForAllTaken(internal::TemplateForAllTaken {}) => Self::TemplateForAllTaken,
             refusal::Reason::TooManyQueries(most) => Self::TooManyQueries(most),
             refusal::Reason::Access(reason) => Self::Access(reason),
+            refusal::Reason::Drain(reason) => Self::Drain(reason),
             refusal::Reason::Bootstrapped(index) => Self::Bootstrapped(Index(index)),
             refusal::Reason::Forgotten(_) => Self::Forgotten,
             refusal::Reason::NotRestoring(restore) => Self::NotRestoring(id(&restore, "Refusal.not_restoring")?),

@@ -4,7 +4,7 @@
 //! field. No input causes a panic. `model` contains the rows, `command` the commands, `coordination` and
 //! `transaction` those for keys and sessions, `query` prepared queries, `access` tokens and policies,
 //! `fetch` forwarded HTTP requests, `change` the data for watchers and snapshots, `restore` the parts of
-//! a restore, `history` positions, `timeline` past changes, `copy` the parts of partial copies, `servers` the leader's report on the servers, and `public` the messages
+//! a restore, `history` positions, `timeline` past changes, `drain` drains, `copy` the parts of partial copies, `servers` the leader's report on the servers, and `public` the messages
 //! for applications.
 
 mod access;
@@ -13,6 +13,7 @@ mod change;
 mod command;
 mod coordination;
 mod copy;
+mod drain;
 mod fetch;
 mod history;
 mod model;

@@ -447,6 +447,9 @@ pub struct Service {
     pub ports: ::prost::alloc::vec::Vec<NamedPort>,
     #[prost(message, optional, tag = "17")]
     pub locality: ::core::option::Option<Locality>,
+    /// The weight that a drain gives it.
+    #[prost(uint32, optional, tag = "18")]
+    pub drain_weight: ::core::option::Option<u32>,
 }
 /// The values of an HTTP header.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -973,103 +976,6 @@ pub struct CoordinationIndexes {
     #[prost(uint64, tag = "5")]
     pub ahead: u64,
 }
-/// A stored query for a service, executed by name.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PreparedQuery {
-    /// 16 bytes.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub id: ::prost::bytes::Bytes,
-    #[prost(string, tag = "2")]
-    pub name: ::prost::alloc::string::String,
-    /// 16 bytes. Empty if the query does not depend on a session.
-    #[prost(bytes = "bytes", tag = "3")]
-    pub session: ::prost::bytes::Bytes,
-    /// Absent if the query is not a template.
-    #[prost(message, optional, tag = "4")]
-    pub template: ::core::option::Option<QueryTemplate>,
-    /// Changes, and records for sidecars, contain only a placeholder that shows that there is a token.
-    #[prost(string, tag = "5")]
-    pub token: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "6")]
-    pub service: ::core::option::Option<ServiceQuery>,
-    /// As written by the client.
-    #[prost(string, tag = "7")]
-    pub dns_ttl: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "8")]
-    pub create_index: u64,
-    #[prost(uint64, tag = "9")]
-    pub modify_index: u64,
-}
-/// How a query is generated from a name.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueryTemplate {
-    #[prost(string, tag = "1")]
-    pub regexp: ::prost::alloc::string::String,
-    #[prost(bool, tag = "2")]
-    pub remove_empty_tags: bool,
-}
-/// Selects instances of a service.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ServiceQuery {
-    #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub failover_nearest: u32,
-    #[prost(string, repeated, tag = "3")]
-    pub failover_datacenters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(message, repeated, tag = "4")]
-    pub failover_targets: ::prost::alloc::vec::Vec<QueryTarget>,
-    #[prost(bool, tag = "5")]
-    pub only_passing: bool,
-    #[prost(string, repeated, tag = "6")]
-    pub ignored_checks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(string, tag = "7")]
-    pub near: ::prost::alloc::string::String,
-    #[prost(string, repeated, tag = "8")]
-    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(btree_map = "string, string", tag = "9")]
-    pub node_meta: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    #[prost(btree_map = "string, string", tag = "10")]
-    pub service_meta: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    #[prost(bool, tag = "11")]
-    pub connect: bool,
-    /// One bit for each list or map that the client has sent as empty.
-    #[prost(uint32, tag = "12")]
-    pub sent_empty: u32,
-}
-/// A target for failover.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueryTarget {
-    #[prost(string, tag = "1")]
-    pub datacenter: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub peer: ::prost::alloc::string::String,
-}
-/// A command for a prepared query.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueryCommand {
-    #[prost(oneof = "query_command::Command", tags = "1, 2, 3")]
-    pub command: ::core::option::Option<query_command::Command>,
-}
-/// Nested message and enum types in `QueryCommand`.
-pub mod query_command {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Command {
-        #[prost(message, tag = "1")]
-        Create(super::PreparedQuery),
-        #[prost(message, tag = "2")]
-        Update(super::PreparedQuery),
-        /// 16 bytes.
-        #[prost(bytes, tag = "3")]
-        Delete(::prost::bytes::Bytes),
-    }
-}
 /// Where a command has entered the cluster.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Sender {
@@ -1287,6 +1193,168 @@ pub struct Purge {
     #[prost(message, optional, tag = "2")]
     pub at: ::core::option::Option<Mark>,
 }
+/// Selects instances of a service. An empty node or ID selects any.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Selector {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub id: ::prost::alloc::string::String,
+}
+/// A stored drain.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Drain {
+    #[prost(message, optional, tag = "1")]
+    pub selector: ::core::option::Option<Selector>,
+    /// Absent if the instances get no traffic.
+    #[prost(uint32, optional, tag = "2")]
+    pub weight: ::core::option::Option<u32>,
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub until_ms: u64,
+    #[prost(message, optional, tag = "5")]
+    pub at: ::core::option::Option<Mark>,
+    #[prost(message, optional, tag = "6")]
+    pub author: ::core::option::Option<Author>,
+    /// The description of the author's token.
+    #[prost(string, tag = "7")]
+    pub description: ::prost::alloc::string::String,
+}
+/// A write of drains.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DrainCommand {
+    #[prost(oneof = "drain_command::Command", tags = "1, 2, 3")]
+    pub command: ::core::option::Option<drain_command::Command>,
+}
+/// Nested message and enum types in `DrainCommand`.
+pub mod drain_command {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Command {
+        #[prost(message, tag = "1")]
+        Begin(super::NewDrain),
+        #[prost(message, tag = "2")]
+        End(super::Selector),
+        #[prost(message, tag = "3")]
+        Expire(super::ExpireDrains),
+    }
+}
+/// Begins a drain.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NewDrain {
+    #[prost(message, optional, tag = "1")]
+    pub selector: ::core::option::Option<Selector>,
+    #[prost(uint32, optional, tag = "2")]
+    pub weight: ::core::option::Option<u32>,
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub duration_ns: u64,
+    #[prost(bool, tag = "5")]
+    pub is_forced: bool,
+}
+/// Ends the drains whose time is over.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExpireDrains {}
+/// A stored query for a service, executed by name.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PreparedQuery {
+    /// 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// 16 bytes. Empty if the query does not depend on a session.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub session: ::prost::bytes::Bytes,
+    /// Absent if the query is not a template.
+    #[prost(message, optional, tag = "4")]
+    pub template: ::core::option::Option<QueryTemplate>,
+    /// Changes, and records for sidecars, contain only a placeholder that shows that there is a token.
+    #[prost(string, tag = "5")]
+    pub token: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "6")]
+    pub service: ::core::option::Option<ServiceQuery>,
+    /// As written by the client.
+    #[prost(string, tag = "7")]
+    pub dns_ttl: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "8")]
+    pub create_index: u64,
+    #[prost(uint64, tag = "9")]
+    pub modify_index: u64,
+}
+/// How a query is generated from a name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueryTemplate {
+    #[prost(string, tag = "1")]
+    pub regexp: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub remove_empty_tags: bool,
+}
+/// Selects instances of a service.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServiceQuery {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub failover_nearest: u32,
+    #[prost(string, repeated, tag = "3")]
+    pub failover_datacenters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "4")]
+    pub failover_targets: ::prost::alloc::vec::Vec<QueryTarget>,
+    #[prost(bool, tag = "5")]
+    pub only_passing: bool,
+    #[prost(string, repeated, tag = "6")]
+    pub ignored_checks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "7")]
+    pub near: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "8")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(btree_map = "string, string", tag = "9")]
+    pub node_meta: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(btree_map = "string, string", tag = "10")]
+    pub service_meta: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(bool, tag = "11")]
+    pub connect: bool,
+    /// One bit for each list or map that the client has sent as empty.
+    #[prost(uint32, tag = "12")]
+    pub sent_empty: u32,
+}
+/// A target for failover.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueryTarget {
+    #[prost(string, tag = "1")]
+    pub datacenter: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub peer: ::prost::alloc::string::String,
+}
+/// A command for a prepared query.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueryCommand {
+    #[prost(oneof = "query_command::Command", tags = "1, 2, 3")]
+    pub command: ::core::option::Option<query_command::Command>,
+}
+/// Nested message and enum types in `QueryCommand`.
+pub mod query_command {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Command {
+        #[prost(message, tag = "1")]
+        Create(super::PreparedQuery),
+        #[prost(message, tag = "2")]
+        Update(super::PreparedQuery),
+        /// 16 bytes.
+        #[prost(bytes, tag = "3")]
+        Delete(::prost::bytes::Bytes),
+    }
+}
 /// A command.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Command {
@@ -1300,7 +1368,7 @@ pub struct Command {
     /// If absent, the author is the leader. Earlier versions ignore it.
     #[prost(message, optional, tag = "13")]
     pub author: ::core::option::Option<Author>,
-    #[prost(oneof = "command::Command", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 14")]
+    #[prost(oneof = "command::Command", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 14, 15")]
     pub command: ::core::option::Option<command::Command>,
 }
 /// Nested message and enum types in `Command`.
@@ -1330,6 +1398,9 @@ pub mod command {
         /// Sent only in a cluster with an ID.
         #[prost(message, tag = "14")]
         Timeline(super::TimelineCommand),
+        /// Likewise.
+        #[prost(message, tag = "15")]
+        Drain(super::DrainCommand),
     }
 }
 /// Identifies a write in all of its attempts.
@@ -1479,7 +1550,7 @@ pub struct Done {}
 pub struct Refusal {
     #[prost(
         oneof = "refusal::Reason",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
     )]
     pub reason: ::core::option::Option<refusal::Reason>,
 }
@@ -1527,6 +1598,9 @@ pub mod refusal {
         Bootstrapped(u64),
         #[prost(message, tag = "15")]
         Forgotten(super::Forgotten),
+        /// The error message.
+        #[prost(string, tag = "16")]
+        Drain(::prost::alloc::string::String),
     }
 }
 /// The write may have been applied before, but its outcome is not known any more.
@@ -1685,7 +1759,7 @@ pub struct Record {
     pub history: ::core::option::Option<History>,
     #[prost(
         oneof = "record::Record",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 40, 41, 42, 43, 44, 45"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 40, 41, 42, 43, 44, 45, 46"
     )]
     pub record: ::core::option::Option<record::Record>,
 }
@@ -1745,6 +1819,8 @@ pub mod record {
         Purge(super::Purge),
         #[prost(message, tag = "45")]
         Series(super::OpenSeries),
+        #[prost(message, tag = "46")]
+        Drain(super::Drain),
     }
 }
 /// The last write of a writer (see WriteId).
@@ -1929,9 +2005,12 @@ pub struct EnrollRequest {
     /// Additional IP addresses in the certificate, as text.
     #[prost(string, repeated, tag = "4")]
     pub ip_addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The introduction, a JWT. Empty: the node needs no settings.
+    /// The introduction, a JWT. With neither this nor an invitation, the node needs no settings.
     #[prost(string, tag = "5")]
     pub introduction: ::prost::alloc::string::String,
+    /// The secret of an invitation.
+    #[prost(string, tag = "6")]
+    pub invitation: ::prost::alloc::string::String,
 }
 /// The certificate and the settings.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1964,7 +2043,7 @@ pub struct Enrolled {
     /// The CAs of the servers' certificates.
     #[prost(bytes = "bytes", repeated, tag = "4")]
     pub server_authorities: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// Absent without an introduction.
+    /// Absent without an introduction or an invitation.
     #[prost(message, optional, tag = "5")]
     pub settings: ::core::option::Option<NodeSettings>,
 }
@@ -1997,6 +2076,12 @@ pub struct NodeSettings {
     /// The token for the node's own requests; empty without access control.
     #[prost(string, tag = "11")]
     pub agent_token: ::prost::alloc::string::String,
+    /// The token for DNS; only for an invitation.
+    #[prost(string, tag = "12")]
+    pub dns_token: ::prost::alloc::string::String,
+    /// The value of `consul_version`; only for an invitation.
+    #[prost(string, tag = "13")]
+    pub consul_version: ::prost::alloc::string::String,
 }
 /// Commands to propose, in this order. Each succeeds or fails independently.
 #[derive(Clone, PartialEq, ::prost::Message)]

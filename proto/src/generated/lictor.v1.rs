@@ -430,7 +430,8 @@ impl Status {
         }
     }
 }
-/// Selects instances by their health.
+/// Selects instances by their health. Except with WANTED_ALL, the lookup policies in the service's metadata apply as in DNS:
+/// `lookup-prefer` leaves out distant instances, and `lookup-when-unhealthy` may add critical ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Wanted {

@@ -56,7 +56,7 @@ async fn report_omissions(state: Arc<State>) -> Result<Vec<String>, AskError> {
             Omission::Tokens(tokens) => {
                 tracing::warn!(tokens = tokens.len(), "snapshot for Consul omits tokens whose secrets are unknown");
             }
-            Omission::MeshSettings(_) | Omission::Thresholds(_) => {
+            Omission::MeshSettings(_) | Omission::Thresholds(_) | Omission::Drains(_) => {
                 tracing::warn!(reason = %omission, "snapshot for Consul omits fields");
             }
         }

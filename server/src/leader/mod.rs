@@ -6,6 +6,7 @@
 //! leader. All its commands are idempotent, so consecutive leaders may propose the same ones.
 
 pub mod access;
+pub mod drains;
 pub mod formation;
 mod identity;
 pub mod leaving;

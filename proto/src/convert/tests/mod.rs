@@ -1,5 +1,6 @@
 //! Tests that every value survives a round trip, and that invalid input is an error that names the field.
 
+mod drain;
 mod timeline;
 
 use std::{sync::Arc, time::Duration};
@@ -97,6 +98,7 @@ fn service() -> BoxedStrategy<Service> {
                 meta,
                 tagged_addresses,
                 weights,
+                drain_weight: enable_tag_override.then_some(sent_empty),
                 enable_tag_override,
                 mesh,
                 origin,
@@ -248,7 +250,19 @@ fn command() -> BoxedStrategy<Command> {
     let identify = id().prop_map(|id| Command::Identify(ClusterId(id)));
     let authored = (key_command(), timeline::author()).prop_map(|(write, author)| Command::Key(write).by(author));
     let timeline = timeline::command().prop_map(Command::Timeline);
-    prop_oneof![registration, gone, coordinates, autopilot, coordination, query, identify, authored, timeline].boxed()
+    prop_oneof![
+        registration,
+        gone,
+        coordinates,
+        autopilot,
+        coordination,
+        query,
+        identify,
+        authored,
+        timeline,
+        drain::command()
+    ]
+    .boxed()
 }
 
 fn id() -> impl Strategy<Value = Uuid> {
@@ -478,7 +492,7 @@ fn record() -> BoxedStrategy<Record> {
         vec(coordination_record(), 0..4).prop_map(|records| Record::Staged(records.into())),
         indexes,
         history().prop_map(Record::History),
-        timeline::record(),
+        prop_oneof![timeline::record(), drain::record()],
     ]
     .boxed()
 }

@@ -54,6 +54,9 @@ pub enum ProposeError {
     /// Nothing was written: the command is larger than [`MAX_PROPOSAL_BYTES`](crate::raft::MAX_PROPOSAL_BYTES).
     #[error("a write of {0} bytes is too large")]
     TooLarge(usize),
+    /// Nothing was written: a server could not apply the command.
+    #[error("a server still runs the previous release")]
+    NotUpgraded,
     /// This node is stopping, or its storage failed.
     #[error("Raft has stopped: {0}")]
     Stopped(String),

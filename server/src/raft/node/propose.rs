@@ -69,10 +69,14 @@ impl RaftNode {
     /// Removes what not all servers would store. A new cluster is about to get its ID, so there the caller tries again.
     fn fit_to_servers(&self, command: &mut Command) -> Result<(), ProposeError> {
         let state = self.inner.reader.load();
-        if state.cluster().is_none() && command.remove_newer_fields() && state.autopilot().is_none() {
+        if state.cluster().is_some() {
+            return Ok(());
+        }
+        let is_unknown = matches!(command.plain(), Command::Drain(_));
+        if (command.remove_newer_fields() || is_unknown) && state.autopilot().is_none() {
             return Err(ProposeError::NotLeader { leader: None });
         }
-        Ok(())
+        if is_unknown { Err(ProposeError::NotUpgraded) } else { Ok(()) }
     }
 
     /// Writes the proposals, `kib` KiB in total, and returns one outcome for each.

@@ -44,6 +44,15 @@ pub enum Change {
 }
 
 impl ConsulVersion {
+    /// The most recent one.
+    pub const CURRENT: Self = Self::V1_21;
+
+    /// The value of the setting `consul_version`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.number().rsplit_once('.').map_or("", |(name, _)| name)
+    }
+
     /// The version that an agent reports.
     #[must_use]
     pub fn number(self) -> &'static str {

@@ -15,4 +15,5 @@ pub mod query;
 pub mod reason;
 pub mod suggestion;
 pub mod tasks;
+pub mod text;
 pub mod time;

@@ -1,7 +1,7 @@
 //! Compares the local table with a view of the registry, and creates the commands that remove the differences.
 //!
 //! Pure. Works on one group at a time (a service with its checks, or the node with its own checks), so
-//! that each group is updated as a whole. Rows that the leader manages on this node (`serfHealth`, a
+//! that each group is updated as a whole. Rows that the leader manages on this node (`serfHealth`, drains, a
 //! server's `consul` service) are ignored. All other rows that the local table does not have are removed.
 
 use std::collections::BTreeSet;
@@ -132,7 +132,8 @@ impl Local {
     }
 
     fn is_foreign_check(&self, found: &Check) -> bool {
-        let kept_by_leader = &*found.id == SERF_HEALTH || (self.is_server && &*found.service_id == SERVER_SERVICE);
+        let kept_by_leader =
+            &*found.id == SERF_HEALTH || found.is_drain() || (self.is_server && &*found.service_id == SERVER_SERVICE);
         !kept_by_leader && !self.checks.contains_key(&found.id.key())
     }
 }

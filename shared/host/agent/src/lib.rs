@@ -56,7 +56,6 @@ use tokio::{
 pub use self::check::ScriptChecks;
 pub use self::host_file::was_used;
 pub use self::local_table::{LOCAL_ROWS_MAX, OUTPUT_MAX};
-pub use self::maintenance::is_maintenance;
 use self::{
     acknowledgement::Durable,
     definition::{CheckRegistration, ServiceDefinition},
@@ -326,6 +325,12 @@ impl Agent {
     #[must_use]
     pub fn checks(&self) -> Vec<Arc<Check>> {
         self.inner.local().checks.values().map(|check| check.row.clone()).collect()
+    }
+
+    /// Why the servers have rejected the last write of the service with this ID, with the remedy.
+    #[must_use]
+    pub fn rejection(&self, id: &ServiceId) -> Option<String> {
+        self.inner.local().rejections.get(&id.key()).cloned()
     }
 
     /// Registers a service with its checks, replacing one with the same ID. Checks of that

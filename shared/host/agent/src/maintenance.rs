@@ -3,7 +3,10 @@
 //! It is a critical check that is not run and stays until the mode ends. As a row of the registry, it
 //! survives a restart of the agent. Its ID, name and type are Consul's, because clients recognise it by them.
 
-use lictor_registry::model::{Check, CheckId, MAINTENANCE, Origin, Service, ServiceId, Status};
+use lictor_registry::model::{
+    Check, CheckId, MAINTENANCE, NODE_MAINTENANCE, Origin, SERVICE_MAINTENANCE, SERVICE_MAINTENANCE_NAME, Service,
+    ServiceId, Status,
+};
 use smol_str::{SmolStr, format_smolstr};
 use tokio::time::Instant;
 
@@ -12,8 +15,6 @@ use super::{
     local_table::{LOCAL_ROWS_MAX, Local},
 };
 
-const NODE_CHECK: &str = "_node_maintenance";
-const SERVICE_CHECK_PREFIX: &str = "_service_maintenance:";
 const NO_REASON_SERVICE: &str =
     "Maintenance mode is enabled for this service, but no reason was provided. This is a default message.";
 const NO_REASON_NODE: &str =
@@ -29,8 +30,8 @@ impl Agent {
     pub async fn set_service_maintenance(&self, id: &ServiceId, reason: Option<&str>) -> Result<(), AgentError> {
         let service = self.service(id).ok_or_else(|| AgentError::NoService(id.clone()))?;
         let row = Check {
-            id: CheckId(format_smolstr!("{SERVICE_CHECK_PREFIX}{}", service.id)),
-            name: "Service Maintenance Mode".into(),
+            id: CheckId(format_smolstr!("{SERVICE_MAINTENANCE}{}", service.id)),
+            name: SERVICE_MAINTENANCE_NAME.into(),
             notes: notes(reason, NO_REASON_SERVICE),
             service_id: service.id.clone(),
             service_name: service.name.clone(),
@@ -45,7 +46,7 @@ impl Agent {
     /// The table is full. Also the errors of [`Agent::register_service`].
     pub async fn set_node_maintenance(&self, reason: Option<&str>) -> Result<(), AgentError> {
         let row = Check {
-            id: NODE_CHECK.into(),
+            id: NODE_MAINTENANCE.into(),
             name: "Node Maintenance Mode".into(),
             notes: notes(reason, NO_REASON_NODE),
             ..Check::default()
@@ -67,12 +68,6 @@ impl Agent {
         tracing::info!(service = about.map(|service| service.id.as_str()), on, "maintenance mode");
         Ok(())
     }
-}
-
-/// Whether a check represents maintenance mode. Like Consul's clients, it goes by the ID.
-#[must_use]
-pub fn is_maintenance(check: &Check) -> bool {
-    &*check.id == NODE_CHECK || check.id.starts_with(SERVICE_CHECK_PREFIX)
 }
 
 fn notes(reason: Option<&str>, none: &'static str) -> SmolStr {

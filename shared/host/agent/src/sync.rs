@@ -88,8 +88,6 @@ struct Sync {
     unanswered: BTreeMap<Key, Instant>,
     /// Groups that must not be written yet: they were rejected, or written a moment ago.
     held: BTreeMap<Key, RetryDelay>,
-    /// The groups whose last write was rejected.
-    rejected: BTreeSet<Key>,
     /// Set while the servers cannot be reached: nothing is written until then.
     outage: Option<RetryDelay>,
     /// The index of this agent's last write. An older view does not include it.
@@ -144,7 +142,6 @@ impl Sync {
             writes: JoinSet::new(),
             unanswered: BTreeMap::new(),
             held: BTreeMap::new(),
-            rejected: BTreeSet::new(),
             outage: None,
             floor: Index(0),
             seen: Index(0),
@@ -247,7 +244,7 @@ impl Sync {
             self.write_what_differs(&mut local, &base, now);
         }
         self.show_unsent(&local, &base, now);
-        UNSENT_GROUPS.set(self.count_unsent(&base));
+        UNSENT_GROUPS.set(self.count_unsent(&local, &base));
     }
 
     /// Ends the delay when a leader is known again.
@@ -303,7 +300,6 @@ impl Sync {
     }
 
     fn committed(&mut self, local: &mut Local, group: &Key) {
-        self.rejected.remove(group);
         self.agent.inner.overdue().remove(group);
         local.committed(group);
         self.agent.forget_journaled(group);
@@ -345,12 +341,12 @@ impl Sync {
     }
 
     /// The number of groups that wait for the servers, or that they have rejected.
-    fn count_unsent(&self, base: &State) -> usize {
+    fn count_unsent(&self, local: &Local, base: &State) -> usize {
         let inner = &self.agent.inner;
         if base.index() == Index(0) || inner.reader.is_withheld() {
             return self.pending.len();
         }
-        inner.unsent.load(Ordering::Relaxed) + self.rejected.len()
+        inner.unsent.load(Ordering::Relaxed) + local.rejections.len()
     }
 
     /// Updates the pending commands in this node's view: adds those that the servers do not have, removes the others.
@@ -400,12 +396,12 @@ impl Sync {
             Ok(index) => {
                 self.floor = self.floor.max(index);
                 self.unanswered.remove(&group);
-                self.rejected.remove(&group);
                 if self.outage.take().is_some() {
                     tracing::info!("registry accepts writes again");
                 }
                 let inner = self.agent.inner.clone();
                 let mut local = inner.local();
+                local.rejections.remove(&group);
                 if changed_here || local.is_dirty(&group) {
                     self.held.remove(&group);
                 } else {
@@ -432,9 +428,8 @@ impl Sync {
         if hold.failures == 1 {
             tracing::warn!(about = about(&group), %reason, "registration rejected; retrying");
         }
-        self.agent.inner.local().refused(&group);
+        self.agent.inner.local().refused(&group, reason.to_string());
         self.held.insert(group.clone(), hold);
-        self.rejected.insert(group.clone());
         self.pending.insert(group);
     }
 

@@ -80,7 +80,10 @@ struct RemoteServiceRow {
 struct RemoteCheck {
     #[serde(rename = "CheckID")]
     id: SmolStr,
+    name: SmolStr,
     status: SmolStr,
+    notes: SmolStr,
+    output: SmolStr,
     #[serde(rename = "ServiceID")]
     service_id: SmolStr,
     #[serde(rename = "Type")]
@@ -174,8 +177,10 @@ pub fn instance(row: &str) -> serde_json::Result<Instance> {
 /// # Errors
 /// The response is invalid.
 pub fn instances(body: &[u8], in_wan: bool) -> serde_json::Result<RemoteRows> {
-    let rows: Option<Vec<RemoteInstance>> = serde_json::from_slice(body)?;
-    Ok(remote_rows(rows.unwrap_or_default(), in_wan))
+    let mut rows: Vec<RemoteInstance> = serde_json::from_slice::<Option<_>>(body)?.unwrap_or_default();
+    // The rows get new indexes. The last registration must remain the last, because it decides the lookup policies.
+    rows.sort_by_key(|row| row.service.as_ref().map(|service| service.modify_index));
+    Ok(remote_rows(rows, in_wan))
 }
 
 /// Decodes a response of `/v1/catalog/node/:name`, which is null if the node does not exist.
@@ -294,6 +299,9 @@ impl From<RemoteInstance> for Registration {
             status: Status::parse(&check.status).unwrap_or_default(),
             service_id: check.service_id.into(),
             kind: check.kind,
+            name: check.name,
+            notes: check.notes,
+            output: check.output,
             ..Check::default()
         });
         Self { node, service: seen.service.map(Service::from), checks: checks.collect(), skip_node_update: false }

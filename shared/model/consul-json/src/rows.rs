@@ -192,6 +192,9 @@ pub struct ServiceRow<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
     socket_path: &'a str,
     weights: WeightsRow,
+    /// Only while a drain changes `Weights`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    registered_weights: Option<WeightsRow>,
     enable_tag_override: bool,
     proxy: ProxyRow<'a>,
     connect: ConnectRow,
@@ -215,7 +218,8 @@ impl<'a> ServiceRow<'a> {
             ports: PortRow::of(service),
             locality: service.locality.as_deref().map(Into::into),
             socket_path: &service.mesh.socket_path,
-            weights: service.weights.into(),
+            weights: service.effective_weights().into(),
+            registered_weights: service.drain_weight.map(|_| service.weights.into()),
             enable_tag_override: service.enable_tag_override,
             proxy: ProxyRow::new(&service.mesh),
             connect: ConnectRow::new(&service.mesh),
@@ -283,7 +287,7 @@ impl<'a> ServiceOnNodeRow<'a> {
             service_tags: &service.tags,
             service_address: &service.address,
             service_tagged_addresses: ServiceAddresses::of(service),
-            service_weights: service.weights.into(),
+            service_weights: service.effective_weights().into(),
             service_meta: &service.meta,
             service_port: service.port,
             service_ports: PortRow::of(service),

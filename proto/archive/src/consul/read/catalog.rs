@@ -156,6 +156,7 @@ impl ServiceRow {
             .map(|row| Some(NamedPort { name: row.name.0, port: row.port.try_into().ok()?, is_default: row.default }));
         let ports: Vec<NamedPort> = ports.collect::<Option<_>>()?;
         Some(Service {
+            drain_weight: None,
             mesh: mesh.into(),
             node: node.clone().into(),
             id: self.id.0.into(),

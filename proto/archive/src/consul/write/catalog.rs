@@ -41,7 +41,7 @@ pub fn write(
             output.record(kinds::REGISTER, &row)?;
         }
         row.service = None;
-        for check in state.node_checks(&node.name) {
+        for check in state.node_checks(&node.name).filter(|check| !check.is_drain()) {
             row.check = Some(check_row(check));
             output.record(kinds::REGISTER, &row)?;
         }

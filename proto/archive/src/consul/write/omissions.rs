@@ -23,6 +23,8 @@ pub enum Omission {
     MeshSettings(Vec<String>),
     /// The numbers of results after which checks change their status.
     Thresholds(Vec<String>),
+    /// Drains, by their services. Nothing would end them in Consul.
+    Drains(Vec<String>),
 }
 
 /// Lists what [`write`](super::write) leaves out of this state.
@@ -38,7 +40,8 @@ pub fn omissions(state: &State) -> Vec<Omission> {
     let services: Vec<_> = services.map(|service| format!("{}/{}", service.node.0, service.id.0)).collect();
     let checks = state.nodes().flat_map(|node| state.node_checks(&node.name)).filter(|check| has_thresholds(check));
     let checks: Vec<_> = checks.map(|check| format!("{}/{}", check.node.0, check.id.0)).collect();
-    let all = [Omission::Tokens(tokens), Omission::MeshSettings(services), Omission::Thresholds(checks)];
+    let drains = Omission::Drains(state.drains().map(|drain| drain.selector.service.to_string()).collect());
+    let all = [Omission::Tokens(tokens), Omission::MeshSettings(services), Omission::Thresholds(checks), drains];
     all.into_iter().filter(|omission| !omission.rows().is_empty()).collect()
 }
 
@@ -53,11 +56,11 @@ fn has_thresholds(check: &Check) -> bool {
 }
 
 impl Omission {
-    /// The accessor IDs of tokens, or `NODE/ID` of services and checks.
+    /// The accessor IDs of tokens, `NODE/ID` of services and checks, or the services of drains.
     #[must_use]
     pub fn rows(&self) -> &[String] {
         match self {
-            Self::Tokens(rows) | Self::MeshSettings(rows) | Self::Thresholds(rows) => rows,
+            Self::Tokens(rows) | Self::MeshSettings(rows) | Self::Thresholds(rows) | Self::Drains(rows) => rows,
         }
     }
 }
@@ -79,6 +82,7 @@ impl fmt::Display for Omission {
                 "check",
                 "Consul's snapshots have no such fields; set them where the checks run",
             ),
+            Self::Drains(_) => ("", "drain", "In Consul, use `consul maint` on the hosts of these instances"),
         };
         let count = self.rows().len();
         let named = self.rows().iter().take(MAX_NAMED).map(|name| format!("{name:.MAX_NAME_CHARACTERS$}"));

@@ -24,6 +24,7 @@ impl Local {
     /// The servers have committed the group's current state.
     pub(crate) fn committed(&mut self, group: &Key) {
         self.own_tags.remove(group);
+        self.rejections.remove(group);
         self.uncommitted.remove(group);
         if !group.as_str().is_empty() && !self.services.contains_key(group) {
             self.tokens.remove(group);
@@ -32,7 +33,8 @@ impl Local {
     }
 
     /// The servers have rejected the group's current state.
-    pub(crate) fn refused(&mut self, group: &Key) {
+    pub(crate) fn refused(&mut self, group: &Key, reason: String) {
+        self.rejections.insert(group.clone(), reason);
         self.resolve(group, CommitOutcome::Refused);
     }
 

@@ -77,6 +77,8 @@ pub(super) struct Local {
     unjournaled: BTreeSet<Key>,
     /// Callers that wait for the fate of a group's changes.
     waiting: BTreeMap<Key, Vec<oneshot::Sender<CommitOutcome>>>,
+    /// The groups whose last write the servers have rejected, with the reason.
+    pub(super) rejections: BTreeMap<Key, String>,
     new_deadline: bool,
     to_start: BTreeSet<Key>,
     last_run: u64,
@@ -158,6 +160,7 @@ impl Local {
             uncommitted: BTreeSet::new(),
             unjournaled: BTreeSet::new(),
             waiting: BTreeMap::new(),
+            rejections: BTreeMap::new(),
             new_deadline: false,
             to_start: BTreeSet::new(),
             last_run: 0,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use lictor_base::text::beginning;
 use lictor_registry::model::{CheckId, Key, ServiceId, Status};
 use tokio::time::Instant;
 
@@ -56,7 +57,7 @@ impl Local {
         let ttl = check.definition().map(|definition| definition.ttl).unwrap_or_default();
         check.ttl_ends = now.checked_add(ttl);
         let captured = check.definition().map_or(OUTPUT_MAX, check::output::captured);
-        let cut = (0..=captured.min(output.len())).rev().find(|end| output.is_char_boundary(*end)).unwrap_or(0);
+        let cut = beginning(output, captured).len();
         let note = || format!("{} ... (captured {cut} of {} bytes)", &output[..cut], output.len());
         let output = if cut < output.len() { &note() } else { output };
         let group = group_of(&check.row);
@@ -79,9 +80,7 @@ impl Local {
 
     fn settle(&mut self, key: &Key, status: Status, output: &str, now: Instant) -> bool {
         let Some(check) = self.checks.get_mut(key) else { return false };
-        let limit = check::output::limit(check.definition());
-        let limit = (0..=limit.min(output.len())).rev().find(|end| output.is_char_boundary(*end)).unwrap_or(0);
-        let output = &output[..limit];
+        let output = beginning(output, check::output::limit(check.definition()));
         let begins = status == Status::Critical && check.critical_since.is_none();
         check.critical_since = (status == Status::Critical).then(|| check.critical_since.unwrap_or(now));
         self.new_deadline |= begins && check.reap_at().is_some();

@@ -35,6 +35,28 @@ pub enum KeyCommand {
     DeleteTree(SmolStr),
 }
 
+impl KeyCommand {
+    /// The key, or the prefix of a tree.
+    #[must_use]
+    pub fn key(&self) -> &str {
+        match self {
+            Self::Set(entry) | Self::Cas(entry, _) | Self::Acquire(entry, _) | Self::Release(entry, _) => &entry.key,
+            Self::Delete(key) | Self::DeleteCas(key, _) | Self::DeleteTree(key) => key,
+        }
+    }
+
+    /// The size of the value that it writes.
+    #[must_use]
+    pub fn value_bytes(&self) -> usize {
+        match self {
+            Self::Set(entry) | Self::Cas(entry, _) | Self::Acquire(entry, _) | Self::Release(entry, _) => {
+                entry.value.len()
+            }
+            Self::Delete(_) | Self::DeleteCas(..) | Self::DeleteTree(_) => 0,
+        }
+    }
+}
+
 /// A write of a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SessionCommand {

@@ -5,6 +5,7 @@
 
 mod access;
 mod coordination;
+mod drains;
 mod previous_release;
 mod queries;
 mod restore;
@@ -23,6 +24,7 @@ pub use self::{
         CatalogName, CatalogRow, Condition, KeyCommand, KeyEntry, Operation, OperationError, OperationResult,
         SessionCommand,
     },
+    drains::{DrainCommand, NewDrain},
     queries::QueryCommand,
     timeline::TimelineCommand,
 };
@@ -67,6 +69,8 @@ pub enum Command {
     /// Execute another command, and name this author in the timeline. Without it, the author is the leader.
     By(Author, Box<Command>),
     Timeline(TimelineCommand),
+    /// Begin or end drains. Only for a cluster with an ID.
+    Drain(DrainCommand),
 }
 
 /// Identifies a write in all of its attempts.
@@ -159,7 +163,7 @@ impl Command {
             // IDs are never reused for another session or query.
             Self::Session(_) | Self::Query(QueryCommand::Create(_)) => true,
             // As with keys. Also, a second delete finds nothing and reports that.
-            Self::Query(_) => false,
+            Self::Query(_) | Self::Drain(_) => false,
         }
     }
 }
@@ -233,6 +237,9 @@ pub enum Refusal {
     /// A write of a token, policy, role or auth method was refused, with the reason.
     #[error("{0}")]
     Access(String),
+    /// A drain was not begun or ended, with the reason.
+    #[error("{0}")]
+    Drain(String),
     /// The ACL system was already bootstrapped.
     #[error("Permission denied: ACL bootstrap no longer allowed (reset index: {0})")]
     Bootstrapped(Index),

@@ -6,8 +6,11 @@
 
 use serde::Serialize;
 
-use super::{CatalogRow, Command, KeyCommand, Operation, QueryCommand, Registration, SessionCommand, TimelineCommand};
-use crate::model::{Check, CheckDefinition, Locality, Meta, Node, PreparedQuery, Service, Session};
+use super::{
+    CatalogRow, Command, DrainCommand, KeyCommand, Operation, QueryCommand, Registration, SessionCommand,
+    TimelineCommand,
+};
+use crate::model::{Check, CheckDefinition, Locality, Meta, Node, PreparedQuery, Selector, Service, Session};
 
 /// Length of a name, an ID or an address, in bytes.
 pub const NAME_BYTES: usize = 1024;
@@ -143,14 +146,7 @@ fn registration(registration: &Registration) -> Checked {
 }
 
 fn key(command: &KeyCommand) -> Checked {
-    let key = match command {
-        KeyCommand::Set(entry)
-        | KeyCommand::Cas(entry, _)
-        | KeyCommand::Acquire(entry, _)
-        | KeyCommand::Release(entry, _) => &entry.key,
-        KeyCommand::Delete(key) | KeyCommand::DeleteCas(key, _) | KeyCommand::DeleteTree(key) => key,
-    };
-    bytes("The key", key, KEY_BYTES)
+    bytes("The key", command.key(), KEY_BYTES)
 }
 
 fn session(session: &Session) -> Checked {
@@ -162,6 +158,10 @@ fn session(session: &Session) -> Checked {
 fn query(query: &PreparedQuery) -> Checked {
     bytes("The query's name", &query.name, NAME_BYTES)?;
     definition("The prepared query", query)
+}
+
+fn selector(Selector { service, node, id }: &Selector) -> Checked {
+    names([("The service's name", service), ("The node's name", node), ("The service's ID", id)])
 }
 
 fn operation(operation: &Operation) -> Checked {
@@ -198,9 +198,11 @@ impl Command {
             Self::Query(QueryCommand::Create(row) | QueryCommand::Update(row)) => query(row),
             Self::Transaction(operations) => operations.iter().try_for_each(operation),
             Self::Once(_, command) | Self::By(_, command) => command.check_sizes(),
-            Self::Timeline(TimelineCommand::Purge(scope)) => {
-                key(&KeyCommand::Set(super::KeyEntry { key: scope.key.clone(), ..Default::default() }))
+            Self::Timeline(TimelineCommand::Purge(scope)) => bytes("The key", &scope.key, KEY_BYTES),
+            Self::Drain(DrainCommand::Begin(drain)) => {
+                selector(&drain.selector).and(bytes("The reason", &drain.reason, NAME_BYTES))
             }
+            Self::Drain(DrainCommand::End(ended)) => selector(ended),
             // These commands store no texts of the caller.
             Self::Deregister(_)
             | Self::UpdateCoordinates(_)
@@ -209,6 +211,7 @@ impl Command {
             | Self::Query(QueryCommand::Delete(_))
             | Self::Restore(_)
             | Self::Timeline(_)
+            | Self::Drain(DrainCommand::Expire)
             | Self::Identify(_) => Ok(()),
         }
     }

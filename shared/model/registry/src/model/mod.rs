@@ -7,6 +7,7 @@
 mod access;
 mod consul;
 mod coordination;
+mod drain;
 pub mod mesh;
 mod placement;
 mod prepared;
@@ -27,6 +28,7 @@ pub use self::{
     },
     consul::ConsulRecord,
     coordination::{Behavior, KeyValue, Session},
+    drain::{Drain, NODE_MAINTENANCE, SERVICE_MAINTENANCE, SERVICE_MAINTENANCE_NAME, Selector},
     mesh::{Mesh, MeshFields},
     placement::{Locality, NamedPort},
     prepared::{Failover, FailoverTarget, PreparedQuery, ServiceQuery, Template, Token},
@@ -274,8 +276,11 @@ pub struct Service {
     pub meta: Meta,
     /// Addresses by network.
     pub tagged_addresses: BTreeMap<SmolStr, ServiceAddress>,
-    /// Its relative share of requests.
+    /// Its relative share of requests, as registered. See [`Service::effective_weights`].
     pub weights: Weights,
+    /// The weight that a drain gives it, filled in by the catalog.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drain_weight: Option<u32>,
     /// Whether other clients may change its tags in the catalog without the agent reverting them.
     pub enable_tag_override: bool,
     /// Its service mesh settings.

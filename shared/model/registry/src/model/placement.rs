@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use super::Service;
+use super::{Meta, Service};
 
 /// The region and the zone of a node or an instance. At least one of them is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +19,13 @@ impl Locality {
     pub fn new(region: impl Into<SmolStr>, zone: impl Into<SmolStr>) -> Option<Box<Self>> {
         let locality = Self { region: region.into(), zone: zone.into() };
         (locality != Self::default()).then(|| Box::new(locality))
+    }
+
+    /// The region and the zone. Without a locality, they are `region` and `zone` in the node's metadata.
+    #[must_use]
+    pub fn or_in_meta<'a>(locality: Option<&'a Self>, node_meta: &'a Meta) -> [&'a str; 2] {
+        let in_meta = || ["region", "zone"].map(|key| node_meta.get(key).map_or("", SmolStr::as_str));
+        locality.map_or_else(in_meta, |locality| [&locality.region, &locality.zone])
     }
 }
 

@@ -56,10 +56,8 @@ impl State {
                 self.write_timeline(command, changes);
                 Outcome::Done
             }
-            Command::Register(registration) => match self.register(registration, changes) {
-                Ok(()) => Outcome::Done,
-                Err(refusal) => Outcome::Refused(refusal),
-            },
+            Command::Register(registration) => outcome(self.register(registration, changes)),
+            Command::Drain(command) => outcome(self.write_drain(command, changes)),
             Command::Deregister(what) => {
                 self.deregister(what, changes);
                 Outcome::Done
@@ -74,18 +72,9 @@ impl State {
                 Ok(false) => Outcome::Mismatch,
                 Err(refusal) => Outcome::Refused(refusal),
             },
-            Command::Session(command) => match self.write_session(command, changes) {
-                Ok(()) => Outcome::Done,
-                Err(refusal) => Outcome::Refused(refusal),
-            },
-            Command::Query(command) => match self.write_query(command, changes) {
-                Ok(()) => Outcome::Done,
-                Err(refusal) => Outcome::Refused(refusal),
-            },
-            Command::Access(command) => match self.write_access(command, changes) {
-                Ok(()) => Outcome::Done,
-                Err(refusal) => Outcome::Refused(refusal),
-            },
+            Command::Session(command) => outcome(self.write_session(command, changes)),
+            Command::Query(command) => outcome(self.write_query(command, changes)),
+            Command::Access(command) => outcome(self.write_access(command, changes)),
             Command::Identify(cluster) => {
                 self.identify(*cluster, time);
                 Outcome::Done
@@ -123,7 +112,9 @@ impl State {
             self.register_service(&node.name, service, changes);
         }
         for check in &registration.checks {
-            self.register_check(&node.name, check, changes);
+            if !self.is_held_by_drain(&node.name, &check.id) {
+                self.register_check(&node.name, check, changes);
+            }
         }
         Ok(())
     }
@@ -174,14 +165,22 @@ impl State {
     fn register_service(&mut self, node: &NodeName, service: &Service, changes: &mut Changes) {
         let mut row =
             Service { node: node.clone(), create_index: self.index, modify_index: self.index, ..service.clone() };
-        if let Some(old) = self.node_service(node, &row.id) {
+        let old = self.node_service(node, &row.id);
+        // Under the same name, the same drains select it. A sidecar, which shows its pending commands, does not know them.
+        let same = old.filter(|old| old.name.key() == row.name.key());
+        row.drain_weight = same.map_or_else(|| self.drain_weight(&row), |old| old.drain_weight);
+        if let Some(old) = old {
             row.create_index = old.create_index;
             let unchanged = Service { modify_index: old.modify_index, ..row.clone() };
             if unchanged == **old {
                 return;
             }
         }
-        self.change(Row::Service(Arc::new(row)), changes);
+        let (row, has_new_name, existed) = (Arc::new(row), same.is_none(), old.is_some());
+        self.change(Row::Service(row.clone()), changes);
+        if has_new_name {
+            self.update_drain_check(&row, existed, changes);
+        }
     }
 
     pub(super) fn register_check(&mut self, node: &NodeName, check: &Check, changes: &mut Changes) {
@@ -215,7 +214,7 @@ impl State {
                 self.deregister_service(&service, changes);
             }
             Deregistration::Check(node, id) => {
-                if let Some(check) = self.node_check(node, id).cloned() {
+                if let Some(check) = self.node_check(node, id).filter(|_| !self.is_held_by_drain(node, id)).cloned() {
                     self.change(Row::CheckGone(check.node.clone(), check.id.clone()), changes);
                 }
             }
@@ -281,6 +280,10 @@ impl State {
         changes.tell(row.clone());
         self.end_sessions_of(&row, changes);
     }
+}
+
+fn outcome(result: Result<(), Refusal>) -> Outcome {
+    result.map_or_else(Outcome::Refused, |()| Outcome::Done)
 }
 
 /// The effects of a command, collected while it is applied.

@@ -65,6 +65,7 @@ impl State {
             | Record::TimelineHead(_)
             | Record::Timeline(_)
             | Record::Purge(..)
+            | Record::Drain(_)
             | Record::Series(..) => None,
         })
     }

@@ -19,8 +19,8 @@
 //! | `addressed` | address, node, service ID | the service of such an instance, if it has an address of its own |
 //!
 //! The state also contains the autopilot configuration. Separate modules hold the tables of prepared queries
-//! (`queries`), tokens and policies (`access`), keys (`keys`), sessions (`sessions`) and past changes (`timeline`); sidecars do not
-//! have the last three. `transaction` covers all tables, `restore` replaces the whole state, and `history` says which
+//! (`queries`), tokens and policies (`access`), keys (`keys`), sessions (`sessions`), drains (`drains`) and past changes (`timeline`); sidecars do not
+//! have the last four. `transaction` covers all tables, `restore` replaces the whole state, and `history` says which
 //! state of which registry this is.
 //!
 //! A clone costs a few reference counts. `row_set` orders rows by names in them, so that large tables need no keys. `tables`
@@ -35,6 +35,7 @@ mod copies;
 mod difference;
 mod disclosure;
 mod distance;
+mod drains;
 mod history;
 mod keys;
 mod minimum_index;
@@ -46,6 +47,7 @@ mod restore;
 mod row_set;
 mod rows;
 mod sessions;
+mod steering;
 mod stored;
 mod tables;
 #[cfg(test)]
@@ -73,6 +75,7 @@ pub use self::{
     queries::{IsTemplate, MAX_QUERY_NAME_BYTES},
     restore::{MAX_SAVED_INDEX, RESTORE_LIMIT},
     rows::{Change, Loader, Record, Row},
+    steering::{Asker, PREFER, Policies, Steering, Verdict, Vicinity, WHEN_UNHEALTHY},
     stored::Edit,
     tables::Table,
     timeline::{
@@ -118,6 +121,8 @@ pub struct State {
     access: AccessTables,
     keys: Keys,
     sessions: Sessions,
+    /// Empty on sidecars.
+    drains: drains::Drains,
     /// Empty on sidecars.
     writers: writers::Writers,
     /// Empty on sidecars.
@@ -193,8 +198,8 @@ impl Instance {
     #[must_use]
     pub fn weight(&self) -> u32 {
         match self.status() {
-            Status::Passing => self.service.weights.passing,
-            Status::Warning => self.service.weights.warning,
+            Status::Passing => self.service.effective_weights().passing,
+            Status::Warning => self.service.effective_weights().warning,
             Status::Critical => 0,
         }
     }

@@ -84,7 +84,8 @@ impl Part {
 
 impl Instance {
     /// Identifies the instance within its service.
-    pub(super) fn node_and_id(&self) -> (Key, Key) {
+    #[must_use]
+    pub fn node_and_id(&self) -> (Key, Key) {
         (self.node.name.key(), self.service.id.key())
     }
 }

@@ -15,8 +15,8 @@ use super::{AccessRow, ChangedTopics, CoordinationIndexes, Indexes, Instance, No
 use crate::{
     history::{History, Position},
     model::{
-        Autopilot, Check, CheckId, ConsulRecord, Index, Key, KeyValue, Node, NodeCoordinate, NodeName, PreparedQuery,
-        Service, ServiceId, ServiceName, Session, Status,
+        Autopilot, Check, CheckId, ConsulRecord, Drain, Index, Key, KeyValue, Node, NodeCoordinate, NodeName,
+        PreparedQuery, Service, ServiceId, ServiceName, Session, Status,
         timeline::{Block, Head, Mark, Scope, Series},
     },
 };
@@ -107,6 +107,7 @@ pub enum Record {
     Purge(Scope, Mark),
     /// The recent changes of a check, by its node and ID, and when their series ends.
     Series(SmolStr, Series, Time),
+    Drain(Arc<Drain>),
 }
 
 impl State {
@@ -420,6 +421,7 @@ impl Loader {
             Record::TimelineHead(head) => self.state.timeline.head = head,
             Record::Timeline(block) => self.state.timeline.logs.load(&block),
             Record::Purge(scope, mark) => _ = self.state.timeline.purges.insert(scope, mark),
+            Record::Drain(drain) => _ = self.state.drains.insert(drain.selector.key(), drain),
             Record::Series(check, series, end) => self.state.timeline.series.insert(check, end, series),
         }
         self.touched.clear();

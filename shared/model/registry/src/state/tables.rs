@@ -96,6 +96,8 @@ tables! {
     LockDelays: Rows("lock-delays"), None, Yes;
     /// Sessions, by ID.
     Sessions: Rows("sessions"), None, Yes;
+    /// Drains, by service, node and ID.
+    Drains: Rows("drains"), None, Yes;
     /// Unused records of Consul, by position.
     Consul: Rows("consul"), None, Yes;
     /// The last write of each writer, by its number.
@@ -230,6 +232,7 @@ impl State {
             }
             Table::LockDelays => Box::new(keys.delays().map(|(key, due)| Record::LockDelay(key.clone(), due))),
             Table::Sessions => each(self.sessions(), Record::Session),
+            Table::Drains => each(self.drains(), Record::Drain),
             Table::Consul => each(self.consul_records(), Record::Consul),
             Table::Writers => each(self.writers.rows.values(), Record::LastWrite),
             Table::Versions => Box::new(timeline.records(Log::Versions)),
@@ -288,6 +291,7 @@ impl State {
                 Record::LockDelay(key.clone(), due)
             }),
             Table::Sessions => edits(table, &old.sessions.rows, &self.sessions.rows, |_, new| Record::Session(new)),
+            Table::Drains => edits(table, &old.drains, &self.drains, |_, new| Record::Drain(new)),
             Table::Consul => Box::new(list_edits(table, &old.consul, &self.consul, |new| Record::Consul(new.clone()))),
             Table::Writers => edits(table, &old.writers.rows, &self.writers.rows, |_, new| Record::LastWrite(new)),
             Table::Staged => Box::new(self.staged_edits(old)),

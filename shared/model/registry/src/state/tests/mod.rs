@@ -1,5 +1,6 @@
 mod coordination;
 mod copies;
+mod drains;
 mod queries;
 
 use lictor_base::{coordinate::Coordinate, time::Time};

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use lictor_base::{duration, time::Time};
+use lictor_base::{duration, text::beginning, time::Time};
 use smol_str::SmolStr;
 
 use super::logs::DeletedTree;
@@ -31,12 +31,14 @@ impl State {
 
     /// The stamp and the number of this command's next item.
     fn next_item(&self, log: Log, changes: &Changes) -> (Arc<Stamp>, u64) {
-        self.timeline.logs.continuation(log, self.index).unwrap_or_else(|| {
-            let (at, author) = (Mark { index: self.index, time: changes.time }, changes.author.clone());
-            let token = author.token.and_then(|accessor| self.access_token(accessor));
-            let description = token.map(|token| shortened(&token.description)).unwrap_or_default();
-            (Arc::new(Stamp { at, author, description }), 0)
-        })
+        self.timeline.logs.continuation(log, self.index).unwrap_or_else(|| (Arc::new(self.stamp(changes)), 0))
+    }
+
+    /// The index, the time and the author of this command.
+    pub(in crate::state) fn stamp(&self, changes: &Changes) -> Stamp {
+        let (at, author) = (Mark { index: self.index, time: changes.time }, changes.author.clone());
+        let token = author.token.and_then(|accessor| self.access_token(accessor));
+        Stamp { at, author, description: token.map(|token| shortened(&token.description)).unwrap_or_default() }
     }
 
     fn append(&mut self, log: Log, content: Content, changes: &Changes) {
@@ -125,6 +127,9 @@ impl State {
 
     /// Records the removal of a service, while it still has its checks.
     pub(in crate::state) fn record_removal(&mut self, service: &Service, changes: &mut Changes) {
+        if !self.is_recording() {
+            return;
+        }
         let (node, id) = (service.node.key(), service.id.key());
         let may_reap = matches!(changes.author.cause, Cause::Agent | Cause::Leader);
         let reason = self.checks_about(&node, &id).filter(|_| may_reap).find_map(|check| {
@@ -245,10 +250,7 @@ fn action(existed: bool, exists: bool) -> Action {
 }
 
 fn shortened(text: &SmolStr) -> SmolStr {
-    if text.len() <= MAX_TEXT_BYTES {
-        return text.clone();
-    }
-    (0..=MAX_TEXT_BYTES).rev().find_map(|end| text.get(..end)).unwrap_or_default().into()
+    if text.len() <= MAX_TEXT_BYTES { text.clone() } else { beginning(text, MAX_TEXT_BYTES).into() }
 }
 
 /// The names of the fields that differ.
@@ -284,8 +286,11 @@ fn service_event(old: Option<&Arc<Service>>, new: &Service) -> Event {
         || place(new).into(),
         |old| {
             let has_moved = (&old.address, old.port) != (&new.address, new.port);
+            let moved = if has_moved { format!("{} to {}", place(old), place(new)) } else { String::new() };
+            let drained = new.drain_weight.map(|weight| format!("weight {weight} by a drain"));
             differences([
-                (&format!("{} to {}", place(old), place(new)), has_moved),
+                (&moved, has_moved),
+                (drained.as_deref().unwrap_or("weight as registered"), old.drain_weight != new.drain_weight),
                 ("ports", old.ports != new.ports),
                 ("tags", old.tags != new.tags),
                 ("tagged addresses", old.tagged_addresses != new.tagged_addresses),

@@ -181,9 +181,9 @@ impl State {
         entries.filter(|entry| entry.version().is_some_and(|version| scope.has(&version.key)))
     }
 
-    /// The keys in or around a scope whose changes after an index are not all there.
+    /// The keys of a scope whose changes after an index are not all there, as far as the caller may know of them.
     #[must_use]
-    pub fn gaps(&self, scope: &Scope, after: Index) -> Vec<Gap> {
+    pub fn gaps(&self, scope: &Scope, after: Index, is_visible: &dyn Fn(&str) -> bool) -> Vec<Gap> {
         let excluded = self.timeline.head.exclusions.iter().flat_map(|exclusions| &exclusions.prefixes);
         let excluded = excluded.map(|prefix| Gap { scope: Scope::prefix(prefix.clone()), reason: GapReason::Excluded });
         let purged = self.timeline.purges.iter().filter(|(scope, mark)| {
@@ -192,11 +192,9 @@ impl State {
         let purged = purged.map(|(scope, mark)| Gap { scope: scope.clone(), reason: GapReason::Purged(*mark) });
         let restored = Some(self.timeline.head.restored).filter(|restored| restored.index > after);
         let restored = restored.map(|mark| Gap { scope: scope.clone(), reason: GapReason::Restored(mark) });
-        excluded
-            .chain(purged)
-            .chain(restored)
-            .filter(|gap| gap.scope.covers(scope) || scope.covers(&gap.scope))
-            .collect()
+        let narrowed = |gap: Gap| if gap.scope.covers(scope) { Gap { scope: scope.clone(), ..gap } } else { gap };
+        let gaps = excluded.chain(purged).chain(restored).map(narrowed);
+        gaps.filter(|gap| scope.covers(&gap.scope) && is_visible(&gap.scope.key)).collect()
     }
 
     /// The rows that keys had at an index, as [`State::keys_index_at`] returns it.
@@ -265,11 +263,11 @@ impl State {
     }
 
     fn empty_page<T>(&self, scope: &Scope, at: Index, limits: PageLimits<'_>) -> Result<KeyPage<T>, Incomplete> {
-        let mut gaps = self.gaps(scope, at);
-        if let Some(gap) = gaps.iter().find(|gap| gap.scope.covers(scope)) {
-            return Err(Incomplete::Gap(Gap { scope: scope.clone(), reason: gap.reason }));
+        let mut gaps = self.gaps(scope, at, limits.is_visible);
+        if let Some(gap) = gaps.iter().find(|gap| gap.scope == *scope) {
+            return Err(Incomplete::Gap(gap.clone()));
         }
-        gaps.retain(|gap| limits.after.is_none() && (limits.is_visible)(&gap.scope.key));
+        gaps.retain(|_| limits.after.is_none());
         Ok(KeyPage { rows: Vec::new(), gaps, next: None })
     }
 

@@ -1,0 +1,34 @@
+//! The leader ends drains whose time is over.
+
+use std::{convert::Infallible, time::Duration};
+
+use lictor_base::{tasks::Tasks, time::Time};
+use lictor_registry::{
+    command::{Command, DrainCommand},
+    view::Reader,
+};
+
+use crate::raft::RaftNode;
+
+/// The time between two looks at the drains.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Starts the task.
+pub fn start(raft: RaftNode, reader: Reader, tasks: &Tasks) {
+    let stopping = tasks.stopping();
+    let expire = async move {
+        loop {
+            tokio::time::sleep(PAUSE).await;
+            let now = Time::now();
+            if raft.is_leader()
+                && reader.base().drains().any(|drain| drain.until <= now)
+                && let Err(error) = raft.propose(Command::Drain(DrainCommand::Expire)).await
+            {
+                tracing::debug!(%error, "cannot end drains; retrying");
+            }
+        }
+    };
+    tasks.spawn("expiry of drains", async move {
+        stopping.run_until_cancelled::<_>(expire).await.map_or(Ok(()), Err::<(), Infallible>)
+    });
+}

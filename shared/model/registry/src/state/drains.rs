@@ -1,0 +1,179 @@
+//! The table of drains, and their effect on the catalog.
+//!
+//! Only servers have the table. Its effect is part of the catalog's rows, so it reaches every host like a registration: a
+//! drained instance has a critical maintenance check, and one with another weight has `drain_weight`. Both are added by the
+//! command that registers the instance, so it is never served in between. Clients cannot change such a check.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use imbl::OrdMap;
+use lictor_base::time::{Time, moment};
+
+use super::{Instance, Row, State, Steering, apply::Changes};
+use crate::{
+    command::{DrainCommand, NewDrain, Refusal},
+    model::{Check, Drain, Key, MAINTENANCE, SERVICE_MAINTENANCE_NAME, Selector, Service, Status},
+};
+
+/// Limit on the number of drains.
+const MAX_DRAINS: usize = 65_536;
+
+/// The drains by the keys of their selectors.
+pub(super) type Drains = OrdMap<(Key, Key, Key), Arc<Drain>>;
+
+impl State {
+    /// All drains, by service, node and ID.
+    pub fn drains(&self) -> impl Iterator<Item = &Arc<Drain>> {
+        self.drains.values()
+    }
+
+    /// The drains of a service, by node and ID.
+    pub fn drains_of(&self, service: &str) -> impl Iterator<Item = &Arc<Drain>> {
+        let name = Key::new(service);
+        let from = self.drains.range((name.clone(), Key::default(), Key::default())..);
+        from.take_while(move |((own, _, _), _)| *own == name).map(|(_, drain)| drain)
+    }
+
+    /// The registered instances that a selector selects.
+    pub fn selected_by<'a>(&'a self, selector: &'a Selector) -> impl Iterator<Item = &'a Arc<Service>> {
+        let on_node = (!selector.node.is_empty()).then(|| self.node_services(&selector.node));
+        let anywhere = selector.node.is_empty().then(|| self.instances(&selector.service).map(|row| &row.service));
+        on_node.into_iter().flatten().chain(anywhere.into_iter().flatten()).filter(|row| selector.selects(row))
+    }
+
+    /// The drains that select an instance.
+    fn drains_on(&self, service: &Service) -> impl Iterator<Item = &Arc<Drain>> {
+        let keys = (!self.drains.is_empty()).then(|| {
+            let (node, id, any) = (service.node.key(), service.id.key(), Key::default);
+            let places = [(node.clone(), id.clone()), (node, any()), (any(), id), (any(), any())];
+            places.map(|(node, id)| (service.name.key(), node, id))
+        });
+        keys.into_iter().flatten().filter_map(|key| self.drains.get(&key))
+    }
+
+    /// The lowest weight that a drain gives an instance.
+    pub(super) fn drain_weight(&self, service: &Service) -> Option<u32> {
+        self.drains_on(service).filter_map(|drain| drain.weight).min()
+    }
+
+    /// The drain that keeps an instance out of traffic for the longest time.
+    fn removing_drain(&self, service: &Service) -> Option<&Arc<Drain>> {
+        self.drains_on(service).filter(|drain| drain.weight.is_none()).max_by_key(|drain| drain.until)
+    }
+
+    /// Whether a drain holds the check with this ID. Agents of the previous release try to remove it.
+    pub(super) fn is_held_by_drain(&self, node: &str, id: &str) -> bool {
+        let check = (!self.drains.is_empty()).then(|| self.node_check(node, id)).flatten();
+        let service =
+            check.filter(|check| check.is_drain()).and_then(|check| self.node_service(node, &check.service_id));
+        service.is_some_and(|service| self.removing_drain(service).is_some())
+    }
+
+    pub(super) fn write_drain(&mut self, command: &DrainCommand, changes: &mut Changes) -> Result<(), Refusal> {
+        match command {
+            DrainCommand::Begin(new) => self.begin_drain(new, changes).map_err(Refusal::Drain),
+            DrainCommand::End(selector) => self.end_drains(selector, changes).map_err(Refusal::Drain),
+            DrainCommand::Expire => {
+                let over: Vec<_> = self.drains().filter(|drain| drain.until <= changes.time).cloned().collect();
+                over.iter().for_each(|drain| _ = self.drains.remove(&drain.selector.key()));
+                let services: BTreeSet<Key> = over.iter().map(|drain| drain.selector.service.key()).collect();
+                for service in services {
+                    self.apply_drains_to(
+                        &Selector { service: service.as_str().into(), ..Selector::default() },
+                        changes,
+                    );
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn begin_drain(&mut self, new: &NewDrain, changes: &mut Changes) -> Result<(), String> {
+        let NewDrain { selector, weight, reason, duration, is_forced } = new.clone();
+        let is_new = !self.drains.contains_key(&selector.key());
+        if is_new && self.drains.len() >= MAX_DRAINS {
+            return Err(format!("The limit of {MAX_DRAINS} drains is reached: end some"));
+        }
+        if !is_forced && is_new && self.selected_by(&selector).next().is_none() {
+            return Err(format!(
+                "No instance of {selector} is registered: check the names, or force the drain to cover later ones"
+            ));
+        }
+        if !is_forced && weight.is_none() && self.selects_last_served(&selector) {
+            let service = selector.service.as_str();
+            return Err(format!(
+                "The drain would leave {service:?} without a healthy instance: force it if that is intended"
+            ));
+        }
+        let until = Time(changes.time.0.saturating_add(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)));
+        let drain = Drain { selector, weight, reason, until, stamp: self.stamp(changes) };
+        self.drains.insert(new.selector.key(), Arc::new(drain));
+        self.apply_drains_to(&new.selector, changes);
+        Ok(())
+    }
+
+    /// Whether lookups return instances, and the selector selects all of them.
+    fn selects_last_served(&self, selector: &Selector) -> bool {
+        let is_healthy = |instance: &Instance| instance.status() != Status::Critical;
+        let all = || self.instances(&selector.service).map(|instance| (&**instance, is_healthy(instance)));
+        let steering = Steering::of(all(), None);
+        let mut served =
+            all().filter(|(instance, is_healthy)| steering.verdict(instance, *is_healthy).is_served()).peekable();
+        served.peek().is_some() && served.all(|(instance, _)| selector.selects(&instance.service))
+    }
+
+    fn end_drains(&mut self, selector: &Selector, changes: &mut Changes) -> Result<(), String> {
+        let of_service = || self.drains_of(&selector.service).map(|drain| &drain.selector);
+        let ended: Vec<_> = of_service().filter(|own| selector.covers(own)).map(Selector::key).collect();
+        if ended.is_empty() {
+            let selected: Vec<_> = self.selected_by(selector).collect();
+            let wider = selected.iter().find_map(|service| self.drains_on(service).next());
+            if let Some(other) = wider.map(|drain| &drain.selector).or(of_service().find(|own| own.covers(selector))) {
+                return Err(format!("There is no drain of {selector}, but one of {other}: end that one"));
+            }
+            // A client may have copied a drain's check from another registry.
+            if selected.iter().all(|service| self.drain_check(service).is_none()) {
+                return Err(format!("There is no drain of {selector}"));
+            }
+        }
+        ended.iter().for_each(|key| _ = self.drains.remove(key));
+        self.apply_drains_to(selector, changes);
+        Ok(())
+    }
+
+    /// The check by which a drain keeps an instance out of traffic.
+    #[must_use]
+    pub fn drain_check(&self, service: &Service) -> Option<&Arc<Check>> {
+        self.node_check(&service.node, &Drain::check_id(&service.id)).filter(|check| check.is_drain())
+    }
+
+    fn apply_drains_to(&mut self, selector: &Selector, changes: &mut Changes) {
+        for service in self.selected_by(selector).cloned().collect::<Vec<_>>() {
+            let drain_weight = self.drain_weight(&service);
+            if drain_weight != service.drain_weight {
+                // Its index stays, because the last registration of a service decides its policies.
+                self.change(Row::Service(Arc::new(Service { drain_weight, ..Service::clone(&service) })), changes);
+            }
+            self.update_drain_check(&service, true, changes);
+        }
+    }
+
+    /// Adds or updates the check of a drained instance. Removes that of another one, if it `may_have_one`.
+    pub(super) fn update_drain_check(&mut self, service: &Service, may_have_one: bool, changes: &mut Changes) {
+        if let Some(drain) = self.removing_drain(service) {
+            let check = Check {
+                id: Drain::check_id(&service.id),
+                name: SERVICE_MAINTENANCE_NAME.into(),
+                kind: MAINTENANCE.into(),
+                status: Status::Critical,
+                notes: drain.reason.clone(),
+                output: format!("Drained until {}", moment(drain.until)).into(),
+                service_id: service.id.clone(),
+                ..Check::default()
+            };
+            self.register_check(&service.node, &check, changes);
+        } else if let Some(check) = may_have_one.then(|| self.drain_check(service).cloned()).flatten() {
+            self.change(Row::CheckGone(check.node.clone(), check.id.clone()), changes);
+        }
+    }
+}
