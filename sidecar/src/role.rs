@@ -33,13 +33,14 @@ pub struct SidecarRole {
 
 #[async_trait]
 impl Role for SidecarRole {
-    async fn enroll(&mut self, config: &Config) -> Enrolled {
-        self.enrollment = Enrollment::begin(config).await;
-        let Some(enrollment) = &self.enrollment else { return Enrolled::default() };
-        Enrolled { certificates: enrollment.certificates(), settings: enrollment.settings().cloned() }
+    async fn enroll(&mut self, config: &Config) -> Result<Enrolled, RoleError> {
+        self.enrollment = Enrollment::begin(config).await?;
+        let Some(enrollment) = &self.enrollment else { return Ok(Enrolled::default()) };
+        Ok(Enrolled { certificates: enrollment.certificates(), settings: enrollment.settings().cloned() })
     }
 
     async fn prepare(&mut self, config: &Config, cluster: &OwnCluster) -> Result<Uuid, RoleError> {
+        self.enrollment.iter().try_for_each(|enrollment| enrollment.check_name(&config.node_name))?;
         config.data_dir.iter().for_each(|directory| identity::load_cluster(directory, cluster));
         if let Some(id) = config.node_id {
             return Ok(id);
@@ -76,6 +77,7 @@ impl Role for SidecarRole {
         if let Some(enrollment) = self.enrollment.take() {
             self.renew = Some(enrollment.renew.clone());
             let node = RunningNode {
+                config: context.config.clone(),
                 tls: context.tls,
                 servers,
                 backend: backend.clone(),

@@ -22,6 +22,7 @@ mod settings;
 mod signals;
 mod sockets;
 mod tokens;
+mod usage_reports;
 
 use std::{collections::BTreeMap, error::Error, sync::Arc};
 
@@ -83,8 +84,11 @@ pub struct Enrolled {
 pub trait Role: Send {
     /// Gets the certificates and settings that the servers issue to this node, if it requests any. Waits for a server
     /// if necessary.
-    async fn enroll(&mut self, _config: &Config) -> Enrolled {
-        Enrolled::default()
+    ///
+    /// # Errors
+    /// The servers refuse the node's invitation.
+    async fn enroll(&mut self, _config: &Config) -> Result<Enrolled, RoleError> {
+        Ok(Enrolled::default())
     }
 
     /// Binds and opens what the role needs before the pool is joined, and sets the stored `cluster`. Returns the node's ID.

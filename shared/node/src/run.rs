@@ -7,7 +7,7 @@ use lictor_acl::{
     own_tokens::{self, TokensError},
 };
 use lictor_agent::Agent;
-use lictor_backend::{Backend, MeasuredBackend, RateLimitedBackend};
+use lictor_backend::{Backend, CountedBackend, LocalInterface, MeasuredBackend, RateLimitedBackend};
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_config::{AgentFlags, Config, Join, needs_restart};
 use lictor_gossip::{MemberStatus, Pool, tags};
@@ -18,6 +18,7 @@ use lictor_http::{
 use lictor_net::{limits::raise_descriptors, tls::Tls};
 use lictor_reads::Reads;
 use lictor_registry::view;
+use lictor_usage::Usage;
 use lictor_watch::Watches;
 use tokio::sync::{mpsc, oneshot};
 use uuid::Uuid;
@@ -36,6 +37,7 @@ use super::{
     signals::{ReceivedSignal, Signals},
     sockets::Sockets,
     tokens,
+    usage_reports::Reporter,
 };
 
 /// Time limit for tasks to end.
@@ -151,7 +153,7 @@ async fn start<R: Role>(
     announce(&config, id);
     let (lan_joining, wan_joining) = join_all(&config, &pool, wan.as_ref(), &tasks).await?;
     let (writer, reader) = view::new();
-    let interface = lictor_backend::LocalInterface::default();
+    let interface = LocalInterface::default();
     let authority = Arc::new(Authority::new(config.acl.settings.clone(), own_tokens(&config)?, reader.clone()));
     let node = NodeContext {
         config: config.clone(),
@@ -166,7 +168,7 @@ async fn start<R: Role>(
         authority: authority.clone(),
         tasks: tasks.clone(),
     };
-    let backend = measured(role.start(node).await?, &config);
+    let (backend, usage) = count_usage(role.start(node).await?, &config, &authority, &reader, &interface, &tasks);
     tokens::start(&authority, backend.clone(), reader.clone(), &tasks);
     let agent = Agent::new(agent_settings(&config, id), reader.clone(), backend.clone(), authority.clone());
     start_agent(&agent, &config, was_used, &agent_tasks)?;
@@ -175,9 +177,13 @@ async fn start<R: Role>(
         protection::start(settings, reader.clone(), &tasks);
     }
     coordinates::start(agent.node().name.clone(), pool.clone(), backend.clone(), authority.clone(), &tasks);
-    let reads = Reads::start(read_settings(&config), reader.clone(), backend, authority.clone(), wan.clone(), &tasks);
+    let reads =
+        Reads::start(read_settings(&config), reader.clone(), backend, authority.clone(), wan.clone(), usage, &tasks);
     let (members, monitor, audit) = (pool.clone(), level.monitor(), audit(&config)?);
-    let host = lictor_http::Host { agent: agent.clone(), members, control, monitor, profiler, audit };
+    let explainer = Some(lictor_dns::explainer(config.dns.clone(), reads.clone(), &tasks));
+    let inviting = config.enrollment.accepts_invitations.then(|| tls.clone());
+    let host =
+        lictor_http::Host { agent: agent.clone(), members, control, monitor, profiler, audit, explainer, inviting };
     let context = lictor_http::Context::new(http_settings(&config, id), reads, host, &tasks);
     interface.open(lictor_http::HttpInterface::new(context.clone(), tasks.stopping()));
     metric_sinks::start(&config.telemetry, &context, &tasks);
@@ -221,7 +227,7 @@ async fn enroll<R: Role>(
     mut flags: AgentFlags,
     mut config: Config,
 ) -> Result<(AgentFlags, Arc<Config>, Arc<Tls>), RoleError> {
-    let Enrolled { certificates, settings } = role.enroll(&config).await;
+    let Enrolled { certificates, settings } = role.enroll(&config).await?;
     if settings.is_some() {
         flags.issued_settings = settings;
         config = Config::load(&flags)?;
@@ -267,6 +273,25 @@ async fn join_all(
 fn audit(config: &Config) -> Result<Option<Arc<Audit>>, RoleError> {
     let Some(file) = config.audit.clone() else { return Ok(None) };
     Ok(Some(Arc::new(Audit::start(RotatingFile::open(file)?)?)))
+}
+
+/// Starts to count and report usage, unless that is switched off. Returns the connection to the servers for all other requests.
+fn count_usage(
+    backend: Arc<dyn Backend>,
+    config: &Config,
+    authority: &Arc<Authority>,
+    reader: &view::Reader,
+    interface: &LocalInterface,
+    tasks: &Tasks,
+) -> (Arc<dyn Backend>, Arc<Usage>) {
+    let usage = Usage::new(config.values.usage_enabled, reader.clone());
+    if !usage.is_enabled() {
+        return (measured(backend, config), usage);
+    }
+    let (node, interface) = (config.node_name.clone(), config.is_server().then(|| interface.clone()));
+    Reporter { node, usage: usage.clone(), backend: backend.clone(), authority: authority.clone(), interface }
+        .start(tasks);
+    (measured(Arc::new(CountedBackend { backend, authority: authority.clone(), usage: usage.clone() }), config), usage)
 }
 
 /// Adds metrics and the configured rate limit to the connection to the servers.

@@ -7,6 +7,7 @@
 
 pub mod coalesce;
 mod copy;
+mod counted_backend;
 pub mod datacenters;
 #[cfg(any(test, feature = "fake"))]
 pub mod fake;
@@ -22,6 +23,6 @@ pub mod tokens;
 pub mod write_batches;
 
 pub use self::{
-    interface::*, local_interface::*, measured_backend::MeasuredBackend, messages::*,
+    counted_backend::CountedBackend, interface::*, local_interface::*, measured_backend::MeasuredBackend, messages::*,
     rate_limited_backend::RateLimitedBackend, request::*,
 };

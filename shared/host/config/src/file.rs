@@ -19,6 +19,9 @@ use super::{decode::decode, error::ConfigError, layer::Partial};
 /// Maximum size of a file, in bytes.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
+/// At the beginning of the path of a TLS file, this stands for the directory of the configuration file.
+const OWN_DIRECTORY: &str = "${config_dir}/";
+
 /// What to do about a file with another extension.
 pub const UNREAD_REMEDY: &str = "the file name must end in .json or .hcl: rename it, or set -config-format";
 
@@ -91,6 +94,11 @@ fn read_file(path: &Path, format: Format) -> Result<Partial, ConfigError> {
     let bytes = fs::read(path).map_err(unreadable)?;
     let text = String::from_utf8_lossy(&bytes);
     let mut partial = settings(path, format, &text)?;
+    for value in partial.tls.values_mut() {
+        if let Some((name, directory)) = value.strip_prefix(OWN_DIRECTORY).zip(path.parent()) {
+            *value = directory.join(name).to_string_lossy().into();
+        }
+    }
     if matches!(text, Cow::Owned(_)) {
         let warning = "not UTF-8, invalid characters are replaced with \u{fffd} (save the file as UTF-8)";
         partial.warnings.push(format!("{}: {warning}", path.display()));

@@ -63,7 +63,7 @@ pub use self::{
     sections::{
         acl::Acl,
         catalog_copy::{CatalogCopy, CopyMode},
-        enrollment::{Enrollment, EnrollmentRequest, IntroToken, Introduction},
+        enrollment::{Enrollment, EnrollmentRequest, IntroToken, Introduction, Proof},
         gossip::Gossip,
         limits::RequestLimits,
         telemetry::Telemetry,

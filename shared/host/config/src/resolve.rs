@@ -33,6 +33,7 @@ pub(super) type Resolved<T> = Result<T, ConfigError>;
 
 /// Creates a configuration from the merged settings.
 pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
+    let given = enrollment::with_invitation(given)?;
     let dev = given.dev.unwrap_or(false);
     let role = role(&given, dev)?;
     let is_server = role != RoleConfig::Sidecar;
@@ -50,7 +51,7 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
     Ok(Config {
         values: given.values(),
         node_id: node_id(&given)?,
-        locality: Locality::new(given.region.clone().unwrap_or_default(), given.zone.clone().unwrap_or_default()),
+        locality: locality(&given),
         consul_version: dns.consul_version,
         rejoin_age_max: rejoin_age_max(&given, dns.consul_version),
         role,
@@ -186,6 +187,10 @@ fn role(given: &Partial, dev: bool) -> Resolved<RoleConfig> {
     // Zero selects the default, as in Consul.
     let snapshot_entries = given.raft_snapshot_threshold.filter(|entries| *entries > 0);
     Ok(RoleConfig::Server { expect, raft_multiplier, snapshot_entries, kept_entries: given.raft_trailing_logs })
+}
+
+pub(crate) fn locality(given: &Partial) -> Option<Box<Locality>> {
+    Locality::new(given.region.clone().unwrap_or_default(), given.zone.clone().unwrap_or_default())
 }
 
 fn node_name(given: &Partial) -> Resolved<String> {

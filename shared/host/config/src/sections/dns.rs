@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use hickory_proto::rr::Name;
 use lictor_base::{consul_version::ConsulVersion, network::Network};
 use lictor_net::limits::Rate;
-use lictor_registry::state::Protection;
+use lictor_registry::state::{Asker, Protection};
 use smol_str::SmolStr;
 
 pub use super::recursors::{InvalidRecursor, Recursor, RecursorStrategy};
@@ -15,7 +15,7 @@ use crate::{
     error::ConfigError,
     host::Host,
     layer::Partial,
-    resolve::{Resolved, consul_version, protection},
+    resolve::{Resolved, consul_version, locality, protection},
 };
 
 /// The settings of the DNS interface. [`Settings::default`] has Consul's defaults.
@@ -29,6 +29,8 @@ pub struct Settings {
     pub datacenter: SmolStr,
     /// This agent's node, from which prepared queries with `_agent` measure distances.
     pub node_name: SmolStr,
+    /// This agent, for services that prefer nearby instances; `None`: no instance is nearby.
+    pub asker: Option<Asker>,
     /// The TTL of node and address records.
     pub node_ttl: Duration,
     /// The TTLs of service records, by lower-case service name. A key that ends in `*` matches by prefix. An exact
@@ -92,6 +94,7 @@ impl Default for Settings {
             alt_domain: None,
             datacenter: "dc1".into(),
             node_name: SmolStr::default(),
+            asker: None,
             node_ttl: Duration::ZERO,
             service_ttl: BTreeMap::new(),
             udp_answer_limit: 3,
@@ -113,6 +116,13 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// The settings for the names of another datacenter. Its rows do not say when a node vanished, so it has already applied its
+    /// own protection.
+    #[must_use]
+    pub fn of_datacenter(&self, datacenter: &str) -> Self {
+        Self { datacenter: datacenter.into(), protection: None, asker: None, ..self.clone() }
+    }
+
     /// The TTL of a service's records, in seconds.
     #[must_use]
     pub fn service_ttl(&self, service: &str) -> u32 {
@@ -171,6 +181,7 @@ pub(crate) fn dns_settings(
         alt_domain,
         datacenter: datacenter.into(),
         node_name: node_name.into(),
+        asker: Some(Asker::new(node_name, locality(given).as_deref(), &given.node_meta)),
         node_ttl: given.node_ttl.unwrap_or(default.node_ttl),
         service_ttl: given.service_ttl.clone(),
         udp_answer_limit: given.udp_answer_limit.unwrap_or(default.udp_answer_limit),

@@ -356,6 +356,12 @@ settings! {
         /// Additional IP addresses in the requested certificate.
         certificate_addresses: Vec<SmolStr>, "auto_encrypt.ip_san auto_config.ip_sans",
             TEXTS.shown("list of addresses", "[\"127.0.0.7\"]"), RESTART;
+        /// On a sidecar: what `lictor invite` has printed. The agent [joins with it](operations/certificates.md#invitations), and
+        /// needs it only at its first start.
+        invitation: Option<SmolStr>, "auto_config.invitation" "-invitation",
+            TEXT.shown("text", "\"lictor1.WyJ4IixudWxsLCJkYzEiLCJjb25zdWwiLFsiMTI3LjAuMC43OjgzMDAiXV0.Y2E.ijnq2xbV\""), RESTART;
+        /// On a server: create invitations and admit hosts with them. Requires access control and TLS.
+        accepts_invitations: Option<bool>, "auto_config.allow_invitations", SWITCH, RESTART, OFF;
         /// On a server: accept introductions.
         accepts_introductions: Option<bool>, "auto_config.authorization.enabled", SWITCH, RESTART, OFF;
         /// Which introductions a server accepts: the fields of [`Config` of a `jwt` auth
@@ -399,6 +405,8 @@ settings! {
         /// UUID is hard to guess.
         acl_initial_management: Option<SmolStr>, "acl.tokens.initial_management acl.tokens.master acl_master_token",
             TEXT, RESTART;
+        /// The secret of a token for DNS, which the first leader adds to the registry. It is also the default of `acl.tokens.dns`.
+        acl_initial_dns: Option<SmolStr>, "acl.tokens.initial_dns", TEXT, RESTART;
         /// The secret for requests without a token.
         acl_default_token: Option<SmolStr>, "acl.tokens.default acl_token", TEXT, RELOAD;
         /// The secret for the agent's own operations, such as registering its node.
@@ -526,6 +534,11 @@ settings! {
         history_exclude_prefixes: Option<Vec<SmolStr>> = vec!["vault/".into()], "history.exclude_prefixes", PREFIXES, RESTART;
         /// Whether the values that a key has while a session holds it are left out.
         history_exclude_locked: Option<bool> = true, "history.exclude_locked", SWITCH.shown("true or false", "false"), RESTART;
+    }
+
+    section USAGE {
+        /// Whether this agent counts lookups and requests, and reports them to the leader. A server without it takes no reports.
+        usage_enabled: Option<bool> = true, "usage.enabled", SWITCH.shown("true or false", "false"), RESTART;
     }
 
     section CHECKS {

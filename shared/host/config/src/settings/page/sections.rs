@@ -100,6 +100,11 @@ pub const SECTIONS: &[Section] = &[
         rows: HISTORY,
     },
     Section {
+        title: "Usage",
+        intro: "What [`lictor consumers` and `lictor top`](something-wrong.md#who-uses-a-service) show.",
+        rows: USAGE,
+    },
+    Section {
         title: "Checks",
         intro: "These settings apply to all checks of an agent. [Fields of a check](#fields-of-a-check) has the \
                 settings of a single check.",
@@ -129,7 +134,8 @@ pub const SECTIONS: &[Section] = &[
 
 const TLS: &[Row] = rows! {
     "tls.*.ca_file ca_file" "", PATH, NOTHING, RELOAD;
-    "The certificates of the trusted CAs, in PEM format."
+    "The certificates of the trusted CAs, in PEM format. This path and the next three may begin with `${config_dir}/`, the directory \
+     of the file that has the setting."
     "tls.*.ca_path ca_path" "", PATH, NOTHING, RELOAD;
     "A directory of such files."
     "tls.*.cert_file cert_file" "", PATH, NOTHING, RELOAD;

@@ -1,0 +1,195 @@
+//! An agent's counters: the lookups of its clients, and their requests to the servers.
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::{Duration, Instant},
+};
+
+use lictor_base::text::beginning;
+use lictor_registry::{command::sizes::NAME_BYTES, model::Key, view::Reader};
+use parking_lot::Mutex;
+use smol_str::SmolStr;
+use uuid::Uuid;
+
+use crate::{
+    ALL_SERVICES, Cost, Interface, Report,
+    report::{Lookup, LookupRow, MEMORY, Spender},
+    table::{Counter, Table},
+};
+
+/// Limit on the combinations of a registered service, an interface and a token.
+pub(crate) const MAX_KNOWN: usize = 16_384;
+/// The same for other names. They have a separate table, so that a flood of them displaces no service.
+pub(crate) const MAX_UNKNOWN: usize = 1024;
+/// The most of these in a report.
+pub(crate) const REPORTED_UNKNOWN: usize = 64;
+/// Limit on the combinations of a token and a key prefix.
+const MAX_SPENDERS: usize = 1024;
+/// The most of these in a report. The others are summed up.
+pub(crate) const REPORTED_SPENDERS: usize = 64;
+/// The longest key prefix, in bytes.
+pub(crate) const PREFIX_BYTES: usize = 128;
+/// The period of lookup rates.
+const LOOKUP_PERIOD: Duration = Duration::from_secs(60);
+/// The period of costs.
+const COST_PERIOD: Duration = Duration::from_secs(15);
+
+/// The counters of an agent.
+pub struct Usage {
+    is_enabled: bool,
+    reader: Reader,
+    pub(crate) known: Table<Lookup, 1>,
+    pub(crate) unknown: Table<Lookup, 1>,
+    /// Reads, writes and bytes.
+    costs: Table<Spender, 3>,
+    started: Instant,
+    last_report: Mutex<Instant>,
+}
+
+impl Usage {
+    /// Creates the counters of the agent with this view. Unless enabled, they count nothing.
+    #[must_use]
+    pub fn new(is_enabled: bool, reader: Reader) -> Arc<Self> {
+        let started = Instant::now();
+        Arc::new(Self {
+            is_enabled,
+            reader,
+            known: Table::new(MAX_KNOWN, LOOKUP_PERIOD, MEMORY),
+            unknown: Table::new(MAX_UNKNOWN, LOOKUP_PERIOD, MEMORY),
+            costs: Table::new(MAX_SPENDERS, COST_PERIOD, 2 * COST_PERIOD),
+            started,
+            last_report: Mutex::new(started),
+        })
+    }
+
+    #[must_use]
+    pub fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
+    /// Counts a lookup of a service, with the accessor ID of its token.
+    pub fn count(&self, service: &str, interface: Interface, token: Option<Uuid>) {
+        self.counter(service, interface, token).inspect(|counter| counter.add([1]));
+    }
+
+    /// Counts a lookup whose client then waits for changes, until the result is dropped.
+    #[must_use]
+    pub fn watch(&self, service: &str, interface: Interface, token: Option<Uuid>) -> Watching {
+        Watching(self.counter(service, interface, token).inspect(|counter| {
+            counter.add([1]);
+            counter.watches.fetch_add(1, Relaxed);
+        }))
+    }
+
+    fn counter(&self, service: &str, interface: Interface, token: Option<Uuid>) -> Option<Arc<Counter<1>>> {
+        if !self.is_enabled || service.is_empty() || service.len() > NAME_BYTES {
+            return None;
+        }
+        let lookup = Lookup(Key::new(service), interface, token);
+        let found = self.known.get(&lookup).or_else(|| self.unknown.get(&lookup));
+        found.or_else(|| if self.exists(&lookup) { &self.known } else { &self.unknown }.insert(lookup))
+    }
+
+    fn exists(&self, Lookup(service, interface, _): &Lookup) -> bool {
+        let is_all = (service.as_str(), *interface) == (ALL_SERVICES, Interface::Xds);
+        is_all || self.reader.load().service(service.as_str()).is_some()
+    }
+
+    /// Counts a read that the servers have answered or confirmed. `key` is empty unless it reads keys.
+    pub fn spend_read(&self, token: Option<Uuid>, key: &str, bytes: usize) {
+        self.spend(token, key, [1, 0, bytes as u64]);
+    }
+
+    /// Counts a write. `key` is empty unless it writes a key.
+    pub fn spend_write(&self, token: Option<Uuid>, key: &str, bytes: usize) {
+        self.spend(token, key, [0, 1, bytes as u64]);
+    }
+
+    /// In a full table, a request loses its prefix, and then its token.
+    fn spend(&self, token: Option<Uuid>, key: &str, amounts: [u64; 3]) {
+        if self.is_enabled {
+            let spenders = [Spender(token, prefix(key).into()), Spender(token, "".into())];
+            let counter = spenders.into_iter().find_map(|own| self.costs.get(&own).or_else(|| self.costs.insert(own)));
+            counter.unwrap_or_else(|| self.costs.insert_anyway(Spender::default())).add(amounts);
+        }
+    }
+
+    /// Reads the counters. A report has the lookups of the last minutes or, if it `is_whole`, all that are remembered.
+    pub fn report(&self, node: &str, is_whole: bool, now: Instant) -> Report {
+        let moments = (std::mem::replace(&mut *self.last_report.lock(), now), now);
+        // A host with a partial view may have learned of a service after its first lookup.
+        let (found, unknown): (Vec<_>, Vec<_>) =
+            self.unknown.read(moments).into_iter().partition(|(lookup, _)| self.exists(lookup));
+        let lookups =
+            self.known.read(moments).into_iter().chain(found).chain(unknown.into_iter().take(REPORTED_UNKNOWN));
+        let lookups = lookups.filter(|(_, reading)| is_whole || reading.is_active());
+        let lookups = lookups.map(|(lookup, own)| LookupRow(lookup, own.rates[0], own.watches, seconds(own.idle)));
+        Report {
+            node: node.into(),
+            age: seconds(now - self.started),
+            lookups: lookups.collect(),
+            costs: self.costs(moments),
+        }
+    }
+
+    fn costs(&self, moments: (Instant, Instant)) -> Vec<(Spender, Cost)> {
+        let active = self.costs.read(moments).into_iter().filter(|(_, reading)| reading.is_active());
+        let cost = |[reads, writes, bytes]: [f32; 3]| Cost { reads, writes, bytes };
+        let mut costs: Vec<_> = active.map(|(spender, reading)| (spender, cost(reading.rates))).collect();
+        costs.sort_by(|(_, one), (_, other)| other.load().total_cmp(&one.load()));
+        if costs.len() > REPORTED_SPENDERS {
+            // A client that writes many prefixes remains visible by its token.
+            let mut rest: Vec<(Spender, Cost)> = Vec::new();
+            for (Spender(token, _), cost) in costs.split_off(REPORTED_SPENDERS) {
+                let place = rest.iter().position(|(own, _)| own.0 == token);
+                match place.or((rest.len() > REPORTED_SPENDERS).then_some(REPORTED_SPENDERS)) {
+                    Some(place) => rest[place].1 += cost,
+                    None => rest.push((Spender(token.filter(|_| rest.len() < REPORTED_SPENDERS), "".into()), cost)),
+                }
+            }
+            costs.append(&mut rest);
+        }
+        costs
+    }
+}
+
+fn seconds(duration: Duration) -> u32 {
+    u32::try_from(duration.as_secs()).unwrap_or(u32::MAX)
+}
+
+/// The first two folders of a key, or the key itself if it is in none.
+pub(crate) fn prefix(key: &str) -> &str {
+    let end = key.match_indices('/').take(2).last().map_or(key.len(), |(at, _)| at + 1);
+    beginning(key, end.min(PREFIX_BYTES))
+}
+
+/// An open watch of a service.
+#[derive(Debug, Default)]
+pub struct Watching(Option<Arc<Counter<1>>>);
+
+impl Drop for Watching {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|counter| _ = counter.watches.fetch_sub(1, Relaxed));
+    }
+}
+
+/// Counts the DNS queries that one cached response answers, without looking for their counter each time.
+#[derive(Debug)]
+pub struct Tally {
+    service: SmolStr,
+    counter: Option<Arc<Counter<1>>>,
+}
+
+impl Tally {
+    #[must_use]
+    pub fn new(service: SmolStr) -> Self {
+        Self { service, counter: None }
+    }
+
+    pub fn count(&mut self, usage: &Usage) {
+        if self.counter.as_ref().is_none_or(|counter| counter.is_retired.load(Relaxed)) {
+            self.counter = usage.counter(&self.service, Interface::Dns, None);
+        }
+        self.counter.iter().for_each(|counter| counter.add([1]));
+    }
+}

@@ -1,0 +1,113 @@
+//! What an agent tells the leader, and the response. Nodes of different releases exchange these as JSON.
+
+use std::{ops::AddAssign, time::Duration};
+
+use lictor_registry::model::Key;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+use uuid::Uuid;
+
+/// The path to which agents post their reports.
+pub const REPORT_PATH: &str = "/v1/lictor/usage/report";
+/// The name under which a proxy counts that follows all services.
+pub const ALL_SERVICES: &str = "*";
+/// The longest time between two reports of an agent without news.
+pub const SILENCE: Duration = Duration::from_secs(60);
+/// How long a lookup is remembered.
+pub(crate) const MEMORY: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+
+/// How a lookup has reached an agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Interface {
+    Dns,
+    Http,
+    Grpc,
+    Xds,
+    /// From another datacenter, at a server.
+    Wan,
+}
+
+impl Interface {
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Dns => "dns",
+            Self::Http => "http",
+            Self::Grpc => "grpc",
+            Self::Xds => "xds",
+            Self::Wan => "wan",
+        }
+    }
+}
+
+/// The lookups that are counted together, with the accessor ID of their token.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) struct Lookup(pub Key, pub Interface, pub Option<Uuid>);
+
+/// The requests to the servers that are counted together: by token and key prefix. The prefix is empty for other requests.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Spender(pub Option<Uuid>, pub SmolStr);
+
+/// Requests to the servers, per second.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct Cost {
+    pub reads: f32,
+    pub writes: f32,
+    /// Of values and responses.
+    pub bytes: f32,
+}
+
+impl Cost {
+    /// A rough measure by which costs are ranked: a write counts as five reads, and so do 50 kB.
+    #[must_use]
+    pub fn load(self) -> f32 {
+        self.reads + 5.0 * self.writes + self.bytes / 10_000.0
+    }
+}
+
+impl AddAssign for Cost {
+    fn add_assign(&mut self, other: Self) {
+        *self = Self {
+            reads: self.reads + other.reads,
+            writes: self.writes + other.writes,
+            bytes: self.bytes + other.bytes,
+        };
+    }
+}
+
+/// An agent's report.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Report {
+    pub node: SmolStr,
+    /// How long the agent has been counting, in seconds.
+    pub(crate) age: u32,
+    /// The lookups of the last minutes, or all that the agent remembers.
+    pub(crate) lookups: Vec<LookupRow>,
+    pub(crate) costs: Vec<(Spender, Cost)>,
+}
+
+impl Report {
+    /// Whether nothing has happened lately.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.lookups.is_empty() && self.costs.is_empty()
+    }
+}
+
+/// Lookups, their rate per second, the open watches, and the seconds since the last use.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct LookupRow(pub Lookup, pub f32, pub u32, pub u32);
+
+/// The response to a report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename = "UsageReceipt", rename_all = "PascalCase")]
+pub struct Receipt {
+    /// Identifies the receiver's memory. If it changes, the agent reports all that it remembers.
+    pub ledger: u32,
+    /// The time until the next report, which grows with the number of nodes.
+    pub interval_ms: u32,
+}
