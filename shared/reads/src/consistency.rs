@@ -123,11 +123,13 @@ impl Reads {
         self.read_stale(contact)
     }
 
-    /// Uses the current view if the mode allows that; `None` if the servers must be asked.
+    /// Uses the current view if the mode allows that; `None` if the servers must be asked. An empty view is no answer: a
+    /// node knows a leader shortly before it has the first state.
     #[must_use]
     pub fn without_servers(&self, mode: Mode) -> Option<Result<Freshness, BackendError>> {
         let contact = self.backend.contact();
-        mode.accepts(contact).then(|| self.read_stale(contact))
+        let is_filling = contact.known_leader && self.reader.load().index() == Index(0);
+        (mode.accepts(contact) && !is_filling).then(|| self.read_stale(contact))
     }
 
     /// Whether the view is too old for an answer that cannot state its age. Reads the clock.
@@ -146,9 +148,9 @@ impl Reads {
         Ok(())
     }
 
-    /// Fails if the node has never received a state and knows no leader.
+    /// Fails if the node has never received a state.
     fn read_stale(&self, contact: Contact) -> Result<Freshness, BackendError> {
-        if self.reader.load().index() == Index(0) && !contact.known_leader {
+        if self.reader.load().index() == Index(0) {
             return Err(BackendError::NoLeader);
         }
         Ok(Freshness { contact, consistency: Consistency::Stale })

@@ -5,11 +5,13 @@
 //!   answer is a small state. `prepared` does that for prepared queries, and `failover` asks other datacenters for them.
 //! - [`Follower`] keeps remote data up to date. `remote_services` uses it for the configured services of other datacenters
 //!   (`cache.remote`), and `subscribed_services` for those that streams ask for.
+//! - [`explanation`] has the facts by which DNS explains an answer to the HTTP interface.
 //!
 //! Nodes send each other requests of Consul's HTTP API, so that nodes of different releases work together.
 
 mod consistency;
 pub mod copy_terms;
+pub mod explanation;
 mod failover;
 mod follower;
 mod lookup;
@@ -27,7 +29,11 @@ use lictor_acl::Authority;
 use lictor_backend::{Backend, forward::Timeouts};
 use lictor_base::tasks::Tasks;
 use lictor_gossip::Pool;
-use lictor_registry::{state::Protection, view::Reader};
+use lictor_registry::{
+    state::{Asker, Protection},
+    view::Reader,
+};
+pub use lictor_usage::Usage;
 
 pub use self::{
     consistency::{Consistency, Freshness, Mode},
@@ -59,6 +65,8 @@ pub struct Settings {
     pub protection: Option<Protection>,
     /// The services of other datacenters that are always kept (`cache.remote`).
     pub cached_services: Vec<RemoteService>,
+    /// This agent, for services that prefer nearby instances.
+    pub asker: Asker,
 }
 
 impl Settings {
@@ -74,6 +82,7 @@ impl Settings {
             translates_wan: false,
             protection: None,
             cached_services: Vec::new(),
+            asker: Asker { node: node_name.into(), ..Asker::default() },
         }
     }
 }
@@ -89,6 +98,8 @@ pub struct Reads {
     pub authority: Arc<Authority>,
     /// The WAN pool; `None` if this node is not in it.
     pub wan: Option<Pool>,
+    /// Counts lookups.
+    pub usage: Arc<Usage>,
     cached_services: Vec<CachedService>,
     subscribed_services: SubscribedServices,
     shared_lookups: SharedLookups,
@@ -104,6 +115,7 @@ impl Reads {
         backend: Arc<dyn Backend>,
         authority: Arc<Authority>,
         wan: Option<Pool>,
+        usage: Arc<Usage>,
         tasks: &Tasks,
     ) -> Arc<Self> {
         let cached_services = remote_services::start(&settings, &backend, &authority, tasks);
@@ -114,6 +126,7 @@ impl Reads {
             backend,
             authority,
             wan,
+            usage,
             cached_services,
             subscribed_services,
             shared_lookups: SharedLookups::default(),

@@ -13,7 +13,7 @@ use lictor_registry::{
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::{Follower, Lookup, LookupSubject, Pace, Reads, Settings};
+use crate::{Follower, Lookup, LookupSubject, Mode, Pace, Reads, Settings};
 
 /// Returns these statuses and indexes in turn, each with an empty list.
 struct Server(Mutex<std::vec::IntoIter<(u16, u64)>>);
@@ -35,7 +35,15 @@ fn backend(responses: Vec<(u16, u64)>) -> Arc<Fake> {
 }
 
 fn sidecar(backend: &Arc<Fake>) -> Arc<Reads> {
-    Reads::start(Settings::new("n", "dc1"), backend.reader(), backend.clone(), backend.authority(), None, &Tasks::new())
+    Reads::start(
+        Settings::new("n", "dc1"),
+        backend.reader(),
+        backend.clone(),
+        backend.authority(),
+        None,
+        crate::Usage::new(false, backend.reader()),
+        &Tasks::new(),
+    )
 }
 
 #[tokio::test(start_paused = true)]
@@ -102,4 +110,15 @@ async fn without_servers_a_prepared_query_gets_the_instances_of_the_view() {
     }
     let asked: Vec<_> = backend.fetches().into_iter().map(|fetch| fetch.path_and_query).collect();
     assert_eq!(asked, ["/v1/query/web/execute?stale&near=n", "/v1/query/absent/execute?stale&near=n"]);
+}
+
+#[tokio::test]
+async fn an_empty_view_does_not_answer_a_stale_read() {
+    let backend = backend(Vec::new());
+    let reads = sidecar(&backend);
+    assert!(reads.backend.contact().known_leader && reads.without_servers(Mode::Stale(None)).is_none());
+    let node = Node { name: "n".into(), address: "10.0.0.1".into(), ..Node::default() };
+    let registration = Registration { node, service: None, checks: Vec::new(), skip_node_update: false };
+    backend.apply(&Command::Register(Box::new(registration)));
+    assert!(matches!(reads.without_servers(Mode::Stale(None)), Some(Ok(_))));
 }

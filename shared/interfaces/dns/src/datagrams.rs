@@ -225,6 +225,7 @@ impl Datagrams {
         let is_too_old = verdict.is_too_old(&responder.reads, now) || !responder.can_use_view();
         let state = responder.reader.load();
         ready.see(&state, responder.rights());
+        let usage = Some(&*responder.reads.usage).filter(|usage| usage.is_enabled());
         for exchange in batch.exchanges() {
             if *is_limited && let Some(asker) = asker(exchange.peer) {
                 match responder.gate.datagram(asker, now) {
@@ -237,9 +238,9 @@ impl Datagrams {
                 }
             }
             let taken = if is_too_old {
-                CacheResult::Left(responder.without_view(exchange.question, Transport::Udp))
+                CacheResult::Left(responder.first_step(exchange.question, Transport::Udp))
             } else {
-                ready.evaluate_query(exchange.question, &state, &responder.settings, exchange.answer)
+                ready.evaluate_query(exchange.question, &state, &responder.settings, usage, exchange.answer)
             };
             match taken {
                 CacheResult::Answered => tally.count(Some(exchange.answer)),

@@ -41,7 +41,15 @@ mod tests {
 
     fn reads(fake: &std::sync::Arc<Fake>, max_stale: Duration) -> std::sync::Arc<Reads> {
         let settings = lictor_reads::Settings { max_stale, ..lictor_reads::Settings::new("n", "dc1") };
-        Reads::start(settings, fake.reader(), fake.clone(), fake.authority(), None, &lictor_base::tasks::Tasks::new())
+        Reads::start(
+            settings,
+            fake.reader(),
+            fake.clone(),
+            fake.authority(),
+            None,
+            lictor_reads::Usage::new(false, fake.reader()),
+            &lictor_base::tasks::Tasks::new(),
+        )
     }
 
     #[test]

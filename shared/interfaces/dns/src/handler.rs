@@ -285,9 +285,7 @@ impl PendingRemoteQuery {
     /// Builds the response from the other datacenter's data. Names in it belong to that datacenter.
     pub(super) fn finish(self, rows: &RemoteRows, settings: &Settings) -> Option<Vec<u8>> {
         let datacenter = if rows.datacenter.is_empty() { &self.lookup.datacenter } else { &rows.datacenter };
-        // The data does not include when a node vanished, so the other datacenter has
-        // already applied its own protection.
-        let settings = Settings { datacenter: datacenter.clone(), protection: None, ..settings.clone() };
+        let settings = settings.of_datacenter(datacenter);
         let Some(query) = self.envelope.query.as_ref() else { return self.fail() };
         let mut order = Order::new(rand::rng(), None);
         (order.most, order.asker) = (self.limit.most_answers() + 1, self.asker);

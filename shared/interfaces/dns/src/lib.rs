@@ -11,6 +11,7 @@
 //! - `connections` accepts connections, `streams` serves DNS over TCP and TLS, `https` serves DNS over HTTPS, and
 //!   `quic` serves DNS over QUIC.
 //! - `server` binds the sockets and answers the packets from all of them.
+//! - `explain` finds out why a name has an answer or not, for `lictor why`.
 //!
 //! `hickory-proto` parses messages; the socket loops are our own. `hickory-server` spawns a task per packet, accepts
 //! any number of TCP connections, spins when file descriptors run out, allocates by a packet's question count before
@@ -31,6 +32,7 @@ mod address;
 mod answer;
 mod connections;
 mod datagrams;
+mod explain;
 mod freshness;
 mod handler;
 mod https;
@@ -54,6 +56,7 @@ use std::net::SocketAddr;
 
 pub use self::{
     answer::{DnsAnswer, answer},
+    explain::explainer,
     handler::{Transport, answer_packet},
     partial_view::MissingData,
     question::{ParsedName, Subject},

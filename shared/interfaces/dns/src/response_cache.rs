@@ -37,6 +37,7 @@ use lictor_registry::{
     model::{Key, Node},
     state::{Instance, State, Topic},
 };
+use lictor_usage::{Interface, Tally, Usage};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use smol_str::SmolStr;
 
@@ -87,6 +88,8 @@ pub struct DnsResponseCache {
     /// The number of snapshots seen so far.
     looks: u64,
     key: Vec<u8>,
+    /// The service that the last query on the normal path was about.
+    service: Option<SmolStr>,
 }
 
 /// The result of [`DnsResponseCache::evaluate_query`].
@@ -116,6 +119,8 @@ struct Entry {
     until_draw: usize,
     /// Whether the entry was used since it was last considered for eviction.
     is_used: bool,
+    /// Counts the responses, if the query is about a service.
+    tally: Option<Tally>,
     bytes: usize,
 }
 
@@ -194,6 +199,7 @@ impl DnsResponseCache {
             rights: None,
             looks: 0,
             key: Vec::with_capacity(MAX_QUESTION_BYTES),
+            service: None,
         }
     }
 
@@ -207,7 +213,7 @@ impl DnsResponseCache {
         into: &mut Vec<u8>,
     ) -> bool {
         self.see(state, None);
-        let message = match self.evaluate_query(packet, state, settings, into) {
+        let message = match self.evaluate_query(packet, state, settings, None, into) {
             CacheResult::Answered => return true,
             CacheResult::Left(None) => None,
             CacheResult::Left(Some(Step::Reply(reply))) => Some(reply.message),
@@ -231,12 +237,28 @@ impl DnsResponseCache {
     }
 
     /// Answers a packet from the cache or, failing that, by the normal path. `state` must be the
-    /// one last passed to [`see`](Self::see).
+    /// one last passed to [`see`](Self::see). Counts the lookup in `usage`.
     pub(super) fn evaluate_query(
         &mut self,
         packet: &[u8],
         state: &State,
         settings: &Settings,
+        usage: Option<&Usage>,
+        into: &mut Vec<u8>,
+    ) -> CacheResult {
+        let result = self.respond(packet, state, settings, usage, into);
+        if let (CacheResult::Left(_), Some(usage), Some(service)) = (&result, usage, &self.service) {
+            usage.count(service, Interface::Dns, None);
+        }
+        result
+    }
+
+    fn respond(
+        &mut self,
+        packet: &[u8],
+        state: &State,
+        settings: &Settings,
+        usage: Option<&Usage>,
         into: &mut Vec<u8>,
     ) -> CacheResult {
         let Some(name_end) = write_key(packet, !settings.disable_compression, &mut self.key) else {
@@ -260,6 +282,9 @@ impl DnsResponseCache {
         entry.until_draw = entry.until_draw.saturating_sub(1);
         let place = if entry.wanted > 1 { self.random.random_range(0..entry.messages.len()) } else { 0 };
         give(&entry.messages[place], packet, name_end, into);
+        if let Some((tally, usage)) = entry.tally.as_mut().zip(usage) {
+            tally.count(usage);
+        }
         CacheResult::Answered
     }
 
@@ -292,7 +317,7 @@ impl DnsResponseCache {
         let step = self.draw(packet, state, settings, Some(first));
         let Some(entry) = self.entries.get_mut(&*self.key) else { return CacheResult::Left(step) };
         self.bytes -= mem::take(&mut entry.bytes);
-        *entry = Entry { first: first + 1, ..Entry::new(self.looks) };
+        *entry = Entry { first: first + 1, tally: self.service.clone().map(Tally::new), ..Entry::new(self.looks) };
         if let Some(Step::Reply(Reply { message, basis: Some(basis), ordered })) = &step
             && message.len() <= MAX_MESSAGE_BYTES
         {
@@ -339,7 +364,9 @@ impl DnsResponseCache {
     fn draw(&mut self, packet: &[u8], state: &State, settings: &Settings, first: Option<usize>) -> Option<Step> {
         let mut order = Order::new(&mut self.random, first);
         order.rights.clone_from(&self.rights);
-        evaluate_query(packet, Transport::Udp, state, settings, &mut order)
+        let step = evaluate_query(packet, Transport::Udp, state, settings, &mut order);
+        self.service = order.service;
+        step
     }
 
     /// Removes the entry of the current `key`.
@@ -392,6 +419,7 @@ impl Entry {
             oldest: 0,
             until_draw: 0,
             is_used: true,
+            tally: None,
             bytes: 0,
         }
     }

@@ -19,6 +19,8 @@ use lictor_net::tls::Tls;
 use lictor_reads::Reads;
 use lictor_registry::{state::State, view::Reader};
 use lictor_telemetry::metrics::{DNS_SECONDS, Timer, count_dns, observe_dns};
+use lictor_usage::Interface;
+use smol_str::SmolStr;
 use tokio::net::TcpListener;
 
 use super::{
@@ -113,13 +115,7 @@ pub fn bind_quic(address: SocketAddr, tls: Arc<Tls>) -> Result<Bound, Error> {
 /// Starts the tasks that answer queries, and returns immediately. If a socket fails, its task ends, which stops
 /// the process (see [`Tasks::spawn`]).
 pub fn serve(sockets: Vec<Bound>, settings: Settings, reads: Arc<Reads>, tasks: &Tasks) {
-    let (lookups, reader, authority) =
-        (RemoteLookups::new(reads.clone()), reads.reader.clone(), reads.authority.clone());
-    let recursors = Recursors::new(&settings, tasks);
-    let gate = Arc::new(QueryLimiter::new(&settings));
-    let (settings, nothing) = (Arc::new(settings), Arc::default());
-    let responder =
-        Responder { settings, gate, reader, reads, nothing, authority, recursors, lookups, tasks: tasks.clone() };
+    let responder = Responder { recursors: Recursors::new(&settings, tasks), ..Responder::new(settings, reads, tasks) };
     let limits = Arc::new(ConnectionLimits::new());
     for bound in sockets {
         responder.serve(bound, &limits, tasks);
@@ -209,6 +205,15 @@ pub(super) enum Outcome {
 }
 
 impl Responder {
+    /// Creates a responder without recursors.
+    pub fn new(settings: Settings, reads: Arc<Reads>, tasks: &Tasks) -> Self {
+        let (lookups, reader, authority) =
+            (RemoteLookups::new(reads.clone()), reads.reader.clone(), reads.authority.clone());
+        let gate = Arc::new(QueryLimiter::new(&settings));
+        let (settings, nothing) = (Arc::new(settings), Arc::default());
+        Self { settings, gate, reader, reads, nothing, authority, recursors: None, lookups, tasks: tasks.clone() }
+    }
+
     fn serve(&self, bound: Bound, limits: &Arc<ConnectionLimits>, tasks: &Tasks) {
         let Bound { sockets, address } = bound;
         let (responder, limits, stopping) = (self.clone(), limits.clone(), tasks.stopping());
@@ -238,12 +243,7 @@ impl Responder {
     /// Answers a packet that came by a connection from `asker`.
     pub fn answer_packet(&self, packet: &[u8], transport: Transport, asker: IpAddr) -> Outcome {
         let began = Instant::now();
-        let step = if self.reads.is_too_old() || !self.can_use_view() {
-            self.without_view(packet, transport)
-        } else {
-            self.evaluate_query(packet, transport, &self.reader.load())
-        };
-        let mut outcome = self.complete_step(step, transport, || Some(asker));
+        let mut outcome = self.complete_step(self.first_step(packet, transport), transport, || Some(asker));
         if transport == Transport::Encrypted && options::has(packet, EdnsCode::Padding) {
             match &mut outcome {
                 Outcome::Now(answer) => *answer = answer.take().map(options::padded),
@@ -262,10 +262,34 @@ impl Responder {
         !self.reader.is_withheld() && (!self.authority.is_enabled() || self.authority.dns_caller().is_some())
     }
 
-    /// Handles a packet when the view cannot be used: like an empty view. If it is withheld, the servers are asked.
-    pub fn without_view(&self, packet: &[u8], transport: Transport) -> Option<Step> {
-        let mut order = Order { asks_servers: self.reader.is_withheld(), ..Order::new(rand::rng(), None) };
-        evaluate_query(packet, transport, &self.nothing, &self.settings, &mut order)
+    /// Handles a packet without the response cache, and counts its lookup.
+    pub fn first_step(&self, packet: &[u8], transport: Transport) -> Option<Step> {
+        let (step, service) = self.uncounted_step(packet, transport);
+        service.inspect(|service| self.reads.usage.count(service, Interface::Dns, None));
+        step
+    }
+
+    /// Also returns the service that the packet is about. A view that cannot be used counts as empty. If it is withheld, the
+    /// servers are asked.
+    fn uncounted_step(&self, packet: &[u8], transport: Transport) -> (Option<Step>, Option<SmolStr>) {
+        let (mut order, view) = (Order::new(rand::rng(), None), self.reader.load());
+        let state = if self.reads.is_too_old() || !self.can_use_view() {
+            order.asks_servers = self.reader.is_withheld();
+            &self.nothing
+        } else {
+            order.rights = self.rights();
+            &*view
+        };
+        (evaluate_query(packet, transport, state, &self.settings, &mut order), order.service)
+    }
+
+    /// The response that a client on this host would get by TCP. Nothing is counted.
+    pub async fn rehearse(&self, packet: &[u8]) -> Option<Vec<u8>> {
+        let (step, _) = self.uncounted_step(packet, Transport::Tcp);
+        match self.complete_step(step, Transport::Tcp, || None) {
+            Outcome::Now(reply) => reply,
+            Outcome::PendingReply(later) => later.whom.reply().await,
+        }
     }
 
     fn evaluate_query(&self, packet: &[u8], transport: Transport, state: &State) -> Option<Step> {

@@ -107,15 +107,7 @@ pub fn serve(applications: Applications) {
         return;
     }
     let Applications { domain, reads, interface, tasks, connections, streams_per_client, .. } = applications;
-    let (reader, backend, authority) = (reads.reader.clone(), reads.backend.clone(), reads.authority.clone());
-    let registry = RegistryService::new(
-        reader.clone(),
-        backend,
-        authority,
-        &reads.settings.datacenter,
-        streams_per_client,
-        &tasks,
-    );
+    let (reader, registry) = (reads.reader.clone(), RegistryService::new(&reads, streams_per_client, &tasks));
     let discovery = DiscoveryService { registry: registry.clone(), domain, lists: ServiceLists::default(), reads };
     let consul = interface.map(|interface| ConsulServices { registry: registry.clone(), interface });
     let acceptor = Arc::new(Acceptor::new(Port::Grpc, MAX_CONNECTIONS, connections));

@@ -10,7 +10,7 @@ use lictor_proto::v1::{
 };
 use lictor_registry::{
     model::{Key, Status as Health},
-    state::Instance,
+    state::{Asker, Instance, Steering, Verdict},
 };
 use tonic::Status;
 
@@ -33,7 +33,7 @@ pub enum RowMatch {
     Hidden,
     /// The row does not match the request.
     Other,
-    /// The row matches, except for its health.
+    /// The row matches, except for its health or its distance.
     Matching,
     /// The row is sent.
     Selected,
@@ -63,6 +63,9 @@ pub trait Selection: Send + Sync + 'static {
     /// How a row relates to this watch.
     fn standing(&self, entry: &Entry<<Self::Subject as Subject>::Row>) -> RowMatch;
 
+    /// Corrects the standings of all entries by what depends on the whole set.
+    fn steer(&self, _: &[Arc<Entry<<Self::Subject as Subject>::Row>>], _: &mut [RowMatch]) {}
+
     /// Converts an event to a message.
     fn response(position: v1::Position, event: Event<<Self::Subject as Subject>::Row>) -> Self::Response;
 }
@@ -73,6 +76,7 @@ pub struct ServiceSelection {
     tags: Vec<String>,
     filter: Option<InstanceFilter>,
     rights: Arc<Rights>,
+    asker: Asker,
 }
 
 impl ServiceSelection {
@@ -81,7 +85,7 @@ impl ServiceSelection {
         wanted: i32,
         tags: Vec<String>,
         filter: &str,
-        datacenter: &str,
+        (datacenter, asker): (&str, &Asker),
         rights: Arc<Rights>,
     ) -> Result<Self, Status> {
         let wanted = Wanted::try_from(wanted)
@@ -104,10 +108,28 @@ impl ServiceSelection {
                     .map_err(|error| Status::invalid_argument(format!("filter: {error}")))?,
             ),
         };
-        Ok(Self { wanted, tags, filter, rights })
+        Ok(Self { wanted, tags, filter, rights, asker: asker.clone() })
     }
 
-    /// How an instance relates to this watch.
+    /// Applies the service's lookup policies to the standings of its instances.
+    pub fn apply_policies<'a>(&self, instances: impl Iterator<Item = &'a Instance>, standings: &mut [RowMatch]) {
+        if self.wanted == Wanted::All {
+            return;
+        }
+        let candidates = instances.zip(standings).filter(|(_, standing)| **standing >= RowMatch::Matching);
+        let candidates: Vec<_> =
+            candidates.map(|(own, standing)| (own, *standing == RowMatch::Selected, standing)).collect();
+        let steering =
+            Steering::of(candidates.iter().map(|(own, is_healthy, _)| (*own, *is_healthy)), Some(&self.asker));
+        for (instance, is_healthy, standing) in candidates {
+            *standing = match steering.verdict(instance, is_healthy) {
+                Verdict::Served | Verdict::LastResort => RowMatch::Selected,
+                Verdict::Unhealthy | Verdict::Distant => RowMatch::Matching,
+            };
+        }
+    }
+
+    /// How an instance relates to this watch, without the policies.
     pub fn judge(&self, instance: &Instance) -> RowMatch {
         if !self.rights.sees_instance(&instance.node.name, &instance.service.name) {
             return RowMatch::Hidden;
@@ -143,6 +165,11 @@ impl Selection for ServiceSelection {
 
     fn standing(&self, entry: &Entry<v1::Instance>) -> RowMatch {
         entry.instance.as_ref().map_or(RowMatch::Other, |instance| self.judge(instance))
+    }
+
+    fn steer(&self, entries: &[Arc<Entry<v1::Instance>>], standings: &mut [RowMatch]) {
+        // Every entry of a service has its instance.
+        self.apply_policies(entries.iter().filter_map(|entry| entry.instance.as_deref()), standings);
     }
 
     fn response(position: v1::Position, event: Event<v1::Instance>) -> v1::WatchServiceResponse {

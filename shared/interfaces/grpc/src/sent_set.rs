@@ -15,7 +15,9 @@ use crate::{
 #[derive(Debug)]
 pub struct SentSet<R> {
     content: Arc<Content<R>>,
-    /// The standing of each entry in `content`.
+    /// The standing of each entry in `content` by itself, which the next set can reuse.
+    alone: Vec<RowMatch>,
+    /// The same among the others.
     standings: Vec<RowMatch>,
     /// The part of the content that is not a row.
     pub end: End,
@@ -38,7 +40,11 @@ impl<R: Row> SentSet<R> {
         Q: Selection,
         Q::Subject: Subject<Row = R>,
     {
-        let mut known = before.map(Self::all).into_iter().flatten().peekable();
+        let mut known = before
+            .map(|set| set.content.entries.iter().zip(set.alone.iter().copied()))
+            .into_iter()
+            .flatten()
+            .peekable();
         let judge = |entry: &Arc<Entry<R>>| {
             while known.next_if(|(known, _)| known.identity < entry.identity).is_some() {}
             match known.peek() {
@@ -46,9 +52,11 @@ impl<R: Row> SentSet<R> {
                 _ => question.standing(entry),
             }
         };
-        let standings: Vec<RowMatch> = content.entries.iter().map(judge).collect();
+        let alone: Vec<RowMatch> = content.entries.iter().map(judge).collect();
+        let mut standings = alone.clone();
+        question.steer(&content.entries, &mut standings);
         let end = End { state: service_state(standings.iter().copied()), node: content.node.clone() };
-        let mut sent = Self { content, standings, end, digest: 0 };
+        let mut sent = Self { content, alone, standings, end, digest: 0 };
         sent.digest = sent.digest_of_all();
         sent
     }

@@ -14,16 +14,19 @@ use lictor_proto::{
         WatchServiceResponse, WatchServicesRequest, WatchServicesResponse, registry_server::Registry,
     },
 };
+use lictor_reads::Reads;
 use lictor_registry::{
     model::Key,
-    state::{Instance, State, Topic},
+    state::{Asker, Instance, State, Topic},
     view::Reader,
 };
 use lictor_telemetry::metrics::{ExceededLimit, GRPC_WATCHING_CLIENTS};
+use lictor_usage::{Interface, Usage, Watching};
 use prost::Message;
 use rand::seq::SliceRandom;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Request, Response, Status};
+use uuid::Uuid;
 
 use crate::{
     feed::{Feed, Feeds},
@@ -31,7 +34,7 @@ use crate::{
         MAX_RESOLVED, NamesSelection, NodeSelection, RowMatch, Selection, ServiceSelection, name, service_state,
     },
     stream::{self, Events, Opening, Permit},
-    subject::{NamesSubject, NodeSubject, ServiceSubject},
+    subject::{NamesSubject, NodeSubject, ServiceSubject, Subject},
 };
 
 const TOKEN: &str = "x-consul-token";
@@ -45,6 +48,8 @@ const MAX_RESOLVED_BYTES: usize = 1 << 20;
 pub struct StreamPermits {
     _of_all: OwnedSemaphorePermit,
     _of_client: ClientPermit,
+    /// Counts it as a consumer of its service.
+    _watching: Watching,
 }
 
 /// Implements the public service.
@@ -57,7 +62,9 @@ struct Inner {
     reader: Reader,
     backend: Arc<dyn Backend>,
     authority: Arc<Authority>,
+    usage: Arc<Usage>,
     datacenter: String,
+    asker: Asker,
     tasks: Tasks,
     places: Arc<Semaphore>,
     clients: PermitsByClient,
@@ -68,21 +75,16 @@ struct Inner {
 }
 
 impl RegistryService {
-    /// Creates the service for a node of `datacenter`. `backend` provides the age of the view.
+    /// Creates the service of a node.
     #[must_use]
-    pub fn new(
-        reader: Reader,
-        backend: Arc<dyn Backend>,
-        authority: Arc<Authority>,
-        datacenter: &str,
-        streams_per_client: usize,
-        tasks: &Tasks,
-    ) -> Self {
+    pub fn new(reads: &Reads, streams_per_client: usize, tasks: &Tasks) -> Self {
         let inner = Inner {
-            reader,
-            backend,
-            authority,
-            datacenter: datacenter.to_owned(),
+            reader: reads.reader.clone(),
+            backend: reads.backend.clone(),
+            authority: reads.authority.clone(),
+            usage: reads.usage.clone(),
+            datacenter: reads.settings.datacenter.clone(),
+            asker: reads.settings.asker.clone(),
             tasks: tasks.clone(),
             places: Arc::new(Semaphore::new(MAX_STREAMS)),
             clients: PermitsByClient::measured(&GRPC_WATCHING_CLIENTS),
@@ -97,7 +99,7 @@ impl RegistryService {
     /// Admits a caller to a stream.
     pub(crate) async fn admit(&self, request: &Request<()>) -> Result<(Permit, StreamPermits), Status> {
         let caller = self.inner.caller(request).await?;
-        let stream_permits = self.inner.stream_permits(caller.client)?;
+        let stream_permits = self.inner.stream_permits(caller.client, Watching::default())?;
         let permit = Permit { authority: self.inner.authority.clone(), shown: caller.shown, rights: caller.rights };
         Ok((permit, stream_permits))
     }
@@ -145,6 +147,7 @@ struct Caller {
     /// The caller's IP address.
     client: Option<IpAddr>,
     shown: Credential,
+    accessor: Option<Uuid>,
     rights: Arc<Rights>,
 }
 
@@ -162,7 +165,7 @@ impl Inner {
         let shown = shown.or(&self.authority.own().default);
         let known = self.authority.identify(&shown).await.map_err(denied)?;
         let client = request.extensions().get::<ConnectInfo>().and_then(|info| info.remote).map(|address| address.ip());
-        Ok(Caller { shown, rights: known.rights.clone(), client })
+        Ok(Caller { shown, accessor: known.accessor, rights: known.rights.clone(), client })
     }
 
     fn refuse_other_datacenter(&self, asked: &str) -> Result<(), Status> {
@@ -176,7 +179,7 @@ impl Inner {
         )))
     }
 
-    fn stream_permits(&self, client: Option<IpAddr>) -> Result<StreamPermits, Status> {
+    fn stream_permits(&self, client: Option<IpAddr>, watching: Watching) -> Result<StreamPermits, Status> {
         let full = |sentence: String| {
             ExceededLimit::GrpcStreams.count();
             Status::resource_exhausted(sentence)
@@ -188,7 +191,7 @@ impl Inner {
         let of_client = self.clients.enter(client, limit).ok_or_else(|| {
             full(format!("this address has reached its limit of {limit} watches (limits.grpc_max_streams_per_client)"))
         })?;
-        Ok(StreamPermits { _of_all: of_all, _of_client: of_client })
+        Ok(StreamPermits { _of_all: of_all, _of_client: of_client, _watching: watching })
     }
 
     fn watch<Q: Selection>(
@@ -198,23 +201,28 @@ impl Inner {
         resume: Option<v1::Position>,
         caller: Caller,
     ) -> Result<Response<Events<Q::Response>>, Status> {
+        let watching = match feed.subject.topic() {
+            Topic::Service(name) => self.usage.watch(name.as_str(), Interface::Grpc, caller.accessor),
+            _ => Watching::default(),
+        };
         let (reader, backend, stream_permits) =
-            (self.reader.clone(), self.backend.clone(), self.stream_permits(caller.client)?);
+            (self.reader.clone(), self.backend.clone(), self.stream_permits(caller.client, watching)?);
         let permit = Permit { authority: self.authority.clone(), shown: caller.shown, rights: caller.rights };
         let opening = Opening { question, feed, resume, reader, backend, permit, stream_permits };
         Ok(Response::new(stream::start(opening, &self.tasks)))
     }
 
     fn resolve(&self, state: &State, key: &Key, question: &ServiceSelection, limit: u32) -> ResolveResponse {
-        let standings: Vec<(RowMatch, &Arc<Instance>)> =
-            state.instances(key.as_str()).map(|instance| (question.judge(instance), instance)).collect();
-        let service_state = service_state(standings.iter().map(|(standing, _)| *standing));
-        let selected = standings.iter().filter(|(standing, _)| *standing == RowMatch::Selected);
-        let mut selected: Vec<&Arc<Instance>> = selected.map(|(_, instance)| *instance).collect();
+        let all = || state.instances(key.as_str()).map(|instance| &**instance);
+        let mut standings: Vec<RowMatch> = all().map(|instance| question.judge(instance)).collect();
+        question.apply_policies(all(), &mut standings);
+        let service_state = service_state(standings.iter().copied());
+        let selected = all().zip(standings).filter(|(_, standing)| *standing == RowMatch::Selected);
+        let mut selected: Vec<&Instance> = selected.map(|(instance, _)| instance).collect();
         selected.shuffle(&mut rand::rng());
         let limit = usize::try_from(limit).ok().filter(|limit| (1..MAX_RESOLVED).contains(limit));
         let mut bytes = 0;
-        let sent = selected.iter().take(limit.unwrap_or(MAX_RESOLVED)).map(|instance| v1::Instance::from(&***instance));
+        let sent = selected.iter().take(limit.unwrap_or(MAX_RESOLVED)).map(|instance| v1::Instance::from(*instance));
         let instances = sent.take_while(|instance| {
             let fits = bytes < MAX_RESOLVED_BYTES;
             bytes += instance.encoded_len();
@@ -255,8 +263,13 @@ impl Registry for RegistryService {
         inner.refuse_other_datacenter(&asked.datacenter)?;
         let key = name("service", &asked.service)?;
         caller.rights.require(Resource::Service, Level::Read, &asked.service).map_err(denied)?;
-        let question =
-            ServiceSelection::new(asked.wanted, asked.tags, &asked.filter, &inner.datacenter, caller.rights.clone())?;
+        let question = ServiceSelection::new(
+            asked.wanted,
+            asked.tags,
+            &asked.filter,
+            (&inner.datacenter, &inner.asker),
+            caller.rights.clone(),
+        )?;
         inner.watch(question, inner.services.get(&key, ServiceSubject), asked.resume, caller)
     }
 
@@ -290,8 +303,14 @@ impl Registry for RegistryService {
         inner.refuse_other_datacenter(&asked.datacenter)?;
         let key = name("service", &asked.service)?;
         caller.rights.require(Resource::Service, Level::Read, &asked.service).map_err(denied)?;
-        let question =
-            ServiceSelection::new(asked.wanted, asked.tags, &asked.filter, &inner.datacenter, caller.rights.clone())?;
+        let question = ServiceSelection::new(
+            asked.wanted,
+            asked.tags,
+            &asked.filter,
+            (&inner.datacenter, &inner.asker),
+            caller.rights.clone(),
+        )?;
+        inner.usage.count(key.as_str(), Interface::Grpc, caller.accessor);
         let state = inner.backend.copy(&inner.reader, &Topic::Service(key.clone())).await.map_err(|_| {
             Status::unavailable("this agent has no copy of the service, and no server can be reached (try again)")
         })?;

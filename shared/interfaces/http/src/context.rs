@@ -8,7 +8,8 @@ use lictor_backend::Backend;
 use lictor_base::{consul_version::ConsulVersion, query::Query, tasks::Tasks};
 use lictor_config::http::{Access, Limits, Page};
 use lictor_gossip::Pool;
-use lictor_reads::Reads;
+use lictor_net::tls::Tls;
+use lictor_reads::{Mode, Reads, explanation::Explainer};
 use lictor_registry::{
     command::{Command, Outcome, Written},
     model::{
@@ -19,6 +20,7 @@ use lictor_registry::{
     view::Reader,
 };
 use lictor_telemetry::monitor::Monitor;
+use lictor_usage::Ledger;
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
@@ -133,6 +135,12 @@ pub struct Context {
     pub profiler: Profiler,
     /// The audit log, if enabled.
     pub audit: Option<Arc<Audit>>,
+    /// Explains DNS answers.
+    pub explainer: Option<Arc<dyn Explainer>>,
+    /// The certificates of a server that creates invitations.
+    pub inviting: Option<Arc<Tls>>,
+    /// The usage reports of all agents, while this node leads.
+    pub ledger: Ledger,
 }
 
 /// The parts of a node that only its HTTP interface needs.
@@ -149,13 +157,17 @@ pub struct Host {
     pub profiler: Option<TakeProfile>,
     /// The audit log, if enabled.
     pub audit: Option<Arc<Audit>>,
+    /// Explains DNS answers, if the node has that interface.
+    pub explainer: Option<Arc<dyn Explainer>>,
+    /// The certificates of a server that creates invitations.
+    pub inviting: Option<Arc<Tls>>,
 }
 
 impl Context {
     /// Creates the context, whose tasks end with `tasks`.
     #[must_use]
     pub fn new(settings: Settings, reads: Arc<Reads>, host: Host, tasks: &Tasks) -> Arc<Self> {
-        let Host { agent, members, control, monitor, profiler, audit } = host;
+        let Host { agent, members, control, monitor, profiler, audit, explainer, inviting } = host;
         Arc::new(Self {
             reader: reads.reader.clone(),
             backend: reads.backend.clone(),
@@ -175,6 +187,9 @@ impl Context {
             control,
             monitor,
             audit,
+            explainer,
+            inviting,
+            ledger: Ledger::default(),
         })
     }
 
@@ -201,7 +216,7 @@ impl Context {
     /// because that agent's node is unknown here.
     pub(super) fn agent_asked(&self, request: &Request) -> &str {
         match request.origin {
-            Origin::Here => &self.settings.identity.node_name,
+            Origin::Client | Origin::OtherNode => &self.settings.identity.node_name,
             Origin::OtherDatacenter => "",
         }
     }
@@ -260,6 +275,11 @@ impl Context {
         let written = self.backend.write(command.by(self.author(request, cause)), &request.token).await;
         written_keys.into_iter().for_each(|key| self.key_copies.restart(key));
         Ok(written?)
+    }
+
+    /// Whether the leader confirms that a server still runs the previous release, which does not know newer commands.
+    pub(super) async fn has_previous_release(&self) -> bool {
+        self.reads.require(Mode::Leader).await.is_ok() && self.reader.load().cluster().is_none()
     }
 
     /// Waits until this node is registered and alive, which takes a moment after startup. If that takes longer than

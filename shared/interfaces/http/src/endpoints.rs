@@ -37,6 +37,11 @@ use lictor_consul_json::{
     session::{Created, SessionRow},
     usage::UsageRow,
 };
+use lictor_usage::{
+    Receipt,
+    consumers::{Consumers, Map as UsageMap, Missing, Unused},
+    top::Top,
+};
 use schemars::SchemaGenerator;
 use serde_json::Value;
 
@@ -51,6 +56,7 @@ use super::{
         operator::{AutopilotRow, HealthRow, RaftConfigurationRow, StateRow},
         txn::{ReadTransactionRow, TransactionRow},
         ui::{NodeDumpRow, NodeSummaryRow, Overview, ServiceSummaryRow},
+        why::WhyRow,
     },
     openapi::{
         self, Body,
@@ -64,8 +70,8 @@ use super::{
 use crate::handlers::{
     acl,
     agent::{self, description, diagnostics, maintenance, profile},
-    catalog, changes, coordinate, event, health, history, internal, keyring, kv, login, mesh, operator, page, prepared,
-    session, snapshot, status, txn,
+    catalog, changes, coordinate, drains, event, health, history, internal, keyring, kv, login, mesh, operator, page,
+    prepared, session, snapshot, status, txn, usage, why,
 };
 
 /// Responds to a request.
@@ -143,7 +149,7 @@ endpoints! {
         right "node:read service:read" query "filter node-meta" => [200: Map<Vec<String>>];
     GET "/v1/catalog/service/" "{service}" => catalog::service, Filtered,
         Read "The instances of a service."
-        right "node:read service:read" query "filter near node-meta tag" => [200: Vec<ServiceOnNodeRow>];
+        right "node:read service:read" query "filter near node-meta tag uncounted" => [200: Vec<ServiceOnNodeRow>];
     GET "/v1/catalog/connect/" "{service}" => catalog::connect, Filtered,
         Read "The mesh proxies of a service, and its instances that need no proxy."
         right "node:read service:read" => [200: Vec<ServiceOnNodeRow>];
@@ -161,7 +167,7 @@ endpoints! {
         right "node:read service:read" query "filter near node-meta since" => [200: Vec<CheckRow>];
     GET "/v1/health/service/" "{service}" => health::service, Filtered,
         Read "The instances of a service with their nodes and checks."
-        right "node:read service:read" query "filter near node-meta tag passing since" => [200: Vec<InstanceRow>];
+        right "node:read service:read" query "filter near node-meta tag passing since uncounted" => [200: Vec<InstanceRow>];
     GET "/v1/health/connect/" "{service}" => health::connect, Filtered,
         Read "The mesh proxies of a service, and its instances that need no proxy, with their nodes and checks."
         right "node:read service:read" => [200: Vec<InstanceRow>];
@@ -302,6 +308,37 @@ endpoints! {
     GET "/v1/lictor/history/health/" "{service}" => history::events::health, Filtered,
         Past "The health of a service's instances over time."
         right "node:read service:read" query "health.since" => [200: HealthHistory, 409: Text];
+    GET "/v1/lictor/why/" "{name}" => why::explain, CheckedByHandler,
+        Local "Why this agent's DNS serves each instance of a service, or not."
+        right "service:read, or that to read the node or the query" => [200: WhyRow, 404, 500];
+    GET "/v1/lictor/drains/" "{service}" => drains::list, Filtered,
+        Past "The drains of a service, or of all services." right "service:read" => [200: Vec<drains::DrainRow>];
+    PUT "/v1/lictor/drains/" "{service}" => drains::begin, Written,
+        Write "Takes instances of a service out of traffic for some time, or changes their weight."
+        right "service:write" query "drain.node drain.id for reason weight force" => [200: True, 409: Text];
+    DELETE "/v1/lictor/drains/" "{service}" => drains::end, Written,
+        Write "Ends the drains within these selectors." right "service:write" query "drain.node drain.id"
+        => [200: True, 409: Text];
+    GET "/v1/lictor/invitations" => acl::invitations::list, READS_ACL,
+        Read "The invitations that have not expired." => [200: Vec<acl::invitations::InvitationRow>, 401];
+    PUT "/v1/lictor/invitations" => acl::invitations::create, Needs(Acl, Writes),
+        Write "Creates an invitation, with which new hosts join." query "invitation.node invitation.ttl"
+        => [200: acl::invitations::InvitationRow, 401, 409: Text];
+    DELETE "/v1/lictor/invitations/" "{accessor}" => acl::invitations::revoke, Needs(Acl, Writes),
+        Write "Revokes an invitation. Hosts that have joined with it stay." => [200: True, 401, 409: Text];
+    GET "/v1/lictor/usage/consumers/" "{service}" => usage::consumers, Needs(Operator, Reads),
+        Write "Who looks up a service." => [200: Consumers, 409: Text];
+    GET "/v1/lictor/usage/unused" => usage::unused, Needs(Operator, Reads),
+        Write "The services that nobody looks up." query "usage.since" => [200: Unused, 409: Text];
+    GET "/v1/lictor/usage/missing" => usage::missing, Needs(Operator, Reads),
+        Write "The names that are looked up and do not exist." query "usage.since" => [200: Missing, 409: Text];
+    GET "/v1/lictor/usage/map" => usage::map, Needs(Operator, Reads),
+        Write "Who looks up whom." query "map.service limit" => [200: UsageMap, 409: Text];
+    GET "/v1/lictor/usage/top" => usage::top, Needs(Operator, Reads),
+        Write "The hosts, tokens and key prefixes that cost the servers most." query "limit" => [200: Top, 409: Text];
+    POST "/v1/lictor/usage/report" => usage::report, Open,
+        Write "Takes an agent's counters. Only agents call it, with a token that may write their node." body(Value)
+        => [200: Receipt, 403, 409: Text];
     PUT "/v1/txn" => txn::transact, CheckedByHandler,
         Write "Executes several operations atomically. Transactions that only read support the consistency modes."
         right "that of each operation" query "stale consistent cached max_stale"

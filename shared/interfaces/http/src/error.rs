@@ -125,6 +125,9 @@ pub enum Failure {
     /// A value in a registration exceeds its size limit: 400.
     #[error(transparent)]
     Size(#[from] TooLarge),
+    /// The cluster's state or settings do not allow the request: 409.
+    #[error("{0}")]
+    Conflict(String),
     /// The history cannot answer: 409.
     #[error(transparent)]
     Incomplete(#[from] Incomplete),
@@ -148,7 +151,7 @@ impl Failure {
             | Self::Refused(Refusal::Bootstrapped(_)) => StatusCode::FORBIDDEN,
             Self::NoAccessControl | Self::NoToken => StatusCode::UNAUTHORIZED,
             Self::NotFound(_) | Self::NoEndpoint | Self::Agent(AgentError::NoService(_)) => StatusCode::NOT_FOUND,
-            Self::Incomplete(_) => StatusCode::CONFLICT,
+            Self::Conflict(_) | Self::Incomplete(_) | Self::Refused(Refusal::Drain(_)) => StatusCode::CONFLICT,
             Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::TooLarge(_) | Self::TooMany { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Self::TooSlow => StatusCode::REQUEST_TIMEOUT,

@@ -13,6 +13,7 @@ use lictor_gossip::{Pool, PoolConfig};
 use lictor_reads::Reads;
 use lictor_registry::{model::Node, view::Reader};
 use lictor_telemetry::monitor::Monitor;
+use lictor_usage::Usage;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
@@ -82,8 +83,17 @@ impl Fixture {
         let agent = Agent::new(agent_settings(), reader.clone(), backend.clone(), authority.clone());
         let (members, wan) = (Pool::start(pool(), tasks).await.unwrap(), Pool::start(wan_pool(), tasks).await.unwrap());
         let (control, requests) = control::channel();
-        let reads = Reads::start(reads, reader, backend, authority, Some(wan), tasks);
-        let host = Host { agent, members, control, monitor: Monitor::default(), profiler, audit: None };
+        let reads = Reads::start(reads, reader.clone(), backend, authority, Some(wan), Usage::new(true, reader), tasks);
+        let host = Host {
+            agent,
+            members,
+            control,
+            monitor: Monitor::default(),
+            profiler,
+            audit: None,
+            explainer: None,
+            inviting: None,
+        };
         let context = Context::new(http, reads, host, tasks);
         let listener = bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = listener.local_addr().unwrap();

@@ -5,7 +5,7 @@
 //! - `handlers` define what is asked. `read` answers it from the node's own view, optionally after waiting for a change, and
 //!   `scans` does that for large tables. `cache` keeps encoded responses.
 //! - `remote` forwards requests to a server, for data that this node does not hold, and to other datacenters.
-//!   `local_calls` gives access without a connection.
+//!   `local_calls` gives access without a connection, and `counting` counts lookups and costs.
 //! - `params` parses parameters, `error` defines the statuses, `answer` creates the response, and `openapi` describes
 //!   the endpoints.
 
@@ -15,6 +15,7 @@ pub mod audit;
 mod cache;
 mod context;
 pub mod control;
+mod counting;
 mod endpoints;
 mod error;
 #[cfg(any(test, feature = "fixture"))]

@@ -47,13 +47,18 @@ impl HttpInterface {
 
     /// Executes a `GET` request of this process.
     pub(super) async fn read(&self, target: &str, token: Credential) -> Answer {
-        self.answer(Method::GET, Fetch { path_and_query: target.into(), token, ..Fetch::default() }).await
+        self.execute(Origin::Client, Method::GET, Fetch { path_and_query: target.into(), token, ..Fetch::default() })
+            .await
+    }
+
+    /// Executes a request of another node.
+    pub(super) async fn answer(&self, method: Method, fetch: Fetch) -> Answer {
+        self.execute(if fetch.crossed { Origin::OtherDatacenter } else { Origin::OtherNode }, method, fetch).await
     }
 
     /// Executes a request with its credential or, if that is empty, with the token in the query.
-    pub(super) async fn answer(&self, method: Method, fetch: Fetch) -> Answer {
-        let Fetch { path_and_query: target, body, token, crossed, sender, .. } = fetch;
-        let origin = if crossed { Origin::OtherDatacenter } else { Origin::Here };
+    async fn execute(&self, origin: Origin, method: Method, fetch: Fetch) -> Answer {
+        let Fetch { path_and_query: target, body, token, sender, .. } = fetch;
         let answer = async {
             let (path, query) = target.split_once('?').unwrap_or((&target, ""));
             let found = self.router.find(&method, path)?;

@@ -43,6 +43,7 @@ use super::{
     Context, Failure,
     answer::{Answer, encode, encode_list},
     context::datacenter_asked,
+    counting::{self, Counted},
     params::Options,
     partial_view,
     remote::{pass_on, relay},
@@ -263,6 +264,7 @@ async fn answer(
         }
         // In the meantime, this node may have changed what it copies.
         if let Some(answer) = answer_from_view(context, request, question, options, &rows, encode).await {
+            counting::count_read(context, request, freshness.consistency, &answer);
             let answer = finish(answer, options.mode, freshness);
             if !request.query.has(copy_terms::PARAMETER) {
                 return Ok(answer);
@@ -300,9 +302,13 @@ async fn answer_from_view(
     };
     let is_stale = options.mode.allows_stale();
     Some(match slot {
-        Some(slot) if is_stale && options.index == Index(0) && !request.query.has(copy_terms::PARAMETER) => {
-            answer.with_repeat(CacheRef { slot, mode: options.mode, caller: rows.caller.clone() })
-        }
+        Some(slot) if is_stale && options.index == Index(0) && !request.query.has(copy_terms::PARAMETER) => answer
+            .with_repeat(CacheRef {
+                slot,
+                mode: options.mode,
+                caller: rows.caller.clone(),
+                counted: Counted::of(context, request),
+            }),
         _ => answer,
     })
 }

@@ -22,6 +22,7 @@ use http::{Method, StatusCode};
 use lictor_backend::{Fetch, FetchHandler, Fetched, tokens};
 use lictor_consul_json::translate::{has_addresses, translate};
 use lictor_reads::{FAILOVER_PATH, Mode};
+use lictor_usage::REPORT_PATH;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{
@@ -52,8 +53,17 @@ const RESTORES: usize = 2;
 static RESTORE_PLACES: Semaphore = Semaphore::const_new(RESTORES);
 const SNAPSHOT: &str = "/v1/snapshot";
 const HISTORY: &str = "/v1/lictor/history/";
+const DRAINS: &str = "/v1/lictor/drains/";
+const INVITATIONS: &str = "/v1/lictor/invitations";
+const USAGE: &str = "/v1/lictor/usage/";
 /// The endpoints that other nodes of this datacenter may call. All others concern the called node itself.
-const ANSWERED: [(Method, &str); 22] = [
+const ANSWERED: [(Method, &str); 28] = [
+    (Method::GET, INVITATIONS),
+    (Method::PUT, INVITATIONS),
+    (Method::DELETE, INVITATIONS),
+    (Method::GET, DRAINS),
+    (Method::GET, USAGE),
+    (Method::POST, REPORT_PATH),
     (Method::GET, HISTORY),
     (Method::POST, HISTORY),
     (Method::GET, "/v1/catalog/"),
@@ -78,7 +88,9 @@ const ANSWERED: [(Method, &str); 22] = [
     (Method::DELETE, "/v1/acl/"),
 ];
 /// The paths that are forwarded to other datacenters, with any method.
-const CROSSING: [&str; 15] = [
+const CROSSING: [&str; 17] = [
+    DRAINS,
+    USAGE,
     HISTORY,
     "/v1/catalog/",
     "/v1/health/",

@@ -25,6 +25,7 @@ use super::{
     Context, Failure,
     admission::{Guard, authorize_request, forwarding_datacenter},
     answer::Answer,
+    counting,
     endpoints::{ENDPOINTS, READS_ACL},
     read, remote,
 };
@@ -33,8 +34,10 @@ use crate::cache::response_cache::ResponseCache;
 /// The origin of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// This datacenter: a client of this node, or another node.
-    Here,
+    /// A client of this node, or one of its watches.
+    Client,
+    /// Another node of this datacenter.
+    OtherNode,
     /// A server of another datacenter. Such a request is not forwarded.
     OtherDatacenter,
 }
@@ -194,6 +197,7 @@ async fn execute(context: &Context, request: &mut Request) -> Result<Answer, Fai
         }
         Err(denied) => return Err(denied),
     };
+    let _watching = counting::count_lookup(context, request);
     match handler(context, request).await {
         Err(Failure::OtherDatacenter(name)) => remote::pass_on(context, request, &name).await,
         Ok(answer) if request.method == Method::GET => {

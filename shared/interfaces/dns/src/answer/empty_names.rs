@@ -5,9 +5,11 @@
 //! those that depend on the catalog: suffixes of names with dots, and `_TAG.service` above `_NAME._TAG.service`. Names
 //! that only a query template would match are not considered.
 
+use lictor_reads::explanation::Standing;
+use lictor_registry::state::{Instance, Verdict};
 use rand::Rng;
 
-use super::Search;
+use super::{Search, Selection};
 
 /// Whether `name` is `ANYTHING.parent`, in any letter case.
 fn is_below(name: &str, parent: &str) -> bool {
@@ -20,8 +22,15 @@ impl<R: Rng> Search<'_, R> {
     pub(super) fn is_above_service(&self, service: &str, tag: Option<&str>) -> bool {
         match (tag, service.strip_prefix('_')) {
             (Some(tag), _) => {
-                let mut instances = self.served(service).into_iter();
-                instances.any(|instance| instance.service.tags.iter().any(|longer| is_below(longer, tag)))
+                let all = Selection { service, tag: None, port: None, rights: self.order.rights.as_deref() };
+                // A distant instance is served under a tag that the nearby ones lack.
+                let is_available =
+                    |standing| matches!(standing, Standing::Judged(verdict) if verdict != Verdict::Unhealthy);
+                let has_longer = |instance: &Instance| instance.service.tags.iter().any(|longer| is_below(longer, tag));
+                all.judge(self.state, self.settings)
+                    .0
+                    .into_iter()
+                    .any(|(instance, standing)| is_available(standing) && has_longer(instance))
             }
             (None, Some(tag)) if !tag.is_empty() => {
                 let mut tagged = self.state.all_instances().filter(|instance| instance.has_tag(tag));

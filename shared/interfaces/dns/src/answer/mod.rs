@@ -5,6 +5,7 @@
 
 mod empty_names;
 mod reverse;
+pub(super) mod selection;
 
 use std::{collections::HashSet, net::IpAddr, sync::Arc};
 
@@ -23,6 +24,7 @@ use lictor_registry::{
 use rand::{Rng, seq::SliceRandom};
 use smol_str::SmolStr;
 
+use self::selection::Selection;
 use super::{
     address::{self, Location},
     partial_view::{MissingData, needs_server},
@@ -95,11 +97,13 @@ pub(super) struct Order<R> {
     pub rights: Option<Arc<Rights>>,
     /// Whether the servers have the data for this datacenter's names, because this node has no view.
     pub asks_servers: bool,
+    /// Set by the answer: the service of this datacenter that the question is about, for counting.
+    pub service: Option<SmolStr>,
 }
 
 impl<R: Rng> Order<R> {
     pub fn new(random: R, first: Option<usize>) -> Self {
-        Self { random, first, most: usize::MAX, asker: None, rights: None, asks_servers: false }
+        Self { random, first, most: usize::MAX, asker: None, rights: None, asks_servers: false, service: None }
     }
 
     pub fn sees(&self, instance: &Instance) -> bool {
@@ -198,6 +202,9 @@ fn find(
     order: &mut Order<impl Rng>,
 ) -> DnsAnswer {
     let question = question::parse(name, settings);
+    if aliases == MAX_ALIASES {
+        order.service = service_of(&question.subject, state, settings);
+    }
     if let Some(missing) = MissingData::of(state, &question.subject, settings, order.rights.as_deref()) {
         return DnsAnswer::without(missing);
     }
@@ -245,7 +252,17 @@ fn find(
     }
 }
 
-fn is_other(datacenter: &str, settings: &Settings) -> bool {
+/// The service of this datacenter that a question is about.
+fn service_of(subject: &Subject, state: &State, settings: &Settings) -> Option<SmolStr> {
+    let (name, datacenter) = match subject {
+        Subject::Service { name, datacenter, .. } | Subject::Connect { name, datacenter } => (name.clone(), datacenter),
+        Subject::Query { name, datacenter } => (state.find_query(name).ok()??.service.service.clone(), datacenter),
+        _ => return None,
+    };
+    datacenter.as_ref().is_none_or(|datacenter| !is_other(datacenter, settings)).then_some(name)
+}
+
+pub(super) fn is_other(datacenter: &str, settings: &Settings) -> bool {
     !datacenter.eq_ignore_ascii_case(&settings.datacenter)
 }
 
@@ -320,16 +337,11 @@ impl<'a, R: Rng> Search<'a, R> {
         seconds(&self.settings.node_ttl)
     }
 
-    fn worst_served(&self) -> Status {
-        if self.settings.only_passing { Status::Passing } else { Status::Warning }
-    }
-
-    /// The instances of a service that the caller may see.
-    fn served(&self, service: &str) -> Vec<&'a Arc<Instance>> {
-        let worst = self.worst_served();
-        let mut instances = self.state.served(service, worst, self.settings.protection);
-        instances.retain(|instance| self.order.sees(instance));
-        instances
+    /// The instances of a service that the answer may have.
+    fn served(&self, service: &str, tag: Option<&str>) -> Vec<&'a Arc<Instance>> {
+        let selection = Selection { service, tag, port: self.port.as_deref(), rights: self.order.rights.as_deref() };
+        let (standings, _) = selection.judge(self.state, self.settings);
+        standings.into_iter().filter(|(_, standing)| standing.is_served()).map(|(instance, _)| instance).collect()
     }
 
     fn port_of(&self, instance: &Instance) -> Option<u16> {
@@ -337,8 +349,7 @@ impl<'a, R: Rng> Search<'a, R> {
     }
 
     fn service(&mut self, service: &str, tag: Option<&str>) -> DnsAnswer {
-        let mut instances = self.served(service);
-        instances.retain(|instance| tag.is_none_or(|tag| instance.has_tag(tag)) && self.port_of(instance).is_some());
+        let mut instances = self.served(service, tag);
         if instances.is_empty() {
             if tag.is_none() && service.starts_with('_') && !self.state.covers(&Topic::Services) {
                 return DnsAnswer::without(MissingData::Rows(LookupSubject::Services));
@@ -356,7 +367,7 @@ impl<'a, R: Rng> Search<'a, R> {
 
     /// The mesh proxies of a service, and its instances that need none.
     fn connected(&mut self, service: &str) -> DnsAnswer {
-        let (state, worst) = (self.state, self.worst_served());
+        let (state, worst) = (self.state, selection::worst_served(self.settings));
         let mut instances = state.connect_instances(service);
         instances.retain(|instance| instance.status() <= worst && self.order.sees(instance));
         if instances.is_empty() {

@@ -39,7 +39,7 @@ impl Asking {
     fn is_ready(&mut self, question: &Message) -> bool {
         self.ready.see(&self.state, None);
         let taken =
-            self.ready.evaluate_query(&question.to_vec().unwrap(), &self.state, &self.settings, &mut Vec::new());
+            self.ready.evaluate_query(&question.to_vec().unwrap(), &self.state, &self.settings, None, &mut Vec::new());
         matches!(taken, CacheResult::Answered)
     }
 
@@ -269,7 +269,7 @@ fn recursive_responses_are_not_cached() {
         let packet = question(name, kind).to_vec().unwrap();
         for _ in 0..4 {
             asking.ready.see(&asking.state, None);
-            let taken = asking.ready.evaluate_query(&packet, &asking.state, &asking.settings, &mut Vec::new());
+            let taken = asking.ready.evaluate_query(&packet, &asking.state, &asking.settings, None, &mut Vec::new());
             assert!(matches!(taken, CacheResult::Left(Some(Step::Wait(_)))), "{name}");
         }
     }

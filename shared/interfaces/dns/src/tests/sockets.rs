@@ -24,7 +24,15 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(10);
 /// A view that is always current.
 fn reads(reader: view::Reader, backend: Arc<Fake>, max_stale: Duration, tasks: &Tasks) -> Arc<Reads> {
     let settings = lictor_reads::Settings { max_stale, ..lictor_reads::Settings::new("n", "dc1") };
-    Reads::start(settings, reader.clone(), backend, Arc::new(Authority::open(reader)), None, tasks)
+    Reads::start(
+        settings,
+        reader.clone(),
+        backend,
+        Arc::new(Authority::open(reader.clone())),
+        None,
+        lictor_reads::Usage::new(true, reader),
+        tasks,
+    )
 }
 
 async fn started(state: State) -> (SocketAddr, Tasks) {

@@ -42,7 +42,7 @@ impl<Q, A> Stream<Q, A> {
         self.next().await
     }
 
-    async fn next(&mut self) -> A {
+    pub(super) async fn next(&mut self) -> A {
         timeout(LIMIT, self.answers.message()).await.unwrap().unwrap().unwrap()
     }
 
@@ -78,7 +78,7 @@ pub(super) fn names(response: &DeltaDiscoveryResponse) -> Vec<&str> {
 }
 
 /// The ports of the endpoints with their health.
-fn endpoints(resource: &discovery::Any) -> BTreeMap<u32, HealthStatus> {
+pub(super) fn endpoints(resource: &discovery::Any) -> BTreeMap<u32, HealthStatus> {
     let assignment = ClusterLoadAssignment::decode(resource.value.clone()).unwrap();
     let endpoints = assignment.endpoints.iter().flat_map(|locality| &locality.lb_endpoints);
     let port = |endpoint: &discovery::LbEndpoint| {

@@ -4,7 +4,6 @@ use std::{net::SocketAddr, time::Duration};
 
 use lictor_net::limits::Connections;
 use lictor_proto::v1::{WatchServiceRequest, registry_client::RegistryClient};
-use lictor_reads::{Reads, Settings};
 use lictor_registry::model::Status;
 use tokio::{
     io::AsyncReadExt,
@@ -37,14 +36,7 @@ async fn served_with(world: &World, connections: Connections, streams_per_client
         tls: std::sync::Arc::default(),
         domain: "consul".into(),
         interface: None,
-        reads: Reads::start(
-            Settings::new("n", "dc1"),
-            world.reader.clone(),
-            world.backend.clone(),
-            world.authority.clone(),
-            None,
-            &world.tasks,
-        ),
+        reads: world.reads.clone(),
         tasks: world.tasks.clone(),
         connections,
         streams_per_client,

@@ -5,9 +5,12 @@ use std::{sync::Arc, time::Duration};
 use lictor_acl::{Authority, Credential, OwnTokens, Settings};
 use lictor_backend::{Backend, BackendError, Request, Response};
 use lictor_base::{tasks::Tasks, time::Time};
+use lictor_reads::{Reads, Usage};
 use lictor_registry::{
     command::{Command, Deregistration, Registration},
     model::{Check, Index, Node, Service, Status},
+    model::{Locality, Meta},
+    state::Asker,
     state::{State, Topic},
     view::{self, Contact, Reader, Writer},
 };
@@ -40,8 +43,7 @@ impl Backend for Silent {
 pub struct World {
     pub writer: Writer,
     pub reader: Reader,
-    pub backend: Arc<dyn Backend>,
-    pub authority: Arc<Authority>,
+    pub reads: Arc<Reads>,
     pub service: RegistryService,
     pub tasks: Tasks,
     next: u64,
@@ -62,9 +64,14 @@ impl World {
         let (writer, reader) = view::new();
         let authority = Arc::new(Authority::new(settings, OwnTokens::default(), reader.clone()));
         let (backend, tasks): (Arc<dyn Backend>, _) = (Arc::new(Silent), Tasks::new());
-        let service =
-            RegistryService::new(reader.clone(), backend.clone(), authority.clone(), "dc1", usize::MAX, &tasks);
-        Self { writer, reader, backend, authority, service, tasks, next: 10 }
+        let asker = Asker::new("n1", Locality::new("r", "near").as_deref(), &Meta::new());
+        let (own, usage) = (
+            lictor_reads::Settings { asker, ..lictor_reads::Settings::new("n1", "dc1") },
+            Usage::new(true, reader.clone()),
+        );
+        let reads = Reads::start(own, reader.clone(), backend, authority, None, usage, &tasks);
+        let service = RegistryService::new(&reads, usize::MAX, &tasks);
+        Self { writer, reader, reads, service, tasks, next: 10 }
     }
 
     /// Applies a command as servers and sidecars do. Returns its index.

@@ -7,29 +7,37 @@ use lictor_proto::discovery::{
     UInt32Value,
 };
 use lictor_registry::{
-    model::{MAINTENANCE, Status},
-    state::Instance,
+    model::Status,
+    state::{Asker, Instance, Steering, Verdict},
 };
 
 /// The endpoints of a cluster at the port with this name, by locality. Clients accept only IP addresses, and each of them
-/// once: of instances with the same address, the healthiest counts.
+/// once: of instances with the same address, the healthiest counts. `asker` is `None` for another datacenter.
 pub(super) fn endpoints<'a>(
     cluster: &str,
     port: Option<&str>,
     instances: impl Iterator<Item = &'a Instance>,
+    asker: Option<&Asker>,
 ) -> ClusterLoadAssignment {
-    let mut unique: BTreeMap<(IpAddr, u16), &Instance> = BTreeMap::new();
-    for instance in instances {
-        let port = instance.service.port_named(port).filter(|port| *port > 0);
-        let Some(address) = instance.address().parse().ok().zip(port) else { continue };
-        let known = unique.entry(address).or_insert(instance);
-        if instance.status() < known.status() {
-            *known = instance;
+    let usable = instances.filter_map(|instance| {
+        let port = instance.service.port_named(port).filter(|port| *port > 0)?;
+        Some(((instance.address().parse().ok()?, port), instance, instance.status() != Status::Critical))
+    });
+    let usable: Vec<((IpAddr, u16), &Instance, bool)> = usable.collect();
+    let steering = Steering::of(usable.iter().map(|(_, instance, is_healthy)| (*instance, *is_healthy)), asker);
+    let mut unique: BTreeMap<(IpAddr, u16), (&Instance, Verdict)> = BTreeMap::new();
+    for (address, instance, is_healthy) in usable {
+        let verdict = steering.verdict(instance, is_healthy);
+        if verdict != Verdict::Distant {
+            let known = unique.entry(address).or_insert((instance, verdict));
+            if (!verdict.is_served(), instance.status()) < (!known.1.is_served(), known.0.status()) {
+                *known = (instance, verdict);
+            }
         }
     }
     let mut localities: BTreeMap<[&str; 2], Vec<LbEndpoint>> = BTreeMap::new();
-    for ((address, port), instance) in unique {
-        localities.entry(locality(instance)).or_default().push(endpoint(address, port, instance));
+    for ((address, port), (instance, verdict)) in unique {
+        localities.entry(instance.place()).or_default().push(endpoint(address, port, instance, verdict));
     }
     let endpoints = localities.into_iter().map(|([region, zone], lb_endpoints)| {
         // gRPC clients choose a locality by this weight, however few of its endpoints are healthy (gRFC A27).
@@ -46,31 +54,25 @@ pub(super) fn endpoints<'a>(
     ClusterLoadAssignment { cluster_name: cluster.to_owned(), endpoints: endpoints.collect() }
 }
 
-/// The region and the zone. Without a locality, they are `region` and `zone` in the node's metadata.
-fn locality(instance: &Instance) -> [&str; 2] {
-    let in_meta = || ["region", "zone"].map(|key| instance.node.meta.get(key).map_or("", |value| value.as_str()));
-    instance.locality().map_or_else(in_meta, |locality| [&locality.region, &locality.zone])
-}
-
-fn endpoint(address: IpAddr, port: u16, instance: &Instance) -> LbEndpoint {
+fn endpoint(address: IpAddr, port: u16, instance: &Instance, verdict: Verdict) -> LbEndpoint {
     let socket = SocketAddress { address: address.to_string(), port_value: port.into() };
     let weight = instance.weight().max(1);
     LbEndpoint {
         endpoint: Some(Endpoint { address: Some(Address { socket_address: Some(socket) }) }),
-        health_status: health(instance).into(),
+        health_status: health(instance, verdict).into(),
         load_balancing_weight: Some(UInt32Value { value: weight }),
     }
 }
 
-fn health(instance: &Instance) -> HealthStatus {
-    let in_maintenance =
-        || instance.checks.iter().any(|check| check.kind == MAINTENANCE && check.status == Status::Critical);
+fn health(instance: &Instance, verdict: Verdict) -> HealthStatus {
     match instance.status() {
         // The protocol has no weight 0. Envoy uses such an endpoint only if too few are healthy, and gRPC never does.
         Status::Warning if instance.weight() == 0 => HealthStatus::Degraded,
         Status::Passing | Status::Warning => HealthStatus::Healthy,
+        // Clients would not use it with any other status.
+        Status::Critical if verdict == Verdict::LastResort => HealthStatus::Healthy,
         // It finishes the requests that it has.
-        Status::Critical if in_maintenance() => HealthStatus::Draining,
+        Status::Critical if instance.is_in_maintenance() => HealthStatus::Draining,
         Status::Critical => HealthStatus::Unhealthy,
     }
 }

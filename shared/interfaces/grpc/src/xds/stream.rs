@@ -22,6 +22,7 @@ use lictor_registry::{
     view::{RequiresWhole, Waiting},
 };
 use lictor_telemetry::metrics::APPLICATION_STREAMS;
+use lictor_usage::{ALL_SERVICES, Interface, Watching};
 use tokio::{
     sync::{mpsc, watch},
     time::{sleep, timeout},
@@ -74,6 +75,7 @@ pub(super) async fn start<V: Variant>(
         client: ClientSettings::default(),
         subscriptions: Default::default(),
         remotes: BTreeMap::new(),
+        consumed: BTreeMap::new(),
         responses: 0,
     };
     let (tasks, reason, last_sender) = (service.registry.tasks(), ended.clone(), session.sender.clone());
@@ -102,6 +104,8 @@ struct Session<V: Variant> {
     subscriptions: [Option<Subscription>; Kind::ALL.len()],
     /// The instances in other datacenters, by the name of their cluster.
     remotes: BTreeMap<ClusterName, watch::Receiver<SubscribedInstances>>,
+    /// Counts the client as a consumer of these services.
+    consumed: BTreeMap<Key, Watching>,
     /// The number of responses.
     responses: u64,
 }
@@ -209,12 +213,32 @@ impl<V: Variant> Session<V> {
         let services = clusters.iter().flat_map(|cluster| cluster.whole.iter().chain([&cluster.service]));
         let mut topics: BTreeSet<Topic> =
             services.filter(|name| self.sees(name)).cloned().map(Topic::Service).collect();
-        self.follow_remotes(&reader.load_full(), clusters)?;
+        let state = reader.load_full();
+        self.follow_remotes(&state, clusters.clone())?;
+        self.count_as_consumer(&state, &clusters, is_whole);
         if is_whole || topics.is_empty() {
             topics = [Topic::Services, Topic::Checks, Topic::Nodes].into();
         }
         let waiting = topics.iter().map(|topic| reader.wait_for(topic)).collect();
         Ok(Watched { waiting, whole: is_whole.then(|| reader.require_whole()) })
+    }
+
+    /// Counts the client as a consumer of those clusters that are in this datacenter, or of all services.
+    fn count_as_consumer(&mut self, state: &State, clusters: &BTreeSet<ClusterName>, is_whole: bool) {
+        let usage = &self.service.reads.usage;
+        let service = |cluster: &ClusterName| match cluster.exact(state) {
+            Some(exact) => Some(exact.service),
+            None => (!self.remotes.contains_key(cluster)).then(|| cluster.service.clone()),
+        };
+        let services: BTreeSet<Key> = match is_whole {
+            true => [Key::new(ALL_SERVICES)].into(),
+            false => clusters.iter().filter_map(service).collect(),
+        };
+        let token = self.permit.authority.accessor(&self.permit.shown);
+        self.consumed.retain(|name, _| services.contains(name));
+        for name in services {
+            self.consumed.entry(name).or_insert_with_key(|name| usage.watch(name.as_str(), Interface::Xds, token));
+        }
     }
 
     /// Follows those of the clusters that may be in other datacenters, and no others.
@@ -348,6 +372,7 @@ impl<V: Variant> Session<V> {
         let remote = cluster_name.and_then(|cluster| self.remote(state, cluster));
         // Another datacenter checks the permissions itself.
         let selected = cluster_name.filter(|cluster| remote.is_some() || self.sees(&cluster.service));
+        let asker = remote.is_none().then_some(&self.service.reads.settings.asker);
         let (rights, remote) = (&self.permit.rights, remote.unwrap_or_default());
         let instances = |cluster: &ClusterName| {
             if remote.index > Index(0) {
@@ -372,8 +397,9 @@ impl<V: Variant> Session<V> {
             }
             Kind::Routes => None,
             Kind::Cluster => selected.map(|selected| kind.wrap(&cluster(name, settings(selected), &self.client))),
-            Kind::Endpoints => selected
-                .map(|selected| kind.wrap(&endpoints(name, selected.port.as_deref(), instances(selected).into_iter()))),
+            Kind::Endpoints => selected.map(|selected| {
+                kind.wrap(&endpoints(name, selected.port.as_deref(), instances(selected).into_iter(), asker))
+            }),
         }
     }
 

@@ -35,7 +35,9 @@ use tokio::{
 };
 
 use super::response_cache::{CacheRef, CurrentAnswer, question_key, shaping_parameters};
-use crate::{Context, Failure, answer::Answer, params::Options, read::cached_response, remote, route::Request};
+use crate::{
+    Context, Failure, answer::Answer, counting::Counted, params::Options, read::cached_response, remote, route::Request,
+};
 
 /// Limit on the number of copies.
 const MAX_COPIES: usize = 128;
@@ -103,7 +105,7 @@ impl KeyCopies {
         let copy = copies.of(&question, request);
         if let Some(copy) = &copy {
             let slot: Weak<dyn CurrentAnswer> = Arc::<KeyCopy>::downgrade(copy);
-            let repeat = CacheRef { slot, mode: options.mode, caller: caller.clone() };
+            let repeat = CacheRef { slot, mode: options.mode, caller: caller.clone(), counted: Counted::default() };
             if let Some(answer) = cached_response(context, &repeat) {
                 return Ok(answer.with_repeat(repeat));
             }

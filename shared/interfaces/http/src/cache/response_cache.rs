@@ -38,13 +38,14 @@ use tokio_util::sync::CancellationToken;
 use super::bounded_cache::{Bounded, Limits};
 use crate::{
     answer::{Answer, WeakAnswer},
+    counting::Counted,
     route::Request,
     scans,
 };
 
-/// The parameters for authentication, consistency and waiting. All others may affect the response.
-const NOT_SHAPING: [&str; 9] =
-    ["index", "wait", "stale", "consistent", "cached", "max_stale", "token", "dc", "datacenter"];
+/// The parameters for authentication, consistency, waiting and counting. All others may affect the response.
+const NOT_SHAPING: [&str; 10] =
+    ["uncounted", "index", "wait", "stale", "consistent", "cached", "max_stale", "token", "dc", "datacenter"];
 /// Size limit of a cached response in bytes, including its compressed form.
 pub(crate) const ANSWER_BYTES: usize = 8 * 1024 * 1024;
 /// Approximate overhead of a slot in bytes: its structure, headers and topics.
@@ -87,6 +88,7 @@ pub(crate) struct CacheRef {
     pub mode: Mode,
     /// The response is valid for all callers with the same [`AuthenticatedCaller::sharing_key`].
     pub caller: Arc<AuthenticatedCaller>,
+    pub counted: Counted,
 }
 
 /// Has a response that may become outdated.

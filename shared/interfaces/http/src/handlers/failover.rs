@@ -51,6 +51,7 @@ pub(crate) async fn answer(context: &Context, body: &[u8], token: &Credential) -
     let question: FailoverRequest =
         serde_json::from_slice(body).map_err(|error| Failure::BadRequest(format!("Request decode failed: {error}")))?;
     let mode = if question.stale { Mode::Stale(None) } else { Mode::Leader };
+    context.reads.usage.count(&question.service.service, lictor_usage::Interface::Wan, caller.accessor);
     let freshness = context.reads.ensure(mode).await?;
     let asked = ExecutionOptions {
         passing: question.passing,

@@ -65,7 +65,7 @@ pub(crate) async fn keyring(context: &Context, request: &Request) -> Result<Answ
         reports.iter().flat_map(|(wan, report)| errors(*wan, context.datacenter(), report)).collect();
     let mut rows: Vec<Value> =
         reports.iter().map(|(wan, report)| json!(row(*wan, context.datacenter(), report))).collect();
-    if errors.is_empty() && !local_only && request.origin == Origin::Here {
+    if errors.is_empty() && !local_only && request.origin != Origin::OtherDatacenter {
         let others = other_datacenters(context);
         let answers = join_all(others.iter().map(|datacenter| ask(context, request, datacenter))).await;
         for (datacenter, answer) in others.iter().zip(answers) {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use lictor_acl::{Level, Resource, Rights};
-use lictor_agent::is_maintenance;
 use lictor_consul_json::{
     AccessControlled,
     mesh::{ConnectRow, ProxyRow},
@@ -105,7 +104,7 @@ impl AgentHealth {
     /// Computes the health from these checks.
     #[must_use]
     pub fn of(checks: &[&Check]) -> Self {
-        if checks.iter().any(|check| is_maintenance(check)) {
+        if checks.iter().any(|check| check.is_maintenance()) {
             return Self::Maintenance;
         }
         Self::Checked(checks.iter().map(|check| check.status).max().unwrap_or(Status::Passing))

@@ -117,7 +117,7 @@ pub struct AuthorRow<'a> {
 }
 
 impl<'a> AuthorRow<'a> {
-    fn new(Stamp { author, description, .. }: &'a Stamp, may_write: bool, rights: &Rights) -> Self {
+    pub(crate) fn new(Stamp { author, description, .. }: &'a Stamp, may_write: bool, rights: &Rights) -> Self {
         let cause = author.cause.as_str();
         if !may_write && !rights.allow(Resource::Acl, Level::Read, "") {
             return Self { cause, ..Self::default() };

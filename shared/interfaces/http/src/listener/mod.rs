@@ -261,17 +261,18 @@ impl Server {
     fn cached_response(&self, head: &Parts, body: &Incoming, began: Instant) -> Option<Answer> {
         let text = target_of_read(head, body)?;
         let authority = &self.context.authority;
-        let target = if authority.is_enabled() {
+        let (target, token) = if authority.is_enabled() {
             if may_have_token_parameter(head) {
                 return None;
             }
             let known = authority.recall(&self.token_in_headers(head))?;
-            self.context.answers.target(&known.sharing_key(), text)?
+            (self.context.answers.target(&known.sharing_key(), text)?, known.accessor)
         } else {
-            self.context.answers.target(&[], text)?
+            (self.context.answers.target(&[], text)?, None)
         };
         let answer = cached_response(&self.context, &target.repeat)?;
         route::count(target.endpoint, &answer, began);
+        target.repeat.counted.count_cached(&self.context, token, &answer);
         Some(answer)
     }
 
@@ -361,7 +362,7 @@ impl Server {
         let (stopping, answers) = (self.stopping.clone(), self.context.answers.clone());
         let (endpoint, parameter) = (found.place, found.parameter);
         let (pieces, Caller { peer, forwarded_for, token }) = (Mutex::new(pieces), caller);
-        let origin = Origin::Here;
+        let origin = Origin::Client;
         let request = Request {
             origin,
             method,

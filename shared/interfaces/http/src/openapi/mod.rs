@@ -42,7 +42,7 @@ const REFUSALS: [(u16, &str); 11] = [
     (401, "Access control is disabled."),
     (403, "The token is invalid or lacks the permission."),
     (404, "The requested object does not exist."),
-    (409, "The history is switched off, or does not have the requested point."),
+    (409, "The feature is switched off or not available yet, the history lacks the point, or a drain is refused."),
     (410, "The endpoint was removed from Consul and has a replacement."),
     (413, "The request body is too large."),
     (429, "The client exceeds a limit on requests or blocking queries. Of health endpoints: the status is warning."),

@@ -10,7 +10,7 @@ pub(crate) type Describe = fn(&mut SchemaGenerator) -> Schema;
 pub(crate) enum Kind {
     /// From the node's view, with consistency modes and blocking queries.
     Read,
-    /// By a server from its history, with consistency modes.
+    /// By a server from tables that only servers have, with consistency modes.
     Past,
     /// By the servers.
     Write,

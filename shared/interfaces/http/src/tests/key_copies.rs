@@ -1,11 +1,15 @@
 //! Copies of keys on a node that stores none.
 
-use super::{
-    kv::{server, sidecar},
-    *,
-};
+use super::{kv::server, *};
 
 const PATH: &str = "/v1/kv/a?raw&stale";
+
+/// A sidecar that has received a state, and so may answer stale reads.
+async fn sidecar(server: &TestServer) -> TestServer {
+    let sidecar = kv::sidecar(server).await;
+    sidecar.register_itself();
+    sidecar
+}
 
 /// Whether a read is forwarded to a server.
 async fn is_forwarded(sidecar: &TestServer, path: &str) -> bool {
@@ -29,7 +33,6 @@ async fn wait_for_copy(sidecar: &TestServer, path: &str) {
 async fn a_copy_follows_the_key() {
     let server = server().await;
     let sidecar = sidecar(&server).await;
-    sidecar.register_itself();
     for (path, key) in [(PATH, "a"), ("/v1/kv/b?raw&cached", "b"), ("/v1/kv/c/?keys&stale", "c/d")] {
         wait_for_copy(&sidecar, path).await;
         assert_eq!(sidecar.get(path).await.status, StatusCode::NOT_FOUND);
@@ -56,7 +59,6 @@ async fn a_copy_follows_the_key() {
 async fn other_reads_ask_a_server() {
     let server = server().await;
     let sidecar = sidecar(&server).await;
-    sidecar.register_itself();
     wait_for_copy(&sidecar, PATH).await;
     for path in ["/v1/kv/a?raw", "/v1/kv/a?raw&consistent", "/v1/kv/a?stale", "/v1/kv/b?raw&stale"] {
         assert!(is_forwarded(&sidecar, path).await, "{path}");

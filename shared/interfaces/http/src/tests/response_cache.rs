@@ -92,7 +92,7 @@ impl Desk {
         let (path, query) = target.split_once('?').unwrap();
         let found = self.router.find(&Method::GET, path).unwrap();
         let request = Request {
-            origin: Origin::Here,
+            origin: Origin::Client,
             method: Method::GET,
             target: target.into(),
             endpoint: found.place,

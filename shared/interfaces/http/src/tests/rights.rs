@@ -72,6 +72,7 @@ const GOSSIP_KEY: &str = r#"{"Key": "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s
 fn rows() -> Vec<Row> {
     let mut rows = reading();
     rows.extend(history());
+    rows.extend(traffic());
     rows.extend(writing());
     rows.extend(removing());
     rows
@@ -189,6 +190,22 @@ fn history() -> Vec<Row> {
     ]
 }
 
+/// This server has no DNS interface, so `tests/system/operating/why.rs` has the permissions of `why`.
+fn traffic() -> Vec<Row> {
+    vec![
+        Row(GET, "/v1/lictor/why/*", "web", "", WEB, Open(404)),
+        Row(PUT, "/v1/lictor/drains/*", "web?reason=mended&force", "", WRITES_WEB, Denied(200)),
+        Row(GET, "/v1/lictor/drains/*", "", "", WEB, Hidden("mended")),
+        Row(DELETE, "/v1/lictor/drains/*", "web", "", WRITES_WEB, Denied(200)),
+        Row(POST, "/v1/lictor/usage/report", "", r#"{"Node": "node-a"}"#, WRITES_NODE, Denied(200)),
+        Row(GET, "/v1/lictor/usage/consumers/*", "web", "", OBSERVES, Denied(200)),
+        Row(GET, "/v1/lictor/usage/unused", "", "", OBSERVES, Denied(200)),
+        Row(GET, "/v1/lictor/usage/missing", "", "", OBSERVES, Denied(200)),
+        Row(GET, "/v1/lictor/usage/map", "", "", OBSERVES, Denied(200)),
+        Row(GET, "/v1/lictor/usage/top", "", "", OBSERVES, Denied(200)),
+    ]
+}
+
 fn writing() -> Vec<Row> {
     let service = r#"{"Node": "on-web", "SkipNodeUpdate": true, "Service": {"Service": "web", "ID": "web-2"}}"#;
     let check = r#"{"Name": "c", "ID": "c", "TTL": "1h", "ServiceID": "local"}"#;
@@ -241,6 +258,9 @@ fn writing() -> Vec<Row> {
         Row(PUT, "/v1/snapshot", "", "x", WRITES_ACL, Denied(200)),
         Row(POST, "/v1/operator/raft/transfer-leader", "", "", OPERATES, Denied(500)),
         Row(POST, "/v1/operator/rotate-secret", "", "", WRITES_ACL, Denied(500)),
+        Row(GET, "/v1/lictor/invitations", "", "", READS_ACL, Denied(200)),
+        Row(PUT, "/v1/lictor/invitations", "", "", WRITES_ACL, Denied(409)),
+        Row(DELETE, "/v1/lictor/invitations/*", "unknown", "", WRITES_ACL, Denied(409)),
         Row(PUT, "/v1/operator/autopilot/configuration", "", "{}", OPERATES, Denied(200)),
         Row(POST, "/v1/operator/keyring", "", GOSSIP_KEY, KEYRING, Denied(500)),
         Row(PUT, "/v1/operator/keyring", "", GOSSIP_KEY, KEYRING, Denied(500)),

@@ -7,7 +7,7 @@ use http::StatusCode;
 use lictor_acl::{Level, Resource};
 use lictor_registry::model::{Check, Service, Status};
 
-use super::know_service;
+use super::{checks_with_drains, know_service};
 use crate::{
     Context, Failure,
     answer::Answer,
@@ -25,7 +25,7 @@ pub(crate) async fn by_name(context: &Context, request: &Request) -> Result<Answ
     }
     let mut services = context.agent.services();
     services.retain(is_named);
-    let local = Local { checks: context.agent.checks(), datacenter: context.datacenter() };
+    let local = Local { checks: checks_with_drains(context), datacenter: context.datacenter() };
     let worst = services.iter().map(|service| local.health(service)).max();
     answer(request, worst, |rows| rows.value(&services.iter().map(|service| local.row(service)).collect::<Vec<_>>()))
 }
@@ -37,7 +37,7 @@ pub(crate) async fn by_id(context: &Context, request: &Request) -> Result<Answer
     // Check the permission even if there is no such service, to avoid revealing that.
     let name = service.as_deref().map_or(id, |service| &service.name);
     request.caller.rights.require(Resource::Service, Level::Read, name)?;
-    let local = Local { checks: context.agent.checks(), datacenter: context.datacenter() };
+    let local = Local { checks: checks_with_drains(context), datacenter: context.datacenter() };
     answer(request, service.as_deref().map(|service| local.health(service)), |rows| {
         rows.value(&service.as_deref().map_or(AgentHealthRow::UNKNOWN, |service| local.row(service)))
     })

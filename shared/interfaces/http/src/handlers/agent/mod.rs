@@ -127,7 +127,7 @@ pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answ
 pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let rows = Rows::wanted(request, Some(&schema::AGENT_CHECK))?;
     context.agent.loaded().await?;
-    let (checks, services) = (context.agent.checks(), context.agent.services());
+    let (checks, services) = (checks_with_drains(context), context.agent.services());
     let services: BTreeMap<_, _> = services.iter().map(|service| (service.id.key(), service)).collect();
     let row = |check| {
         let check: &lictor_registry::model::Check = check;
@@ -136,6 +136,14 @@ pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answe
     };
     let by_id: BTreeMap<&str, _> = checks.iter().map(|check| row(check)).filter(|(_, row)| rows.keeps(row)).collect();
     Ok(rows.mark_filtered(rows.value(&by_id)))
+}
+
+/// The checks of this agent, and those by which the servers drain its services. Load balancers read them here.
+fn checks_with_drains(context: &Context) -> Vec<std::sync::Arc<lictor_registry::model::Check>> {
+    let (state, mut checks) = (context.reader.load(), context.agent.checks());
+    let drains = state.node_checks(&context.agent.node().name).filter(|check| check.is_drain());
+    checks.extend(drains.filter(|check| context.agent.service(&check.service_id).is_some()).cloned());
+    checks
 }
 
 /// Fails if the agent cannot tell yet whether it has a service with this ID.

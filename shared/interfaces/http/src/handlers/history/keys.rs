@@ -67,8 +67,7 @@ pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answ
             Some(Past::Row(row)) => row.value.len(),
             _ => 0,
         });
-        let mut gaps = if paging.from == Place::END { state.gaps(&scope, after) } else { Vec::new() };
-        gaps.retain(|gap| is_visible(&gap.scope.key));
+        let gaps = if paging.from == Place::END { state.gaps(&scope, after, &is_visible) } else { Vec::new() };
         let entries =
             entries.iter().filter_map(|entry| Some(KeyChangeRow::new(&entry.stamp, entry.version()?, rows.rights())));
         let head = state.timeline();
@@ -126,8 +125,7 @@ pub(crate) async fn differences(context: &Context, request: &Request) -> Result<
 
 pub(crate) async fn purge(context: &Context, request: &Request) -> Result<Answer, Failure> {
     match context.write(request, Command::Timeline(TimelineCommand::Purge(scope(context, request)?))).await {
-        // A leader of the previous release does not know the command.
-        Err(Failure::Backend(BackendError::Failed(_))) if context.reader.load().cluster().is_none() => {
+        Err(Failure::Backend(BackendError::Failed(_))) if context.has_previous_release().await => {
             Err(Incomplete::NotRecorded.into())
         }
         answered => answered,

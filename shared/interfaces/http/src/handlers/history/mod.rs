@@ -91,7 +91,7 @@ fn parse_point(text: &str, now: Time) -> Option<Point> {
     Some(Point::Time(Time(now.0.saturating_sub(u64::try_from(ago.as_millis()).ok()?))))
 }
 
-fn limit(query: &Query, default: usize) -> Result<usize, Failure> {
+pub(super) fn limit(query: &Query, default: usize) -> Result<usize, Failure> {
     let Some(text) = query.filled("limit") else { return Ok(default) };
     let limit = text.parse().ok().filter(|limit| (1..=MAX_LIMIT).contains(limit));
     limit.ok_or_else(|| Failure::BadRequest(format!("Invalid limit {text:?}: use a number from 1 to {MAX_LIMIT}")))

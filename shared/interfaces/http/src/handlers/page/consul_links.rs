@@ -3,7 +3,7 @@
 use lictor_base::query::encode;
 
 /// The first segments of this page's own addresses. A datacenter with such a name cannot be told from them.
-const OWN_VIEWS: [&str; 7] = ["services", "nodes", "kv", "sessions", "queries", "access", "numbers"];
+const OWN_VIEWS: [&str; 8] = ["services", "map", "nodes", "kv", "sessions", "queries", "access", "numbers"];
 
 /// The address of the matching view, relative to the page; `None` if `path` is no address of Consul's. A path of one segment
 /// is one only if `is_datacenter` says so.

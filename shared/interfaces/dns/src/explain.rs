@@ -1,0 +1,279 @@
+//! Finds out why a name has an answer or not (`lictor why`).
+//!
+//! Whether it has one is the result of real queries, which take the path of those from clients. The standing of each instance
+//! comes from `answer::selection`, which also selects the instances of an answer.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use hickory_proto::{
+    op::{Message, Query, ResponseCode},
+    rr::{Name, RecordType},
+};
+use lictor_acl::{Credential, Denial, Level, Resource, Rights};
+use lictor_base::{suggestion::similar, tasks::Tasks};
+use lictor_config::dns::{self, Settings};
+use lictor_reads::{
+    Lookup, LookupSubject, Reads,
+    explanation::{Explainer, Explanation, Finding, Standing},
+};
+use lictor_registry::{
+    model::Index,
+    state::{Policies, State},
+};
+use smol_str::SmolStr;
+
+use super::{
+    address,
+    answer::{is_other, selection::Selection},
+    question::{self, Subject},
+    server::Responder,
+};
+
+/// Creates the explainer of a DNS interface with these settings.
+#[must_use]
+pub fn explainer(settings: Settings, reads: Arc<Reads>, tasks: &Tasks) -> Arc<dyn Explainer> {
+    Arc::new(Responder::new(settings, reads, tasks))
+}
+
+/// One explanation in the making.
+struct Inquiry<'a> {
+    responder: &'a Responder,
+    /// Of the caller.
+    token: &'a Credential,
+    rights: &'a Rights,
+    facts: Explanation,
+}
+
+#[async_trait]
+impl Explainer for Responder {
+    async fn explain(&self, text: &str, token: &Credential, rights: &Rights) -> Result<Explanation, Denial> {
+        let facts =
+            Explanation { name: text.into(), only_passing: self.settings.only_passing, ..Explanation::default() };
+        let mut inquiry = Inquiry { responder: self, token, rights, facts };
+        if let Some(name) = inquiry.dns_name(text).await {
+            inquiry.examine(&name).await?;
+        }
+        Ok(inquiry.facts)
+    }
+}
+
+impl Inquiry<'_> {
+    /// The DNS name that a text stands for. Otherwise adds a finding and returns `None`.
+    async fn dns_name(&mut self, text: &str) -> Option<Name> {
+        let settings = &*self.responder.settings;
+        let (domain, subject) = (settings.domain.to_string(), |name: &Name| question::parse(name, settings).subject);
+        let written = dns::domain(text).ok();
+        // A single label is a service, even if the domain has the same name.
+        if text.contains('.') && written.as_ref().is_some_and(|name| subject(name) != Subject::Elsewhere) {
+            return written;
+        }
+        let of_service = dns::domain(&format!("{text}.service.{domain}")).ok().filter(
+            |name| matches!(subject(name), Subject::Service { name, tag: None, .. } if name.eq_ignore_ascii_case(text)),
+        );
+        if of_service.is_none() {
+            let may_read = self.rights.allow(Resource::Service, Level::Read, text);
+            let rows =
+                if may_read { self.rows(LookupSubject::Service(text.into()), self.token).await.ok() } else { None };
+            self.facts.findings.push(match written {
+                _ if rows.is_some_and(|state| self.sees_any(&state, text)) => Finding::UnspeakableName,
+                Some(_) => Finding::Elsewhere(domain),
+                None => Finding::InvalidName,
+            });
+        }
+        of_service
+    }
+
+    async fn examine(&mut self, name: &Name) -> Result<(), Denial> {
+        let (settings, rights) = (&*self.responder.settings, self.rights);
+        let subject = question::parse(name, settings).subject;
+        self.facts.name = name.to_string().trim_end_matches('.').into();
+        let (resource, asked, datacenter) = match &subject {
+            Subject::Service { name, datacenter, .. } | Subject::Connect { name, datacenter } => {
+                (Resource::Service, name, datacenter)
+            }
+            Subject::Node { name, datacenter } => (Resource::Node, name, datacenter),
+            Subject::Query { name, datacenter } => (Resource::Query, name, datacenter),
+            Subject::Address(_) | Subject::Reverse(_) => {
+                // The answer to a reverse name may be any node or service.
+                self.require_all_instances()?;
+                (self.facts.code, self.facts.has_answer) = self.ask(name).await;
+                return Ok(());
+            }
+            Subject::Parent { .. } | Subject::NoAddress | Subject::Unknown | Subject::Elsewhere => {
+                self.facts.findings.push(Finding::NoSuchForm(settings.domain.to_string()));
+                return Ok(());
+            }
+        };
+        rights.require(resource, Level::Read, asked)?;
+        self.facts.datacenter = datacenter.clone().filter(|datacenter| is_other(datacenter, settings));
+        (self.facts.code, self.facts.has_answer) = self.ask(name).await;
+        self.examine_agent(resource, asked).await;
+        let examined = match &subject {
+            Subject::Service { tag, port, .. } => {
+                (self.facts.service, self.facts.tag, self.facts.port) = (asked.clone(), tag.clone(), port.clone());
+                self.service(name).await
+            }
+            Subject::Node { .. } => self.node(asked).await,
+            Subject::Query { .. } => self.require_all_instances().map(|()| self.query(asked))?,
+            _ => self.require_all_instances().map(|()| Err(Finding::Mesh(asked.clone())))?,
+        };
+        let has_state = !self.facts.findings.contains(&Finding::NoState);
+        self.facts.findings.extend(examined.err().filter(|_| has_state));
+        // The code would reveal instances that the caller may not see.
+        if !self.facts.has_answer && !rights.sees_all_instances() && matches!(self.facts.code, "NOERROR" | "NXDOMAIN") {
+            self.facts.code = "";
+        }
+        Ok(())
+    }
+
+    /// For names whose answer is not traced to its instances.
+    fn require_all_instances(&self) -> Result<(), Denial> {
+        let lacking = [Resource::Service, Resource::Node]
+            .into_iter()
+            .find(|own| !self.rights.allow_all_below(*own, Level::Read, ""));
+        lacking.map_or(Ok(()), |resource| Err(Denial::missing(resource, Level::Read, "")))
+    }
+
+    /// The response code, and whether the name has records of any type.
+    async fn ask(&self, name: &Name) -> (&'static str, bool) {
+        for record_type in [RecordType::A, RecordType::AAAA, RecordType::SRV, RecordType::PTR] {
+            let mut query = Message::query();
+            query.add_query(Query::query(name.clone(), record_type));
+            let response = self.responder.rehearse(&query.to_vec().unwrap_or_default()).await;
+            let Some(response) = response.and_then(|response| Message::from_vec(&response).ok()) else {
+                return ("SERVFAIL", false);
+            };
+            match response.metadata.response_code {
+                ResponseCode::NoError if response.answers.is_empty() => {}
+                ResponseCode::NoError => return ("NOERROR", true),
+                ResponseCode::NXDomain => return ("NXDOMAIN", false),
+                ResponseCode::Refused => return ("REFUSED", false),
+                _ => return ("SERVFAIL", false),
+            }
+        }
+        ("NOERROR", false)
+    }
+
+    /// Finds what keeps this agent from answering, whatever the catalog has.
+    async fn examine_agent(&mut self, resource: Resource, name: &SmolStr) {
+        let (reads, findings) = (&self.responder.reads, &mut self.facts.findings);
+        if reads.reader.is_withheld() {
+            findings.push(Finding::Withheld);
+        } else if reads.reader.load().index() == Index(0) {
+            return findings.push(Finding::NoState);
+        } else if reads.is_too_old() {
+            findings.push(Finding::TooOld);
+        }
+        match reads.authority.identify(&reads.authority.dns_credential()).await {
+            Err(Denial::NotFound) => findings.push(Finding::UnknownDnsToken),
+            // Another datacenter has its own rules, and a query needs no permission.
+            Ok(dns) if self.facts.datacenter.is_none() && resource != Resource::Query => {
+                let is_denied = !dns.rights.allow(resource, Level::Read, name);
+                findings.extend(is_denied.then(|| Finding::DnsTokenLacks(resource.as_str(), name.clone())));
+            }
+            _ => {}
+        }
+    }
+
+    /// A state with these rows. From a server, it has only what the token may read.
+    async fn rows(&self, subject: LookupSubject, token: &Credential) -> Result<Arc<State>, Finding> {
+        let (reads, topic) = (&self.responder.reads, subject.topic());
+        let unavailable = |error: &dyn ToString| Finding::Unavailable(error.to_string());
+        if self.uses_view() {
+            let state = reads.reader.load_full();
+            if state.covers(&topic) && state.index() > Index(0) {
+                return Ok(state);
+            } else if topic.can_be_copied() {
+                return reads.backend.copy(&reads.reader, &topic).await.map_err(|error| unavailable(&error));
+            }
+        }
+        let datacenter = self.facts.datacenter.clone().unwrap_or_else(|| self.responder.settings.datacenter.clone());
+        match reads.look_up(&Lookup { datacenter: datacenter.clone(), subject }, token).await {
+            Ok(rows) => rows.map(|rows| Arc::new(rows.state)).ok_or(Finding::NoDatacenter(datacenter)),
+            Err(error) => Err(unavailable(&error)),
+        }
+    }
+
+    fn uses_view(&self) -> bool {
+        self.facts.datacenter.is_none() && !self.responder.reader.is_withheld()
+    }
+
+    fn sees_any(&self, state: &State, service: &str) -> bool {
+        state.instances(service).any(|instance| self.rights.sees_instance(&instance.node.name, service))
+    }
+
+    async fn service(&mut self, name: &Name) -> Result<(), Finding> {
+        let (responder, service) = (self.responder, self.facts.service.clone());
+        let had_answer = std::mem::take(&mut self.facts.has_answer);
+        let of_caller = self.rows(LookupSubject::Service(service.clone()), self.token).await?;
+        if !self.sees_any(&of_caller, &service) {
+            let all = self.rows(LookupSubject::Services, self.token).await.unwrap_or_default();
+            let names = all.services().map(|own| own.name.as_str()).filter(|own| self.sees_any(&all, own));
+            self.facts.similar = similar(&service, names).into_iter().map(String::from).collect();
+            return Err(Finding::Unknown("service", service));
+        }
+        let of_dns = match self.uses_view() {
+            true => of_caller.clone(),
+            false => {
+                self.rows(LookupSubject::Service(service.clone()), &responder.reads.authority.dns_credential()).await?
+            }
+        };
+        let remote = self.facts.datacenter.as_ref().map(|datacenter| responder.settings.of_datacenter(datacenter));
+        let rights = responder.rights().filter(|_| remote.is_none());
+        let (tag, port) = (self.facts.tag.as_deref(), self.facts.port.as_deref());
+        let selection = Selection { service: &service, tag, port, rights: rights.as_deref() };
+        let (standings, policies) = selection.judge(&of_dns, remote.as_ref().unwrap_or(&responder.settings));
+        let mut standings = standings.into_iter().peekable();
+        for instance in of_caller.instances(&service) {
+            // Both lists have the same order.
+            while standings.next_if(|(own, _)| own.node_and_id() < instance.node_and_id()).is_some() {}
+            let standing = standings.next_if(|(own, _)| own.node_and_id() == instance.node_and_id());
+            let has_address = || {
+                [RecordType::A, RecordType::AAAA]
+                    .iter()
+                    .any(|kind| address::of_instance(instance, *kind, name).is_some())
+            };
+            let standing = match standing.map_or(Standing::Hidden, |(_, standing)| standing) {
+                standing if standing.is_served() && !has_address() => Standing::InvalidAddress,
+                standing => standing,
+            };
+            if self.rights.sees_instance(&instance.node.name, &service) {
+                self.facts.instances.push((instance.clone(), standing));
+            }
+        }
+        self.facts.has_answer = had_answer && self.facts.instances.iter().any(|(_, standing)| standing.is_served());
+        let is_shown = |(key, value): &(&str, SmolStr)| {
+            self.facts.instances.iter().any(|(own, _)| own.service.meta.get(*key) == Some(value))
+        };
+        self.facts.policies = Policies { invalid: policies.invalid.clone().filter(is_shown), ..policies };
+        Ok(())
+    }
+
+    async fn node(&mut self, name: &SmolStr) -> Result<(), Finding> {
+        if self.rows(LookupSubject::Node(name.clone()), self.token).await?.node(name).is_some() {
+            return Ok(());
+        }
+        if self.uses_view() {
+            let state = self.responder.reader.load_full();
+            let names = state.nodes().map(|node| node.name.as_str());
+            let names = names.filter(|name| self.rights.allow(Resource::Node, Level::Read, name));
+            self.facts.similar = similar(name, names).into_iter().map(String::from).collect();
+        }
+        Err(Finding::Unknown("node", name.clone()))
+    }
+
+    fn query(&mut self, name: &SmolStr) -> Result<(), Finding> {
+        let state = self.responder.reader.load_full();
+        match state.find_query(name) {
+            _ if !self.uses_view() => Ok(()),
+            Ok(Some(query)) => Err(Finding::Query(query.service.service.clone())),
+            _ => {
+                let names = state.queries().map(|query| query.name.as_str());
+                let names = names.filter(|name| self.rights.allow(Resource::Query, Level::Read, name));
+                self.facts.similar = similar(name, names).into_iter().map(String::from).collect();
+                Err(Finding::Unknown("prepared query", name.clone()))
+            }
+        }
+    }
+}

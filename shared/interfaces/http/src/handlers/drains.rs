@@ -1,0 +1,148 @@
+//! `/v1/lictor/drains/...`: takes instances of a service out of traffic for some time, or changes their weight.
+
+use std::time::Duration;
+
+use lictor_acl::{Level, Resource, Rights};
+use lictor_backend::BackendError;
+use lictor_base::{duration, time::moment};
+use lictor_registry::{
+    command::{Command, DrainCommand, NewDrain},
+    model::{Drain, Selector},
+    state::State,
+};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::catalog::named;
+use crate::{
+    Context, Failure,
+    answer::Answer,
+    context::datacenter_asked,
+    json::history::AuthorRow,
+    params::{Options, switch},
+    read::{self, INDEX, Rows},
+    remote,
+    route::Request,
+    scans,
+};
+
+/// The duration of a drain that names none.
+const DEFAULT_DURATION: Duration = Duration::from_secs(30 * 60);
+const DURATIONS: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(365 * 24 * 3600);
+
+/// A drain, with the instances that it selects now.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "Drain", rename_all = "PascalCase")]
+pub struct DrainRow<'a> {
+    service: &'a str,
+    /// Empty: any node.
+    node: &'a str,
+    /// Empty: any instance.
+    #[serde(rename = "ID")]
+    id: &'a str,
+    /// Null if the instances get no traffic.
+    weight: Option<u32>,
+    reason: &'a str,
+    since: String,
+    until: String,
+    author: AuthorRow<'a>,
+    /// Those that the caller may read.
+    instances: Vec<DrainedRow<'a>>,
+    /// Their number. For a caller who may write the service, it includes the others.
+    instance_count: usize,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "DrainedInstance", rename_all = "PascalCase")]
+struct DrainedRow<'a> {
+    node: &'a str,
+    #[serde(rename = "ID")]
+    id: &'a str,
+}
+
+impl<'a> DrainRow<'a> {
+    fn new(drain: &'a Drain, state: &'a State, rights: &Rights) -> Self {
+        let Selector { service, node, id } = &drain.selector;
+        let may_write = rights.allow(Resource::Service, Level::Write, service);
+        let selected = || state.selected_by(&drain.selector);
+        let instances = || selected().filter(|own| rights.sees_instance(&own.node, service));
+        Self {
+            service,
+            node,
+            id,
+            weight: drain.weight,
+            reason: &drain.reason,
+            since: moment(drain.stamp.at.time),
+            until: moment(drain.until),
+            author: AuthorRow::new(&drain.stamp, may_write, rights),
+            instances: instances().map(|own| DrainedRow { node: &own.node, id: &own.id }).collect(),
+            instance_count: if may_write { selected().count() } else { instances().count() },
+        }
+    }
+}
+
+/// A caller that may end a drain sees it. Others must be able to read the node that it names.
+fn is_visible(Selector { service, node, .. }: &Selector, rights: &Rights) -> bool {
+    let may_read_node = node.is_empty() || rights.allow(Resource::Node, Level::Read, node);
+    rights.allow(Resource::Service, if may_read_node { Level::Read } else { Level::Write }, service)
+}
+
+pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let mode = Options::parse(&request.query)?.mode;
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    if !context.holds_keys() {
+        return remote::fetch(context, request).await;
+    }
+    let (rows, freshness) = (Rows::wanted(request, None)?, context.reads.ensure(mode).await?);
+    let state = context.reader.base();
+    let body = scans::run(|| {
+        let drains: Vec<_> = match request.parameter.as_str() {
+            "" => state.drains().collect(),
+            service => state.drains_of(service).collect(),
+        };
+        let visible = drains.into_iter().filter(|drain| is_visible(&drain.selector, rows.rights()));
+        rows.value(&visible.map(|drain| DrainRow::new(drain, &state, rows.rights())).collect::<Vec<_>>())
+    });
+    Ok(read::finish(Answer::json(body.await).with_header(INDEX, state.index().0), mode, freshness))
+}
+
+pub(crate) async fn begin(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let (selector, query) = (selector(context, request)?, &request.query);
+    let reason = query.get("reason").map(str::trim).filter(|reason| !reason.is_empty());
+    let reason =
+        reason.ok_or_else(|| Failure::BadRequest("Missing reason: say why, for those who find the drain".into()))?;
+    let duration = query.get("for").map_or(Ok(DEFAULT_DURATION), |text| {
+        let invalid = || format!("Invalid duration {text:?}: use one from 1s to 8760h, in the units s, m and h");
+        duration::parse(text).ok().filter(|own| DURATIONS.contains(own)).ok_or_else(|| Failure::BadRequest(invalid()))
+    })?;
+    let weight = query.get("weight").map(|text| {
+        let invalid =
+            || format!("Invalid weight {text:?}: use 1 to 65535, or none to take the instances out of traffic");
+        text.parse::<u16>().ok().filter(|weight| *weight > 0).ok_or_else(|| Failure::BadRequest(invalid()))
+    });
+    let (weight, is_forced) = (weight.transpose()?.map(u32::from), switch(query, "force")?);
+    let drain = NewDrain { selector, weight, reason: reason.into(), duration, is_forced };
+    write(context, request, DrainCommand::Begin(Box::new(drain))).await
+}
+
+pub(crate) async fn end(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    write(context, request, DrainCommand::End(selector(context, request)?)).await
+}
+
+fn selector(context: &Context, request: &Request) -> Result<Selector, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    let service = named(&request.parameter, "Missing service name")?.into();
+    let text = |name| request.query.get(name).unwrap_or_default();
+    Ok(Selector { service, node: text("node").into(), id: text("id").into() })
+}
+
+async fn write(context: &Context, request: &Request, command: DrainCommand) -> Result<Answer, Failure> {
+    match context.write(request, Command::Drain(command)).await {
+        Err(Failure::Backend(BackendError::Failed(_))) if context.has_previous_release().await => {
+            Err(Failure::Conflict(
+                "Drains need this release on all servers: finish the upgrade, or use maintenance mode".into(),
+            ))
+        }
+        answered => answered,
+    }
+}

@@ -1,0 +1,38 @@
+//! `/v1/lictor/why/...`: why this agent's DNS serves the instances of a service, or not.
+
+use lictor_acl::{Level, Resource};
+use lictor_reads::explanation::Finding;
+
+use super::catalog::named;
+use crate::{
+    Context, Failure,
+    answer::{Answer, encode},
+    context::datacenter_asked,
+    json::why::{Circumstances, WhyRow},
+    route::Request,
+};
+
+pub(crate) async fn explain(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let (name, rights) = (named(&request.parameter, "Missing name")?, &request.caller.rights);
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    let explainer = context.explainer.as_ref().ok_or(Failure::NoEndpoint)?;
+    let mut explanation = explainer.explain(name, &request.token, rights).await?;
+    // Local registrations may be missing in the catalog, or outdated there.
+    let node = context.agent.node();
+    let is_local = explanation.datacenter.is_none() && rights.sees_instance(&node.name, &explanation.service);
+    let mut own = if is_local { context.agent.services() } else { Vec::new() };
+    own.retain(|service| service.name.eq_ignore_ascii_case(&explanation.service));
+    if !own.is_empty() {
+        explanation.findings.retain(|finding| !matches!(finding, Finding::Unknown(..)));
+        explanation.similar.clear();
+    }
+    let circumstances = Circumstances {
+        node,
+        own: own.into_iter().map(|service| (context.agent.rejection(&service.id), service)).collect(),
+        contact: context.backend.contact(),
+        has_dns_port: context.settings.dns.1 > 0,
+        has_zone: context.reads.settings.asker.has_zone(),
+        sees_all_nodes: rights.allow_all_below(Resource::Node, Level::Read, ""),
+    };
+    Ok(Answer::json(encode(&WhyRow::new(explanation, &circumstances), request.query.has("pretty"))))
+}

@@ -1,0 +1,369 @@
+//! The explanation of a DNS answer in words: each reason with its remedy.
+
+use std::{sync::Arc, time::Duration};
+
+use lictor_base::{
+    duration,
+    time::{Time, moment},
+};
+use lictor_reads::explanation::{Explanation, Finding, Standing};
+use lictor_registry::{
+    model::{Check, Key, Node, SERF_HEALTH, Service, Status},
+    state::{Instance, PREFER, Verdict, Vicinity, WHEN_UNHEALTHY},
+    view::Contact,
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// What the agent knows besides the facts from DNS.
+pub struct Circumstances<'a> {
+    pub node: &'a Node,
+    /// The instances that are registered at this agent, each with why the servers have rejected it.
+    pub own: Vec<(Option<String>, Arc<Service>)>,
+    pub contact: Contact,
+    pub has_dns_port: bool,
+    pub has_zone: bool,
+    /// Whether the caller may read all nodes.
+    pub sees_all_nodes: bool,
+}
+
+/// Why a name has an answer at this agent, or not.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename = "Why", rename_all = "PascalCase")]
+pub struct WhyRow {
+    /// The DNS name.
+    pub name: String,
+    /// Empty unless the name is that of a service.
+    pub service: String,
+    /// The node of the agent that answers.
+    pub agent: String,
+    /// Whether DNS returns records that the caller may read.
+    pub has_answer: bool,
+    /// The response code, such as `NXDOMAIN`; empty if no query was made, or the caller may not know it.
+    pub code: String,
+    pub known_leader: bool,
+    /// The age of the agent's copy.
+    pub last_contact_ms: u64,
+    /// What concerns the name as a whole.
+    pub findings: Vec<Reason>,
+    /// Existing names that an unknown one may mean.
+    pub similar: Vec<String>,
+    pub instances: Vec<InstanceReasons>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename = "WhyInstance", rename_all = "PascalCase")]
+pub struct InstanceReasons {
+    pub node: String,
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub address: String,
+    pub port: u16,
+    /// Whether DNS selects it. A response that is limited in size has a random part of these.
+    pub served: bool,
+    /// Its weight in SRV records.
+    pub weight: u32,
+    pub reasons: Vec<Reason>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename = "WhyReason", rename_all = "PascalCase")]
+pub struct Reason {
+    /// A word for scripts, such as `check`, `drain` or `dns-token`.
+    pub kind: String,
+    pub summary: String,
+    /// Of a check.
+    pub output: String,
+    /// Since when a check has its status, if that is known.
+    pub since: Option<String>,
+    /// Empty if nothing needs to be done.
+    pub remedy: String,
+}
+
+fn reason(kind: &str, summary: impl Into<String>, remedy: impl Into<String>) -> Reason {
+    Reason { kind: kind.into(), summary: summary.into(), remedy: remedy.into(), ..Reason::default() }
+}
+
+/// A name as an argument of a shell command.
+fn word(name: &str) -> String {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:/".contains(&byte));
+    if is_plain { name.into() } else { format!("'{}'", name.replace('\'', r"'\''")) }
+}
+
+const SERVERS: &str = "Look at the servers: lictor members";
+const DNS_TOKEN: &str = "Give this agent a token for DNS that may read services and nodes (acl.tokens.dns)";
+
+impl WhyRow {
+    #[must_use]
+    pub fn new(facts: Explanation, agent: &Circumstances<'_>) -> Self {
+        let blocks = |finding: &Finding| matches!(finding, Finding::NoState | Finding::TooOld);
+        let can_serve = agent.has_dns_port && !facts.findings.iter().any(blocks);
+        let rows = facts.instances.iter().map(|(instance, standing)| InstanceReasons {
+            served: can_serve && standing.is_served(),
+            weight: instance.weight(),
+            reasons: reasons(instance, *standing, &facts),
+            ..InstanceReasons::of(&instance.node, &instance.service, facts.port.as_deref())
+        });
+        let mut instances: Vec<_> = rows.collect();
+        agent
+            .own
+            .iter()
+            .for_each(|(rejection, service)| add_own(&mut instances, agent.node, service, rejection.as_deref()));
+        let findings = facts
+            .findings
+            .iter()
+            .map(|finding| describe(finding, &facts, agent))
+            .chain(remarks(&facts, agent))
+            .collect();
+        Self {
+            name: facts.name,
+            service: facts.service.into(),
+            agent: agent.node.name.to_string(),
+            has_answer: facts.has_answer && agent.has_dns_port,
+            code: facts.code.into(),
+            known_leader: agent.contact.known_leader,
+            last_contact_ms: u64::try_from(agent.contact.last.as_millis()).unwrap_or(u64::MAX),
+            findings,
+            similar: facts.similar,
+            instances,
+        }
+    }
+}
+
+impl InstanceReasons {
+    /// An instance that is not served, without reasons.
+    fn of(node: &Node, service: &Service, port: Option<&str>) -> Self {
+        let address = if service.address.is_empty() { &node.address } else { &service.address }.to_string();
+        let (node, id, port) =
+            (node.name.to_string(), service.id.to_string(), service.port_named(port).unwrap_or(service.port));
+        Self { node, id, address, port, served: false, weight: 0, reasons: Vec::new() }
+    }
+}
+
+/// Adds what this agent knows about one of its own instances.
+fn add_own(instances: &mut Vec<InstanceReasons>, node: &Node, service: &Service, rejection: Option<&str>) {
+    let refused = rejection.map(|why| {
+        reason(
+            "refused",
+            format!("The servers refuse its registration: {why}"),
+            "Remove that cause; the agent keeps trying",
+        )
+    });
+    let is_same = |row: &&mut InstanceReasons| {
+        Key::compare(&row.node, &node.name).then(Key::compare(&row.id, &service.id)).is_eq()
+    };
+    if let Some(row) = instances.iter_mut().find(is_same) {
+        return row.reasons.extend(refused);
+    }
+    let unsent = || reason("unsent", "It is registered at this agent, and not yet at the servers", SERVERS);
+    instances.push(InstanceReasons {
+        reasons: vec![refused.unwrap_or_else(unsent)],
+        ..InstanceReasons::of(node, service, None)
+    });
+}
+
+fn reasons(instance: &Instance, standing: Standing, facts: &Explanation) -> Vec<Reason> {
+    let service = &instance.service;
+    let listed = |names: Vec<&str>| if names.is_empty() { "none".into() } else { names.join(", ") };
+    let worst = if facts.only_passing { Status::Passing } else { Status::Warning };
+    let first = match standing {
+        Standing::Hidden => {
+            Some(reason("dns-token", "The agent's token for DNS may not read this service or its node", DNS_TOKEN))
+        }
+        Standing::LacksTag => {
+            let (tag, tags) =
+                (facts.tag.as_deref().unwrap_or_default(), listed(service.tags.iter().map(AsRef::as_ref).collect()));
+            Some(reason(
+                "tag",
+                format!("It lacks the tag {tag:?} (its tags: {tags})"),
+                "Ask without the tag, or register it with that tag",
+            ))
+        }
+        Standing::LacksPort => {
+            let (port, ports) = (
+                facts.port.as_deref().unwrap_or_default(),
+                listed(service.ports.iter().map(|own| &*own.name).collect()),
+            );
+            Some(reason(
+                "port",
+                format!("It has no port named {port:?} (its named ports: {ports})"),
+                "Ask for another port, or register it with that one",
+            ))
+        }
+        Standing::InvalidAddress => {
+            let summary = format!("Its address {:?} is neither an IP address nor a host name", instance.address());
+            Some(reason("address", summary, "Register it with a valid address"))
+        }
+        Standing::Judged(Verdict::Distant) => {
+            let near =
+                if facts.policies.prefer == Some(Vicinity::Node) { "on this node" } else { "in this agent's zone" };
+            Some(reason(
+                "distant",
+                format!("Enough instances {near} are healthy, and the service prefers them ({PREFER})"),
+                "",
+            ))
+        }
+        Standing::Judged(Verdict::LastResort) => Some(reason(
+            "last-resort",
+            format!("No instance is healthy, so it is served nevertheless ({WHEN_UNHEALTHY})"),
+            "",
+        )),
+        Standing::Judged(Verdict::Served) if instance.is_protected(worst) => Some(reason(
+            "protected",
+            "Many nodes have vanished together, so it is served nevertheless (protection)",
+            "",
+        )),
+        Standing::Judged(Verdict::Served | Verdict::Unhealthy) => None,
+    };
+    let failing = instance.checks.iter().filter(|check| check.status != Status::Passing);
+    let weight = service.drain_weight.map(|weight| {
+        let summary = format!("A drain has changed its weight from {} to {weight}", service.weights.passing);
+        reason("weight", summary, undrain(facts))
+    });
+    first.into_iter().chain(failing.map(|check| of_check(check, instance, facts))).chain(weight).collect()
+}
+
+/// The flags that select the service in another command.
+fn selecting(facts: &Explanation) -> String {
+    let datacenter = facts.datacenter.as_ref().map(|name| format!(" -datacenter={}", word(name))).unwrap_or_default();
+    format!("-service={}{datacenter}", word(&facts.service))
+}
+
+/// Only the servers know the selectors of a drain.
+fn undrain(facts: &Explanation) -> String {
+    format!("To end it now, give lictor undrain its selectors from: lictor drain -list {}", selecting(facts))
+}
+
+fn of_check(check: &Check, instance: &Instance, facts: &Explanation) -> Reason {
+    let (node, name) =
+        (instance.node.name.as_str(), if check.name.is_empty() { check.id.as_str() } else { &check.name });
+    let (of, notes) = (if check.service_id.is_empty() { "Its node's" } else { "Its" }, &check.notes);
+    let found = match check.status {
+        _ if check.is_drain() => reason("drain", format!("It is drained: {notes}"), undrain(facts)),
+        _ if check.is_maintenance() && check.service_id.is_empty() => reason(
+            "maintenance",
+            format!("Its node is in maintenance mode: {notes}"),
+            format!("On {node}: lictor maint -disable"),
+        ),
+        _ if check.is_maintenance() => {
+            let remedy = format!("On {node}: lictor maint -disable -service={}", word(&check.service_id));
+            reason("maintenance", format!("It is in maintenance mode: {notes}"), remedy)
+        }
+        Status::Critical if check.id.as_str() == SERF_HEALTH => reason(
+            "node",
+            "The agent of its node does not respond",
+            format!("Start the agent on {node}, or mend its network"),
+        ),
+        Status::Warning if !facts.only_passing => reason("warning", format!("{of} check {name:?} warns"), ""),
+        Status::Warning => {
+            let summary = format!("{of} check {name:?} warns, and this agent has dns_config.only_passing");
+            reason("warning", summary, format!("Mend what the check tests on {node}"))
+        }
+        _ if check.kind == "ttl" => {
+            let remedy = format!(
+                "Let the application on {node} report the check {:?} as passing, and in time",
+                check.id.as_str()
+            );
+            reason("check", format!("{of} check {name:?} is critical"), remedy)
+        }
+        _ => {
+            reason("check", format!("{of} check {name:?} is critical"), format!("Mend what the check tests on {node}"))
+        }
+    };
+    Reason { output: check.output.to_string(), since: (check.since > Time(0)).then(|| moment(check.since)), ..found }
+}
+
+fn describe(finding: &Finding, facts: &Explanation, agent: &Circumstances<'_>) -> Reason {
+    let servers = format!("{SERVERS}{}", if facts.datacenter.is_some() { " -wan" } else { "" });
+    let scope = if agent.sees_all_nodes { "" } else { " on the nodes that your token may read" };
+    let forms = |domain: &str| {
+        format!(
+            "Use the name of a service, [TAG.]NAME.service.{0}, NAME.node.{0} or NAME.query.{0}",
+            domain.trim_end_matches('.')
+        )
+    };
+    match finding {
+        Finding::InvalidName => {
+            reason("name", "This is no DNS name", "Use labels of 1 to 63 characters, separated by dots")
+        }
+        Finding::Elsewhere(domain) => {
+            reason("name", "The name is outside this agent's domain, so only its recursors can answer", forms(domain))
+        }
+        Finding::NoSuchForm(domain) => {
+            reason("name", "The name refers to no service, node or prepared query", forms(domain))
+        }
+        Finding::UnspeakableName => reason(
+            "name",
+            "The service is registered, but its name is no single DNS label",
+            "Register it under a name without dots, of up to 63 characters",
+        ),
+        Finding::NoState => reason(
+            "no-state",
+            "This agent has not received the catalog yet",
+            "Check that it reaches the servers (-retry-join)",
+        ),
+        Finding::TooOld => {
+            reason("too-old", "This agent's copy is older than discovery_max_stale, so it does not answer", servers)
+        }
+        Finding::Withheld => reason(
+            "withheld",
+            "The servers do not send the catalog to this agent, so it asks them for every lookup",
+            "Give it a token that may write its node (acl.tokens.agent)",
+        ),
+        Finding::UnknownDnsToken => reason("dns-token", "The agent's token for DNS does not exist", DNS_TOKEN),
+        Finding::DnsTokenLacks(kind, name) => {
+            reason("dns-token", format!("The agent's token for DNS may not read the {kind} {name:?}"), DNS_TOKEN)
+        }
+        Finding::Unavailable(error) => {
+            reason("unavailable", format!("This agent lacks the data, and cannot get it: {error}"), servers)
+        }
+        Finding::NoDatacenter(name) => {
+            reason("datacenter", format!("No datacenter {name:?} is known"), "See: lictor catalog datacenters")
+        }
+        Finding::Unknown(kind @ "service", name) => reason(
+            "unknown",
+            format!("No {kind} {name:?} is registered{scope}"),
+            format!(
+                "If it was: lictor history {}. If its host should register it, run this command there",
+                selecting(facts)
+            ),
+        ),
+        Finding::Unknown(kind, name) => reason("unknown", format!("There is no {kind} {name:?}"), "Check the name"),
+        Finding::Query(service) => {
+            let summary =
+                format!("The prepared query selects among the instances of {service:?}, by its own conditions");
+            reason("query", summary, format!("See: lictor why {}", word(service)))
+        }
+        Finding::Mesh(service) => reason(
+            "mesh",
+            "The name asks for mesh proxies",
+            format!("For the instances themselves: lictor why {}", word(service)),
+        ),
+    }
+}
+
+/// What else an operator should know.
+fn remarks(facts: &Explanation, agent: &Circumstances<'_>) -> impl Iterator<Item = Reason> {
+    let is_stale = !agent.contact.known_leader && !facts.findings.contains(&Finding::NoState);
+    let stale = is_stale.then(|| {
+        let age = duration::show(Duration::from_secs(agent.contact.last.as_secs()));
+        reason("stale", format!("No leader is known: this agent's copy is {age} old"), SERVERS)
+    });
+    let no_port = (!agent.has_dns_port).then(|| reason("no-dns", "This agent has no DNS port", "Set ports.dns"));
+    let invalid = facts.policies.invalid.as_ref().map(|(key, value)| {
+        let values = if *key == PREFER { r#""zone" or "node""# } else { r#""all""# };
+        reason("policy", format!("The metadata {key} = {value:?} has no effect"), format!("Use {values}"))
+    });
+    let lacks_zone = facts.policies.prefer == Some(Vicinity::Zone) && !agent.has_zone && facts.datacenter.is_none();
+    let no_zone = lacks_zone.then(|| {
+        reason("policy", "The service prefers its caller's zone, and this agent has none", "Set locality.zone")
+    });
+    let hidden = (!agent.sees_all_nodes && !facts.service.is_empty()).then(|| {
+        reason(
+            "rights",
+            "Your token may not read all nodes, so instances on the others are left out here",
+            "Use a token with node:read for all",
+        )
+    });
+    [no_port, stale, invalid, no_zone, hidden].into_iter().flatten()
+}

@@ -1,0 +1,96 @@
+//! Why a DNS name has an answer or not (`lictor why`). The DNS interface finds these facts, and the HTTP interface words them.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use lictor_acl::{Credential, Denial, Rights};
+use lictor_registry::state::{Instance, Policies, Verdict};
+use smol_str::SmolStr;
+
+/// Explains the DNS answers of this agent.
+#[async_trait]
+pub trait Explainer: Send + Sync + 'static {
+    /// Explains a DNS name, or the name of a service, to a caller with this token and these rights. The result has nothing
+    /// that the caller may not read.
+    ///
+    /// # Errors
+    /// The caller may not read the service, the node or the query.
+    async fn explain(&self, name: &str, token: &Credential, rights: &Rights) -> Result<Explanation, Denial>;
+}
+
+/// What DNS does with an instance: the first of these that applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// The agent's token for DNS may not read it.
+    Hidden,
+    LacksTag,
+    LacksPort,
+    /// Its address is neither an IP address nor a host name.
+    InvalidAddress,
+    /// Its health and the service's policies decide.
+    Judged(Verdict),
+}
+
+impl Standing {
+    #[must_use]
+    pub fn is_served(self) -> bool {
+        matches!(self, Self::Judged(verdict) if verdict.is_served())
+    }
+}
+
+/// Something that concerns the name as a whole.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Finding {
+    /// The text is no DNS name.
+    InvalidName,
+    /// The name is outside this domain.
+    Elsewhere(String),
+    /// The name is in this domain, but has no form that refers to a service, a node or a query.
+    NoSuchForm(String),
+    /// The service exists, but DNS reads a part of its name as a tag or a keyword.
+    UnspeakableName,
+    /// The agent has not received the catalog yet.
+    NoState,
+    /// The copy is older than `discovery_max_stale`.
+    TooOld,
+    /// The servers refuse to send the catalog to this agent.
+    Withheld,
+    /// The agent's token for DNS does not exist.
+    UnknownDnsToken,
+    /// That token may not read this `service` or `node`.
+    DnsTokenLacks(&'static str, SmolStr),
+    /// The data is not here, and the servers that have it do not answer, with the error.
+    Unavailable(String),
+    NoDatacenter(SmolStr),
+    /// There is no `service`, `node` or `prepared query` with this name.
+    Unknown(&'static str, SmolStr),
+    /// The name is that of a prepared query for this service.
+    Query(SmolStr),
+    /// The name asks for the mesh proxies of this service.
+    Mesh(SmolStr),
+}
+
+/// The facts about a name.
+#[derive(Clone, Debug, Default)]
+pub struct Explanation {
+    /// The DNS name.
+    pub name: String,
+    /// The service that it refers to, if any.
+    pub service: SmolStr,
+    /// The datacenter, if it is another one.
+    pub datacenter: Option<SmolStr>,
+    pub tag: Option<SmolStr>,
+    /// The name of the port.
+    pub port: Option<SmolStr>,
+    /// The response code, such as `NXDOMAIN`; empty without a query, or if the caller may not know it.
+    pub code: &'static str,
+    /// Whether the response has records that the caller may know of.
+    pub has_answer: bool,
+    /// Whether instances with a warning are left out (`only_passing`).
+    pub only_passing: bool,
+    pub policies: Policies,
+    pub instances: Vec<(Arc<Instance>, Standing)>,
+    pub findings: Vec<Finding>,
+    /// Existing names that an unknown one may mean.
+    pub similar: Vec<String>,
+}
