@@ -48,14 +48,7 @@ fn make(flags: &AuthorityFlags, directory: &Path, out: &mut impl io::Write) -> a
         "-additional-name-constraint: has no effect without -name-constraint"
     );
     let key = KeyPair::generate()?;
-    let mut parameters = CertificateParams::default();
-    (parameters.not_before, parameters.not_after) = times(flags.days)?;
-    let common_name =
-        flags.common_name.clone().unwrap_or_else(|| format!("Lictor Agent CA {:016x}", rand::random::<u64>()));
-    parameters.distinguished_name.push(DnType::CommonName, common_name);
-    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    parameters.key_usages =
-        vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    let mut parameters = base(flags.common_name.clone(), flags.days)?;
     if flags.name_constraint {
         let more = flags.additional_name_constraint.iter().map(|name| part("-additional-name-constraint", name));
         let names = [Ok(domain), Ok("localhost")].into_iter().chain(more).collect::<anyhow::Result<Vec<_>>>()?;
@@ -71,6 +64,18 @@ fn make(flags: &AuthorityFlags, directory: &Path, out: &mut impl io::Write) -> a
     files::write_pair([(&certificate_path, &certificate.pem()), (&key_path, &key.serialize_pem())])?;
     files::print_saved_files(out, directory, [&certificate_path, &key_path])?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// A CA's certificate, valid for some days from now. Its name is random by default.
+pub fn base(common_name: Option<String>, days: i64) -> anyhow::Result<CertificateParams> {
+    let mut parameters = CertificateParams::default();
+    (parameters.not_before, parameters.not_after) = times(days)?;
+    let common_name = common_name.unwrap_or_else(|| format!("Lictor Agent CA {:016x}", rand::random::<u64>()));
+    parameters.distinguished_name.push(DnType::CommonName, common_name);
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    parameters.key_usages =
+        vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    Ok(parameters)
 }
 
 #[cfg(test)]

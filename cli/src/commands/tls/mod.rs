@@ -4,8 +4,8 @@
 //! directory, with the names that Consul's command uses. Existing files are never overwritten.
 //! `authority` creates a CA, `certificate` issues certificates, `renewal` renews them, `files` writes them.
 
-mod authority;
-mod certificate;
+pub mod authority;
+pub mod certificate;
 mod files;
 mod renewal;
 

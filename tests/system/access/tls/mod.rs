@@ -4,6 +4,7 @@
 mod authority;
 mod call;
 mod enrollment;
+mod invitations;
 mod revocation;
 
 use std::{

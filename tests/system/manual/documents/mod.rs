@@ -109,8 +109,10 @@ fn documented_commands_work() {
         return skip("namespaces", &format!("no namespaces can be made here (as root: `unshare {flags}`): {error}"));
     }
     let only = env::var(ONLY).unwrap_or_default();
-    let pages = documents().filter(|page| page.name.contains(&only) && !page.is_for_reading());
-    let failed: Vec<String> = pages.filter_map(|page| page.run().err()).collect();
+    let mut pages: Vec<_> = documents().filter(|page| page.name.contains(&only) && !page.is_for_reading()).collect();
+    // These wait while another test creates the Debian system.
+    pages.sort_by_key(|page| page.kind == page::DEBIAN);
+    let failed: Vec<String> = pages.iter().filter_map(|page| page.run().err()).collect();
     assert!(failed.is_empty(), "{} pages do not hold:\n\n{}", failed.len(), failed.join("\n\n"));
 }
 

@@ -31,7 +31,7 @@ const LIMIT: Duration = Duration::from_secs(90);
 /// The namespaces to create. All processes inside end with the one that created them.
 pub const NAMESPACES: [&str; 7] = ["--net", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc"];
 /// The kind of page that runs in a container with systemd.
-const DEBIAN: &str = "debian";
+pub const DEBIAN: &str = "debian";
 /// Printed before each step's number, to separate the outputs.
 const MARK: char = '\u{1e}';
 /// Languages of blocks that are not shell input.
@@ -54,7 +54,7 @@ struct Step {
 #[derive(Default)]
 pub struct Page {
     pub name: String,
-    kind: String,
+    pub kind: String,
     /// Programs that the page needs, and their Debian packages.
     needs: Vec<(String, String)>,
     steps: Vec<Step>,

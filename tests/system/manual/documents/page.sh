@@ -131,27 +131,6 @@ background() {
     "${where[@]}" bash -c "exec ${*: -1}" < <(exec sleep infinity) >>"$logs/background.log" 2>&1 &
     disown $!
 }
-# `on_their_hosts TEXT` runs a cluster's command lines: a server's on three hosts,
-# a sidecar's on a fourth, and all others there too, repeated until they succeed.
-on_their_hosts() {
-    local line number
-    [ ${#hosts[@]} != 0 ] || {
-        for number in 1 2 3; do host server-$number 10.0.0.$number; done
-        host host-7 10.0.1.7
-    }
-    while read -r line; do
-        case $line in
-        'lictor agent -server'*)
-            for number in 1 2 3; do background server-$number "${line/-bind=10.0.0.1 /-bind=10.0.0.$number }"; done
-            ;;
-        'lictor agent'*) background host-7 "$line" ;;
-        *)
-            eventually on host-7 sh -c "$line" || return
-            cat "$logs/eventually"
-            ;;
-        esac
-    done < <(sed -z 's/\\\n//g' <<<"$1")
-}
 # `patiently TEXT` runs each line repeatedly until it succeeds. A line that ends with `&` runs in the background.
 patiently() {
     local line

@@ -1,0 +1,81 @@
+//! Writes the files of `init`: all of them or none, readable only by their owner, and never over anything that exists.
+
+use std::{
+    fs,
+    io::{self, Write},
+    os::unix::fs::DirBuilderExt,
+    path::Path,
+};
+
+use anyhow::{Context, ensure};
+use lictor_base::durable_files;
+
+/// A file or a folder, with its name.
+pub enum Entry {
+    File(String, String),
+    Folder(String, Vec<Entry>),
+}
+
+impl Entry {
+    fn name(&self) -> &str {
+        let (Self::File(name, _) | Self::Folder(name, _)) = self;
+        name
+    }
+}
+
+/// Writes the entries into `directory`, which may exist.
+pub fn write(directory: &Path, entries: &[Entry]) -> anyhow::Result<()> {
+    for path in entries.iter().map(|entry| directory.join(entry.name())) {
+        let problem = "already exists, and a cluster may depend on it (choose another directory with -out)";
+        ensure!(path.symlink_metadata().is_err(), "{}: {problem}", path.display());
+    }
+    let mut created = Vec::new();
+    let written = durable_files::create_directory(directory).and_then(|()| write_all(directory, entries, &mut created));
+    if written.is_err() {
+        for path in created.iter().rev() {
+            // The first error is the one to report.
+            let _ = fs::remove_file(path).or_else(|_| fs::remove_dir(path));
+        }
+    }
+    written.with_context(|| format!("{}: cannot be written", directory.display()))
+}
+
+fn write_all(directory: &Path, entries: &[Entry], created: &mut Vec<Box<Path>>) -> io::Result<()> {
+    for entry in entries {
+        let path = directory.join(entry.name());
+        match entry {
+            Entry::File(_, text) => {
+                let mut file = durable_files::options().write(true).create_new(true).open(&path)?;
+                created.push(path.into());
+                file.write_all(text.as_bytes())?;
+                file.sync_all()?;
+            }
+            Entry::Folder(_, entries) => {
+                fs::DirBuilder::new().mode(0o700).create(&path)?;
+                created.push(path.as_path().into());
+                write_all(&path, entries, created)?;
+            }
+        }
+    }
+    durable_files::sync_directory(directory)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_leaves_only_what_was_there() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = |name: &str| Entry::File(name.into(), "new".into());
+        fs::write(directory.path().join("old"), "old").unwrap();
+        for (entries, expected) in [
+            (vec![file("a"), file("old")], "old: already exists"),
+            (vec![file("a"), Entry::Folder("b".into(), vec![file("c"), file("c")])], "cannot be written"),
+        ] {
+            assert!(write(directory.path(), &entries).unwrap_err().to_string().contains(expected));
+            assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
+            assert_eq!(fs::read_to_string(directory.path().join("old")).unwrap(), "old");
+        }
+    }
+}

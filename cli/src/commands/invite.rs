@@ -1,0 +1,129 @@
+//! `lictor invite`: creates, lists and revokes the invitations with which new hosts join.
+
+use std::{
+    io::{self, IsTerminal},
+    process::ExitCode,
+};
+
+use clap::{Args, builder::NonEmptyStringValueParser};
+use hyper::StatusCode;
+use lictor_api_client::{
+    client::ClientError,
+    own_endpoints,
+    query::Query,
+    target::{self, HttpFlags},
+};
+use lictor_terminal::{
+    age::relative,
+    format::{self, FormatFlags},
+    table::aligned,
+    text::one_line,
+    warning::warn,
+};
+use serde::Deserialize;
+use serde_json::Value;
+
+const PATH: &str = "/v1/lictor/invitations";
+const EXAMPLES: &str = "\
+An invitation is a secret. With it, a host verifies the servers and gets its certificate, the gossip key and its tokens.
+
+Examples:
+  Invite any number of new hosts for an hour, and start the agent on one of them:
+    lictor invite
+    lictor agent -invitation=lictor1.WyI... -data-dir=/var/lib/lictor
+  Invite one node, or replace it after its disk was lost:
+    lictor invite -node=web-7 -ttl=10m
+  Show the invitations, and revoke one:
+    lictor invite -list
+    lictor invite -revoke=ID";
+
+/// Flags of `invite`.
+#[derive(Args, Debug)]
+#[command(after_long_help = EXAMPLES)]
+pub struct InviteFlags {
+    /// Admit only this node, even if the name is in use [default: any node with a new name]
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    node: Option<String>,
+    /// How long the invitation is valid [default: 1h]
+    #[arg(long, value_name = "DURATION")]
+    ttl: Option<String>,
+    /// List the invitations that have not expired
+    #[arg(long, conflicts_with_all = ["node", "ttl", "revoke"])]
+    list: bool,
+    /// Revoke the invitation with this ID; hosts that have joined stay
+    #[arg(long, value_name = "ID", conflicts_with_all = ["node", "ttl"])]
+    revoke: Option<String>,
+    #[command(flatten)]
+    format: FormatFlags,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Invitation {
+    #[serde(rename = "ID")]
+    id: String,
+    node: String,
+    expires: String,
+    #[serde(default)]
+    invitation: String,
+}
+
+impl Invitation {
+    fn row(&self) -> Vec<String> {
+        let node = if self.node.is_empty() { "any new node".into() } else { one_line(&self.node) };
+        vec![self.id.clone(), node, format!("{} ({})", self.expires, relative(&self.expires))]
+    }
+}
+
+fn explain(error: ClientError) -> anyhow::Error {
+    match error {
+        ClientError::Status { status: StatusCode::UNAUTHORIZED, .. } => anyhow::anyhow!(
+            "Invitations need access control, which is disabled here: start agents with -retry-join, or create a protected \
+             cluster with `lictor init`"
+        ),
+        error => own_endpoints::explain(error, "have no invitations"),
+    }
+}
+
+/// Prints a new invitation alone, so that a script can use it. Or lists or revokes invitations.
+///
+/// # Errors
+/// The request is refused or fails, or `out` cannot be written to.
+pub async fn run(flags: InviteFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+    let agent = target::agent(&flags.http)?;
+    if let Some(id) = &flags.revoke {
+        // An invitation's text must not appear in a path, which the audit log has.
+        anyhow::ensure!(uuid::Uuid::try_parse(id).is_ok(), "-revoke: not an ID (see: lictor invite -list)");
+        agent.delete(Query::of(PATH, id).in_datacenter(&flags.http).as_str()).await.map_err(explain)?;
+        writeln!(out, "The invitation is revoked. Hosts that have joined with it stay.")?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let answer: Value = if flags.list {
+        agent.get(Query::new(PATH).read(&flags.http).as_str()).await.map_err(explain)?
+    } else {
+        let query = Query::new(PATH).maybe("node", flags.node.as_deref()).maybe("ttl", flags.ttl.as_deref());
+        let body = agent.put(query.in_datacenter(&flags.http).as_str(), "").await.map_err(explain)?;
+        agent.decode(PATH, &body)?
+    };
+    if flags.format.is_json() {
+        write!(out, "{}", format::json(&answer)?)?;
+    } else if flags.list {
+        match Vec::<Invitation>::deserialize(&answer)?.as_slice() {
+            [] => warn("There are no invitations"),
+            all => write!(out, "{}", aligned(&["ID", "For", "Expires"], all.iter().map(Invitation::row)))?,
+        }
+    } else {
+        let created = Invitation::deserialize(&answer)?;
+        writeln!(out, "{}", created.invitation)?;
+        if io::stdout().is_terminal() {
+            warn(&format!(
+                "\nThis secret is valid until {}. On the new host, run:\n  lictor agent -invitation=TEXT_ABOVE \
+                 -data-dir=/var/lib/lictor\nTo revoke it:\n  lictor invite -revoke={}",
+                created.expires, created.id
+            ));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}

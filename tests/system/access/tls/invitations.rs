@@ -1,0 +1,181 @@
+//! `lictor init` and invitations: who may join, and what a host needs afterwards.
+
+use std::{
+    fs,
+    os::unix::fs::PermissionsExt,
+    path::Path,
+    process::{Command, Output},
+};
+
+use lictor_tests::{
+    agent::{Agent, texts},
+    binary, ports, wait,
+};
+use serde_json::Value;
+
+use super::{LIMIT, enrollment::wait_until_passing};
+
+fn init(directory: &Path) -> Output {
+    let mut command = Command::new(binary::path("lictor"));
+    command.args(["init", "-servers=127.0.0.1", "-datacenter=Home", "-out"]).arg(directory).output().unwrap()
+}
+
+/// A server of `init`, whose folder was moved.
+struct Server {
+    agent: Agent,
+    token: &'static str,
+}
+
+impl Server {
+    fn start() -> Self {
+        let agent = Agent::server("server-1", 1);
+        let (written, moved) = (agent.directory().join("it's new"), agent.directory().join("moved"));
+        assert!(init(&written).status.success());
+        let environment = fs::read_to_string(written.join("admin.env")).unwrap();
+        let again = init(&written);
+        assert!(!again.status.success() && String::from_utf8_lossy(&again.stderr).contains("already exists"));
+        assert_eq!(fs::read_to_string(written.join("admin.env")).unwrap(), environment);
+        for entry in fs::read_dir(&written).unwrap().chain(fs::read_dir(written.join("127.0.0.1")).unwrap()) {
+            let entry = entry.unwrap();
+            assert_eq!(entry.metadata().unwrap().permissions().mode() & 0o077, 0, "{entry:?}");
+        }
+        let script = r#". "$0" && test -f "$CONSUL_CACERT" && printf %s "$CONSUL_HTTP_TOKEN""#;
+        let read = Command::new("sh").args(["-c", script]).arg(written.join("admin.env")).output().unwrap();
+        let token: &'static str = String::from_utf8(read.stdout).unwrap().leak();
+        fs::rename(written.join("127.0.0.1"), &moved).unwrap();
+        // The test's server must not look for members at the usual port.
+        let file = moved.join("server.hcl");
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace("\"127.0.0.1:8301\"", "")).unwrap();
+        let agent = agent.argument(format!("-config-dir={}", moved.display())).argument("-grpc-tls-port=-1");
+        Self { agent: agent.argument(format!("-https-port={}", ports::free())).shown(token).started(), token }
+    }
+
+    fn run(&self, command: &str) -> Result<String, String> {
+        let token = format!("-token={}", self.token);
+        let output = self.agent.command(&command.split(' ').chain([token.as_str()]).collect::<Vec<_>>());
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+    }
+
+    /// The ID and the text of a new invitation.
+    fn invite(&self, flags: &str) -> (String, String) {
+        let json = wait::until("an invitation", LIMIT, || self.run(format!("invite -format=json {flags}").trim()));
+        let created: Value = serde_json::from_str(&json).unwrap();
+        (created["ID"].as_str().unwrap().into(), created["Invitation"].as_str().unwrap().into())
+    }
+}
+
+fn give(host: &Agent, invitation: &str) {
+    host.write_file("invitation.hcl", &format!("auto_config {{ invitation = \"{invitation}\" }}"));
+}
+
+fn invited(name: &str, invitation: &str) -> Agent {
+    let make = if name.ends_with('2') { Agent::slim_sidecar } else { Agent::sidecar };
+    let host = make(name).with_config_directory();
+    give(&host, invitation);
+    host
+}
+
+fn is_refused(name: &str, invitation: &str, reason: &str) {
+    let mut host = invited(name, invitation);
+    host.start();
+    let (status, log) = (host.wait_for_end(), host.log());
+    assert!(status.code() == Some(1) && log.contains(reason) && !log.contains(&invitation[8..60]), "{log}");
+    assert!(!host.data_directory().join("enrollment.json").exists());
+}
+
+fn wait_for_dns(agent: &Agent, node: &str) {
+    wait::until(&format!("{} finds {node}", agent.name), LIMIT, || {
+        let found = agent.dns().addresses(&format!("{node}.node.consul"))?;
+        wait::ensure(found.len() == 1, || format!("{found:?}"))
+    });
+}
+
+#[test]
+fn only_a_valid_invitation_admits_a_host() {
+    let (server, other) = (Server::start(), Server::start());
+    let ((id, open), (_, brief)) = (server.invite(""), server.invite("-ttl=1s"));
+    let hosts = ["host-1", "host-2"].map(|name| invited(name, &open).started());
+    for host in &hosts {
+        wait_until_passing(&server.agent, &host.name);
+        wait_for_dns(host, "server-1");
+        wait_for_dns(&server.agent, &host.name);
+        assert_eq!(host.http().json("/v1/catalog/nodes").unwrap(), serde_json::json!([]));
+        assert_eq!(host.http().send("PUT", "/v1/lictor/invitations", &[], b"").unwrap().status, 403);
+        let own = host.http().showing(Some(server.token)).json("/v1/agent/self").unwrap();
+        assert_eq!((&own["Config"]["Datacenter"], &own["Config"]["Version"]), (&"home".into(), &"1.21.4".into()));
+    }
+    wait::until("one invitation has expired", LIMIT, || {
+        let listed = hosts[0].http().showing(Some(server.token)).json("/v1/lictor/invitations")?;
+        wait::ensure(texts(&listed, "/ID") == [id.clone()] && listed[0]["Invitation"].is_null(), || listed.to_string())
+    });
+    is_refused("late", &brief, "has expired or was revoked");
+    is_refused("HOST-1", &open, "a node named \"HOST-1\" exists");
+    is_refused("server-1", &open, "exists");
+    is_refused("cut", &open[..open.len() - 1], "incomplete");
+    is_refused("uninvited", &server.invite("-node=invited").1, "it is for node_name = \"invited\"");
+
+    // Another cluster at the invitation's address never sees the secret.
+    let mut forged: lictor_acl::invitation::Invitation = other.invite("").1.parse().unwrap();
+    forged.servers = vec![server.agent.address(server.agent.ports.server).to_string()];
+    let mut misled = invited("misled", &forged.reveal());
+    misled.start();
+    wait::until("the server is not trusted", LIMIT, || {
+        wait::ensure(misled.log().contains("reason=untrusted"), || misled.log())
+    });
+    // The servers decide about the name, not the text.
+    let renamed =
+        lictor_acl::invitation::Invitation { node: None, ..server.invite("-node=invited").1.parse().unwrap() };
+    is_refused("uninvited", &renamed.reveal(), "the invitation is for the node \"invited\"");
+
+    assert!(server.run(&format!("invite -revoke={id}")).unwrap().contains("revoked"));
+    is_refused("host-3", &open, "has expired or was revoked");
+    let accessor = server.agent.http().json("/v1/acl/token/self").unwrap()["AccessorID"].take();
+    for (flags, reason) in [
+        (format!("-revoke={}", accessor.as_str().unwrap()), "There is no invitation"),
+        (format!("-revoke={open}"), "not an ID"),
+        ("-ttl=soon".into(), "Invalid duration \"soon\""),
+    ] {
+        assert!(server.run(&format!("invite {flags}")).unwrap_err().contains(reason), "{flags}");
+    }
+}
+
+#[test]
+fn a_host_needs_its_invitation_only_once() {
+    let mut server = Server::start();
+    let (id, invitation) = server.invite("");
+    let before_the_host = server.agent.http().get("/v1/snapshot").unwrap().body;
+    let mut host = invited("host", &invitation).started();
+    wait_for_dns(&host, "host");
+    server.run(&format!("invite -revoke={id}")).unwrap();
+    let (id, unused) = server.invite("-node=host");
+    server.run(&format!("invite -revoke={id}")).unwrap();
+    for given in [Some(&invitation), Some(&unused), None] {
+        host.terminate();
+        given.map_or_else(|| host.remove_file("invitation.hcl"), |given| give(&host, given));
+        host.start();
+        host.wait_for_http();
+        wait_until_passing(&server.agent, "host");
+        wait_for_dns(&host, "host");
+    }
+    let renewals = || host.log().matches("certificate renewed").count();
+    let before = renewals();
+    assert!(host.command(&["reload", &format!("-token={}", server.token)]).status.success());
+    wait::until("the certificate is renewed", LIMIT, || wait::ensure(renewals() > before, || host.log()));
+
+    server.agent.kill();
+    host.terminate();
+    host.start();
+    wait_for_dns(&host, "server-1");
+    assert!(host.http().json("/v1/catalog/nodes?stale").is_ok_and(|nodes| nodes == serde_json::json!([])));
+    server.agent.start();
+
+    // A restore takes the host's tokens away, and a new invitation brings the host back.
+    host.terminate();
+    wait::until("the restore", LIMIT, || server.agent.http().require("PUT", "/v1/snapshot", &before_the_host));
+    give(&host, &server.invite("-node=host").1);
+    host.start();
+    wait_until_passing(&server.agent, "host");
+    wait_for_dns(&host, "host");
+    wait_for_dns(&server.agent, "host");
+}
