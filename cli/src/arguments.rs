@@ -24,9 +24,12 @@ use crate::{
         catalog::CatalogCommand,
         completion::CompletionFlags,
         debug::DebugFlags,
+        drain::{DrainFlags, UndrainFlags},
         event::EventFlags,
         history::HistoryFlags,
         info::InfoFlags,
+        init::InitFlags,
+        invite::InviteFlags,
         keyring::KeyringFlags,
         kv::KvCommand,
         lock::LockFlags,
@@ -41,9 +44,11 @@ use crate::{
         snapshot::SnapshotCommand,
         tls::TlsCommand,
         troubleshoot::TroubleshootCommand,
+        usage::{consumers::ConsumersFlags, top::TopFlags},
         validate::ValidateFlags,
         version::VersionFlags,
         watch::WatchFlags,
+        why::WhyFlags,
     },
     consul_syntax, help,
 };
@@ -81,8 +86,12 @@ pub enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<OsString>,
     },
+    /// Show who looks up a service, and what nobody looks up
+    Consumers(ConsumersFlags),
     /// Capture an agent's log, metrics and state over some time in an archive
     Debug(Box<DebugFlags>),
+    /// Take instances of a service out of traffic for some time, or change their weight
+    Drain(DrainFlags),
     /// Let Envoy follow services at an agent
     #[command(subcommand)]
     Envoy(EnvoyCommand),
@@ -97,6 +106,10 @@ pub enum Command {
     History(HistoryFlags),
     /// Print information about an agent
     Info(InfoFlags),
+    /// Write the configuration and the certificates of a new, protected cluster
+    Init(InitFlags),
+    /// Create an invitation, with which a new host joins
+    Invite(InviteFlags),
     /// Make an agent join a cluster
     Join(JoinFlags),
     /// Generate a gossip encryption key
@@ -141,15 +154,21 @@ pub enum Command {
     /// Create a certificate authority, and certificates for servers, sidecars and clients
     #[command(subcommand)]
     Tls(TlsCommand),
+    /// Show the hosts, tokens and key prefixes that cost the servers most
+    Top(TopFlags),
     /// Find out why an agent cannot be reached
     #[command(subcommand)]
     Troubleshoot(TroubleshootCommand),
+    /// End drains
+    Undrain(UndrainFlags),
     /// Validate configuration files without starting an agent
     Validate(ValidateFlags),
     /// Print the version
     Version(VersionFlags),
     /// Watch services, nodes, checks, keys or events, and print each change or run a program
     Watch(Box<WatchFlags>),
+    /// Explain why DNS serves each instance of a service, or not
+    Why(WhyFlags),
     /// Run a demonstration on this machine: three servers, two sidecars and two service instances
     Demo(DemoFlags),
     /// The service of the demo, a line echo server

@@ -50,6 +50,9 @@ const NAMES: [&str; 31] = [
     "type",
 ];
 
+/// The commands that refuse empty names, because they would then act on more instances.
+const SELECTING: [&str; 2] = ["drain", "undrain"];
+
 /// Translates a command line. The first word is the name under which the program was started.
 pub fn translated(words: impl IntoIterator<Item = OsString>, line: &Command) -> Vec<OsString> {
     let mut words = with_other_names(words.into_iter().collect());
@@ -94,7 +97,9 @@ fn translated_arguments(words: &[OsString], command: &Command) -> Vec<OsString> 
                 next += 1;
                 Some(following.clone())
             });
-            let names_nothing = value.as_ref().is_some_and(|value| value.is_empty()) && is_name(flag, name);
+            let names_nothing = value.as_ref().is_some_and(|value| value.is_empty())
+                && is_name(flag, name)
+                && !SELECTING.contains(&command.get_name());
             translated.extend((!names_nothing).then(|| written(name, value)));
             continue;
         }

@@ -4,11 +4,13 @@ use clap::Command;
 use lictor_terminal::table;
 
 /// The groups and their commands, in the order of the help. Commands without a group are listed last.
-const GROUPS: [(&str, &[&str]); 6] = [
+const GROUPS: [(&str, &[&str]); 7] = [
     ("Run an agent", &["agent", "validate", "reload", "leave", "maint", "info", "monitor", "debug", "troubleshoot"]),
     (
         "Manage the cluster",
         &[
+            "init",
+            "invite",
             "members",
             "join",
             "force-leave",
@@ -23,6 +25,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
         ],
     ),
     ("Register and find services", &["services", "catalog", "history", "watch", "envoy", "grpc"]),
+    ("Understand and steer traffic", &["why", "consumers", "top", "drain", "undrain"]),
     ("Configuration and locks", &["kv", "lock"]),
     ("Access control", &["acl", "login", "logout"]),
     ("Learn", &["demo", "completion", "version"]),
@@ -35,6 +38,7 @@ pub const MORE: &str = "\
 Getting started
   lictor demo                     run a demonstration on this machine
   lictor agent -dev               run a single server without persistent data
+  lictor init -help               set up a protected cluster
   lictor COMMAND -help            show the flags of a command, and examples
 
 Flags are written -flag or --flag, -flag=value or -flag value. Commands use the agent at 127.0.0.1:8500; select

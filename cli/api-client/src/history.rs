@@ -3,12 +3,12 @@
 use std::fmt;
 
 use anyhow::bail;
-use hyper::StatusCode;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use crate::{
     client::{Agent, ClientError},
+    own_endpoints,
     query::Query,
 };
 
@@ -102,15 +102,7 @@ impl fmt::Display for Author {
 
 /// Replaces an error of these endpoints by one that says what to do.
 pub fn explain(error: ClientError) -> anyhow::Error {
-    match error {
-        ClientError::Status { status: StatusCode::CONFLICT | StatusCode::BAD_REQUEST, reason, .. } => {
-            anyhow::anyhow!(reason)
-        }
-        ClientError::Status { status: StatusCode::NOT_FOUND, .. } => {
-            anyhow::anyhow!("This agent or its servers keep no history: upgrade them to this release of Lictor")
-        }
-        error => error.into(),
-    }
+    own_endpoints::explain(error, "keep no history")
 }
 
 /// Reads one page.

@@ -8,6 +8,7 @@ mod endpoint;
 pub mod history;
 pub mod keys;
 pub mod members;
+pub mod own_endpoints;
 pub mod permission_advice;
 pub mod query;
 pub mod target;

@@ -13,7 +13,7 @@ use std::{
 
 use tokio::process::{Child, Command};
 
-use super::failure::Failure;
+use super::{failure::Failure, plan::Host};
 
 /// The running processes.
 pub struct Processes {
@@ -43,6 +43,23 @@ impl Processes {
         let child = start().map_err(|source| Failure::Process { process: name.into(), source })?;
         self.running.insert(name.into(), child);
         Ok(())
+    }
+
+    /// Runs a command of this program at an agent. Returns the command line and its output, as a terminal shows them.
+    ///
+    /// # Errors
+    /// The command cannot be started, or fails.
+    pub async fn command(&self, host: &Host, arguments: &[&str]) -> Result<String, Failure> {
+        let line = format!("lictor {}", arguments.join(" "));
+        let failure = |source| Failure::Process { process: line.clone(), source };
+        let mut command = Command::new(&self.program);
+        // The operator's variables are those for another cluster.
+        command.env_clear().args(arguments).arg(format!("-http-addr={}", host.http_address())).kill_on_drop(true);
+        let output = command.stdin(Stdio::null()).output().await.map_err(failure)?;
+        if !output.status.success() {
+            return Err(failure(io::Error::other(String::from_utf8_lossy(&output.stderr))));
+        }
+        Ok(format!("{}$ {line}\n{}", host.name, String::from_utf8_lossy(&output.stdout)))
     }
 
     /// Kills a process with SIGKILL, without a graceful shutdown, and waits until it has exited.

@@ -35,7 +35,9 @@ pub async fn run(demo: &mut Demo) -> Result<(), Failure> {
     stopped_instance_leaves(demo).await?;
     started_instance_returns(demo).await?;
     let killed = leader_is_killed(demo).await?;
-    killed_server_returns(demo, &killed).await
+    killed_server_returns(demo, &killed).await?;
+    instance_is_drained(demo).await?;
+    consumers_are_known(demo).await
 }
 
 async fn servers_elect_a_leader(demo: &mut Demo) -> Result<(), Failure> {
@@ -128,6 +130,7 @@ async fn stopped_instance_leaves(demo: &mut Demo) -> Result<(), Failure> {
         found_everywhere(plan, plan.instances[..1].iter()).await
     })
     .await?;
+    demo.report.text(&demo.processes.command(&demo.plan.sidecars[0], &["why", SERVICE]).await?)?;
     demo.report.done("removed from the DNS of each host; its check runs every second")?;
     Ok(())
 }
@@ -204,5 +207,42 @@ async fn killed_server_returns(demo: &mut Demo, killed: &str) -> Result<(), Fail
     })
     .await?;
     demo.report.done(&format!("{killed} has caught up"))?;
+    Ok(())
+}
+
+async fn instance_is_drained(demo: &mut Demo) -> Result<(), Failure> {
+    demo.report.step("An operator on another host drains hello-2, and ends the drain")?;
+    let (service, id) = (format!("-service={SERVICE}"), format!("-id={}", demo.plan.instances[1].name));
+    let drain = ["drain", &service, &id, "-for=10m", "-reason=upgrade"];
+    demo.report.text(&demo.processes.command(&demo.plan.sidecars[0], &drain).await?)?;
+    demo.wait_until("the DNS of both sidecars returns only hello-1", async |plan| {
+        found_everywhere(plan, plan.instances[..1].iter()).await
+    })
+    .await?;
+    for command in [&["why", SERVICE][..], &["undrain", &service, &id]] {
+        demo.report.text(&demo.processes.command(&demo.plan.sidecars[0], command).await?)?;
+    }
+    demo.wait_until("the DNS of both sidecars returns both instances", async |plan| {
+        found_everywhere(plan, plan.instances.iter()).await
+    })
+    .await?;
+    demo.report.done("out of the DNS of each host and back, while it kept running")?;
+    Ok(())
+}
+
+async fn consumers_are_known(demo: &mut Demo) -> Result<(), Failure> {
+    demo.report.step("The servers know who looks up the service")?;
+    demo.wait_until("both sidecars have reported their lookups", async |plan| {
+        let usage: Value = get(&plan.sidecars[0], &format!("/v1/lictor/usage/consumers/{SERVICE}")).await?;
+        let has_reported =
+            |name: &str| usage["Consumers"].as_array().into_iter().flatten().any(|own| own["Node"] == name);
+        match plan.sidecars.iter().find(|sidecar| !has_reported(&sidecar.name)) {
+            Some(sidecar) => Err(ConditionPending::new(&sidecar.name, "no report")),
+            None => Ok(()),
+        }
+    })
+    .await?;
+    demo.report.text(&demo.processes.command(&demo.plan.sidecars[0], &["consumers", SERVICE]).await?)?;
+    demo.report.done("each sidecar counts the lookups that it answers")?;
     Ok(())
 }

@@ -10,7 +10,11 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
-use lictor_terminal::format::{FormatFlags, json};
+use lictor_registry::model::Drain;
+use lictor_terminal::{
+    format::{FormatFlags, json},
+    warning::warn,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -18,6 +22,9 @@ use serde_json::Value;
 const NODE_CHECK: &str = "_node_maintenance";
 /// The prefix of the check ID that marks a service in maintenance mode.
 const SERVICE_CHECK_PREFIX: &str = "_service_maintenance:";
+
+/// The kind of entry for a drain, which this command cannot end.
+const DRAIN: &str = "Drain";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -90,10 +97,15 @@ pub async fn run(flags: MaintFlags, out: &mut impl io::Write) -> anyhow::Result<
         "" => writeln!(out, "Node maintenance is now {state}")?,
         id => writeln!(out, "Service maintenance is now {state} for {id:?}")?,
     }
+    let remaining = if flags.disable { maintained(&agent).await.unwrap_or_default() } else { Vec::new() };
+    let is_meant = |own: &&Maintained| flags.service.is_empty() || own.name == flags.service;
+    for drained in remaining.iter().filter(|own| own.kind == DRAIN).filter(is_meant) {
+        warn(&format!("A drain keeps {:?} out of traffic: see lictor drain -list", drained.name));
+    }
     Ok(ExitCode::SUCCESS)
 }
 
-/// A node or service in maintenance mode.
+/// A node or service in maintenance mode, or a drained service.
 #[derive(Debug, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Maintained {
@@ -130,7 +142,8 @@ fn of_checks(node: &str, checks: BTreeMap<String, Check>) -> Vec<Maintained> {
     let found = checks.into_iter().filter_map(|(id, check)| match id.as_str() {
         NODE_CHECK => Some(Maintained { kind: "Node", name: node.into(), reason: check.notes }),
         id if id.starts_with(SERVICE_CHECK_PREFIX) => {
-            Some(Maintained { kind: "Service", name: check.service_id, reason: check.notes })
+            let kind = if id == Drain::check_id(&check.service_id).as_str() { DRAIN } else { "Service" };
+            Some(Maintained { kind, name: check.service_id, reason: check.notes })
         }
         _ => None,
     });
@@ -146,11 +159,12 @@ mod tests {
         let checks = r#"{
             "_node_maintenance": {"Notes": "new disk", "ServiceID": ""},
             "_service_maintenance:web-1": {"Notes": "slow", "ServiceID": "web-1"},
+            "_service_maintenance:web-1:_drain": {"Notes": "leak", "ServiceID": "web-1"},
             "service:web-1": {"Notes": "", "ServiceID": "web-1"}
         }"#;
         let text: String =
             of_checks("host-1", serde_json::from_str(checks).unwrap()).iter().map(Maintained::text).collect();
         let expected = "Node:\n  Name:   host-1\n  Reason: new disk\n\nService:\n  ID:     web-1\n  Reason: slow\n\n";
-        assert_eq!(text, expected);
+        assert_eq!(text, format!("{expected}Drain:\n  ID:     web-1\n  Reason: leak\n\n"));
     }
 }

@@ -6,9 +6,12 @@ pub mod bootstrap;
 pub mod catalog;
 pub mod completion;
 pub mod debug;
+pub mod drain;
 pub mod event;
 pub mod history;
 pub mod info;
+pub mod init;
+pub mod invite;
 pub mod keyring;
 pub mod kv;
 pub mod lock;
@@ -23,9 +26,11 @@ pub mod services;
 pub mod snapshot;
 pub mod tls;
 pub mod troubleshoot;
+pub mod usage;
 pub mod validate;
 pub mod version;
 pub mod watch;
+pub mod why;
 
 use std::{io, process::ExitCode};
 
@@ -43,13 +48,17 @@ pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Catalog(command) => catalog::run(command, out).await,
         Command::Completion(flags) => completion::run(&flags, out),
         Command::Connect { .. } => anyhow::bail!(NO_MESH),
+        Command::Consumers(flags) => usage::consumers::run(flags, out).await,
         Command::Debug(flags) => debug::run(*flags, out).await,
+        Command::Drain(flags) => drain::drain(flags, out).await,
         Command::Envoy(command) => bootstrap::envoy(&command, out),
         Command::Event(flags) => event::run(flags, out).await,
         Command::ForceLeave(flags) => membership::force_leave(flags).await,
         Command::Grpc(command) => bootstrap::grpc(&command, out),
         Command::History(flags) => history::run(flags, out).await,
         Command::Info(flags) => info::run(flags, out).await,
+        Command::Init(flags) => init::run(&flags, out),
+        Command::Invite(flags) => invite::run(flags, out).await,
         Command::Join(flags) => membership::join(flags, out).await,
         Command::Keygen => keyring::generate(out),
         Command::Keyring(flags) => keyring::run(flags, out).await,
@@ -69,10 +78,13 @@ pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Services(command) => services::run(command, out).await,
         Command::Snapshot(command) => snapshot::run(command, out).await,
         Command::Tls(command) => tls::run(command, out),
+        Command::Top(flags) => usage::top::run(flags, out).await,
         Command::Troubleshoot(command) => troubleshoot::run(command, out).await,
+        Command::Undrain(flags) => drain::undrain(flags, out).await,
         Command::Validate(flags) => validate::run(flags, out, &mut io::stderr()),
         Command::Version(flags) => version::run(&flags, out),
         Command::Watch(flags) => watch::run(*flags, out).await,
+        Command::Why(flags) => why::run(flags, out).await,
         Command::Demo(options) => lictor_demo::run(options).await,
         Command::Hello(options) => hello::run(options).await.map(|()| ExitCode::SUCCESS),
     }

@@ -11,6 +11,7 @@ mod register;
 mod restored;
 
 use lictor_api_client::query::Query;
+use lictor_registry::model::Drain;
 use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -171,6 +172,8 @@ fn items(row: Row, release: (u32, u32)) -> Vec<(String, Item)> {
         (format!("{name}/service/{}", text(service, "ID")), item)
     });
     let checks = checks.iter().filter(|check| text(check, "ServiceID") != SERVER_SERVICE);
+    // A drain stays in Lictor, whose servers keep its check.
+    let checks = checks.filter(|check| text(check, "CheckID") != Drain::check_id(text(check, "ServiceID")).as_str());
     let checks = checks.filter_map(|check| {
         let (id, handle) = match text(check, "CheckID") {
             // The agent here has replaced the mirrored node, and removes this check soon.
@@ -191,6 +194,9 @@ fn items(row: Row, release: (u32, u32)) -> Vec<(String, Item)> {
 
 fn service_item(service: &Map<String, Value>, release: (u32, u32)) -> Item {
     let mut content = only(service, &SERVICE_FIELDS);
+    if let Some(weights) = service.get("RegisteredWeights") {
+        content["Weights"] = weights.clone();
+    }
     if release >= LOCALITY_SINCE {
         content["Locality"] = service.get("Locality").cloned().into();
     }

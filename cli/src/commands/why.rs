@@ -1,0 +1,104 @@
+//! `lictor why`: explains why this agent's DNS serves each instance of a service, or not.
+
+use std::{io, process::ExitCode};
+
+use anyhow::bail;
+use clap::{Args, builder::NonEmptyStringValueParser};
+use lictor_api_client::{
+    own_endpoints::explain,
+    query::Query,
+    target::{self, HttpFlags},
+};
+use lictor_http::json::why::{Reason, WhyRow};
+use lictor_terminal::{
+    age::relative,
+    format::{self, FormatFlags},
+    text::one_line,
+};
+
+const EXAMPLES: &str = "\
+Run it on the host whose lookups fail: every agent answers from its own copy, with its own token for DNS.
+It exits with 0 if the name has an answer, with 2 if it has none, and with 1 if the agent cannot be asked.
+
+Examples:
+  A service:
+    lictor why web
+  A DNS name with a tag, in another datacenter:
+    lictor why primary.db.service.dc2.consul";
+
+/// The exit code for a name without an answer.
+const NO_ANSWER: u8 = 2;
+/// The most lines of a check's output.
+const OUTPUT_LINES: usize = 5;
+
+/// Flags of `why`.
+#[derive(Args, Debug)]
+#[command(after_long_help = EXAMPLES)]
+pub struct WhyFlags {
+    /// The name of a service, or a DNS name
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    name: String,
+    #[command(flatten)]
+    format: FormatFlags,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+/// Prints the explanation.
+///
+/// # Errors
+/// The request fails, or `out` cannot be written to.
+pub async fn run(flags: WhyFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+    if let Some(datacenter) = &flags.http.datacenter {
+        bail!("-datacenter: name it as DNS clients do, such as NAME.service.{datacenter}.consul");
+    }
+    let (agent, query) = (target::agent(&flags.http)?, Query::of("/v1/lictor/why", &flags.name));
+    let why: WhyRow = agent.get(query.as_str()).await.map_err(|error| explain(error, "cannot explain lookups"))?;
+    let text = if flags.format.is_json() { format::json(&why)? } else { text(&why) };
+    // A closed output must not turn the exit code into success.
+    let _ = write!(out, "{text}");
+    Ok(if why.has_answer { ExitCode::SUCCESS } else { ExitCode::from(NO_ANSWER) })
+}
+
+fn text(why: &WhyRow) -> String {
+    let served = why.instances.iter().filter(|instance| instance.served).count();
+    let code = if why.has_answer || why.code.is_empty() { String::new() } else { format!(" ({})", why.code) };
+    let count = match why.instances.len() {
+        0 => String::new(),
+        1 => format!(": {served} of 1 instance is served"),
+        all => format!(": {served} of {all} instances are served"),
+    };
+    let verdict = match why.has_answer {
+        true => "an answer",
+        false if why.findings.iter().any(|finding| finding.kind == "rights") => "no answer that your token may see",
+        false => "no answer",
+    };
+    let mut lines = vec![format!("{} has {verdict} at {}{code}{count}", why.name, why.agent)];
+    for finding in &why.findings {
+        lines.push(String::new());
+        lines.extend(describe(finding, ""));
+    }
+    if !why.similar.is_empty() {
+        lines.push(format!("Similar names: {}", why.similar.join(", ")));
+    }
+    let mut instances: Vec<_> = why.instances.iter().collect();
+    // The last lines of a long list are those that stay on the screen.
+    instances.sort_by_key(|instance| (!instance.served, !instance.reasons.is_empty()));
+    for (place, instance) in instances.into_iter().enumerate() {
+        lines.extend((place == 0 || !instance.reasons.is_empty()).then(String::new));
+        let (state, address) = (if instance.served { "served    " } else { "NOT SERVED" }, &instance.address);
+        let host = if address.contains(':') { format!("[{address}]") } else { address.clone() };
+        lines.push(format!("{state}  {} on {}, {host}:{}", instance.id, instance.node, instance.port));
+        lines.extend(instance.reasons.iter().flat_map(|reason| describe(reason, "    ")));
+    }
+    lines.iter().map(|line| one_line(line) + "\n").collect()
+}
+
+fn describe(reason: &Reason, indent: &str) -> Vec<String> {
+    let since = reason.since.as_ref().map(|since| format!(" (since {since}, {})", relative(since))).unwrap_or_default();
+    let output = reason.output.lines().take(OUTPUT_LINES).map(|line| format!("{indent}  | {line}"));
+    let more =
+        (reason.output.lines().count() > OUTPUT_LINES).then(|| format!("{indent}  | ... (-format=json has the rest)"));
+    let remedy = (!reason.remedy.is_empty()).then(|| format!("{indent}  -> {}", reason.remedy));
+    [format!("{indent}{}{since}", reason.summary)].into_iter().chain(output).chain(more).chain(remedy).collect()
+}
