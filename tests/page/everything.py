@@ -1,7 +1,9 @@
 """everything.py PART [PIECE ...]: tests the page of real agents in a real browser.
 
-PART is `open` (without access control), `guarded` (with it), `large` (1,000 services), `far` (another datacenter) or
-`leader` (three servers). Environment variables: LICTOR_SERVER and LICTOR_SIDECAR are the agents' addresses (host:port),
+PART is `open` (without access control), `guarded` (with it), `large` (1,000 services), `far` (another datacenter),
+`leader` (three servers) or `traffic` (drains and lookups, with access control).
+
+Environment variables: LICTOR_SERVER and LICTOR_SIDECAR are the agents' addresses (host:port),
 LICTOR_NODE is the sidecar's name, and LICTOR_TOKEN a management token. For `far`, LICTOR_SERVER is in the other
 datacenter, and LICTOR_FAR is its process ID. For `leader`, LICTOR_SERVERS lists all servers as JSON, and LICTOR_PROCESS
 is the sidecar's process ID. LICTOR_PAGE_PATH is the path of the page if it is not /ui/. LICTOR_PAGE_PICTURES is a
@@ -21,6 +23,7 @@ import leader
 import live
 import readable
 import secrecy
+import traffic
 from agent import Agent
 from browser import Page
 from fixture import Fixture
@@ -111,6 +114,11 @@ def leading():
     at_sidecar(lambda page, sidecar: leader.everything(page, sidecar, json.loads(os.environ["LICTOR_SERVERS"]), int(os.environ["LICTOR_PROCESS"])))
 
 
+def steering():
+    server, sidecar = agents(os.environ["LICTOR_TOKEN"])
+    at_sidecar(lambda page, _: traffic.everything(page, server, sidecar, os.environ["LICTOR_NODE"]))
+
+
 if __name__ == "__main__":
-    {"open": lambda: small(False, sys.argv[2:]), "guarded": lambda: small(True, sys.argv[2:]), "large": big, "far": far, "leader": leading}[sys.argv[1]]()
+    {"open": lambda: small(False, sys.argv[2:]), "guarded": lambda: small(True, sys.argv[2:]), "large": big, "far": far, "leader": leading, "traffic": steering}[sys.argv[1]]()
     sys.exit(verdict())

@@ -57,6 +57,7 @@ class Fixture:
         """All views: name, path, title, and a text that each one shows."""
         found = [
             ("overview", "", "Overview", "Critical checks"), ("services", "services", "Services", "billing"), ("a service", "services/web", "web", "web-1"),
+            ("the map", "map", "Map", "reported by"), ("consumers", "services/web/consumers", "web", "reported by"),
             ("nodes", "nodes", "Nodes", "host-03"), ("a node", f"nodes/{self.node}", self.node, "Serf Health Status"), ("keys", "kv", "Key/value", "greeting"),
             ("a folder", "kv?prefix=app/config/", "config/", "limits.yaml"), ("a key", "kv?key=app/config/database.json", "database.json", "Valid JSON"),
             ("a binary key", "kv?key=app/picture", "picture", "Binary value"), ("a locked key", "kv?key=app/leader", "leader", "leader-election"),

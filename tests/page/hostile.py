@@ -127,7 +127,7 @@ def all_views(page, agent, own, fixture, is_guarded):
     with step("hostile: addresses", page, provoking=["missing key", "missing node", "missing query", "rejected request", "duplicate name"]):
         for name in [escaped(SCRIPTS[0]), "%ff%2f..%2f%", "__proto__", "constructor"]:
             for path in [f"services/{name}", f"services?filter={name}", f"services?state={name}&sort={name}", f"nodes/{name}", f"nodes?filter={name}", f"kv?prefix={name}", f"kv?key={name}", f"sessions/{name}",
-                         f"queries/{name}", f"queries?filter={name}", f"access/{name}/{name}", f"access?filter={name}", f"numbers/{name}", name, f"#{name}"]:
+                         f"queries/{name}", f"queries?filter={name}", f"access/{name}/{name}", f"access?filter={name}", f"numbers/{name}", f"map/{name}?service={name}&side={name}", name, f"#{name}"]:
                 page.go(path)
                 is_text(page)
             # A shared link, opened in a new page.

@@ -129,7 +129,7 @@ def keyboard(page):
         page.wait("one row", "return document.querySelectorAll('virtual-rows .row').length === 1")
         assert page.path == "services?filter=web", page.path
         page.js("document.activeElement.blur()")
-        for letter, title in [("n", "Nodes"), ("k", "Key/value"), ("l", "Sessions and locks"), ("q", "Prepared queries"), ("m", "Metrics"), ("a", "Access"), ("o", "Overview"), ("s", "Services")]:
+        for letter, title in [("p", "Map"), ("n", "Nodes"), ("k", "Key/value"), ("l", "Sessions and locks"), ("q", "Prepared queries"), ("m", "Metrics"), ("a", "Access"), ("o", "Overview"), ("s", "Services")]:
             page.focused.send_keys("g", letter)
             page.title(title)
     with step("keyboard: distant rows can be reached and are not hidden by the header", page):

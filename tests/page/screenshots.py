@@ -2,10 +2,11 @@
 control enabled, an empty registry, and full permissions for the agents' own tokens, also for DNS).
 
 Fills the registry with a small shop, generates activity for a while, and takes a screenshot of each view in light and
-dark mode. Check each of them.
+dark mode. For the map, the registry then grows to 1,000 services. Check each picture.
 """
 
 import base64
+import itertools
 import os
 import pathlib
 import random
@@ -16,14 +17,23 @@ import time
 
 from agent import Agent, escaped
 from browser import Page
+from large import MOST
 
 PICTURES = pathlib.Path(__file__).resolve().parents[2] / "docs/src/pictures"
 QUALITY = 72
 # Time to collect metrics before the screenshot, in seconds.
 LIFE_SECONDS = 300
+# Time to make lookups before the screenshots of the map, in seconds.
+LOOKUP_SECONDS = 70
 SHOP = {"web": 6, "api": 5, "cart": 3, "payments": 4, "search": 4, "mail": 2, "images": 3, "ledger": 2, "stock": 3, "reports": 1, "billing": 2, "auth": 4, "feed": 2, "jobs": 3}
 TROUBLE = {"search-2": ("critical", "HTTP GET http://10.1.0.4:8004/health: 503 Service Unavailable\nOutput: shard 3 is rebuilding"), "mail-1": ("warning", "queue: 8120 messages (warning above 5000)"),
            "reports-1": ("critical", "TCP connect 10.1.0.9:8009: connection refused")}
+# The names that each service looks up, with their shares of the lookups. `legder`, `report` and `ftp` do not exist.
+CALLS = {"web": {"api": 9, "auth": 6, "images": 5, "search": 3}, "api": {"cart": 6, "payments": 4, "auth": 7, "stock": 3, "feed": 2}, "cart": {"stock": 4, "payments": 2, "auth": 1},
+         "payments": {"ledger": 5, "auth": 3, "mail": 1, "legder": 2}, "billing": {"payments": 1, "ledger": 2, "mail": 2}, "jobs": {"payments": 1, "stock": 1, "report": 0.2, "ftp": 0.05}}
+# The names of the other services consist of one word of each list.
+WORDS = [["orders", "returns", "prices", "coupons", "reviews", "shipping", "invoices", "accounts", "catalog", "support"],
+         ["api", "worker", "cache", "export", "import", "sync", "admin", "events", "index", "audit"], ["at", "be", "de", "dk", "es", "fr", "it", "nl", "pl", "se"]]
 RULES = {"see-services": ("Read the whole catalog", 'node_prefix "" {\n  policy = "read"\n}\nservice_prefix "" {\n  policy = "read"\n}\n'),
          "payments": ("Register payments, read its settings", '# The team of payments\nservice "payments" {\n  policy = "write"\n}\nkey_prefix "payments/" {\n  policy = "write"\n}\nkey "payments/secret" {\n  policy = "deny"\n}\n'),
          "operators": ("See the servers and the keyring", 'operator = "read"\nkeyring = "read"\n')}
@@ -77,7 +87,7 @@ class Shop:
             made = self.agent.put("/v1/acl/token", {"Description": text, **given})
             self.token = made["AccessorID"] if text.startswith("Ada") else getattr(self, "token", None)
 
-    def live(self, ended, dns_port):
+    def live(self, ended, dns_address):
         """Generates queries and changes until `ended` is set."""
         ask = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         while not ended.wait(0.03):
@@ -85,13 +95,37 @@ class Shop:
             for _ in range(int(self.random.random() * 8 * wave)):
                 name = self.random.choice([*SHOP, "nowhere"] if self.random.random() < 0.2 else list(SHOP))
                 labels = b"".join(bytes([len(label)]) + label.encode() for label in (name, "service", "consul")) + b"\0"
-                ask.sendto(struct.pack(">HHHHHH", self.random.randrange(65536), 0x0100, 1, 0, 0, 0) + labels + struct.pack(">HH", 1, 1), ("127.0.0.1", dns_port))
+                ask.sendto(struct.pack(">HHHHHH", self.random.randrange(65536), 0x0100, 1, 0, 0, 0) + labels + struct.pack(">HH", 1, 1), dns_address)
             if self.random.random() < 0.3:
                 self.own.get(f"/v1/health/service/{self.random.choice(list(SHOP))}?stale")
             if self.random.random() < 0.08:
                 self.own.put("/v1/kv/shop/visits", str(self.random.randrange(10**6)).encode())
             if self.random.random() < 0.02:
                 self.own.get("/v1/kv/not-there")
+
+    def grow(self):
+        """Registers services up to 1,000, and gives the callers tokens. Returns the lookups as (client, name, share)."""
+        def client(name, agent):
+            token = self.agent.put("/v1/acl/token", {"Description": name, "ServiceIdentities": [{"ServiceName": name}]})
+            return Agent(agent.base.removeprefix("http://"), token["SecretID"])
+
+        names = ["-".join(words) for words in itertools.product(*WORDS)][len(self.agent.get("/v1/catalog/services")):]
+        operations = [{"Service": {"Verb": "set", "Node": f"host-{at % 12 + 1:02}", "Service": {"Service": name, "ID": name, "Port": 10000 + at}}} for at, name in enumerate(names)]
+        for at in range(0, len(operations), MOST):
+            self.agent.put("/v1/txn", operations[at:at + MOST])
+        calls = {**CALLS, **{name: {"payments" if at % 8 == 0 else "auth": 0.1, **dict.fromkeys(self.random.sample(names, 12), 0.01)} for at, name in enumerate(self.random.sample(names, 200))}}
+        clients = {name: client(name, self.random.choice([self.agent, self.own])) for name in calls}
+        return [(clients[caller], name, share) for caller, shares in calls.items() for name, share in shares.items()]
+
+    def look_up(self, lookups):
+        """Makes each lookup once, and then by their shares for `LOOKUP_SECONDS`."""
+        for client, name, _ in lookups:
+            client.get(f"/v1/health/service/{name}?stale")
+        until = time.monotonic() + LOOKUP_SECONDS
+        while time.monotonic() < until:
+            for client, name, _ in self.random.choices(lookups, [share for _, _, share in lookups], k=20):
+                client.get(f"/v1/health/service/{name}?stale")
+            time.sleep(0.02)
 
     def change(self):
         """Makes a change that the overview shows."""
@@ -103,12 +137,30 @@ class Shop:
 
 
 def take(page, name):
+    # The pointer would highlight a row or a box.
+    page.cdp("Input.dispatchMouseEvent", type="mouseMoved", x=0, y=0)
     for scheme in ("light", "dark"):
         page.scheme(scheme == "dark")
         time.sleep(0.25)
         picture = page.cdp("Page.captureScreenshot", format="webp", quality=QUALITY)
         (PICTURES / f"{name}-{scheme}.webp").write_bytes(base64.b64decode(picture["data"]))
     page.scheme(False)
+
+
+def drain(page):
+    """Takes the dialog of a drain, and the service with that drain."""
+    page.go("services/cart")
+    page.click("Drain cart-2 on host-05")
+    page.fill("Reason", "Kernel update of host-05")
+    take(page, "drain-dialog")
+    page.click("Drain")
+    page.sees("out of traffic")
+    page.misses("has started", "#told")
+    page.js("document.activeElement.blur()")
+    take(page, "drain")
+    page.click("End drain")
+    page.misses("out of traffic")
+    page.misses("has ended", "#told")
 
 
 def signed_in(address, token):
@@ -125,10 +177,7 @@ def main():
     PICTURES.mkdir(exist_ok=True)
     shop = Shop(agent, own)
     ended, port = threading.Event(), own.get("/v1/internal/ui/agent")["DNSPort"]
-    threading.Thread(target=shop.live, args=(ended, port), daemon=True).start()
-    numbers = signed_in(address, token)
-    numbers.go("numbers")
-    began = time.monotonic()
+    threading.Thread(target=shop.live, args=(ended, (os.environ["LICTOR_SIDECAR"].rpartition(":")[0], port)), daemon=True).start()
     page = signed_in(address, token)
     shop.change()
     take(page, "overview")
@@ -142,6 +191,7 @@ def main():
     page.click("▸ search-2")
     page.js("document.activeElement.blur()")
     take(page, "service")
+    drain(page)
     page.go(f"sessions/{shop.session}")
     page.click("Find its keys")
     page.sees("1 key")
@@ -155,15 +205,20 @@ def main():
     page.click("Change …")
     take(page, "policy-editor")
     page.click("Cancel")
-    page.close()
+    page.go("numbers")
     # Wait until the charts are filled and the node's distances are known.
-    time.sleep(max(0, LIFE_SECONDS - (time.monotonic() - began)))
-    take(numbers, "numbers")
-    numbers.go(f"nodes/{os.environ['LICTOR_NODE']}")
+    time.sleep(LIFE_SECONDS)
+    take(page, "numbers")
+    page.go(f"nodes/{os.environ['LICTOR_NODE']}")
     time.sleep(0.5)
-    take(numbers, "node")
-    numbers.close()
+    take(page, "node")
     ended.set()
+    shop.look_up(shop.grow())
+    for name, path in {"consumers": "services/payments/consumers", "map": "map", "map-service": "map?service=payments", "missing": "map/missing"}.items():
+        page.go(path)
+        time.sleep(0.5)
+        take(page, name)
+    page.close()
     sizes = [file.stat().st_size for file in PICTURES.glob("*.webp")]
     print(f"{len(sizes)} pictures, {sum(sizes)} bytes")
 

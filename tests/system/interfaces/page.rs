@@ -35,6 +35,15 @@ fn is_possible() -> bool {
     browser.into_iter().all(|(program, package)| installed::find(program, package).is_some())
 }
 
+/// Enables access control. Requests without a token are denied, also those by DNS.
+fn with_access_control(agent: Agent) -> Agent {
+    let acl = format!(
+        r#"acl {{ enabled = true default_policy = "deny" policy_ttl = "2s"
+            tokens {{ initial_management = "{MANAGEMENT}" agent = "{MANAGEMENT}" }} }}"#
+    );
+    agent.argument(format!("-hcl={acl}")).shown(MANAGEMENT)
+}
+
 /// Runs one part of the scripts against a server and a sidecar, started with `configure` and the UI at `path`.
 fn look_at(part: &str, path: &str, configure: impl Fn(Agent) -> Agent) {
     if !is_possible() {
@@ -80,11 +89,12 @@ fn every_view_does_so_with_access_control_and_tells_nothing_else() {
     if !installed::runs_long_scenario("the web page with access control") {
         return;
     }
-    let acl = format!(
-        r#"acl {{ enabled = true default_policy = "deny" policy_ttl = "2s"
-            tokens {{ initial_management = "{MANAGEMENT}" agent = "{MANAGEMENT}" }} }}"#
-    );
-    look_at("guarded", "/ui/", |agent| agent.argument(format!("-hcl={acl}")).shown(MANAGEMENT));
+    look_at("guarded", "/ui/", with_access_control);
+}
+
+#[test]
+fn instances_are_drained_and_the_lookups_of_a_thousand_services_are_mapped() {
+    look_at("traffic", "/ui/", with_access_control);
 }
 
 #[test]

@@ -11,6 +11,7 @@ const VIEWS = {
   __proto__: null,
   "": ["Overview", "overview", "o"],
   services: ["Services", "services", "s"],
+  map: ["Map", "map", "p"],
   nodes: ["Nodes", "nodes", "n"],
   kv: ["Key/value", "kv", "k"],
   sessions: ["Sessions", "sessions", "l"],

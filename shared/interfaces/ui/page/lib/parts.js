@@ -23,6 +23,10 @@ export const pairs = (entries) => h("dl", { class: "pairs" }, entries.filter(([,
 export const head = (title, { sub, actions, back } = {}) => h("header", { class: "head" },
   h("div", null, back && h("a", { class: "back", href: back[0] }, "← ", back[1]), h("h1", null, title), sub && h("p", { class: "sub" }, sub)), actions && h("div", { class: "actions" }, actions));
 
+/// A row of links to the parts of a view. `links` are `[text, URL, whether it is the current part]`.
+export const tabs = (label, links) => h("div", { class: "tabs", role: "navigation", "aria-label": label, key: "tabs" },
+  links.map(([text, href, isCurrent]) => h("a", { href, "aria-current": isCurrent ? "page" : null }, text)));
+
 /// A section with a heading.
 export const panel = (title, ...children) => h("section", { class: "panel", "aria-label": title, key: `panel ${title}` }, title && h("h2", null, title), children);
 
@@ -83,6 +87,9 @@ export function aging(update, signal, everyMs = 5000) {
   signal.addEventListener("abort", () => clearInterval(ticking));
 }
 
+/// A number with its noun.
+export const some = (count, one, more = `${one}s`) => `${count.toLocaleString("en")} ${count === 1 ? one : more}`;
+
 /// Formats a duration in ms.
 export function duration(ms) {
   if (ms < 1) return `${Math.round(ms * 1000)} µs`;
@@ -105,6 +112,9 @@ export function matches(text, where) {
   const all = where.join("\n").toLowerCase();
   return text.toLowerCase().split(/\s+/).every((word) => all.includes(word));
 }
+
+/// Whether two names are equal. The registry ignores the case of names.
+export const isSameName = (one, other) => one.toLowerCase() === other.toLowerCase();
 
 /// Shows a message for a moment and announces it to screen readers.
 export function tell(text, kind = "") {

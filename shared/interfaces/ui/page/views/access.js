@@ -5,7 +5,7 @@ import { h, Part } from "../lib/dom.js";
 import { agent, token } from "../lib/api.js";
 import { watch } from "../lib/live.js";
 import { place, to } from "../lib/route.js";
-import { empty, head, line, panel, trouble, waiting } from "../lib/parts.js";
+import { empty, head, line, panel, tabs, trouble, waiting } from "../lib/parts.js";
 import { button, called, facts, grants, KINDS, LISTED, links, some } from "./access/kinds.js";
 import { edit } from "./access/edit.js";
 import { moment } from "./access/item.js";
@@ -66,9 +66,8 @@ class Access extends Part {
     if (id) return h("access-item", { key: `${kind} ${id}`, class: "view", ".kind": kind, ".id": id, ".data": data });
     return [
       head(kind ? KINDS[kind].title : "Access", { actions: kind && kind !== "auth-methods" && button(`New ${KINDS[kind].word} …`, () => edit(kind, data), "primary") }),
-      h("div", { class: "tabs", role: "navigation", "aria-label": "Access" }, ["", ...LISTED].map((each) =>
-        h("a", { key: each, href: to("access", ...(each ? [each] : [])), "aria-current": each === kind ? "page" : null },
-          each ? [KINDS[each].title, h("span", { class: "hint" }, ` ${data[each]?.length ?? ""}`)] : "Overview"))),
+      tabs("Access", [["Overview", to("access"), !kind],
+        ...LISTED.map((each) => [[KINDS[each].title, h("span", { class: "hint" }, ` ${data[each]?.length ?? ""}`)], to("access", each), each === kind])]),
       kind ? h("access-list", { key: kind, class: "view", ".kind": kind, ".data": data }) : overview(data),
     ];
   }

@@ -5,7 +5,7 @@ import { h, Part } from "../lib/dom.js";
 import { agent, ask, datacenter, leader, part } from "../lib/api.js";
 import { watch } from "../lib/live.js";
 import { go, look, place, to } from "../lib/route.js";
-import { badge, choice, confirm, counts, empty, field, form, head, matches, pairs, panel, search, table, tags, tell, trouble, waiting } from "../lib/parts.js";
+import { badge, choice, confirm, counts, empty, field, form, head, matches, pairs, panel, search, some, table, tags, tell, trouble, waiting } from "../lib/parts.js";
 import "./nodes/distances.js";
 import { endSession, ending } from "./sessions.js";
 
@@ -19,7 +19,6 @@ const MAINTENANCE = "_node_maintenance";
 const worst = (row) => (row.ChecksCritical ? "critical" : row.ChecksWarning ? "warning" : "passing");
 const state = (checks) => checks.reduce((all, check) => (ORDER[check.Status] < ORDER[all] ? check.Status : all), "passing");
 const texts = (meta) => Object.entries(meta ?? {}).filter(([, value]) => value !== "").map(([name, value]) => `${name}:${value}`);
-const some = (count, one, more = `${one}s`) => `${count} ${count === 1 ? one : more}`;
 const role = (name) => name && h("span", { class: "badge" }, h("span", { class: "mark", "aria-hidden": "true" }, name === "leader" ? "★" : "●"), name);
 /// An address with its port, with brackets around an IPv6 address.
 const socket = (address, port) => (address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`);
@@ -30,7 +29,7 @@ function followServers(signal, take) {
   const mark = () => take(new Map(servers.map(([name, address]) => [name, address === leader.value ? "leader" : "server"])));
   const know = (found) => { servers = found; mark(); };
   watch("/v1/catalog/service/consul", {
-    tables: ["services"], service: "consul", signal,
+    query: { uncounted: true }, tables: ["services"], service: "consul", signal,
     take: (rows) => {
       if (rows?.length) return know(rows.map((row) => [row.Node, socket(row.ServiceAddress || row.Address, row.ServicePort)]));
       // A token without permission for this service may still read the members.

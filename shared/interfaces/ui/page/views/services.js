@@ -1,12 +1,15 @@
-// Services: the list, and a single service with its instances.
+// Services: the list, and a single service with its instances and consumers.
 
 import "../lib/check.js";
 import { h, Part } from "../lib/dom.js";
 import { agent, ask, datacenter, part } from "../lib/api.js";
 import { watch } from "../lib/live.js";
 import { look, place, to } from "../lib/route.js";
-import { badge, choice, counts, empty, field, form, head, line, matches, pairs, panel, search, shell, table, tags, tell, trouble, waiting } from "../lib/parts.js";
+import { badge, choice, counts, empty, field, form, head, line, matches, pairs, panel, search, shell, table, tabs, tags, tell, trouble, waiting } from "../lib/parts.js";
+import "./services/consumers.js";
+import { Drains, isDrained } from "./services/drains.js";
 import { HealthHistory } from "./services/health.js";
+import { isDnsName, Why } from "./services/why.js";
 
 const ORDER = { critical: 0, warning: 1, passing: 2 };
 const STATES = [["", "All"], ["critical", "Critical"], ["warning", "Warning"], ["passing", "Passing"]];
@@ -79,21 +82,34 @@ class ServicePage extends Part {
   #error = null;
   #open = new Set();
   #history = null;
+  #drains = null;
+  #why = null;
 
   start(signal) {
     this.#history = new HealthHistory(this.name, signal, () => this.update());
+    this.#drains = new Drains(this.name, signal, () => this.update());
+    this.#why = new Why(this.name, signal, () => this.update());
     watch(`/v1/health/service/${part(this.name)}`, {
-      query: { since: "1" },
+      query: { since: "1", uncounted: true },
       tables: ["services", "checks", "nodes"], service: this.name, signal,
-      // Expensive work for thousands of instances is done once per response, not at each keystroke.
-      take: (rows) => { this.#rows = instances(rows ?? []); this.#tags = [...new Set(this.#rows.flatMap((row) => row.Service.Tags))].sort(); this.#history.follow(this.#rows); this.#error = null; this.update(); },
+      take: (rows) => this.#take(rows ?? []),
       fail: (error) => { this.#error = error; this.update(); },
     });
     for (const cell of [place, agent]) cell.listen(() => this.update(), signal);
   }
 
+  /// Expensive work for thousands of instances is done once per response, not at each keystroke.
+  #take(rows) {
+    if (this.#rows) for (const dependent of [this.#drains, this.#why]) dependent.reload();
+    this.#rows = instances(rows);
+    this.#tags = [...new Set(this.#rows.flatMap((row) => row.Service.Tags))].sort();
+    this.#history.follow(this.#rows);
+    this.#error = null;
+    this.update();
+  }
+
   show() {
-    const query = place.value.query;
+    const query = place.value.query, isConsumers = place.value.names[2] === "consumers";
     const filter = query.get("filter") ?? "", wanted = query.get("state") ?? "";
     const all = this.#rows ?? [];
     const hasHistory = this.#history.isAvailable;
@@ -102,16 +118,19 @@ class ServicePage extends Part {
       && (!filter || matches(filter, [row.Service.ID, row.Node.Node, row.Service.Address, row.Node.Address, ...row.Service.Tags])));
     return [
       head(this.name, { back: [to("services"), "Services"], sub: this.#rows && [counts(count("passing"), count("warning"), count("critical")), ` of ${all.length} ${all.length === 1 ? "instance" : "instances"} `, tags(this.#tags, 20)] }),
+      tabs("Parts of the service", [["Instances", to("services", this.name), !isConsumers], ["Consumers", to("services", this.name, "consumers"), isConsumers]]),
       trouble(this.#error),
-      !this.#rows ? !this.#error && waiting() : all.length === 0 ? empty("No instances, or none that this token may see.") : [
+      !isConsumers && [this.#why.notice(), this.#drains.list()],
+      isConsumers ? h("service-consumers", { key: "consumers", class: "view", ".name": this.name })
+        : !this.#rows ? !this.#error && waiting() : all.length === 0 ? empty("No instances, or none that this token may see.") : [
         this.#ways(),
         h("div", { class: "bar", key: "bar" }, search(filter, (text) => look({ filter: text }), "Instance, node, address or tag"), choice("State", STATES, wanted, (value) => look({ state: value }))),
-        table("Instances", ["Instance", "State", "Address", "Node", "Checks", "Tags", ...(hasHistory ? ["Last 24 hours"] : [])], rows, (row) => row.key, (row) => [
+        table("Instances", ["Instance", "State", "Address", "Node", "Checks", "Tags", ...(hasHistory ? ["Last 24 hours"] : []), "Action"], rows, (row) => row.key, (row) => [
           h("button", { type: "button", class: "quiet", "aria-expanded": String(this.#open.has(row.key)), onClick: () => this.#toggle(row.key) }, this.#open.has(row.key) ? "▾ " : "▸ ", row.Service.ID),
-          badge(row.state), h("code", null, `${row.Service.Address || row.Node.Address}:${row.Service.Port}`),
+          badge(row.state, isDrained(row) ? "drained" : row.state), h("code", null, `${row.Service.Address || row.Node.Address}:${row.Service.Port}`),
           h("a", { href: to("nodes", row.Node.Node) }, row.Node.Node),
           counts(...["passing", "warning", "critical"].map((status) => row.Checks.filter((check) => check.Status === status).length)),
-          tags(row.Service.Tags), ...(hasHistory ? [this.#history.bar(row)] : []),
+          tags(row.Service.Tags), ...(hasHistory ? [this.#history.bar(row)] : []), this.#drains.button(row),
         ], hasHistory ? "instances with-history" : "instances"),
         this.#history.legend(),
         all.filter((row) => this.#open.has(row.key)).map((row) => this.#instance(row)),
@@ -129,8 +148,7 @@ class ServicePage extends Part {
     const dc = datacenter(), domain = agent.value?.Domain || "consul", template = agent.value?.DashboardURL;
     const name = `${this.name}.service.${dc ? `${dc}.` : ""}${domain}`;
     return panel("Example queries",
-      // Omitted if the name is invalid in DNS.
-      /^\w([\w-]{0,61}\w)?$/.test(this.name) && line(`dig @127.0.0.1 -p ${agent.value?.DNSPort || 8600} ${name} SRV`),
+      isDnsName(this.name) && line(`dig @127.0.0.1 -p ${agent.value?.DNSPort || 8600} ${name} SRV`),
       line(`curl ${shell(`${location.origin}/v1/health/service/${part(this.name)}?passing${dc ? `&dc=${part(dc)}` : ""}`)}`),
       template && h("p", null, h("a", { href: template.replaceAll("{{Service.Name}}", part(this.name)).replaceAll("{{Datacenter}}", part(dc || agent.value.Datacenter)), rel: "noreferrer" }, "Dashboard of this service")));
   }

@@ -1,0 +1,100 @@
+// The drains of a service: their list, and the buttons that start and end one.
+
+import { h } from "../../lib/dom.js";
+import { ask, part } from "../../lib/api.js";
+import { age, authorText, localTime, reloading } from "../../lib/history.js";
+import { confirm, field, form, isSameName, panel, some, tell } from "../../lib/parts.js";
+
+/// Polling finds the changes that affect no instance. These are its interval and the minimum pause after a request, in ms.
+const POLL_MS = 30000;
+const PAUSE_MS = 200;
+/// The status of a refusal that `force` overrides.
+const CONFLICT = 409;
+
+/// Whether a drain has taken an instance out of traffic.
+export const isDrained = ({ Service: service, Checks: checks }) => checks.some((check) => check.CheckID === `_service_maintenance:${service.ID}:_drain`);
+
+/// The instances that a drain selects, in words.
+const scope = ({ Node: node, ID: id }) => `${id || "all instances"} on ${node || "any node"}`;
+
+/// Whether the selectors of `wide` include those of `narrow`. An empty selector matches everything.
+const includes = (wide, narrow) => ["Node", "ID"].every((name) => !wide[name] || isSameName(wide[name], narrow[name]));
+
+/// The drains of one service. Calls `update` after each response.
+export class Drains {
+  /// Null until the first response, and if the cluster has no drains or the token may not read them.
+  #all = null;
+  #path;
+
+  constructor(service, signal, update) {
+    this.#path = `/v1/lictor/drains/${part(service)}`;
+    const load = async () => {
+      this.#all = (await ask(this.#path, { signal })).body;
+      update();
+    };
+    const fail = (error) => {
+      if (error.status >= 400 && error.status < 500) this.#all = null;
+      update();
+    };
+    /// Requests the list again.
+    this.reload = reloading({ load, fail, pauseMs: PAUSE_MS, pollMs: POLL_MS, signal });
+  }
+
+  /// The button of an instance. It ends the instance's own drain, or else a wider one that keeps it out of traffic.
+  button(row) {
+    if (!this.#all) return null;
+    const instance = { Node: row.Node.Node, ID: row.Service.ID };
+    const covering = this.#all.filter((drain) => includes(drain, instance));
+    const drain = covering.find((each) => each.Node && each.ID) ?? covering.find((each) => each.Weight === null);
+    const [text, label, onClick] = drain ? ["End drain", "End drain of", () => this.#end(drain)] : ["Drain …", "Drain", () => this.#start(instance)];
+    return h("button", { type: "button", class: "quiet", "aria-label": `${label} ${scope(instance)}`, onClick }, text);
+  }
+
+  /// The list of the drains, if there are any.
+  list() {
+    return this.#all?.length > 0 && panel("Drains", h("ul", { class: "lines drains" }, this.#all.map((drain) => h("li", { key: scope(drain) },
+      h("span", null, h("strong", null, scope(drain)), `: ${drain.Weight === null ? "out of traffic" : `weight ${drain.Weight}`} until `,
+        h("time", { datetime: drain.Until }, localTime(drain.Until)), (!drain.Node || !drain.ID || drain.Instances.length === 0) && ` (${some(drain.Instances.length, "instance")})`),
+      h("button", { type: "button", class: "quiet", "aria-label": `End drain: ${scope(drain)}`, onClick: () => this.#end(drain) }, "End drain"),
+      h("span", { class: "hint" }, `“${drain.Reason}”, started `, age(drain.Since), drain.Author && ` ${authorText(drain.Author)}`)))));
+  }
+
+  #start(instance) {
+    const query = { node: instance.Node, id: instance.ID, reason: "", for: "30m", weight: "", force: false };
+    const input = (name, props) => h("input", { type: "text", value: query[name], onInput: (event) => { query[name] = event.target.value; }, ...props });
+    let wasRefused = false;
+    const fields = () => [
+      h("p", null, `${scope(instance)} will be left out of DNS answers, proxies and lookups of healthy instances. It keeps running.`),
+      field("Reason", input("reason", { required: true, autofocus: true })),
+      field("Duration", input("for", { required: true }), "The drain then ends by itself. Examples: 90s, 30m, 12h."),
+      field("Weight", input("weight", { type: "number", min: "1", max: "65535" }), "Optional. The instance then stays in traffic, with this weight."),
+      wasRefused && h("label", { class: "tick", key: "force" }, h("input", { type: "checkbox", onChange: (event) => { query.force = event.target.checked; } }), "Force the drain"),
+    ];
+    const send = async () => {
+      try {
+        await ask(this.#path, { method: "PUT", query });
+      } catch (error) {
+        wasRefused ||= error.status === CONFLICT;
+        throw error;
+      }
+      tell(`The drain of ${scope(instance)} has started.`);
+      this.reload();
+    };
+    form("Drain an instance", fields, send, { action: "Drain" });
+  }
+
+  async #end(drain) {
+    if (!drain.Node || !drain.ID) {
+      const others = this.#all.filter((each) => each !== drain && includes(drain, each)).length;
+      const text = `This drain selects ${scope(drain)}, now ${some(drain.Instances.length, "instance")}.${others > 0 ? ` Ending it also ends ${some(others, "narrower drain")}.` : ""}`;
+      if (!await confirm("End this drain?", text, "End drain")) return;
+    }
+    try {
+      await ask(this.#path, { method: "DELETE", query: { node: drain.Node, id: drain.ID } });
+      tell(`The drain of ${scope(drain)} has ended.`);
+    } catch (error) {
+      tell(error.message, "critical");
+    }
+    this.reload();
+  }
+}
