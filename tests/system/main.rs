@@ -12,6 +12,7 @@ mod integrations;
 mod interfaces;
 mod manual;
 mod observability;
+mod operating;
 mod packaging;
 mod servers;
 

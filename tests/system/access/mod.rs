@@ -9,5 +9,5 @@ mod guards;
 mod jwt;
 mod login;
 mod private_files;
-mod rules;
+pub mod rules;
 mod tls;

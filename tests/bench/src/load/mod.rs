@@ -2,10 +2,12 @@
 //!
 //! - [`dnsperf`] and [`wrk`] are the programs; [`unbound`] and [`zookeeper`] are servers to compare
 //!   with;
-//! - [`callers`] holds thousands of blocking HTTP queries on one thread; [`streams`] are the watch streams of hosts.
+//! - [`callers`] holds thousands of blocking HTTP queries on one thread; [`streams`] are the watch streams of hosts,
+//!   and [`reports`] their usage reports.
 
 pub mod callers;
 pub mod dnsperf;
+pub mod reports;
 pub mod streams;
 pub mod unbound;
 pub mod wrk;

@@ -1,7 +1,7 @@
 //! The watch streams of many hosts at one server, each on its own connection.
 //!
 //! No other program speaks the protocol between sidecars and servers, and a thousand sidecars do not fit on one
-//! machine. Only this module links `lictor_proto`. It reads streams like a sidecar, but discards the data.
+//! machine. This module reads streams like a sidecar, but discards the data.
 
 use std::{
     sync::{
@@ -142,7 +142,7 @@ impl Seen {
     }
 }
 
-fn runtime() -> Runtime {
+pub(super) fn runtime() -> Runtime {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
     runtime.unwrap_or_else(|error| panic!("a runtime: {error}"))
 }

@@ -17,6 +17,7 @@ mod propagation;
 mod stalls;
 mod streams;
 mod ten_million;
+mod usage;
 mod writes;
 mod zookeeper;
 
@@ -99,6 +100,16 @@ pub const SECTIONS: &[Section] = &[
     section("keys", "one key of 100 bytes is read", &["wrk"], keys::run),
     Section { is_slow: true, ..section("checks", "1,000 checks of one sidecar, each every 10 s", &[], checks::run) },
     section("acl", "cost of access control: results with and without it", &["wrk", "dnsperf"], acl::run),
+    Section {
+        is_slow: true,
+        limit: Duration::from_secs(400),
+        ..section(
+            "usage",
+            "cost of counting: results with and without it, and reports",
+            &["wrk", "dnsperf"],
+            usage::run,
+        )
+    },
     section("failover", "the leader is killed", &[], failover::run),
     Section {
         limit: Duration::from_secs(300),

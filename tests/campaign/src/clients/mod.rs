@@ -4,6 +4,7 @@
 //! A request is sent once. Workloads record what happened, and judge it in the next calm period.
 
 mod caller;
+mod drains;
 mod health;
 mod history;
 mod keys;
@@ -68,6 +69,8 @@ pub enum Kind {
     Mirrored,
     /// Transactions that read a tree, which the history must show later
     History,
+    /// Drains of instances with lookup policies, which `why` must explain
+    Drains,
 }
 
 impl Kind {
@@ -93,6 +96,7 @@ impl Kind {
             Self::XdsStreams => Box::new(observers::Observers::of(observers::Interface::Xds)),
             Self::Mirrored => Box::<mirrored::Mirrored>::default(),
             Self::History => Box::<history::History>::default(),
+            Self::Drains => Box::<drains::Drains>::default(),
         }
     }
 }

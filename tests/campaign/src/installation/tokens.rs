@@ -29,7 +29,7 @@ pub const POLICIES: [(&str, &str); 3] = [
     (
         "public",
         r#"key_prefix "shared/public/" { policy = "read" } node_prefix "" { policy = "read" }
-           service "app" { policy = "read" } service "web" { policy = "read" }"#,
+           service "app" { policy = "read" } service "web" { policy = "read" } service "steered" { policy = "read" }"#,
     ),
     ("private", r#"key_prefix "shared/" { policy = "read" } service "private" { policy = "read" }"#),
 ];

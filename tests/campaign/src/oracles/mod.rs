@@ -29,6 +29,7 @@ pub enum Oracle {
     Lookups,
     Health,
     History,
+    Steering,
     Resources,
     Processes,
     Procedures,

@@ -75,4 +75,17 @@ fn a_deleted_tree_comes_back_and_its_history_names_the_token() {
         answer.header("x-consul-results-filtered-by-acls").map(str::to_owned)
     });
     assert_eq!((existing.as_deref(), missing.as_deref()), (Some("true"), Some("true")));
+
+    // Only callers that may read some of its keys see a purge.
+    let narrow = token(&server, "narrow", r#"key_prefix "app/inner/" { policy = "read" }"#);
+    let before = last(MANAGEMENT)["Index"].clone();
+    run(&sidecar, MANAGEMENT, "kv delete -recurse -purge app/");
+    wait_for_answer(&sidecar, Some(narrow), "/v1/lictor/history/keys/app/inner/?recurse", (200, "purged"));
+    answers(
+        &sidecar,
+        Some(narrow),
+        &format!("/v1/lictor/history/values/app/?recurse&at={before}"),
+        (200, r#""Gaps":[]"#),
+    )
+    .unwrap();
 }

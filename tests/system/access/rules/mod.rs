@@ -14,16 +14,16 @@ use std::time::Duration;
 use lictor_tests::{agent::Agent, wait};
 use serde_json::{Value, json};
 
-const MANAGEMENT: &str = "9e1d1e4f-0000-4000-8000-000000000001";
+pub const MANAGEMENT: &str = "9e1d1e4f-0000-4000-8000-000000000001";
 /// Longest time until a change is visible, on a busy machine.
-const LIMIT: Duration = Duration::from_secs(40);
+pub const LIMIT: Duration = Duration::from_secs(40);
 /// How long a test watches for something that must not happen.
 const WATCH: Duration = Duration::from_secs(3);
 const DENY: &str = r#"-hcl=acl { enabled = true default_policy = "deny" }"#;
-const USED_MODE: &str = r#"-hcl=catalog_copy { mode = "used" }"#;
+pub const USED_MODE: &str = r#"-hcl=catalog_copy { mode = "used" }"#;
 
 /// The argument that gives an agent one of its tokens.
-fn own_token(kind: &str, secret: &str) -> String {
+pub fn own_token(kind: &str, secret: &str) -> String {
     format!(r#"-hcl=acl {{ tokens {{ {kind} = "{secret}" }} }}"#)
 }
 
@@ -33,28 +33,28 @@ fn unstarted_server(name: &str) -> Agent {
     tokens.into_iter().fold(Agent::server(name, 1).argument(DENY).shown(MANAGEMENT), Agent::argument)
 }
 
-fn server() -> Agent {
+pub fn server() -> Agent {
     let server = unstarted_server("server").started();
     wait::until("the management token works", LIMIT, || server.http().json("/v1/acl/token/self"));
     server
 }
 
 /// A sidecar of `server` without any setting of access control. It stays in the catalog when it stops.
-fn bare_sidecar(name: &str, server: &Agent) -> Agent {
+pub fn bare_sidecar(name: &str, server: &Agent) -> Agent {
     Agent::sidecar(name).joining([&server.ports]).argument("-hcl=leave_on_terminate = false").shown(MANAGEMENT)
 }
 
 /// The same with the server's settings, and a token for its node.
-fn sidecar(name: &str, server: &Agent) -> Agent {
+pub fn sidecar(name: &str, server: &Agent) -> Agent {
     bare_sidecar(name, server).argument(DENY).argument(own_token("agent", node_token(server, name)))
 }
 
-fn put(agent: &Agent, path: &str, body: &Value) -> Value {
+pub fn put(agent: &Agent, path: &str, body: &Value) -> Value {
     let answer = wait::until(&format!("{} accepts {path}", agent.name), LIMIT, || agent.http().put(path, body));
     serde_json::from_slice(&answer.body).unwrap_or_default()
 }
 
-fn create_query(agent: &Agent, query: &Value) {
+pub fn create_query(agent: &Agent, query: &Value) {
     let answer = agent.http().send("POST", "/v1/query", &[], query.to_string().as_bytes()).unwrap();
     assert_eq!(answer.status, 200, "{}", answer.text());
 }
@@ -64,7 +64,7 @@ fn create_token(agent: &Agent, body: &Value) -> &'static str {
 }
 
 /// Creates a policy, and a token with it.
-fn token(agent: &Agent, name: &str, rules: &str) -> &'static str {
+pub fn token(agent: &Agent, name: &str, rules: &str) -> &'static str {
     put(agent, "/v1/acl/policy", &json!({"Name": name, "Rules": rules}));
     create_token(agent, &json!({"Policies": [{"Name": name}]}))
 }
@@ -83,7 +83,7 @@ fn delete_token(agent: &Agent, secret: &'static str) {
 }
 
 /// Registers an instance on a node without an agent.
-fn register(agent: &Agent, node: &str, service: &str) {
+pub fn register(agent: &Agent, node: &str, service: &str) {
     let instance = json!({"Node": node, "Address": "192.0.2.1", "Service": {"Service": service, "Port": 80}});
     put(agent, "/v1/catalog/register", &instance);
 }
@@ -104,7 +104,7 @@ fn wait_for_metric(agent: &Agent, line: &str) {
 }
 
 /// Starts an agent again without a server, which it would otherwise wait for.
-fn start_alone(agent: &mut Agent) {
+pub fn start_alone(agent: &mut Agent) {
     agent.start();
     wait::until("it listens", LIMIT, || agent.http().get("/v1/status/leader"));
 }

@@ -11,6 +11,8 @@ use super::secured;
 
 /// Maps whose keys are the user's, or are checked elsewhere.
 const FREE: [&str; 6] = ["Meta", "NodeMeta", "ServiceMeta", "TaggedAddresses", "Header", "Config"];
+/// Only agents send this body, and one of a later release may add fields.
+const BETWEEN_AGENTS: &str = "/v1/lictor/usage/report";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -63,7 +65,9 @@ fn described(schema: &Value, description: &Value) -> Vec<String> {
 fn check_completeness(rows: &[Row], description: &Value) {
     let written = rows.iter().map(|row| row.body.to_string()).collect::<String>();
     let mut missing = BTreeSet::new();
-    for (path, operations) in description["paths"].as_object().unwrap() {
+    for (path, operations) in
+        description["paths"].as_object().unwrap().iter().filter(|(path, _)| *path != BETWEEN_AGENTS)
+    {
         for (method, operation) in operations.as_object().unwrap() {
             let Some(schema) = operation.pointer("/requestBody/content/application~1json/schema") else { continue };
             let endpoint = format!("{} {path}", method.to_uppercase());

@@ -1,0 +1,67 @@
+//! The usage reports of many hosts at one server, each on its own connection and at the interval that the server names.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use lictor_proto::internal::{FetchRequest, registry_client::RegistryClient};
+use serde_json::{Value, json};
+use tokio::{runtime::Runtime, time::sleep};
+
+use super::streams::runtime;
+
+/// The services that each host looks up.
+pub const LOOKUPS: usize = 50;
+/// The key prefixes that it reads.
+const PREFIXES: usize = 5;
+/// The time over which the first reports are spread.
+pub const START: Duration = Duration::from_secs(25);
+
+/// Hosts that report until this is dropped.
+pub struct Reports {
+    accepted: Arc<AtomicUsize>,
+    _runtime: Runtime,
+}
+
+impl Reports {
+    /// Starts the hosts `host-0`, ... at the server with this RPC port. They look up some of the services `service-0`, ...
+    #[must_use]
+    pub fn start(port: u16, hosts: usize, services: usize) -> Self {
+        let (runtime, accepted) = (runtime(), Arc::<AtomicUsize>::default());
+        for host in 0..hosts {
+            let lookup =
+                |number| json!([[format!("service-{}", (host * 7 + number) % services), "dns", null], 1.25, 0, 0]);
+            let cost = |number| json!([[null, format!("app-{number}/config/")], {"Reads": 0.5, "Writes": 0.1, "Bytes": 300.0}]);
+            let (lookups, costs): (Value, Value) =
+                ((0..LOOKUPS).map(lookup).collect(), (0..PREFIXES).map(cost).collect());
+            let report = json!({"Node": format!("host-{host}"), "Age": 3600, "Lookups": lookups, "Costs": costs});
+            let delay = START.mul_f64(host as f64 / hosts as f64);
+            runtime.spawn(report_always(port, report.to_string(), delay, accepted.clone()));
+        }
+        Self { accepted, _runtime: runtime }
+    }
+
+    /// The number of reports that the server has accepted.
+    #[must_use]
+    pub fn accepted(&self) -> usize {
+        self.accepted.load(Relaxed)
+    }
+}
+
+async fn report_always(port: u16, report: String, delay: Duration, accepted: Arc<AtomicUsize>) -> Option<()> {
+    sleep(delay).await;
+    let mut client = RegistryClient::connect(format!("http://127.0.0.1:{port}")).await.ok()?;
+    let (method, path_and_query) = ("POST".into(), "/v1/lictor/usage/report".into());
+    let request = FetchRequest { method, path_and_query, body: report.into(), ..FetchRequest::default() };
+    loop {
+        let mut replies = client.fetch(request.clone()).await.ok()?.into_inner();
+        let receipt: Value = serde_json::from_slice(&replies.message().await.ok()??.body).ok()?;
+        while replies.message().await.ok()?.is_some() {}
+        accepted.fetch_add(1, Relaxed);
+        sleep(Duration::from_millis(receipt["IntervalMs"].as_u64()?).mul_f64(rand::random_range(0.9..1.0))).await;
+    }
+}
