@@ -38,6 +38,7 @@ async fn main() -> ExitCode {
 }
 
 async fn run(flags: AgentFlags) -> anyhow::Result<()> {
+    let sockets = lictor_node::inherit_sockets();
     let mut config = Config::load(&flags)?;
     anyhow::ensure!(
         !config.is_server(),
@@ -47,6 +48,6 @@ async fn run(flags: AgentFlags) -> anyhow::Result<()> {
         config.ignored.push("traces (`lictor agent` has them)".into());
     }
     let level = lictor_node::logging::start(&config.log)?;
-    let ended = lictor_node::run(flags, config, level, SidecarRole::default(), None).await;
+    let ended = lictor_node::run(flags, config, level, SidecarRole::default(), None, sockets).await;
     ended.map_err(anyhow::Error::from_boxed)
 }

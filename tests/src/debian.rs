@@ -1,7 +1,7 @@
 //! A clean Debian container with systemd as PID 1, to test a package the way a user installs it.
 //!
 //! `debootstrap` creates its root file system once, in `target/tmp` (two minutes, 300 MB). Tests write to an in-memory
-//! overlay that is discarded afterwards. The container has only a loopback network. It needs Linux and root for
+//! overlay that is discarded afterwards. By default, the container has only a loopback network. It needs Linux and root for
 //! `systemd-nspawn`; elsewhere a test is skipped.
 
 use std::{
@@ -54,6 +54,19 @@ impl Debian {
     /// The skip is not allowed.
     #[must_use]
     pub fn started(shared: &Path) -> Option<Self> {
+        Self::start(shared, &["--private-network"])
+    }
+
+    /// Like [`Debian::started`], but the container shares the loopback network of the test and its agents.
+    ///
+    /// # Panics
+    /// The skip is not allowed.
+    #[must_use]
+    pub fn started_in_this_network(shared: &Path) -> Option<Self> {
+        Self::start(shared, &[])
+    }
+
+    fn start(shared: &Path, network: &[&str]) -> Option<Self> {
         if !geteuid().is_root() {
             skip("systemd", "only root can start a container with systemd in it");
             return None;
@@ -64,7 +77,7 @@ impl Debian {
         let turn = binary::lock(&files).unwrap_or_else(|error| panic!("{error}"));
         let directory = TempDir::new().unwrap_or_else(|error| panic!("a temporary directory: {error}"));
         let mut command = Command::new(nspawn);
-        command.args(["--quiet", "--register=no", "--keep-unit", "--boot", "--volatile=overlay", "--private-network"]);
+        command.args(["--quiet", "--register=no", "--keep-unit", "--boot", "--volatile=overlay"]).args(network);
         command.args(["--console=pipe", "--machine=lictor-test"]).arg("--directory").arg(files);
         command.arg(format!("--bind-ro={}:{SHARED}", shared.display()));
         let mut container = Process::start("debian", directory.path(), &mut command);

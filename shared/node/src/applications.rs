@@ -3,6 +3,7 @@
 use std::{io, net::SocketAddr};
 
 use lictor_config::Listen;
+use lictor_net::listeners::Listeners;
 use tokio::net::TcpListener;
 
 /// Why the gRPC port cannot be bound.
@@ -24,10 +25,10 @@ pub enum BindError {
 ///
 /// # Errors
 /// [`BindError`]. If a default port is in use, a warning is logged instead.
-pub(super) async fn bind(listen: &Listen) -> Result<[Vec<TcpListener>; 2], BindError> {
+pub(super) async fn bind(listen: &Listen, listeners: &mut Listeners) -> Result<[Vec<TcpListener>; 2], BindError> {
     Ok([
-        bind_all(&listen.grpc, listen.grpc_is_wanted, "-grpc-port or ports.grpc").await?,
-        bind_all(&listen.grpc_tls, listen.grpc_tls_is_wanted, "-grpc-tls-port or ports.grpc_tls").await?,
+        bind_all(&listen.grpc, listen.grpc_is_wanted, "-grpc-port or ports.grpc", listeners).await?,
+        bind_all(&listen.grpc_tls, listen.grpc_tls_is_wanted, "-grpc-tls-port or ports.grpc_tls", listeners).await?,
     ])
 }
 
@@ -35,11 +36,12 @@ async fn bind_all(
     addresses: &[SocketAddr],
     is_wanted: bool,
     setting: &'static str,
+    listeners: &mut Listeners,
 ) -> Result<Vec<TcpListener>, BindError> {
-    let mut listeners = Vec::new();
+    let mut bound = Vec::new();
     for &address in addresses {
-        match TcpListener::bind(address).await {
-            Ok(listener) => listeners.push(listener),
+        match listeners.tcp(address).await {
+            Ok(listener) => bound.push(listener),
             Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
                 return Err(BindError::Failed { address, source: error });
             }
@@ -51,5 +53,5 @@ async fn bind_all(
             ),
         }
     }
-    Ok(listeners)
+    Ok(bound)
 }

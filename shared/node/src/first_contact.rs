@@ -12,10 +12,14 @@ use tokio::time::{sleep, timeout};
 
 /// The longest delay. It is shorter than the time that a resolver waits for an answer.
 const LIMIT: Duration = Duration::from_secs(1);
+/// The same for an empty view, from which every query would fail.
+const EMPTY_LIMIT: Duration = Duration::from_secs(3);
 
-/// Returns when the view has every acknowledged write, or after [`LIMIT`]. An empty view answers nothing, and needs no delay.
-pub(super) async fn wait(reads: &Reads) {
-    if reads.reader.load().index() == Index(0) {
+/// Returns when the view has every acknowledged write, or after a limit. An empty view is delayed only if the node has inherited
+/// its sockets, whose clients had answers until now.
+pub(super) async fn wait(reads: &Reads, has_inherited_sockets: bool) {
+    let is_empty = reads.reader.load().index() == Index(0);
+    if is_empty && !has_inherited_sockets {
         return;
     }
     let catch_up = async {
@@ -23,7 +27,7 @@ pub(super) async fn wait(reads: &Reads) {
             sleep(RETRY_PAUSE).await;
         }
     };
-    if timeout(LIMIT, catch_up).await.is_err() {
+    if timeout(if is_empty { EMPTY_LIMIT } else { LIMIT }, catch_up).await.is_err() && !is_empty {
         tracing::info!("no current state from a leader yet; answering from the stored state");
     }
 }

@@ -4,11 +4,15 @@
 //! Startup: get the settings that servers issue, bind all sockets (so a port in use is detected before joining a pool), open the role's data, join the pool,
 //! start the role, then the agent, DNS, HTTP and gRPC. Shutdown: stop the agent first, so that it does not restore the
 //! registrations that leaving removes; then leave the pool if requested; then stop all tasks, with a timeout.
+//!
+//! Restart: hand the sockets over to systemd, and never leave. HTTP and gRPC stop first, while the agent can still complete their
+//! requests. DNS stops after the agent, so that queries wait as briefly as possible.
 
 mod applications;
 mod changed_files;
 mod debug_config;
 mod first_contact;
+mod handover;
 mod leaderless;
 pub mod logging;
 mod membership;
@@ -21,6 +25,7 @@ mod run;
 mod settings;
 mod signals;
 mod sockets;
+mod task_groups;
 mod tokens;
 mod usage_reports;
 
@@ -37,7 +42,8 @@ use lictor_registry::view::{Reader, Writer};
 use uuid::Uuid;
 
 pub use self::{
-    applications::BindError, logging::file::LogFileError, membership::server_addresses::server_addresses, run::run,
+    applications::BindError, handover::inherit_sockets, logging::file::LogFileError,
+    membership::server_addresses::server_addresses, run::run,
 };
 pub use lictor_http::TakeProfile;
 

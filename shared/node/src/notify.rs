@@ -1,4 +1,4 @@
-//! Reports the agent's state to systemd (`Type=notify`, `Type=notify-reload`) with the protocol of `sd_notify(3)`:
+//! Reports the agent's state to systemd (`Type=notify`, `Type=notify-reload`), and stores sockets there. The protocol is `sd_notify(3)`:
 //! datagrams of `KEY=VALUE` lines to the socket in `$NOTIFY_SOCKET`. Without that variable, nothing is sent.
 //!
 //! Sending never blocks. If a message cannot be sent, it is dropped with a warning.
@@ -6,8 +6,10 @@
 use std::{
     env,
     ffi::{OsStr, OsString},
-    io,
+    io::{self, IoSlice},
+    mem::MaybeUninit,
     os::{
+        fd::BorrowedFd,
         linux::net::SocketAddrExt,
         unix::{
             ffi::OsStrExt,
@@ -16,7 +18,10 @@ use std::{
     },
 };
 
-use rustix::time::{ClockId, clock_gettime};
+use rustix::{
+    net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg},
+    time::{ClockId, clock_gettime},
+};
 
 /// The agent's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,10 +53,23 @@ impl Notifier {
 
     /// Reports the state.
     pub fn tell(&self, state: State) {
-        let Some(socket) = &self.socket else { return };
-        if let Err(error) = send(socket, &message(state)) {
-            tracing::warn!(%error, ?state, "cannot notify systemd");
-        }
+        self.notify(&message(state), &[]);
+    }
+
+    /// Puts sockets into the unit's file descriptor store. Returns whether they were sent.
+    pub fn store(&self, name: &str, sockets: &[BorrowedFd<'_>]) -> bool {
+        self.notify(&format!("FDSTORE=1\nFDNAME={name}\nFDPOLL=0"), sockets)
+    }
+
+    /// Removes the sockets with this name from the store.
+    pub fn remove_stored(&self, name: &str) {
+        self.notify(&format!("FDSTOREREMOVE=1\nFDNAME={name}"), &[]);
+    }
+
+    fn notify(&self, text: &str, descriptors: &[BorrowedFd<'_>]) -> bool {
+        let Some(socket) = &self.socket else { return false };
+        let sent = send(socket, text, descriptors);
+        sent.inspect_err(|error| tracing::warn!(%error, text, "cannot notify systemd")).is_ok()
     }
 }
 
@@ -68,14 +86,21 @@ fn message(state: State) -> String {
 }
 
 /// A name that starts with `@` is in the abstract namespace.
-fn send(socket: &OsStr, message: &str) -> io::Result<()> {
+fn send(socket: &OsStr, message: &str, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
     let address = match socket.as_bytes() {
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
         _ => SocketAddr::from_pathname(socket)?,
     };
     let datagram = UnixDatagram::unbound()?;
     datagram.set_nonblocking(true)?;
-    datagram.send_to_addr(message.as_bytes(), &address).map(drop)
+    datagram.connect_addr(&address)?;
+    let mut space = vec![MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(descriptors.len()))];
+    let mut control = SendAncillaryBuffer::new(&mut space);
+    if !descriptors.is_empty() {
+        control.push(SendAncillaryMessage::ScmRights(descriptors));
+    }
+    sendmsg(&datagram, &[IoSlice::new(message.as_bytes())], &mut control, SendFlags::empty())?;
+    Ok(())
 }
 
 #[cfg(test)]

@@ -15,18 +15,18 @@ use lictor_http::{
     audit::Audit,
     control::{self, Control, Request},
 };
-use lictor_net::{limits::raise_descriptors, tls::Tls};
+use lictor_net::{limits::raise_descriptors, listeners::Listeners, tls::Tls};
 use lictor_reads::Reads;
 use lictor_registry::view;
 use lictor_usage::Usage;
 use lictor_watch::Watches;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::{
     Enrolled, NodeContext, Role, RoleError, TakeProfile,
     changed_files::ChangedFiles,
-    first_contact, leaderless,
+    first_contact, handover, leaderless,
     logging::{Level, file::RotatingFile},
     membership::{coordinates, join::Joining, rejoin, rejoin_addresses, wan, wan_flood_join},
     metric_sinks,
@@ -36,6 +36,7 @@ use super::{
     settings::{agent_settings, http_settings, own_tags, pool_config, read_settings},
     signals::{ReceivedSignal, Signals},
     sockets::Sockets,
+    task_groups::TaskGroups,
     tokens,
     usage_reports::Reporter,
 };
@@ -46,6 +47,7 @@ const DRAIN: Duration = Duration::from_secs(5);
 const ADOPTION_LIMIT: Duration = Duration::from_secs(2);
 
 /// Runs a node until it is asked to stop or a component fails. `profiler` takes CPU profiles if the program supports them.
+/// `listeners` is the result of [`inherit_sockets`](crate::inherit_sockets).
 ///
 /// # Errors
 /// What could not start or has failed, with a remedy if there is one.
@@ -55,18 +57,24 @@ pub async fn run(
     level: Level,
     role: impl Role,
     profiler: Option<TakeProfile>,
+    mut listeners: Listeners,
 ) -> Result<(), RoleError> {
     let mut signals = Signals::install()?;
     let notifier = Notifier::from_environment();
     let _pid_file = config.pid_file.as_deref().map(PidFile::create).transpose()?;
     let (control, mut requests) = control::channel();
     let mut files = ChangedFiles::new(&flags, &config);
-    let starting = start(flags, config, level, role, profiler, control);
-    let Some(started) = until_started(&mut signals, starting).await else {
-        tracing::info!("stopped during startup");
-        return Ok(());
+    let starting = start(flags, config, level, role, profiler, control, &mut listeners);
+    let mut running = match until_started(&mut signals, starting).await {
+        Ok(started) => started?,
+        Err(signal) => {
+            if signal == ReceivedSignal::Restart {
+                handover::store_sockets(&mut listeners, &notifier);
+            }
+            tracing::info!("stopped during startup");
+            return Ok(());
+        }
     };
-    let mut running = started?;
     tracing::info!("Consul agent running!");
     notifier.tell(State::Ready);
     let ended = loop {
@@ -75,6 +83,7 @@ pub async fn run(
                 ReceivedSignal::Reload => drop(running.reload(&notifier)),
                 ReceivedSignal::Interrupt => break Ended::Requested { leave: !running.config.skip_leave_on_interrupt, answer: None },
                 ReceivedSignal::Terminate => break Ended::Requested { leave: running.config.leave_on_terminate, answer: None },
+                ReceivedSignal::Restart => break Ended::Restart,
             },
             request = requests.recv() => match request {
                 Some(Request::Reload(answer)) => drop(answer.send(running.reload(&notifier))),
@@ -85,25 +94,28 @@ pub async fn run(
                 tracing::info!("a file has changed (auto_reload_config)");
                 drop(running.reload(&notifier));
             }
-            reason = running.tasks.failed() => break Ended::Failed(reason),
-            reason = running.agent_tasks.failed() => break Ended::Failed(reason),
+            reason = running.groups.failed() => break Ended::Failed(reason),
         }
     };
     notifier.tell(State::Stopping);
-    running.stop(ended, requests).await
+    drop(requests);
+    if matches!(ended, Ended::Restart) {
+        handover::store_sockets(&mut listeners, &notifier);
+    }
+    running.stop(ended, listeners).await
 }
 
-/// Waits for `starting`. Returns `None` if the operator stops the process first (because a join
+/// Waits for `starting`. Returns the signal if the operator stops the process first (because a join
 /// gets no response, or a log is long).
-async fn until_started<T>(signals: &mut Signals, starting: impl Future<Output = T>) -> Option<T> {
+async fn until_started<T>(signals: &mut Signals, starting: impl Future<Output = T>) -> Result<T, ReceivedSignal> {
     tokio::pin!(starting);
     loop {
         tokio::select! {
-            started = &mut starting => return Some(started),
+            started = &mut starting => return Ok(started),
             asked = signals.next() => match asked {
                 // The configuration was just read, or is about to be.
                 ReceivedSignal::Reload => {}
-                ReceivedSignal::Interrupt | ReceivedSignal::Terminate => return None,
+                ReceivedSignal::Interrupt | ReceivedSignal::Terminate | ReceivedSignal::Restart => return Err(asked),
             },
         }
     }
@@ -112,6 +124,7 @@ async fn until_started<T>(signals: &mut Signals, starting: impl Future<Output = 
 /// Why a node stops.
 enum Ended {
     Requested { leave: bool, answer: Option<oneshot::Sender<Result<(), String>>> },
+    Restart,
     Failed(String),
 }
 
@@ -128,8 +141,7 @@ struct Running<R> {
     wan: Option<Pool>,
     agent: Agent,
     watches: Watches<lictor_http::HttpInterface>,
-    tasks: Tasks,
-    agent_tasks: Tasks,
+    groups: TaskGroups,
     authority: Arc<Authority>,
 }
 
@@ -140,12 +152,15 @@ async fn start<R: Role>(
     mut role: R,
     profiler: Option<TakeProfile>,
     control: Control,
+    listeners: &mut Listeners,
 ) -> Result<Running<R>, RoleError> {
     raise_descriptors();
     let was_used = config.data_dir.as_deref().is_some_and(lictor_agent::was_used);
     let (flags, config, tls) = enroll(&mut role, flags, config).await?;
-    let sockets = Sockets::bind(&config, &tls).await?;
-    let (cluster, tasks, agent_tasks) = (OwnCluster::default(), Tasks::new(), Tasks::new());
+    let has_inherited_sockets = !listeners.is_empty();
+    let sockets = Sockets::bind(&config, &tls, listeners).await?;
+    let (cluster, groups) = (OwnCluster::default(), TaskGroups::default());
+    let tasks = groups.node.clone();
     let id = role.prepare(&config, &cluster).await?;
     tls.start(&tasks);
     let tags = own_tags(&config, id);
@@ -171,7 +186,7 @@ async fn start<R: Role>(
     let (backend, usage) = count_usage(role.start(node).await?, &config, &authority, &reader, &interface, &tasks);
     tokens::start(&authority, backend.clone(), reader.clone(), &tasks);
     let agent = Agent::new(agent_settings(&config, id), reader.clone(), backend.clone(), authority.clone());
-    start_agent(&agent, &config, was_used, &agent_tasks)?;
+    start_agent(&agent, &config, was_used, &groups.agent)?;
     leaderless::start(backend.clone(), &tasks);
     if let Some(settings) = config.protection {
         protection::start(settings, reader.clone(), &tasks);
@@ -189,11 +204,11 @@ async fn start<R: Role>(
     metric_sinks::start(&config.telemetry, &context, &tasks);
     lan_joining.retry(rejoin::run(config.clone(), pool.clone(), context.backend.clone()), &tasks);
     wan_joining.into_iter().for_each(|pool| pool.retry(async {}, &tasks));
-    first_contact::wait(&context.reads).await;
+    first_contact::wait(&context.reads, has_inherited_sockets).await;
     let watches = start_watches(&config, &context, &tasks);
-    sockets.serve(&config, &context, interface, &tls, &tasks);
+    sockets.serve(&config, &context, interface, &tls, &groups);
     let started = config.clone();
-    Ok(Running { flags, started, config, level, role, tls, authority, pool, wan, agent, watches, tasks, agent_tasks })
+    Ok(Running { flags, started, config, level, role, tls, authority, pool, wan, agent, watches, groups })
 }
 
 /// Starts the LAN pool and, on a server, the WAN pool.
@@ -373,18 +388,27 @@ impl<R: Role> Running<R> {
         self.role.finish_leaving().await.inspect_err(|reason| tracing::warn!(reason, "leave is incomplete"))
     }
 
-    async fn stop(mut self, ended: Ended, requests: mpsc::Receiver<Request>) -> Result<(), RoleError> {
-        drop(requests);
+    async fn stop(mut self, ended: Ended, listeners: Listeners) -> Result<(), RoleError> {
+        if matches!(ended, Ended::Restart) {
+            tracing::info!("stopping for a restart");
+            self.role.hand_over().await;
+            self.groups.requests.shutdown(DRAIN).await;
+        }
         let has_server = || self.pool.members().iter().any(|m| m.status == MemberStatus::Alive && tags::is_server(m));
         if matches!(ended, Ended::Requested { leave: true, .. }) && has_server() {
             // A node leaves only with its registrations, which one that has just joined is about to read.
             let _ = tokio::time::timeout(ADOPTION_LIMIT, self.agent.adopted()).await;
         }
         // Stop the agent first, so that it does not restore the registrations that leaving removes.
-        self.agent_tasks.shutdown(DRAIN).await;
+        self.groups.agent.shutdown(DRAIN).await;
         let mut left = false;
         let result = match ended {
             Ended::Failed(reason) => Err(reason.into()),
+            Ended::Restart => {
+                self.agent.keep_for_restart().await;
+                self.groups.dns.shutdown(DRAIN).await;
+                Ok(())
+            }
             Ended::Requested { leave, answer } => {
                 self.role.hand_over().await;
                 left = leave && self.agent.keep_for_return().await;
@@ -396,7 +420,8 @@ impl<R: Role> Running<R> {
                 Ok(())
             }
         };
-        if !self.tasks.shutdown(DRAIN).await {
+        drop(listeners);
+        if !self.groups.shutdown(DRAIN).await {
             tracing::warn!(limit = ?DRAIN, "some tasks did not stop in time");
         }
         if left {

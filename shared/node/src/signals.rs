@@ -1,4 +1,4 @@
-//! Handles signals: SIGHUP reloads the configuration; SIGINT and SIGTERM stop the agent.
+//! Handles signals: SIGHUP reloads the configuration; SIGINT and SIGTERM stop the agent; SIGUSR2 stops it for a restart.
 
 use std::io;
 
@@ -12,6 +12,8 @@ pub enum ReceivedSignal {
     Interrupt,
     /// SIGTERM.
     Terminate,
+    /// SIGUSR2, the `RestartKillSignal` of the unit.
+    Restart,
 }
 
 /// The installed signal handlers.
@@ -19,6 +21,7 @@ pub struct Signals {
     hangup: Signal,
     interrupt: Signal,
     terminate: Signal,
+    restart: Signal,
 }
 
 impl Signals {
@@ -31,6 +34,7 @@ impl Signals {
             hangup: signal(SignalKind::hangup())?,
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
+            restart: signal(SignalKind::user_defined2())?,
         })
     }
 
@@ -40,6 +44,7 @@ impl Signals {
             _ = self.hangup.recv() => ReceivedSignal::Reload,
             _ = self.interrupt.recv() => ReceivedSignal::Interrupt,
             _ = self.terminate.recv() => ReceivedSignal::Terminate,
+            _ = self.restart.recv() => ReceivedSignal::Restart,
         }
     }
 }

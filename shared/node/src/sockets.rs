@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use lictor_backend::LocalInterface;
-use lictor_base::tasks::Tasks;
 use lictor_config::Config;
 use lictor_grpc::Applications;
-use lictor_net::tls::Tls;
+use lictor_net::{listeners::Listeners, tls::Tls};
 use tokio::net::TcpListener;
 
-use super::{RoleError, applications};
+use super::{RoleError, applications, task_groups::TaskGroups};
 
 pub(super) struct Sockets {
     http: Vec<lictor_http::Listener>,
@@ -19,30 +18,31 @@ pub(super) struct Sockets {
 }
 
 impl Sockets {
-    pub(super) async fn bind(config: &Config, tls: &Arc<Tls>) -> Result<Self, RoleError> {
-        let [grpc, grpc_tls] = applications::bind(&config.listen).await?;
+    pub(super) async fn bind(config: &Config, tls: &Arc<Tls>, listeners: &mut Listeners) -> Result<Self, RoleError> {
+        let [grpc, grpc_tls] = applications::bind(&config.listen, listeners).await?;
         let mut sockets = Self { http: Vec::new(), dns: Vec::new(), grpc, grpc_tls };
         for address in &config.listen.http {
-            sockets.http.push(lictor_http::bind(*address).await?.into());
+            sockets.http.push(lictor_http::bind(*address, listeners).await?.into());
         }
         for address in &config.listen.https {
-            sockets.http.push(lictor_http::Listener::Tls(lictor_http::bind(*address).await?, tls.clone()));
+            sockets.http.push(lictor_http::Listener::Tls(lictor_http::bind(*address, listeners).await?, tls.clone()));
         }
         for path in &config.listen.http_paths {
-            sockets.http.push(lictor_http::bind_path(path, config.listen.unix_sockets)?.into());
+            sockets.http.push(lictor_http::bind_path(path, config.listen.unix_sockets, listeners).await?.into());
         }
         for address in &config.listen.dns {
-            sockets.dns.push(lictor_dns::bind(*address).await?);
+            sockets.dns.push(lictor_dns::bind(*address, listeners).await?);
         }
         for address in &config.listen.dns_tls {
-            sockets.dns.push(lictor_dns::bind_tls(*address, tls.clone()).await?);
+            sockets.dns.push(lictor_dns::bind_tls(*address, tls.clone(), listeners).await?);
         }
         for address in &config.listen.dns_https {
-            sockets.dns.push(lictor_dns::bind_https(*address, tls.clone()).await?);
+            sockets.dns.push(lictor_dns::bind_https(*address, tls.clone(), listeners).await?);
         }
         for address in &config.listen.dns_quic {
-            sockets.dns.push(lictor_dns::bind_quic(*address, tls.clone())?);
+            sockets.dns.push(lictor_dns::bind_quic(*address, tls.clone(), listeners).await?);
         }
+        listeners.close_unused();
         Ok(sockets)
     }
 
@@ -52,13 +52,14 @@ impl Sockets {
         context: &Arc<lictor_http::Context>,
         interface: LocalInterface,
         tls: &Arc<Tls>,
-        tasks: &Tasks,
+        groups: &TaskGroups,
     ) {
+        let tasks = &groups.requests;
         for listener in self.http {
             tasks.spawn("HTTP", lictor_http::serve(context.clone(), listener, tasks.clone()));
         }
         tasks.spawn("kept answers", lictor_http::evict_unused_periodically(context.answers.clone(), tasks.stopping()));
-        lictor_dns::serve(self.dns, config.dns.clone(), context.reads.clone(), tasks);
+        lictor_dns::serve(self.dns, config.dns.clone(), context.reads.clone(), &groups.dns);
         lictor_grpc::serve(Applications {
             listeners: self.grpc,
             secured: self.grpc_tls,

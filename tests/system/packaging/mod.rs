@@ -4,4 +4,5 @@ mod compose;
 mod dependencies;
 mod image;
 mod package;
+mod restart;
 mod systemd;

@@ -17,14 +17,15 @@ use self::traces::Exporter;
 /// # Errors
 /// The configuration is invalid, a port is in use, or a part of the agent fails.
 pub async fn run(flags: AgentFlags) -> anyhow::Result<ExitCode> {
+    let sockets = lictor_node::inherit_sockets();
     let config = Config::load(&flags)?;
     let level = lictor_node::logging::start(&config.log)?;
     let exporter = config.traces.as_ref().map(|settings| Exporter::start(settings, &config)).transpose()?;
     let profiler = Some(profiler::take as lictor_node::TakeProfile);
     let ended = if config.is_server() {
-        lictor_node::run(flags, config, level, ServerRole::default(), profiler).await
+        lictor_node::run(flags, config, level, ServerRole::default(), profiler, sockets).await
     } else {
-        lictor_node::run(flags, config, level, SidecarRole::default(), profiler).await
+        lictor_node::run(flags, config, level, SidecarRole::default(), profiler, sockets).await
     };
     if let Some(exporter) = exporter {
         exporter.stop().await;

@@ -9,6 +9,9 @@ use std::{fmt::Display, future::Future, pin::Pin, time::Duration};
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+/// How long a client's request may still take when its tasks stop.
+pub const GRACE: Duration = Duration::from_secs(1);
+
 /// A task of any type. The runtime's code is compiled once for it, instead of once for each task.
 type BoxedTask<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
@@ -25,6 +28,22 @@ pub struct Tasks {
 #[must_use]
 pub fn background_threads() -> usize {
     std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2))
+}
+
+/// Resolves [`GRACE`] after `stopping` is cancelled.
+pub async fn grace_ended(stopping: &CancellationToken) {
+    stopping.cancelled().await;
+    // Boxed, because each connection has this future, and few need the timer.
+    Box::pin(tokio::time::sleep(GRACE)).await;
+}
+
+/// Runs `work`. Returns `None` if it is not complete [`GRACE`] after `stopping` is cancelled.
+pub async fn run_with_grace<T>(stopping: &CancellationToken, work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        result = work => Some(result),
+        () = grace_ended(stopping) => None,
+    }
 }
 
 impl Default for Tasks {

@@ -1,6 +1,7 @@
-//! A node's connections: TLS, name resolution, requests to other hosts, and limits for clients.
+//! A node's connections: listening sockets, TLS, name resolution, requests to other hosts, and limits for clients.
 
 pub mod limits;
+pub mod listeners;
 pub mod outbound;
 pub mod resolve;
 pub mod tls;

@@ -2,4 +2,5 @@
 
 pub mod datagrams;
 pub mod heap;
+pub mod inherited;
 pub mod local_time;

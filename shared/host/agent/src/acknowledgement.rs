@@ -221,12 +221,27 @@ impl Agent {
             tracing::warn!("not leaving the pool: registrations not loaded from the registry yet");
             return false;
         }
-        let all: Vec<(Key, JournaledGroup)> = self.inner.local().all_registered();
-        let entries = all.into_iter().map(|(group, wanted)| Entry { group, wanted: Some(wanted) }).collect();
-        let written = durable.shared.write(entries).await;
+        let written = self.journal_all(durable).await;
         if let Err(error) = &written {
             tracing::error!(%error, "not leaving the pool: cannot save registrations");
         }
         written.is_ok()
+    }
+
+    /// Writes all HTTP registrations to the journal, so that the next process has their tokens, which the registry lacks. Call
+    /// it after the agent's tasks have ended.
+    pub async fn keep_for_restart(&self) {
+        let is_adopted = *self.inner.adopted.borrow();
+        if let Some(durable) = self.inner.durable.get().filter(|_| is_adopted)
+            && let Err(error) = self.journal_all(durable).await
+        {
+            tracing::warn!(%error, "cannot save registrations for the restart");
+        }
+    }
+
+    async fn journal_all(&self, durable: &Durable) -> Result<(), String> {
+        let all: Vec<(Key, JournaledGroup)> = self.inner.local().all_registered();
+        let entries = all.into_iter().map(|(group, wanted)| Entry { group, wanted: Some(wanted) }).collect();
+        durable.shared.write(entries).await
     }
 }

@@ -4,6 +4,7 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
+use lictor_base::tasks::run_with_grace;
 use lictor_net::{
     limits::{PermitPool, Port, share},
     tls::{self, IncomingConnection, Tls},
@@ -93,12 +94,12 @@ async fn serve(stream: TcpStream, protocol: Protocol, responder: Responder, clie
         Protocol::Tcp => {
             let (from, to) = stream.into_split();
             let serving = Box::pin(streams::serve(from, to, Transport::Tcp, &responder, client));
-            stopping.run_until_cancelled(serving).await
+            run_with_grace(&stopping, serving).await
         }
         Protocol::Tls(tls) => {
             let (from, to) = tokio::io::split(encrypted(stream, tls, tls::Port::DnsTls));
             let serving = Box::pin(streams::serve(from, to, Transport::Encrypted, &responder, client));
-            stopping.run_until_cancelled(serving).await
+            run_with_grace(&stopping, serving).await
         }
         Protocol::Https(tls) => {
             Box::pin(https::serve(encrypted(stream, tls, tls::Port::DnsHttps), responder, client)).await;

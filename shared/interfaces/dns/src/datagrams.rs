@@ -15,11 +15,12 @@
 //! sixth fewer answers for the same processor time, because all of them handled small batches. They also allowed other
 //! processes of the same user to share the port.
 //!
-//! **Shutdown.** When the task that supervises the threads ends, for whatever reason, it shuts down the socket for
-//! reading, which unblocks the first thread, and wakes the others. It then waits for all of them.
+//! **Shutdown.** When the task that supervises the threads ends, for whatever reason, it wakes them and waits until they
+//! have answered what they have received. The socket is not shut down, because the next process may use it. So the first
+//! thread blocks in the receiving call only for [`BLOCKING_LIMIT`], and then in a poll that the task can end.
 
 use std::{
-    io::{self, ErrorKind},
+    io::{self, ErrorKind, PipeReader, PipeWriter},
     net::{self, IpAddr, SocketAddr},
     os::fd::AsFd,
     sync::{
@@ -31,10 +32,14 @@ use std::{
 };
 
 use futures_util::future::{join_all, select_all};
-use lictor_base::tasks::Tasks;
+use lictor_base::tasks::{Tasks, run_with_grace};
+use lictor_net::listeners::Listeners;
 use lictor_sys::datagrams::{BATCH, Batch, Peer, Waits, tell_local_addresses};
 use lictor_telemetry::metrics::DnsTally;
-use rustix::net::Shutdown;
+use rustix::{
+    event::{PollFd, PollFlags, poll},
+    io::Errno,
+};
 use tokio::{runtime::Handle, sync::oneshot};
 
 use super::{
@@ -52,12 +57,15 @@ const MAX_LOOPS: usize = 4;
 const FULL_BATCHES: u32 = 4;
 /// Pause after a batch of several packets. The kernel extends it by about 50 microseconds.
 const GATHER_PAUSE: Duration = Duration::from_micros(10);
+/// Longest wait in the receiving system call.
+const BLOCKING_LIMIT: Duration = Duration::from_millis(20);
 /// Pause after the kernel reports a lack of memory for received packets.
 const MEMORY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Binds the UDP socket.
-pub(super) fn bind(address: SocketAddr) -> io::Result<net::UdpSocket> {
-    let socket = net::UdpSocket::bind(address)?;
+pub(super) async fn bind(address: SocketAddr, listeners: &mut Listeners) -> io::Result<net::UdpSocket> {
+    let socket = listeners.udp(address).await?;
+    socket.set_read_timeout(Some(BLOCKING_LIMIT))?;
     if address.ip().is_unspecified() {
         tell_local_addresses(socket.as_fd(), address.is_ipv6())?;
     }
@@ -87,12 +95,27 @@ pub(super) fn serve(socket: net::UdpSocket, address: SocketAddr, responder: &Res
 struct Loops {
     socket: Arc<Socket>,
     threads: Vec<Thread>,
+    /// Closing it ends the poll of the first thread.
+    _running: PipeWriter,
 }
 
 /// The data that the threads share.
 struct Socket {
     socket: net::UdpSocket,
     is_stopping: AtomicBool,
+    /// Reaches its end when the threads must stop.
+    stopped: PipeReader,
+}
+
+impl Socket {
+    /// Waits until a packet arrives or the threads must stop.
+    fn wait(&self) -> io::Result<()> {
+        let mut sources = [PollFd::new(&self.socket, PollFlags::IN), PollFd::new(&self.stopped, PollFlags::IN)];
+        match poll(&mut sources, None) {
+            Ok(_) | Err(Errno::INTR | Errno::NOMEM) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
 }
 
 /// Receives the result of a thread, or an error if it panicked.
@@ -101,8 +124,10 @@ type End = oneshot::Receiver<io::Result<()>>;
 impl Loops {
     fn start(socket: net::UdpSocket, responder: &Responder) -> io::Result<(Self, Vec<End>)> {
         let is_limited = responder.gate.limits(socket.local_addr()?.ip());
-        let socket = Arc::new(Socket { socket, is_stopping: AtomicBool::new(false) });
-        let (mut loops, mut ends) = (Self { socket: socket.clone(), threads: Vec::new() }, Vec::new());
+        let (stopped, running) = io::pipe()?;
+        let socket = Arc::new(Socket { socket, is_stopping: AtomicBool::new(false), stopped });
+        let (mut loops, mut ends) =
+            (Self { socket: socket.clone(), threads: Vec::new(), _running: running }, Vec::new());
         let count = available_parallelism().map_or(1, usize::from).min(MAX_LOOPS);
         // Start the last thread first: each needs a handle to the next one.
         for place in (0..count).rev() {
@@ -129,8 +154,6 @@ impl Loops {
 impl Drop for Loops {
     fn drop(&mut self) {
         self.socket.is_stopping.store(true, Relaxed);
-        // Fails with "not connected", but unblocks the receiving thread all the same.
-        let _ = rustix::net::shutdown(&self.socket.socket, Shutdown::Read);
         self.threads.iter().for_each(Thread::unpark);
     }
 }
@@ -172,11 +195,7 @@ impl Datagrams {
 
     fn run(mut self) -> io::Result<()> {
         let mut full_batches = 0;
-        loop {
-            let received = self.receive()?;
-            if self.socket.is_stopping.load(Relaxed) {
-                return Ok(());
-            }
+        while let Some(received) = self.receive()? {
             full_batches = if received == BATCH { full_batches + 1 } else { 0 };
             if let Some(next) = self.next.as_ref().filter(|_| full_batches >= FULL_BATCHES) {
                 full_batches = 0;
@@ -192,17 +211,19 @@ impl Datagrams {
                 thread::sleep(GATHER_PAUSE);
             }
         }
+        Ok(())
     }
 
-    /// Waits for packets and receives a batch. The batch may be empty at shutdown.
-    fn receive(&mut self) -> io::Result<usize> {
+    /// Waits for packets and receives a batch. Returns its size, or `None` at shutdown.
+    fn receive(&mut self) -> io::Result<Option<usize>> {
         let waits = if self.is_first { Waits::Yes } else { Waits::No };
         while !self.socket.is_stopping.load(Relaxed) {
             let error = match self.batch.receive(self.socket.socket.as_fd(), waits) {
-                Ok(received) => return Ok(received),
+                Ok(received) => return Ok(Some(received)),
                 Err(error) => error,
             };
             match error.kind() {
+                ErrorKind::WouldBlock if self.is_first => self.socket.wait()?,
                 ErrorKind::WouldBlock => thread::park(),
                 // Some systems report here that an earlier response could not be delivered.
                 ErrorKind::ConnectionReset
@@ -217,7 +238,7 @@ impl Datagrams {
                 _ => return Err(error),
             }
         }
-        Ok(0)
+        Ok(None)
     }
 
     fn answer(&mut self, now: Instant) {
@@ -265,14 +286,13 @@ fn asker(peer: &Peer) -> Option<IpAddr> {
 }
 
 fn is_lack_of_memory(error: &io::Error) -> bool {
-    use rustix::io::Errno;
     [Errno::NOBUFS, Errno::NOMEM].iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 
 fn spawn_reply(socket: Arc<Socket>, responder: &Responder, later: PendingReply, peer: Peer) {
     let stopping = responder.tasks.stopping();
     responder.tasks.spawn_short(async move {
-        if let Some(Some(mut answer)) = stopping.run_until_cancelled(later.reply()).await
+        if let Some(Some(mut answer)) = run_with_grace(&stopping, later.reply()).await
             && let Err(error) = lictor_sys::datagrams::send(socket.socket.as_fd(), &mut answer, &peer)
         {
             tracing::debug!(client = ?peer, %error, "DNS: cannot send response");

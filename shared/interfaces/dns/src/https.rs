@@ -25,7 +25,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
     server::conn::auto::Builder,
 };
-use lictor_base::query::Query;
+use lictor_base::{query::Query, tasks::grace_ended};
 use lictor_net::tls::IncomingConnection;
 use tokio::time::{sleep, timeout};
 
@@ -60,10 +60,16 @@ pub(super) async fn serve(stream: IncomingConnection, responder: Responder, clie
     builder.http2().max_concurrent_streams(MAX_WAITING).max_header_list_size(HEADERS_BYTES);
     let connection = builder.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);
+    let stopped = async {
+        stopping.cancelled().await;
+        if requests.begun.load(Relaxed) == 0 {
+            grace_ended(&stopping).await;
+        }
+    };
     let ended = tokio::select! {
         ended = connection.as_mut() => Some(ended),
         () = requests.idle() => None,
-        () = stopping.cancelled() => None,
+        () = stopped => None,
     };
     let ended = match ended {
         Some(ended) => ended,

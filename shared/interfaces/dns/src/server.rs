@@ -15,7 +15,7 @@ use hickory_proto::rr::rdata::opt::EdnsCode;
 use lictor_acl::{Authority, Credential, Denial, Rights};
 use lictor_base::tasks::Tasks;
 use lictor_config::dns::Settings;
-use lictor_net::tls::Tls;
+use lictor_net::{listeners::Listeners, tls::Tls};
 use lictor_reads::Reads;
 use lictor_registry::{state::State, view::Reader};
 use lictor_telemetry::metrics::{DNS_SECONDS, Timer, count_dns, observe_dns};
@@ -64,50 +64,55 @@ impl Bound {
 }
 
 /// Binds UDP and TCP to the same address. Port 0 selects a port that is free for both.
-pub async fn bind(address: SocketAddr) -> Result<Bound, Error> {
+pub async fn bind(address: SocketAddr, listeners: &mut Listeners) -> Result<Bound, Error> {
     let mut attempts = if address.port() == 0 { PORT_ATTEMPTS } else { 1 };
     loop {
         attempts -= 1;
-        match bind_both(address).await {
+        match bind_both(address, listeners).await {
             Err(Error::Bind { reason, .. }) if attempts > 0 && reason.kind() == ErrorKind::AddrInUse => {}
             bound => return bound,
         }
     }
 }
 
-async fn bind_both(address: SocketAddr) -> Result<Bound, Error> {
+async fn bind_both(address: SocketAddr, listeners: &mut Listeners) -> Result<Bound, Error> {
     let failed =
         |address, protocol| move |reason| Error::Bind { address, protocol, reason, setting: "-dns-port or ports.dns" };
-    let tcp = TcpListener::bind(address).await.map_err(failed(address, "TCP"))?;
+    let tcp = listeners.tcp(address).await.map_err(failed(address, "TCP"))?;
     let address = tcp.local_addr().map_err(failed(address, "TCP"))?;
-    let udp = datagrams::bind(address).map_err(failed(address, "UDP"))?;
+    let udp = datagrams::bind(address, listeners).await.map_err(failed(address, "UDP"))?;
     Ok(Bound { sockets: Sockets::Plain(udp, tcp), address })
 }
 
 /// Binds an address for DNS over TLS (RFC 7858).
-pub async fn bind_tls(address: SocketAddr, tls: Arc<Tls>) -> Result<Bound, Error> {
-    bind_encrypted(address, Protocol::Tls(tls), "ports.dns_tls").await
+pub async fn bind_tls(address: SocketAddr, tls: Arc<Tls>, listeners: &mut Listeners) -> Result<Bound, Error> {
+    bind_encrypted(address, Protocol::Tls(tls), "ports.dns_tls", listeners).await
 }
 
 /// Binds an address for DNS over HTTPS (RFC 8484).
-pub async fn bind_https(address: SocketAddr, tls: Arc<Tls>) -> Result<Bound, Error> {
-    bind_encrypted(address, Protocol::Https(tls), "ports.dns_https").await
+pub async fn bind_https(address: SocketAddr, tls: Arc<Tls>, listeners: &mut Listeners) -> Result<Bound, Error> {
+    bind_encrypted(address, Protocol::Https(tls), "ports.dns_https", listeners).await
 }
 
-async fn bind_encrypted(address: SocketAddr, protocol: Protocol, setting: &'static str) -> Result<Bound, Error> {
+async fn bind_encrypted(
+    address: SocketAddr,
+    protocol: Protocol,
+    setting: &'static str,
+    listeners: &mut Listeners,
+) -> Result<Bound, Error> {
     let failed = |reason| Error::Bind { address, protocol: "TCP", reason, setting };
-    let tcp = TcpListener::bind(address).await.map_err(failed)?;
+    let tcp = listeners.tcp(address).await.map_err(failed)?;
     let address = tcp.local_addr().map_err(failed)?;
     Ok(Bound { sockets: Sockets::Encrypted(tcp, protocol), address })
 }
 
 /// Binds an address for DNS over QUIC (RFC 9250).
-pub fn bind_quic(address: SocketAddr, tls: Arc<Tls>) -> Result<Bound, Error> {
+pub async fn bind_quic(address: SocketAddr, tls: Arc<Tls>, listeners: &mut Listeners) -> Result<Bound, Error> {
     if !cfg!(feature = "quic") {
         return Err(Error::WithoutQuic);
     }
     let failed = |reason| Error::Bind { address, protocol: "UDP", reason, setting: "ports.dns_quic" };
-    let udp = UdpSocket::bind(address).map_err(failed)?;
+    let udp = listeners.udp(address).await.map_err(failed)?;
     let address = udp.local_addr().map_err(failed)?;
     Ok(Bound { sockets: Sockets::Quic(udp, tls), address })
 }

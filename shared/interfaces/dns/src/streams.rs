@@ -3,7 +3,7 @@
 //!
 //! Queries that need another server run in their own tasks, so the responses on a connection may be out of order
 //! (RFC 7766, section 6.2.1.1). Queries that arrive together are answered together, with one write. A connection is
-//! closed when it is idle or when the client does not read.
+//! closed when it is idle or when the client does not read. When the node stops, a new connection can still send its first query.
 
 use std::{
     io::{self, ErrorKind},
@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use lictor_base::tasks::run_with_grace;
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt},
     sync::{Mutex, Semaphore},
@@ -61,16 +62,22 @@ async fn answer_all(
     let idle = if transport == Transport::Encrypted { IDLE_ENCRYPTED } else { IDLE_PLAIN };
     let waiting = Arc::new(Semaphore::new(MAX_WAITING as usize));
     let (mut received, mut answers) = (Received::new(from), Vec::new());
+    let (mut stopped, mut has_asked) = (Box::pin(responder.tasks.stopping().cancelled_owned()), false);
     loop {
         if answers.len() >= RESPONSE_BYTES || !received.has_query() {
             send(to, &mut answers).await?;
         }
-        let question = match received.next(idle).await {
-            Ok(question) => question,
-            Err(error) if error.kind() == ErrorKind::TimedOut => return Err(error),
-            // The client has finished sending. Wait until all its queries are answered.
-            Err(_) => return waiting.acquire_many(MAX_WAITING).await.map(drop).map_err(io::Error::other),
+        let question = tokio::select! {
+            biased;
+            next = received.next(idle) => match next {
+                Ok(question) => question,
+                Err(error) if error.kind() == ErrorKind::TimedOut => return Err(error),
+                // The client has finished sending.
+                Err(_) => break,
+            },
+            () = &mut stopped, if has_asked => break,
         };
+        has_asked = true;
         match responder.answer_packet(question, transport, client) {
             Outcome::Now(None) => return send(to, &mut answers).await,
             Outcome::Now(Some(answer)) => append(&mut answers, &answer)?,
@@ -79,7 +86,7 @@ async fn answer_all(
                 let query_permit = waiting.clone().acquire_owned().await.map_err(io::Error::other)?;
                 let (to, stopping) = (to.clone(), responder.tasks.stopping());
                 responder.tasks.spawn_short(async move {
-                    if let Some(Some(answer)) = stopping.run_until_cancelled(later.reply()).await
+                    if let Some(Some(answer)) = run_with_grace(&stopping, later.reply()).await
                         && let Err(error) = send_one(&to, &answer).await
                     {
                         tracing::debug!(%error, "DNS: cannot write response");
@@ -89,6 +96,8 @@ async fn answer_all(
             }
         }
     }
+    // Wait until all queries are answered.
+    waiting.acquire_many(MAX_WAITING).await.map(drop).map_err(io::Error::other)
 }
 
 /// Appends a response with its length.

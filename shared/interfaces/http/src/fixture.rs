@@ -10,6 +10,7 @@ use lictor_backend::Backend;
 use lictor_base::tasks::Tasks;
 use lictor_config::http::{Access, Limits, Page};
 use lictor_gossip::{Pool, PoolConfig};
+use lictor_net::listeners::Listeners;
 use lictor_reads::Reads;
 use lictor_registry::{model::Node, view::Reader};
 use lictor_telemetry::monitor::Monitor;
@@ -95,7 +96,7 @@ impl Fixture {
             inviting: None,
         };
         let context = Context::new(http, reads, host, tasks);
-        let listener = bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        let listener = bind("127.0.0.1:0".parse().unwrap(), &mut Listeners::default()).await.unwrap();
         let address = listener.local_addr().unwrap();
         tasks.spawn("http", serve(context.clone(), listener, tasks.clone()));
         Started { address, context, requests }

@@ -46,7 +46,7 @@ pub use self::{
     },
     listener::{
         serve,
-        socket::{BindError, Listener, UnixSocket, bind, bind_path},
+        socket::{BindError, Listener, bind, bind_path},
     },
     local_calls::HttpInterface,
 };

@@ -20,6 +20,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Method, StatusCode};
 use lictor_backend::{Fetch, FetchHandler, Fetched, tokens};
+use lictor_base::tasks::grace_ended;
 use lictor_consul_json::translate::{has_addresses, translate};
 use lictor_reads::{FAILOVER_PATH, Mode};
 use lictor_usage::REPORT_PATH;
@@ -228,9 +229,11 @@ async fn ask(context: &Context, request: &Request, fetch: Fetch) -> Result<Answe
     if request.method == Method::GET && fetch.datacenter.is_empty() && wait.is_zero() {
         return context.shared_reads.join_or_start(&context.backend, request.endpoint, fetch).answer().await;
     }
+    let stopped = || Failure::Rejected("this node is stopping".into());
     let fetched = tokio::select! {
         fetched = context.backend.fetch(fetch) => fetched?,
-        () = request.stopping.cancelled() => return Err(Failure::Rejected("this node is stopping".into())),
+        () = grace_ended(&request.stopping) => return Err(stopped()),
+        () = request.stopping.cancelled(), if !wait.is_zero() => return Err(stopped()),
     };
     Ok(Answer::from(fetched))
 }

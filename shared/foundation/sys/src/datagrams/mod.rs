@@ -35,7 +35,7 @@ const JOINED_BYTES: usize = 1232;
 /// Whether a call waits for datagrams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Waits {
-    /// Waits. Shutting the socket down for reading ends the wait with an empty datagram.
+    /// Waits, at most for the socket's read timeout.
     Yes,
     /// Returns immediately.
     No,
@@ -113,7 +113,7 @@ impl Batch {
     /// no more datagrams were pending.
     ///
     /// # Errors
-    /// Those of `recvmmsg(2)`; [`io::ErrorKind::WouldBlock`] if it does not wait and there are no datagrams.
+    /// Those of `recvmmsg(2)`; [`io::ErrorKind::WouldBlock`] if there are no datagrams in time.
     pub fn receive(&mut self, socket: BorrowedFd<'_>, waits: Waits) -> io::Result<usize> {
         (self.received, self.can_join) = (0, self.joins);
         let (mut vectors, mut headers) = (no_vectors(), no_headers());

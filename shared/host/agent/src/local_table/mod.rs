@@ -311,7 +311,8 @@ impl Local {
         let key = row.id.key();
         self.provisional.remove(&(Key::default(), key.clone()));
         self.mark(group_of(&row));
-        let mut known = registration.status.is_some();
+        // The status in a file is that of a new check. After a restart, the registry has the current one.
+        let mut known = registration.status.is_some() && (origin != Origin::File || self.adopted);
         if let Some(was) = self.checks.get(&key).map(|old| group_of(&old.row)) {
             self.bound.remove(&(was.clone(), key.clone()));
             self.bound.insert((group_of(&row), key.clone()));

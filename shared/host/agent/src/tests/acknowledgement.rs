@@ -134,6 +134,20 @@ async fn host_that_leaves_has_its_registrations_when_it_returns() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn token_of_a_registration_outlives_a_restart() {
+    let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
+    let (agent, tasks) = process(&registry, data_dir.path());
+    agent.adopted().await;
+    agent.register_service(service(&json!({"Name": "web"})), false, &Credential::new("own-token")).await.unwrap();
+    assert!(tasks.shutdown(Duration::from_secs(5)).await);
+    agent.keep_for_restart().await;
+
+    let (agent, _tasks) = process(&registry, data_dir.path());
+    agent.adopted().await;
+    assert_eq!(agent.inner.local().token(&lictor_registry::model::Key::new("web")).expose(), "own-token");
+}
+
+#[tokio::test(start_paused = true)]
 async fn service_replaced_before_adoption_has_only_its_new_check() {
     let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
     let web = |check: &str| json!({"Name": "web", "Check": {"CheckID": check, "TTL": "1h"}});

@@ -83,6 +83,21 @@ async fn restarted_agent_adopts_its_registrations() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn status_in_a_file_applies_only_to_a_new_check() {
+    let registry = Registry::new();
+    let file = [service(&json!({"Name": "web", "Check": {"CheckID": "ttl", "TTL": "1h", "Status": "passing"}}))];
+    for expected in [Status::Passing, Status::Critical] {
+        let (agent, tasks) = (idle(&registry, false), Tasks::new());
+        agent.load_files(&file, &[]).unwrap();
+        agent.start(&tasks);
+        agent.adopted().await;
+        assert_eq!(agent.check("ttl").unwrap().status, expected);
+        agent.report(&"ttl".into(), Status::Critical, "down").await.unwrap();
+        assert!(tasks.shutdown(Duration::from_secs(5)).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn renamed_agent_adopts_its_registrations() {
     let registry = Registry::new();
     let named = |name: &str| {

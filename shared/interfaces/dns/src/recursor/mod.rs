@@ -15,7 +15,7 @@ mod upstreams;
 
 use std::{collections::HashMap, sync::Arc};
 
-use lictor_base::tasks::Tasks;
+use lictor_base::tasks::{Tasks, run_with_grace};
 use lictor_config::dns::Settings;
 use parking_lot::Mutex;
 use tokio::{
@@ -119,7 +119,7 @@ impl Recursors {
         let query = InFlightQuery { recursors: self.clone(), flight };
         self.tasks.spawn_short(async move {
             let asking = query.recursors.upstreams.ask(&asked, transport);
-            if let Some(answer) = stopping.run_until_cancelled(asking).await {
+            if let Some(answer) = run_with_grace(&stopping, asking).await {
                 let kept = answer.map(|answer| RecursorAnswer { answer: Arc::new(answer), since: Instant::now() });
                 query.keep(kept.as_ref());
                 sender.send_replace(Some(kept));

@@ -9,9 +9,12 @@ use http_body_util::{BodyExt, Full};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use lictor_base::tasks::Tasks;
-use lictor_net::tls::{
-    Tls,
-    settings::{Interface, Pair, Source},
+use lictor_net::{
+    listeners::Listeners,
+    tls::{
+        Tls,
+        settings::{Interface, Pair, Source},
+    },
 };
 use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName};
 use tokio::{
@@ -71,7 +74,8 @@ const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4
 #[tokio::test]
 async fn a_connection_over_tls_answers_many_queries_and_ends_properly() {
     let certificate = Certificate::new();
-    let (address, tasks) = serving(bind_tls(ANY_PORT, certificate.tls.clone()).await.unwrap(), many(100));
+    let (address, tasks) =
+        serving(bind_tls(ANY_PORT, certificate.tls.clone(), &mut Listeners::default()).await.unwrap(), many(100));
     let mut stream = certificate.connect(address, "dot").await.unwrap();
     for _ in 0..3 {
         assert_eq!(by_tcp(&mut stream, &question("web.service.consul.", RecordType::A)).await.answers.len(), 100);
@@ -86,7 +90,8 @@ async fn a_connection_over_tls_answers_many_queries_and_ends_properly() {
 #[tokio::test]
 async fn a_padded_query_gets_a_padded_response_with_its_do_bit() {
     let certificate = Certificate::new();
-    let (address, tasks) = serving(bind_tls(ANY_PORT, certificate.tls.clone()).await.unwrap(), many(3));
+    let (address, tasks) =
+        serving(bind_tls(ANY_PORT, certificate.tls.clone(), &mut Listeners::default()).await.unwrap(), many(3));
     let mut stream = certificate.connect(address, "dot").await.unwrap();
     for name in ["web.service.consul.", "a-longer-name.service.consul."] {
         let (mut query, mut edns) = (question(name, RecordType::A), hickory_proto::op::Edns::new());
@@ -106,7 +111,8 @@ async fn a_padded_query_gets_a_padded_response_with_its_do_bit() {
 #[tokio::test]
 async fn a_client_without_tls_is_disconnected() {
     let certificate = Certificate::new();
-    let (address, tasks) = serving(bind_tls(ANY_PORT, certificate.tls).await.unwrap(), many(1));
+    let (address, tasks) =
+        serving(bind_tls(ANY_PORT, certificate.tls, &mut Listeners::default()).await.unwrap(), many(1));
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(b"\0\x1dplain DNS, not a handshake..").await.unwrap();
     assert_eq!(timeout(DEADLINE, stream.read(&mut [0; 16])).await.unwrap().unwrap_or(0), 0);
@@ -123,7 +129,7 @@ struct Https {
 impl Https {
     async fn started() -> Self {
         let certificate = Certificate::new();
-        let bound = bind_https(ANY_PORT, certificate.tls.clone()).await.unwrap();
+        let bound = bind_https(ANY_PORT, certificate.tls.clone(), &mut Listeners::default()).await.unwrap();
         let (address, tasks) = serving(bound, many(100));
         Self { certificate, address, tasks }
     }
@@ -207,7 +213,8 @@ async fn https_says_what_is_wrong_with_a_request() {
 #[tokio::test]
 async fn every_query_over_quic_has_its_stream() {
     let certificate = Certificate::new();
-    let (address, tasks) = serving(bind_quic(ANY_PORT, certificate.tls.clone()).unwrap(), many(100));
+    let (address, tasks) =
+        serving(bind_quic(ANY_PORT, certificate.tls.clone(), &mut Listeners::default()).await.unwrap(), many(100));
     let mut config = certificate.client();
     config.alpn_protocols = vec!["doq".into()];
     let crypto = quinn::crypto::rustls::QuicClientConfig::try_from(config).unwrap();

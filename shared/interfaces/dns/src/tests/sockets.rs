@@ -9,6 +9,7 @@ use hickory_proto::op::ResponseCode;
 use lictor_acl::Authority;
 use lictor_backend::fake::Fake;
 use lictor_base::tasks::Tasks;
+use lictor_net::listeners::{Listeners, Owner};
 use lictor_reads::Reads;
 use lictor_registry::view;
 use tokio::{
@@ -33,6 +34,10 @@ fn reads(reader: view::Reader, backend: Arc<Fake>, max_stale: Duration, tasks: &
         lictor_reads::Usage::new(true, reader),
         tasks,
     )
+}
+
+async fn bind(address: SocketAddr) -> Result<Bound, crate::Error> {
+    crate::bind(address, &mut Listeners::default()).await
 }
 
 async fn started(state: State) -> (SocketAddr, Tasks) {
@@ -80,6 +85,49 @@ async fn udp_and_tcp_answer_until_shutdown_frees_the_port() {
     assert!(tasks.shutdown(DEADLINE).await);
     assert_eq!(timeout(DEADLINE, stream.read(&mut buffer)).await.unwrap().unwrap_or(0), 0);
     assert_eq!(bind(address).await.unwrap().address(), address);
+}
+
+#[tokio::test]
+async fn shutdown_completes_accepted_queries_and_leaves_the_socket_to_the_next_process() {
+    let recursor = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let recursors = vec![recursor.local_addr().unwrap().to_string().parse().unwrap()];
+    let (mut listeners, mut inherited, tasks) = (Listeners::default(), Listeners::default(), Tasks::new());
+    let bound = crate::bind("127.0.0.1:0".parse().unwrap(), &mut listeners).await.unwrap();
+    let (address, (mut writer, reader)) = (bound.address(), view::new());
+    writer.replace(many(1));
+    let reads = reads(reader, Fake::new(), Duration::ZERO, &tasks);
+    serve(vec![bound], Settings { recursors, ..Settings::default() }, reads, &tasks);
+    listeners.hand_over(|sockets| {
+        sockets.iter().for_each(|socket| inherited.inherit(socket.try_clone_to_owned().unwrap(), Owner::Agent));
+        true
+    });
+    let web = question("web.service.consul.", RecordType::A);
+    let mut silent = TcpStream::connect(address).await.unwrap();
+    // Connections are accepted in order.
+    by_tcp(&mut TcpStream::connect(address).await.unwrap(), &web).await;
+    let client = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    client.connect(address).await.unwrap();
+    let slow_recursor = async {
+        let mut buffer = [0; 512];
+        let (length, from) = recursor.recv_from(&mut buffer).await.unwrap();
+        tasks.stopping().cancel();
+        tokio::task::yield_now().await;
+        let mut reply = Message::from_vec(&buffer[..length]).unwrap();
+        reply.metadata.message_type = MessageType::Response;
+        recursor.send_to(&reply.to_vec().unwrap(), from).await.unwrap();
+    };
+    let foreign = [question("example.org.", RecordType::A)];
+    let (answers, ()) = tokio::join!(by_udp(&client, &foreign), slow_recursor);
+    assert_eq!(answers[0].metadata.response_code, ResponseCode::NoError);
+    assert_eq!(by_tcp(&mut silent, &web).await.answers.len(), 1);
+    assert!(tasks.shutdown(DEADLINE).await);
+
+    client.send(&web.to_vec().unwrap()).await.unwrap();
+    let (_, tasks) = serving(crate::bind(address, &mut inherited).await.unwrap(), many(2));
+    let mut buffer = [0; 512];
+    let length = timeout(DEADLINE, client.recv(&mut buffer)).await.unwrap().unwrap();
+    assert_eq!(Message::from_vec(&buffer[..length]).unwrap().answers.len(), 2);
+    assert!(tasks.shutdown(DEADLINE).await);
 }
 
 /// An address of this host other than loopback. Queries sent from it count as remote.

@@ -2,8 +2,8 @@
 //!
 //! Every resource that clients can use has a limit here or in `connection_limits`: connections (in total and per
 //! address), the size of a request's headers and body, the time for both, and the request rate. When the node stops, no
-//! more connections are accepted, requests in flight are completed (blocking queries return immediately), and
-//! connections that are still open after [`DRAIN_LIMIT`] are closed.
+//! more connections are accepted, a new connection can still send its first request, requests in flight are completed
+//! (blocking queries return immediately), and connections that are still open after [`DRAIN_LIMIT`] are closed.
 
 pub mod access;
 pub mod connection_limits;
@@ -18,9 +18,11 @@ pub mod timeout_stream;
 
 use std::{
     convert::Infallible,
+    future::poll_fn,
     io,
     net::IpAddr,
     sync::Arc,
+    task::Poll,
     time::{Duration, Instant},
 };
 
@@ -39,7 +41,7 @@ use lictor_acl::{Authority, Credential};
 use lictor_backend::{BackendError, ByteStream};
 use lictor_base::{
     query::{Query, decode_path},
-    tasks::Tasks,
+    tasks::{GRACE, Tasks},
 };
 use lictor_telemetry::metrics::{ExceededLimit, HTTP_CONNECTIONS, HTTP_DENIED, HTTP_SECONDS};
 use parking_lot::Mutex;
@@ -154,6 +156,7 @@ impl Server {
         let stopping = self.stopping.clone();
         let (turns, secured) = (RequestPhase::default(), matches!(stream, Either::Right(_)));
         let stream = TimeoutStream::new(stream, TIMEOUTS, turns.clone());
+        let phase = turns.clone();
         let service = service_fn(move |request| {
             let (server, in_progress, is_of_many) = (self.clone(), turns.begin(), turns.is_of_many());
             async move {
@@ -173,6 +176,14 @@ impl Server {
         let ended = tokio::select! {
             ended = connection.as_mut() => ended,
             () = stopping.cancelled() => {
+                // hyper would close a connection whose first request is still on its way. Clients do not repeat that one.
+                let first_request = poll_fn(|context| match connection.as_mut().poll(context) {
+                    Poll::Pending if phase.has_begun() => Poll::Ready(None),
+                    polled => polled.map(Some),
+                });
+                if let Ok(Some(_)) = tokio::time::timeout(GRACE, first_request).await {
+                    return;
+                }
                 connection.as_mut().graceful_shutdown();
                 match tokio::time::timeout(DRAIN_LIMIT, connection).await {
                     Ok(ended) => ended,

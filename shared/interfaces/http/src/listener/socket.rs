@@ -12,7 +12,10 @@ use std::{
 };
 
 use lictor_config::http::Ownership;
-use lictor_net::tls::{IncomingConnection, Port, Tls};
+use lictor_net::{
+    listeners::Listeners,
+    tls::{IncomingConnection, Port, Tls},
+};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio_util::either::Either;
 
@@ -48,40 +51,31 @@ pub enum BindError {
 ///
 /// # Errors
 /// [`BindError`], which contains the address.
-pub async fn bind(address: SocketAddr) -> Result<TcpListener, BindError> {
-    TcpListener::bind(address).await.map_err(|source| match source.kind() {
+pub async fn bind(address: SocketAddr, listeners: &mut Listeners) -> Result<TcpListener, BindError> {
+    listeners.tcp(address).await.map_err(|source| match source.kind() {
         io::ErrorKind::AddrInUse => BindError::InUse(address),
         _ => BindError::Failed { address, source },
     })
-}
-
-/// A unix socket, whose file is removed when this is dropped.
-#[derive(Debug)]
-pub struct UnixSocket {
-    listener: UnixListener,
-    path: PathBuf,
-}
-
-impl Drop for UnixSocket {
-    fn drop(&mut self) {
-        // The file may already have been removed.
-        let _ = fs::remove_file(&self.path);
-    }
 }
 
 /// Binds a unix socket. An unused socket file, left by a crashed process, is replaced.
 ///
 /// # Errors
 /// [`BindError`], which contains the path.
-pub fn bind_path(path: &Path, ownership: Ownership) -> Result<UnixSocket, BindError> {
+pub async fn bind_path(
+    path: &Path,
+    ownership: Ownership,
+    listeners: &mut Listeners,
+) -> Result<UnixListener, BindError> {
     let failed = |source| BindError::PathFailed { path: path.into(), source };
     match fs::symlink_metadata(path) {
+        Ok(_) if listeners.has_inherited(path) => {}
         Ok(found) if !found.file_type().is_socket() => return Err(BindError::NoSocket(path.into())),
         Ok(_) if BlockingStream::connect(path).is_ok() => return Err(BindError::PathInUse(path.into())),
         Ok(_) => fs::remove_file(path).map_err(failed)?,
         Err(_) => {}
     }
-    let socket = UnixSocket { listener: UnixListener::bind(path).map_err(failed)?, path: path.into() };
+    let socket = listeners.unix(path).await.map_err(failed)?;
     if ownership.user.is_some() || ownership.group.is_some() {
         chown(path, ownership.user, ownership.group).map_err(failed)?;
     }
@@ -96,7 +90,7 @@ pub fn bind_path(path: &Path, ownership: Ownership) -> Result<UnixSocket, BindEr
 pub enum Listener {
     Tcp(TcpListener),
     /// A unix socket.
-    Unix(UnixSocket),
+    Unix(UnixListener),
     /// TCP with TLS.
     Tls(TcpListener, Arc<Tls>),
 }
@@ -107,8 +101,8 @@ impl From<TcpListener> for Listener {
     }
 }
 
-impl From<UnixSocket> for Listener {
-    fn from(socket: UnixSocket) -> Self {
+impl From<UnixListener> for Listener {
+    fn from(socket: UnixListener) -> Self {
         Self::Unix(socket)
     }
 }
@@ -129,7 +123,7 @@ impl Listener {
                 Ok((Either::Right(Box::new(IncomingConnection::new(stream, tls.clone(), Port::Https))), Some(peer)))
             }
             Self::Unix(socket) => {
-                let (stream, _) = socket.listener.accept().await?;
+                let (stream, _) = socket.accept().await?;
                 Ok((Either::Left(Either::Right(stream)), None))
             }
         }

@@ -54,6 +54,11 @@ impl RequestPhase {
         !self.0.waited.swap(false, Relaxed)
     }
 
+    /// Whether the connection has had a request.
+    pub fn has_begun(&self) -> bool {
+        self.now() > 0
+    }
+
     fn now(&self) -> u32 {
         self.0.turn.load(Relaxed)
     }

@@ -2,6 +2,7 @@
 
 use std::io::Read;
 
+use lictor_net::listeners::Listeners;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
@@ -234,13 +235,27 @@ async fn shutdown_answers_blocked_reads_and_frees_the_port() {
     let (stopped, reply) = tokio::join!(server.tasks.shutdown(PATIENCE), waiting);
     assert!(stopped);
     assert_eq!(reply.status, StatusCode::OK);
-    bind(server.address).await.unwrap();
+    bind(server.address, &mut Listeners::default()).await.unwrap();
     drop(idle);
+}
+
+#[tokio::test]
+async fn shutdown_answers_the_first_request_of_an_accepted_connection() {
+    let server = TestServer::start().await;
+    let mut silent = TcpStream::connect(server.address).await.unwrap();
+    // Connections are accepted in order.
+    server.get("/v1/status/leader").await;
+    server.tasks.stopping().cancel();
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    silent.write_all(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+    let mut answer = String::new();
+    tokio::time::timeout(PATIENCE, silent.read_to_string(&mut answer)).await.unwrap().unwrap();
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
 }
 
 #[tokio::test]
 async fn a_port_in_use_is_named() {
     let server = TestServer::start().await;
-    let error = bind(server.address).await.unwrap_err().to_string();
+    let error = bind(server.address, &mut Listeners::default()).await.unwrap_err().to_string();
     assert!(error.contains(&server.address.to_string()) && error.contains("in use"), "{error}");
 }

@@ -3,6 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 
 use lictor_config::http::{Access, Ownership};
+use lictor_net::listeners::Listeners;
 use lictor_telemetry::metrics::consul::Naming;
 use serde_json::json;
 use tokio::{
@@ -178,9 +179,10 @@ async fn a_socket_in_the_file_system() {
     let path = directory.path().join("http.sock");
     let ownership = Ownership { mode: Some(0o640), ..Ownership::default() };
     let server = TestServer::start().await;
-    let socket = bind_path(&path, ownership).unwrap();
+    let mut listeners = Listeners::default();
+    let socket = bind_path(&path, ownership, &mut listeners).await.unwrap();
     assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o640);
-    assert!(matches!(bind_path(&path, ownership), Err(BindError::PathInUse(_))));
+    assert!(matches!(bind_path(&path, ownership, &mut Listeners::default()).await, Err(BindError::PathInUse(_))));
     server.tasks.spawn("unix", serve(server.context.clone(), socket, server.tasks.clone()));
     let mut stream = UnixStream::connect(&path).await.unwrap();
     stream.write_all(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await.unwrap();
@@ -188,10 +190,18 @@ async fn a_socket_in_the_file_system() {
     tokio::time::timeout(PATIENCE, stream.read_to_string(&mut answer)).await.unwrap().unwrap();
     assert!(answer.starts_with("HTTP/1.1 200") && answer.ends_with("\"127.0.0.1:8300\""), "{answer}");
     assert!(server.tasks.shutdown(PATIENCE).await);
+    drop(listeners);
     assert!(!path.exists(), "the socket is left behind");
     drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
     assert!(path.exists());
-    drop(bind_path(&path, Ownership::default()).expect("a stale socket file is replaced"));
+    drop(
+        bind_path(&path, Ownership::default(), &mut Listeners::default())
+            .await
+            .expect("a stale socket file is replaced"),
+    );
     std::fs::write(&path, "data").unwrap();
-    assert!(matches!(bind_path(&path, Ownership::default()), Err(BindError::NoSocket(_))));
+    assert!(matches!(
+        bind_path(&path, Ownership::default(), &mut Listeners::default()).await,
+        Err(BindError::NoSocket(_))
+    ));
 }

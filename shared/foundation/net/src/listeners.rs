@@ -1,0 +1,282 @@
+//! The sockets on which a node listens for clients: inherited ones where their address fits, otherwise new ones.
+//!
+//! A socket stays open while any process has a descriptor of it. The kernel queues its connections and datagrams, so clients
+//! wait for the next process and are not refused.
+
+use std::{
+    fmt, fs,
+    io::{self, ErrorKind},
+    net::{self, SocketAddr, UdpSocket},
+    os::{
+        fd::{AsFd, BorrowedFd, OwnedFd},
+        unix::net as unix,
+    },
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use rustix::net::{SocketType, getsockname, listen, sockopt};
+use tokio::{
+    net::{TcpListener, UnixListener},
+    time::{Instant, sleep},
+};
+
+/// How long systemd may take to close its descriptor of a socket that is no longer used.
+const RELEASE_LIMIT: Duration = Duration::from_secs(2);
+const RELEASE_PAUSE: Duration = Duration::from_millis(10);
+/// The queues of a socket that waits for the next process. `net.core.somaxconn` and `net.core.rmem_max` limit them.
+const QUEUED_CONNECTIONS: i32 = 4096;
+const QUEUED_BYTES: usize = 2 * 1024 * 1024;
+
+/// Who keeps a socket open for the next process, and removes its file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Owner {
+    /// This process.
+    Agent,
+    Systemd,
+}
+
+/// The sockets of a node. Dropping this value closes its descriptors, and removes the files of the agent's unix sockets.
+#[derive(Debug, Default)]
+pub struct Listeners {
+    sockets: Vec<Socket>,
+}
+
+#[derive(Debug)]
+struct Socket {
+    descriptor: OwnedFd,
+    address: Address,
+    owner: Owner,
+    is_used: bool,
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        if let (Address::Unix(path), Owner::Agent) = (&self.address, self.owner) {
+            // The file may already have been removed.
+            let _ = fs::remove_file(path);
+        }
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Address {
+    Tcp(SocketAddr),
+    Udp(SocketAddr),
+    Unix(PathBuf),
+    /// No socket that listens, or one whose file is gone.
+    Unusable,
+}
+
+impl Address {
+    fn of(socket: &OwnedFd) -> Self {
+        let ip = getsockname(socket).ok().and_then(|address| SocketAddr::try_from(address).ok());
+        let path = || {
+            let address = unix::UnixListener::from(socket.try_clone().ok()?).local_addr().ok()?;
+            address.as_pathname().filter(|path| path.exists()).map(Path::to_owned)
+        };
+        match (sockopt::socket_type(socket), sockopt::socket_acceptconn(socket), ip) {
+            (Ok(SocketType::DGRAM), _, Some(address)) => Self::Udp(address),
+            (Ok(SocketType::STREAM), Ok(true), Some(address)) => Self::Tcp(address),
+            (Ok(SocketType::STREAM), Ok(true), None) => path().map_or(Self::Unusable, Self::Unix),
+            _ => Self::Unusable,
+        }
+    }
+
+    /// Whether a socket at this address can prevent binding the other one.
+    fn overlaps(&self, other: &Self) -> bool {
+        let ((Self::Tcp(own), Self::Tcp(other)) | (Self::Udp(own), Self::Udp(other))) = (self, other) else {
+            return false;
+        };
+        own.port() == other.port() && (own.ip().is_unspecified() || other.ip().is_unspecified())
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tcp(address) => write!(formatter, "tcp://{address}"),
+            Self::Udp(address) => write!(formatter, "udp://{address}"),
+            Self::Unix(path) => write!(formatter, "unix://{}", path.display()),
+            Self::Unusable => formatter.write_str("none"),
+        }
+    }
+}
+
+impl Listeners {
+    /// Adds a socket that another process has opened.
+    pub fn inherit(&mut self, descriptor: OwnedFd, owner: Owner) {
+        self.sockets.push(Socket { address: Address::of(&descriptor), descriptor, owner, is_used: false });
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.sockets.is_empty()
+    }
+
+    /// Listens for TCP connections.
+    ///
+    /// # Errors
+    /// The system's error.
+    pub async fn tcp(&mut self, address: SocketAddr) -> io::Result<TcpListener> {
+        let socket = self.open(Address::Tcp(address), || net::TcpListener::bind(address)).await?;
+        socket.set_nonblocking(true)?;
+        TcpListener::from_std(socket)
+    }
+
+    /// Listens for datagrams. The socket is blocking.
+    ///
+    /// # Errors
+    /// The system's error.
+    pub async fn udp(&mut self, address: SocketAddr) -> io::Result<UdpSocket> {
+        let socket = self.open(Address::Udp(address), || UdpSocket::bind(address)).await?;
+        socket.set_nonblocking(false)?;
+        Ok(socket)
+    }
+
+    /// Listens for connections at a path.
+    ///
+    /// # Errors
+    /// The system's error. Unless its socket is [inherited](Self::has_inherited), the file must not exist.
+    pub async fn unix(&mut self, path: &Path) -> io::Result<UnixListener> {
+        let socket = self.open(Address::Unix(path.into()), || unix::UnixListener::bind(path)).await?;
+        socket.set_nonblocking(true)?;
+        UnixListener::from_std(socket)
+    }
+
+    /// Whether an inherited socket at this path is available.
+    #[must_use]
+    pub fn has_inherited(&self, path: &Path) -> bool {
+        self.sockets.iter().any(|socket| !socket.is_used && socket.address == Address::Unix(path.into()))
+    }
+
+    /// Closes the inherited sockets that nothing listens on.
+    pub fn close_unused(&mut self) {
+        self.close_unused_if(|_| true);
+    }
+
+    /// Enlarges the queues of all sockets, and offers the agent's to `store`, which returns whether systemd has them now.
+    pub fn hand_over(&mut self, store: impl FnOnce(&[BorrowedFd<'_>]) -> bool) {
+        for socket in &self.sockets {
+            if let Err(error) = socket.enlarge_queue() {
+                tracing::debug!(%error, address = %socket.address, "cannot enlarge the queue of a socket");
+            }
+        }
+        let own = self.sockets.iter().filter(|socket| socket.owner == Owner::Agent);
+        let own: Vec<BorrowedFd<'_>> = own.map(|socket| socket.descriptor.as_fd()).collect();
+        if !own.is_empty() && store(&own) {
+            self.sockets.iter_mut().for_each(|socket| socket.owner = Owner::Systemd);
+        }
+    }
+
+    async fn open<S>(&mut self, address: Address, bind: impl Fn() -> io::Result<S>) -> io::Result<S>
+    where
+        S: AsFd + From<OwnedFd>,
+    {
+        if let Some(socket) = self.sockets.iter_mut().find(|socket| !socket.is_used && socket.address == address) {
+            socket.is_used = true;
+            return socket.descriptor.try_clone().map(S::from);
+        }
+        let is_released = self.close_unused_if(|inherited| inherited.overlaps(&address));
+        let deadline = Instant::now() + RELEASE_LIMIT;
+        let socket = loop {
+            match bind() {
+                Err(error) if error.kind() == ErrorKind::AddrInUse && is_released && Instant::now() < deadline => {
+                    sleep(RELEASE_PAUSE).await;
+                }
+                bound => break bound?,
+            }
+        };
+        let descriptor = socket.as_fd().try_clone_to_owned()?;
+        self.sockets.push(Socket { descriptor, address, owner: Owner::Agent, is_used: true });
+        Ok(socket)
+    }
+
+    /// Returns whether it has closed a socket.
+    fn close_unused_if(&mut self, is_selected: impl Fn(&Address) -> bool) -> bool {
+        let unused = self.sockets.extract_if(.., |socket| !socket.is_used && is_selected(&socket.address));
+        let unused: Vec<Socket> = unused.collect();
+        for Socket { address, owner, .. } in &unused {
+            match owner {
+                Owner::Agent => tracing::info!(%address, "closing a socket of the previous process"),
+                Owner::Systemd => tracing::warn!(%address, "socket from systemd matches no configured address"),
+            }
+        }
+        !unused.is_empty()
+    }
+}
+
+impl Socket {
+    fn enlarge_queue(&self) -> rustix::io::Result<()> {
+        match self.address {
+            Address::Tcp(_) | Address::Unix(_) => listen(&self.descriptor, QUEUED_CONNECTIONS),
+            Address::Udp(_) if sockopt::socket_recv_buffer_size(&self.descriptor)? < QUEUED_BYTES => {
+                sockopt::set_socket_recv_buffer_size(&self.descriptor, QUEUED_BYTES)
+            }
+            Address::Udp(_) | Address::Unusable => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The sockets that the next process gets.
+    fn handed_over(mut listeners: Listeners) -> Listeners {
+        let mut next = Listeners::default();
+        listeners.hand_over(|sockets| {
+            sockets.iter().for_each(|socket| next.inherit(socket.try_clone_to_owned().unwrap(), Owner::Agent));
+            true
+        });
+        next
+    }
+
+    #[tokio::test]
+    async fn clients_wait_for_the_next_process() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, any_port) = (directory.path().join("socket"), "127.0.0.1:0".parse().unwrap());
+        let mut first = Listeners::default();
+        let tcp = first.tcp(any_port).await.unwrap().local_addr().unwrap();
+        let udp = first.udp(any_port).await.unwrap().local_addr().unwrap();
+        first.unix(&path).await.unwrap();
+        let mut next = handed_over(first);
+
+        let _clients = (net::TcpStream::connect(tcp).unwrap(), unix::UnixStream::connect(&path).unwrap());
+        UdpSocket::bind(any_port).unwrap().send_to(b"query", udp).unwrap();
+        next.tcp(tcp).await.unwrap().accept().await.unwrap();
+        next.unix(&path).await.unwrap().accept().await.unwrap();
+        assert_eq!(next.udp(udp).await.unwrap().recv(&mut [0; 16]).unwrap(), 5);
+        assert_eq!(next.tcp(tcp).await.unwrap_err().kind(), ErrorKind::AddrInUse, "an address is used once");
+        drop(next);
+        assert!(!path.exists());
+    }
+
+    #[tokio::test]
+    async fn overlapping_address_is_bound_when_systemd_has_closed_the_former_one() {
+        let stored = net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let wildcard = SocketAddr::from(([0; 4], stored.local_addr().unwrap().port()));
+        let mut next = Listeners::default();
+        next.inherit(stored.try_clone().unwrap().into(), Owner::Agent);
+        let (bound, ()) = tokio::join!(next.tcp(wildcard), async { drop(stored) });
+        assert_eq!(bound.unwrap().local_addr().unwrap(), wildcard);
+    }
+
+    #[tokio::test]
+    async fn sockets_that_cannot_be_used_are_closed_or_replaced() {
+        let directory = tempfile::tempdir().unwrap();
+        let [unused, removed, of_unit] = ["unused", "removed", "of-unit"].map(|name| directory.path().join(name));
+        let mut first = Listeners::default();
+        first.unix(&unused).await.unwrap();
+        first.unix(&removed).await.unwrap();
+        fs::remove_file(&removed).unwrap();
+        let mut next = handed_over(first);
+        next.inherit(unix::UnixListener::bind(&of_unit).unwrap().into(), Owner::Systemd);
+        next.inherit(fs::File::open("/dev/null").unwrap().into(), Owner::Systemd);
+
+        next.unix(&removed).await.unwrap();
+        next.close_unused();
+        assert_eq!([unused.exists(), removed.exists(), of_unit.exists()], [false, true, true]);
+        assert_eq!(next.sockets.len(), 1);
+    }
+}
