@@ -2,6 +2,9 @@
 # shares the network namespace of each sidecar, as on a real host, and uses it at localhost: HTTP at port 8500, and DNS
 # for all names. Only servers are connected to the network between the datacenters.
 #
+# The applications are registered by their labels (docs/src/containers.md). All sidecars see the same Docker Engine here,
+# so each takes only the containers whose label `host` names it. Its socket gives them full control of this machine.
+#
 #   docker compose up -d                  builds the images and starts everything
 #   examples/multi-dc/tour.sh             demonstrates the cluster
 #   docker compose down -v                stops everything and deletes its data
@@ -13,18 +16,29 @@ x-server: &server
   image: ${LICTOR_IMAGE:-lictor}
   build: {context: ., dockerfile: examples/deploy/Dockerfile, target: lictor}
   healthcheck: &healthcheck {test: [CMD, /lictor, info], interval: 15s, timeout: 3s, start_period: 10s}
-  environment: &environment {CONSUL_LOCAL_CONFIG: '{"consul_version": "1.21"}'}
+  environment: {CONSUL_LOCAL_CONFIG: '{"consul_version": "1.21"}'}
 
 x-sidecar: &sidecar
   image: ${LICTOR_IMAGE:-lictor}
   build: {context: ., dockerfile: examples/deploy/Dockerfile, target: lictor}
   healthcheck: *healthcheck
-  environment: *environment
+  environment:
+    # Root may use Docker's socket, whose group differs between machines.
+    CONSUL_DISABLE_PERM_MGMT: "1"
+    CONSUL_LOCAL_CONFIG: '{"consul_version": "1.21", "docker": {"enabled": true}}'
+
+x-docker-socket: &docker-socket /var/run/docker.sock:/var/run/docker.sock
 
 x-hello: &hello
   image: ${HELLO_IMAGE:-hello}
   build: {context: ., dockerfile: examples/deploy/Dockerfile, target: hello}
   entrypoint: ["/hello"]
+
+x-hello-labels: &hello-labels
+  lictor.service: hello
+  lictor.port: "9000"
+  lictor.check.tcp: "true"
+  lictor.check.interval: 1s
 
 x-client: &client
   image: ${HELLO_IMAGE:-hello}
@@ -69,16 +83,17 @@ services:
     <<: *sidecar
     command: >-
       agent -datacenter=dc1 -node=dc1-sidecar-1 -bind=10.81.1.21
-      -client=0.0.0.0 -dns-port=53
+      -client=0.0.0.0 -dns-port=53 -hcl='docker { required_labels = ["host=dc1-sidecar-1"] }'
       -retry-join=10.81.1.11 -retry-join=10.81.1.12 -retry-join=10.81.1.13
     networks:
       dc1: {ipv4_address: 10.81.1.21}
     ports: ["127.0.0.1:8501:8500", "127.0.0.1:8601:53", "127.0.0.1:8601:53/udp"]
-    volumes: ["./examples/multi-dc/hello.hcl:/consul/config/hello.hcl:ro", "./examples/multi-dc/remote.hcl:/consul/config/remote.hcl:ro"]
+    volumes: [*docker-socket, "./examples/multi-dc/remote.hcl:/consul/config/remote.hcl:ro"]
 
   dc1-hello-1:
     <<: *hello
     command: --listen 0.0.0.0:9000 --name dc1-hello-1
+    labels: {<<: *hello-labels, host: dc1-sidecar-1}
     network_mode: service:dc1-sidecar-1
     volumes: ["./examples/multi-dc/resolv.conf:/etc/resolv.conf:ro"]
 
@@ -86,16 +101,17 @@ services:
     <<: *sidecar
     command: >-
       agent -datacenter=dc1 -node=dc1-sidecar-2 -bind=10.81.1.22
-      -client=0.0.0.0 -dns-port=53
+      -client=0.0.0.0 -dns-port=53 -hcl='docker { required_labels = ["host=dc1-sidecar-2"] }'
       -retry-join=10.81.1.11 -retry-join=10.81.1.12 -retry-join=10.81.1.13
     networks:
       dc1: {ipv4_address: 10.81.1.22}
     ports: ["127.0.0.1:8502:8500", "127.0.0.1:8602:53", "127.0.0.1:8602:53/udp"]
-    volumes: ["./examples/multi-dc/hello.hcl:/consul/config/hello.hcl:ro", "./examples/multi-dc/remote.hcl:/consul/config/remote.hcl:ro"]
+    volumes: [*docker-socket, "./examples/multi-dc/remote.hcl:/consul/config/remote.hcl:ro"]
 
   dc1-hello-2:
     <<: *hello
     command: --listen 0.0.0.0:9000 --name dc1-hello-2
+    labels: {<<: *hello-labels, host: dc1-sidecar-2}
     network_mode: service:dc1-sidecar-2
     volumes: ["./examples/multi-dc/resolv.conf:/etc/resolv.conf:ro"]
 
@@ -136,16 +152,17 @@ services:
     <<: *sidecar
     command: >-
       agent -datacenter=dc2 -node=dc2-sidecar-1 -bind=10.81.2.21
-      -client=0.0.0.0 -dns-port=53
+      -client=0.0.0.0 -dns-port=53 -hcl='docker { required_labels = ["host=dc2-sidecar-1"] }'
       -retry-join=10.81.2.11 -retry-join=10.81.2.12 -retry-join=10.81.2.13
     networks:
       dc2: {ipv4_address: 10.81.2.21}
     ports: ["127.0.0.1:8511:8500", "127.0.0.1:8611:53", "127.0.0.1:8611:53/udp"]
-    volumes: ["./examples/multi-dc/hello.hcl:/consul/config/hello.hcl:ro"]
+    volumes: [*docker-socket]
 
   dc2-hello-1:
     <<: *hello
     command: --listen 0.0.0.0:9000 --name dc2-hello-1
+    labels: {<<: *hello-labels, host: dc2-sidecar-1}
     network_mode: service:dc2-sidecar-1
     volumes: ["./examples/multi-dc/resolv.conf:/etc/resolv.conf:ro"]
 

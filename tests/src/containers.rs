@@ -1,9 +1,9 @@
 //! The machine's Docker Engine, used through the `docker` command. Tests
 //! that need it skip themselves, with a message, if it is not available.
 
-use std::{collections::BTreeSet, fs, path::Path, process::Command};
+use std::{collections::BTreeSet, env, fs, path::Path, process::Command};
 
-use crate::binary;
+use crate::{binary, skips::skip};
 
 /// Timeout for one `docker` command, in seconds: an engine whose
 /// containerd has died accepts commands but never finishes them.
@@ -40,6 +40,36 @@ pub fn attempt(command: &mut Command) -> Result<String, String> {
 /// The command fails.
 pub fn succeeded(command: &mut Command) -> String {
     attempt(command).unwrap_or_else(|error| panic!("{error}"))
+}
+
+/// Creates the image `name` with one static program, `/program`, from Rust source. `changes` are instructions of a
+/// Dockerfile. The program must succeed with the argument `0`. If no engine starts it, skips the test and returns false.
+///
+/// # Panics
+/// The program does not compile.
+#[must_use]
+pub fn program_image(name: &str, source: &str, changes: &[&str]) -> bool {
+    match attempt(docker().args(["version", "--format", "{{.Server.Version}}"])) {
+        Ok(version) => eprintln!("Docker Engine {version}"),
+        Err(error) => {
+            skip("docker", &format!("no Docker Engine answers: {error}"));
+            return false;
+        }
+    }
+    let directory = tempfile::tempdir().unwrap_or_else(|error| panic!("no temporary directory: {error}"));
+    fs::write(directory.path().join("program.rs"), source).unwrap_or_else(|error| panic!("program.rs: {error}"));
+    let mut build = Command::new(env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
+    succeeded(build.current_dir(&directory).args(["--edition=2024", "-Ctarget-feature=+crt-static", "program.rs"]));
+    succeeded(Command::new("tar").current_dir(&directory).args(["-cf", "image.tar", "program"]));
+    let changes = changes.iter().flat_map(|change| ["--change", change]);
+    let tried = attempt(docker().arg("import").args(changes).arg(directory.path().join("image.tar")).arg(name))
+        .and_then(|_| attempt(docker().args(["run", "--rm", "--network=none", name, "/program", "0"])));
+    if let Err(error) = &tried {
+        // The image exists only if its container has failed.
+        let _ = attempt(docker().args(["rmi", "-f", name]));
+        skip("docker", &format!("the Docker Engine here starts no container: {error}"));
+    }
+    tried.is_ok()
 }
 
 /// Creates the build context of `examples/multi-dc/Dockerfile`: the binaries under test with their shared libraries.

@@ -10,6 +10,7 @@ use lictor_agent::Agent;
 use lictor_backend::{Backend, CountedBackend, LocalInterface, MeasuredBackend, RateLimitedBackend};
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_config::{AgentFlags, Config, Join, needs_restart};
+use lictor_containers::Containers;
 use lictor_gossip::{MemberStatus, Pool, tags};
 use lictor_http::{
     audit::Audit,
@@ -140,6 +141,7 @@ struct Running<R> {
     pool: Pool,
     wan: Option<Pool>,
     agent: Agent,
+    containers: Containers,
     watches: Watches<lictor_http::HttpInterface>,
     groups: TaskGroups,
     authority: Arc<Authority>,
@@ -186,7 +188,7 @@ async fn start<R: Role>(
     let (backend, usage) = count_usage(role.start(node).await?, &config, &authority, &reader, &interface, &tasks);
     tokens::start(&authority, backend.clone(), reader.clone(), &tasks);
     let agent = Agent::new(agent_settings(&config, id), reader.clone(), backend.clone(), authority.clone());
-    start_agent(&agent, &config, was_used, &groups.agent)?;
+    let containers = start_agent(&agent, &config, was_used, &groups.agent)?;
     leaderless::start(backend.clone(), &tasks);
     if let Some(settings) = config.protection {
         protection::start(settings, reader.clone(), &tasks);
@@ -208,7 +210,7 @@ async fn start<R: Role>(
     let watches = start_watches(&config, &context, &tasks);
     sockets.serve(&config, &context, interface, &tls, &groups);
     let started = config.clone();
-    Ok(Running { flags, started, config, level, role, tls, authority, pool, wan, agent, watches, groups })
+    Ok(Running { flags, started, config, level, role, tls, authority, pool, wan, agent, containers, watches, groups })
 }
 
 /// Starts the LAN pool and, on a server, the WAN pool.
@@ -251,15 +253,15 @@ async fn enroll<R: Role>(
     Ok((flags, Arc::new(config), tls))
 }
 
-/// Starts the agent with the services and checks of the files and of the registration journal.
-fn start_agent(agent: &Agent, config: &Config, was_used: bool, tasks: &Tasks) -> Result<(), RoleError> {
+/// Starts the agent with the services and checks of the files, of the registration journal and of containers.
+fn start_agent(agent: &Agent, config: &Config, was_used: bool, tasks: &Tasks) -> Result<Containers, RoleError> {
     agent.load_files(&config.services, &config.checks)?;
     if let Some(directory) = config.data_dir.clone() {
         let opened = agent.open_journal(directory, was_used, tasks);
         opened.map_err(|error| format!("cannot read the registration journal in data_dir: {error}"))?;
     }
     agent.start(tasks);
-    Ok(())
+    Ok(Containers::start(agent.clone(), config.docker.clone(), tasks))
 }
 
 /// Joins the configured targets. Returns the pools, whose other targets are still to be retried.
@@ -362,6 +364,7 @@ impl<R: Role> Running<R> {
             Ok((new, tokens)) => {
                 self.authority.set_own(tokens);
                 self.watches.set(&new.watches);
+                self.containers.set(new.docker.clone());
                 self.level.set(&new.log.level);
                 for setting in needs_restart(&self.started, &new) {
                     tracing::warn!(setting, "changed setting requires a restart");

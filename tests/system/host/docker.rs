@@ -3,21 +3,14 @@
 //!
 //! The image contains one static program, so nothing is downloaded. Image and containers are removed at the end.
 
-use std::{
-    env, fs,
-    path::Path,
-    process::{self, Command},
-    time::Duration,
-};
+use std::{process, time::Duration};
 
 use lictor_tests::{
     agent::Agent,
-    containers::{attempt, docker, succeeded},
-    skips::skip,
+    containers::{attempt, docker, program_image, succeeded},
     wait,
 };
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 /// Longest time until a check that runs every 200 ms reports its result, with an engine on a busy machine.
 const CHECK_LIMIT: Duration = Duration::from_secs(30);
@@ -51,29 +44,9 @@ struct Docker {
 
 impl Docker {
     /// Builds the image. Returns `None` if no engine can start a container.
-    fn prepared(directory: &Path) -> Option<Self> {
-        match attempt(docker().args(["version", "--format", "{{.Server.Version}}"])) {
-            Ok(version) => eprintln!("Docker Engine {version}"),
-            Err(error) => {
-                skip("docker", &format!("no Docker Engine answers: {error}"));
-                return None;
-            }
-        }
-        fs::write(directory.join("program.rs"), PROGRAM).unwrap();
-        let rustc = env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
-        let mut build = Command::new(rustc);
-        build.current_dir(directory).args(["--edition=2024", "-Ctarget-feature=+crt-static", "program.rs"]);
-        succeeded(&mut build);
-        succeeded(Command::new("tar").current_dir(directory).args(["-cf", "image.tar", "program"]));
-        let made = Self { name: format!("lictor-test-{}", process::id()) };
-        let image = directory.join("image.tar");
-        let tried = attempt(docker().arg("import").arg(image).arg(&made.name))
-            .and_then(|_| attempt(docker().args(["run", "--rm", "--network=none", &made.name, "/program", "0"])));
-        if let Err(error) = tried {
-            skip("docker", &format!("the Docker Engine here starts no container: {error}"));
-            return None;
-        }
-        Some(made)
+    fn prepared() -> Option<Self> {
+        let name = format!("lictor-test-{}", process::id());
+        program_image(&name, PROGRAM, &[]).then(|| Self { name })
     }
 
     fn run(&self, arguments: &[&str]) -> String {
@@ -113,8 +86,7 @@ fn wait_for(agent: &Agent, check: &str, status: &str, words: &[&str]) -> String 
 
 #[test]
 fn checks_inside_a_container() {
-    let directory = TempDir::new().unwrap();
-    let Some(docker) = Docker::prepared(directory.path()) else { return };
+    let Some(docker) = Docker::prepared() else { return };
     let id = docker.start_container(&docker.name);
     let agent = Agent::dev("node-a").argument("-enable-script-checks").started();
     let register_with = |check: &str, container: &str, command: &[&str], interval: &str, timeout: &str| {

@@ -4,6 +4,7 @@ mod abuse;
 mod agent;
 mod bad_input;
 mod configuration_files;
+mod containers;
 mod docker;
 mod outage;
 mod partial_copy;

@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
-    Agent, AgentError, Inner, LOAD_LIMIT,
+    Agent, AgentError, Inner, LOAD_LIMIT, containers,
     host_file::{self, HostFile},
     journal::{Entry, Journal, JournaledGroup},
     local_table::CommitOutcome,
@@ -240,7 +240,8 @@ impl Agent {
     }
 
     async fn journal_all(&self, durable: &Durable) -> Result<(), String> {
-        let all: Vec<(Key, JournaledGroup)> = self.inner.local().all_registered();
+        let mut all: Vec<(Key, JournaledGroup)> = self.inner.local().all_registered();
+        all.iter_mut().flat_map(|(_, wanted)| &mut wanted.checks).for_each(containers::suspend);
         let entries = all.into_iter().map(|(group, wanted)| Entry { group, wanted: Some(wanted) }).collect();
         durable.shared.write(entries).await
     }

@@ -4,7 +4,8 @@
 //! [`definition`] decodes definitions of services and checks. `local_table` is the table of what should be
 //! registered. `difference` compares it with a view of the registry, and `sync` writes the differences
 //! (anti-entropy). [`check`] runs the checks. `clock` expires TTLs and deregisters services that were
-//! critical for too long. `maintenance` excludes services from lookups. [`Agent`] is the handle to all of it.
+//! critical for too long. `maintenance` excludes services from lookups. [`containers`] has the services of
+//! containers, and [`docker_api`] calls their engine. [`Agent`] is the handle to all of it.
 //!
 //! After a restart, the agent reads the configuration files again and restores HTTP registrations
 //! from the registry (or, until the servers respond, from the last state that this node received).
@@ -15,8 +16,10 @@
 mod acknowledgement;
 pub mod check;
 mod clock;
+pub mod containers;
 pub mod definition;
 mod difference;
+pub mod docker_api;
 pub mod events;
 mod host_file;
 mod journal;

@@ -63,6 +63,7 @@ pub use self::{
     sections::{
         acl::Acl,
         catalog_copy::{CatalogCopy, CopyMode},
+        docker::Docker,
         enrollment::{Enrollment, EnrollmentRequest, IntroToken, Introduction, Proof},
         gossip::Gossip,
         limits::RequestLimits,
@@ -158,6 +159,8 @@ pub struct Config {
     pub checks: Vec<CheckRegistration>,
     /// Watches defined in files.
     pub watches: Vec<lictor_watch::Definition>,
+    /// The registration of containers; `None`: disabled.
+    pub docker: Option<Docker>,
     /// The log settings.
     pub log: Log,
     /// The file for the process ID.

@@ -1,5 +1,5 @@
 //! Finds settings that a running node cannot change when its configuration is reloaded. `run` applies the others
-//! (services, checks, watches, the log level, how signals end the process).
+//! (services, checks, watches, containers, the log level, how signals end the process).
 //!
 //! The lists below destructure the configuration completely, so a new setting causes
 //! a compile error until it is listed.
@@ -55,7 +55,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<&'static str> {
         traces: "traces"
     } but {
         values, listen, tls, dns, log, services, checks, watches, acl, leave_on_terminate, skip_leave_on_interrupt,
-        request_limits, ignored, warnings, unread_files
+        request_limits, docker, ignored, warnings, unread_files
     });
     let log = differing!(&old.log, &new.log, Log {
         json: "log_json",

@@ -13,7 +13,7 @@ use super::{Config, Join, Log, LogFile, RoleConfig, error::ConfigError, host::Ho
 use crate::sections::{
     acl, audit, catalog_copy,
     dns::dns_settings,
-    enrollment, gossip, http, limits,
+    docker, enrollment, gossip, http, limits,
     listen::{advertise, bind_address, listen, sidecar_ports, tagged_addresses},
     providers, syslog, telemetry, tls, traces,
 };
@@ -74,6 +74,7 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
         page: http::page(&given, dev)?,
         remote_copies: remote_copies(&given, &datacenter)?,
         catalog_copy: catalog_copy::catalog_copy(&given)?,
+        docker: docker::docker(&given)?,
         log: log(&given)?,
         join: join_lan(&given, host)?,
         join_wan: join_wan(&given, in_wan_pool, host)?,

@@ -3,29 +3,23 @@
 //!
 //! The API cannot kill a command, so a command keeps running inside its container after its timeout.
 
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{path::Path, time::Duration};
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{Method, Request, header};
-use http_body_util::{BodyExt, Full, Limited};
+use http::Method;
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use lictor_base::process::Tail;
-use lictor_net::outbound::exchange;
 use lictor_registry::model::{CheckDefinition, Origin, Status};
 use serde_json::{Value, json};
-use tokio::net::UnixStream;
 
 use super::{
     CheckKind, ScriptChecks, output,
     runner::Runner,
     script::{status_of, timed_out},
 };
+use crate::docker_api::{call, decode, default_socket};
 
-const SOCKET: &str = "/var/run/docker.sock";
 /// Maximum size of a JSON response, in bytes.
 const ANSWER_MAX: usize = 64 << 10;
 /// Maximum number of commands of one check that still run after their timeouts, so that they do not fill the container.
@@ -65,16 +59,10 @@ impl CheckKind for Docker {
 
 /// Runs the command of `definition` in its container. `begun` has the engine's IDs of commands that may still run.
 async fn probe(definition: &CheckDefinition, limit: Duration, begun: &mut Vec<String>) -> (Status, String) {
-    match socket(std::env::var("DOCKER_HOST").ok().as_deref()) {
+    match default_socket() {
         Ok(socket) => probe_by(&socket, definition, limit, begun).await,
-        Err(failure) => (Status::Critical, failure),
+        Err(failure) => (Status::Critical, failure.into()),
     }
-}
-
-fn socket(host: Option<&str>) -> Result<PathBuf, String> {
-    let Some(host) = host.filter(|host| !host.is_empty()) else { return Ok(SOCKET.into()) };
-    let path = host.strip_prefix("unix://").filter(|path| path.starts_with('/'));
-    path.map(PathBuf::from).ok_or_else(|| format!("DOCKER_HOST={host}: checks support only unix:///path"))
 }
 
 async fn probe_by(
@@ -151,29 +139,8 @@ async fn check_leftover_limit(socket: &Path, begun: &mut Vec<String>) -> Result<
     Err(format!("{UNFINISHED_MAX} timed-out commands are still running in the container; not starting another one"))
 }
 
-/// Sends a request on a new connection and returns the body of a successful response.
-async fn call(socket: &Path, method: Method, path: &str, body: &Value) -> Result<Incoming, String> {
-    let stream = UnixStream::connect(socket).await.map_err(|error| format!("{}: {error}", socket.display()))?;
-    let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
-    let request = Request::builder()
-        .method(method)
-        .uri(path)
-        .header(header::HOST, "docker")
-        .header(header::CONTENT_TYPE, "application/json")
-        .body(Full::new(body))
-        .map_err(|error| error.to_string())?;
-    let response = exchange(stream, request).await.map_err(|error| error.to_string())?;
-    if response.status().is_success() {
-        return Ok(response.into_body());
-    }
-    let code = response.status();
-    let reason = answer(response.into_body()).await.unwrap_or_default();
-    Err(format!("{path}: {code}: {}", reason["message"].as_str().unwrap_or_default()))
-}
-
 async fn answer(body: Incoming) -> Result<Value, String> {
-    let body = Limited::new(body, ANSWER_MAX).collect().await.map_err(|error| error.to_string())?.to_bytes();
-    serde_json::from_slice(&body).map_err(|error| error.to_string())
+    Ok(decode(body, ANSWER_MAX).await?)
 }
 
 /// Decodes the engine's stream of frames: a header of eight bytes (the stream's
@@ -217,14 +184,6 @@ mod tests {
     };
 
     use super::*;
-
-    #[test]
-    fn sockets() {
-        assert_eq!(socket(None), Ok(SOCKET.into()));
-        assert_eq!(socket(Some("")), Ok(SOCKET.into()));
-        assert_eq!(socket(Some("unix:///run/user/1/docker.sock")), Ok("/run/user/1/docker.sock".into()));
-        assert!(socket(Some("tcp://10.0.0.1:2375")).is_err());
-    }
 
     #[test]
     fn frames_may_be_cut_anywhere() {

@@ -11,7 +11,7 @@ use lictor_registry::{
 use tokio::time::Instant;
 
 use super::{Local, group_of};
-use crate::{check, journal::JournaledGroup, proof};
+use crate::{check, containers, journal::JournaledGroup, proof};
 
 impl Local {
     /// Restores changes that an earlier process acknowledged and that the servers may not have. Files take precedence.
@@ -102,7 +102,8 @@ impl Local {
             }
             let about = check.service_id.key();
             let bound = check.service_id.is_empty() || self.services.contains_key(&about);
-            let ours = check.origin == Origin::Agent && &*check.id != SERF_HEALTH;
+            let lost_container = check.kind == containers::CHECK_KIND && !self.is_from_container(&about);
+            let ours = check.origin == Origin::Agent && &*check.id != SERF_HEALTH && !lost_container;
             let forgotten = self.restored.contains(&about)
                 || self.forgotten.contains(&(Key::default(), key))
                 || self.forgotten.contains(&(about, Key::default()));

@@ -5,9 +5,11 @@
 //! its *group* (a service with its checks, or the node with its own checks) as dirty; `difference` compares
 //! groups with a view, and `sync` writes the differences. `results` updates the status of checks, `commit`
 //! tracks what the servers have committed, and `adoption` restores the registrations of an earlier process.
+//! `containers` replaces the services of containers.
 
 mod adoption;
 mod commit;
+mod containers;
 mod results;
 
 use std::{
@@ -30,6 +32,7 @@ use tokio_util::sync::DropGuard;
 use super::{
     AgentError,
     check::{self, CheckKind, ScriptChecks},
+    containers::{ContainerService, container_of},
     definition::{CheckRegistration, ServiceDefinition},
     proof::{self, Prover},
     sidecar::SIDECAR_PORTS,
@@ -69,6 +72,8 @@ pub(super) struct Local {
     own_tags: BTreeSet<Key>,
     /// The token for each group, if a client has sent one. The agent's own tokens may be used as well.
     tokens: BTreeMap<Key, Credential>,
+    /// The services of containers as they were last loaded, to skip unchanged ones.
+    containers: BTreeMap<Key, ContainerService>,
     /// Groups changed since the last [`Local::take_dirty`].
     dirty: BTreeSet<Key>,
     /// Groups with changes that the servers may not have committed.
@@ -156,6 +161,7 @@ impl Local {
             provisional: BTreeSet::new(),
             own_tags: BTreeSet::new(),
             tokens: BTreeMap::new(),
+            containers: BTreeMap::new(),
             dirty: BTreeSet::new(),
             uncommitted: BTreeSet::new(),
             unjournaled: BTreeSet::new(),
@@ -255,6 +261,11 @@ impl Local {
         if origin == Origin::File {
             self.set_token(&key, definition.token.clone());
         }
+        if self.is_from_container(&key) && container_of(&service).is_none() {
+            // The checks of a container say nothing about the service that takes its ID.
+            self.remove_checks_of(&key, |_| true);
+        }
+        self.containers.remove(&key);
         let before = self.services.insert(key.clone(), Arc::new(service));
         // Reading an unchanged file again must not overwrite tags that other clients have changed.
         let has_own_tags =
@@ -463,6 +474,7 @@ impl Local {
 
     fn remove_service_entry(&mut self, key: Key) {
         self.services.remove(&key);
+        self.containers.remove(&key);
         self.own_tags.remove(&key);
         self.remove_checks_of(&key, |_| true);
         self.forget((key.clone(), Key::default()));

@@ -78,7 +78,7 @@ impl Local {
         self.settle(key, status, output, now)
     }
 
-    fn settle(&mut self, key: &Key, status: Status, output: &str, now: Instant) -> bool {
+    pub(super) fn settle(&mut self, key: &Key, status: Status, output: &str, now: Instant) -> bool {
         let Some(check) = self.checks.get_mut(key) else { return false };
         let output = beginning(output, check::output::limit(check.definition()));
         let begins = status == Status::Critical && check.critical_since.is_none();

@@ -5,6 +5,7 @@ pub mod audit;
 pub mod catalog_copy;
 pub mod definitions;
 pub mod dns;
+pub mod docker;
 pub mod enrollment;
 pub mod gossip;
 pub mod http;

@@ -541,6 +541,24 @@ settings! {
         usage_enabled: Option<bool> = true, "usage.enabled", SWITCH.shown("true or false", "false"), RESTART;
     }
 
+    section DOCKER {
+        /// Register the containers of this host by their labels.
+        docker_enabled: Option<bool>, "docker.enabled", SWITCH, RELOAD, OFF;
+        /// The unix socket of Docker or Podman.
+        docker_socket: Option<PathBuf>, "docker.socket", PATH, RELOAD,
+            words("that in `DOCKER_HOST`, otherwise `/var/run/docker.sock`");
+        /// The token for registering the services of containers.
+        docker_token: Option<SmolStr>, "docker.token", TEXT, RELOAD,
+            words("`acl.tokens.default`, then `acl.tokens.agent`");
+        /// Containers in this network are registered with their address in it, instead of with their published ports.
+        docker_network: Option<SmolStr>, "docker.network", TEXT, RELOAD;
+        /// Register only containers that have all of these labels, each as `KEY` or `KEY=VALUE`.
+        docker_required_labels: Vec<SmolStr>, "docker.required_labels", TEXTS, RELOAD;
+        /// Also register containers by registrator's `SERVICE_*` variables and labels.
+        docker_registrator: Option<bool>, "docker.registrator", SWITCH.shown("true or false", "false"), RELOAD,
+            words("`true`");
+    }
+
     section CHECKS {
         /// Allow all checks to run commands, including those registered over HTTP. Every client that may register a
         /// check can then run any command as the agent's user.

@@ -104,6 +104,7 @@ pub const SECTIONS: &[Section] = &[
         intro: "What [`lictor consumers` and `lictor top`](something-wrong.md#who-uses-a-service) show.",
         rows: USAGE,
     },
+    Section { title: "Containers", intro: "[Containers](containers.md) describes the labels.", rows: DOCKER },
     Section {
         title: "Checks",
         intro: "These settings apply to all checks of an agent. [Fields of a check](#fields-of-a-check) has the \

@@ -1,0 +1,83 @@
+//! The services of this host's containers, which `lictor-containers` derives from what the engine reports.
+//!
+//! The registry stores them like registrations over HTTP, so a restarted agent restores them and keeps them until the
+//! engine responds. Two entries of their metadata tell them apart. One repeats the service's ID, so that a client which
+//! copies such a service under another ID keeps its copy.
+
+use std::collections::BTreeSet;
+
+use lictor_registry::model::{Check, CheckId, Origin, Service, ServiceId, Status};
+use smol_str::{SmolStr, format_smolstr};
+use tokio::time::Instant;
+
+use crate::{Agent, AgentError, definition::ServiceDefinition};
+
+/// The key of the metadata with the container's ID.
+const CONTAINER_KEY: &str = "lictor-container";
+/// The key of the metadata with the service's ID.
+const SERVICE_KEY: &str = "lictor-container-service";
+/// The type of the check that has a container's state. The agent does not run it.
+pub(crate) const CHECK_KIND: &str = "container";
+
+/// A service of a running container, with the container's health.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ContainerService {
+    /// The container's ID.
+    pub container: SmolStr,
+    /// Its metadata must include [`ownership`].
+    pub definition: ServiceDefinition,
+    pub status: Status,
+    /// The reason for the status.
+    pub output: String,
+}
+
+impl ContainerService {
+    pub(crate) fn check_id(&self) -> CheckId {
+        CheckId(format_smolstr!("{CHECK_KIND}:{}", self.definition.service.id))
+    }
+}
+
+/// Why a container's service is not registered.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ContainerError {
+    #[error("another service of this agent has the ID \"{0}\": deregister it, or give the container another ID")]
+    ServiceTaken(ServiceId),
+    #[error("another check of this agent has the ID \"{0}\": deregister it, or give the container another ID")]
+    CheckTaken(CheckId),
+    #[error(transparent)]
+    Agent(#[from] AgentError),
+}
+
+/// The metadata that marks a service as that of a container.
+#[must_use]
+pub fn ownership<'a>(container: &'a str, service_id: &'a str) -> [(&'static str, &'a str); 2] {
+    [(CONTAINER_KEY, container), (SERVICE_KEY, service_id)]
+}
+
+/// The ID of a service's container; `None` if it was registered in another way.
+pub(crate) fn container_of(service: &Service) -> Option<&SmolStr> {
+    let is_marked = service.meta.get(SERVICE_KEY).is_some_and(|id| *id == service.id.0);
+    service.meta.get(CONTAINER_KEY).filter(|_| is_marked && service.origin == Origin::Agent)
+}
+
+/// Makes a container's check critical in what a node that leaves keeps for its return: the container may end meanwhile.
+pub(crate) fn suspend(check: &mut Check) {
+    if check.kind == CHECK_KIND {
+        (check.status, check.output) = (Status::Critical, "The engine has not reported the container yet".into());
+    }
+}
+
+impl Agent {
+    /// Replaces the services of all containers by these, except those of the containers whose state is `unknown`.
+    /// Services that were registered in other ways stay as they are. Does not wait.
+    ///
+    /// Returns the services that are not registered, with the reasons. Call it after [`Agent::loaded`], so that the
+    /// agent knows which IDs are in use.
+    pub fn load_containers<'a>(
+        &self,
+        services: &[&'a ContainerService],
+        unknown: &BTreeSet<&str>,
+    ) -> Vec<(&'a ContainerService, ContainerError)> {
+        self.change(|local| local.replace_containers(services, unknown, Instant::now()))
+    }
+}

@@ -1,0 +1,90 @@
+//! Keeps the services of containers in the table equal to those that the engine reports.
+
+use std::collections::BTreeSet;
+
+use lictor_acl::Credential;
+use lictor_registry::model::{Check, Key, Origin, SERVER_SERVICE};
+use tokio::time::Instant;
+
+use super::{Local, group_of};
+use crate::{
+    ScriptChecks,
+    containers::{CHECK_KIND, ContainerError, ContainerService, container_of},
+    refuse_unsupported,
+};
+
+impl Local {
+    /// See [`Agent::load_containers`](crate::Agent::load_containers).
+    pub(crate) fn replace_containers<'a>(
+        &mut self,
+        services: &[&'a ContainerService],
+        unknown: &BTreeSet<&str>,
+        now: Instant,
+    ) -> Vec<(&'a ContainerService, ContainerError)> {
+        let wanted: BTreeSet<(Key, &str)> =
+            services.iter().map(|wanted| (wanted.definition.service.id.key(), wanted.container.as_str())).collect();
+        let gone = self.services.iter().filter_map(|(key, service)| {
+            let container = container_of(service)?.as_str();
+            (!unknown.contains(container) && !wanted.contains(&(key.clone(), container))).then(|| key.clone())
+        });
+        gone.collect::<Vec<_>>().into_iter().for_each(|key| self.remove_service_entry(key));
+        let put = |wanted: &&'a ContainerService| Some((*wanted, self.put_container(wanted, now).err()?));
+        services.iter().filter_map(put).collect()
+    }
+
+    /// Whether the group is the service of a container.
+    pub(super) fn is_from_container(&self, group: &Key) -> bool {
+        self.services.get(group).is_some_and(|service| container_of(service).is_some())
+    }
+
+    fn put_container(&mut self, wanted: &ContainerService, now: Instant) -> Result<(), ContainerError> {
+        let (definition, check_id) = (&wanted.definition, wanted.check_id());
+        let key = definition.service.id.key();
+        let is_taken = match self.services.get(&key) {
+            Some(found) => container_of(found) != Some(&wanted.container),
+            None => self.is_server && key.as_str() == SERVER_SERVICE,
+        };
+        if is_taken {
+            return Err(ContainerError::ServiceTaken(definition.service.id.clone()));
+        }
+        let mut has_checks = true;
+        for id in definition.checks.iter().map(|check| &check.id).chain([&check_id]) {
+            match self.checks.get(&id.key()) {
+                Some(found) if group_of(&found.row) != key => return Err(ContainerError::CheckTaken(id.clone())),
+                found => has_checks &= found.is_some(),
+            }
+        }
+        if has_checks && self.containers.get(&key) == Some(wanted) {
+            return Ok(());
+        }
+        refuse_unsupported(&definition.checks, Origin::Agent, ScriptChecks::Off)?;
+        self.put_service(definition, Origin::Agent, false, &Credential::none(), now)?;
+        self.set_token(&key, definition.token.clone());
+        self.put_container_check(wanted, now);
+        self.containers.insert(key, wanted.clone());
+        Ok(())
+    }
+
+    fn put_container_check(&mut self, wanted: &ContainerService, now: Instant) {
+        let (service, id) = (&wanted.definition.service, wanted.check_id());
+        let key = id.key();
+        self.provisional.remove(&(Key::default(), key.clone()));
+        if self.checks.get(&key).is_some_and(|found| found.row.kind == CHECK_KIND) {
+            self.settle(&key, wanted.status, &wanted.output, now);
+            return;
+        }
+        let row = Check {
+            node: self.node.name.clone(),
+            id,
+            name: "Container".into(),
+            status: wanted.status,
+            output: wanted.output.as_str().into(),
+            service_id: service.id.clone(),
+            service_name: service.name.clone(),
+            kind: CHECK_KIND.into(),
+            origin: Origin::Agent,
+            ..Check::default()
+        };
+        self.add_reported_check(row, now);
+    }
+}

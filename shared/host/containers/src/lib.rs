@@ -1,0 +1,71 @@
+//! Registers the containers of this host with its agent, by their labels or by registrator's variables.
+//!
+//! `engine` reads containers and events from Docker or Podman, and `container` has what it reports about one.
+//! `services` derives the services of a container, as pure functions. `reconciler` is the loop that keeps the agent
+//! equal to the engine. Nothing is stored here: after a restart, the agent restores the services from the registry, and
+//! the loop corrects them.
+
+mod container;
+mod engine;
+mod reconciler;
+mod services;
+
+use std::{collections::BTreeSet, convert::Infallible, future::pending};
+
+use lictor_agent::Agent;
+use lictor_base::tasks::Tasks;
+use lictor_config::Docker;
+use tokio::sync::watch;
+
+/// The registration of this host's containers. It runs until its tasks stop.
+pub struct Containers {
+    settings: watch::Sender<Option<Docker>>,
+}
+
+impl Containers {
+    /// Starts to follow the engine. Without settings, it only removes the containers that an earlier process has
+    /// registered.
+    #[must_use]
+    pub fn start(agent: Agent, settings: Option<Docker>, tasks: &Tasks) -> Self {
+        let (settings, stopping) = (watch::Sender::new(settings), tasks.stopping());
+        let running = run(agent, settings.clone());
+        tasks.spawn("containers", async move {
+            stopping.run_until_cancelled(running).await;
+            Ok::<(), Infallible>(())
+        });
+        Self { settings }
+    }
+
+    /// Applies reloaded settings. Services that stay the same remain registered meanwhile.
+    pub fn set(&self, settings: Option<Docker>) {
+        if *self.settings.borrow() != settings {
+            self.settings.send_replace(settings);
+        }
+    }
+}
+
+async fn run(agent: Agent, settings: watch::Sender<Option<Docker>>) {
+    let mut changes = settings.subscribe();
+    // Before this, a container could take the ID of a service that the agent has not restored yet.
+    if agent.loaded().await.is_err() {
+        agent.adopted().await;
+    }
+    loop {
+        let current = changes.borrow_and_update().clone();
+        tokio::select! {
+            () = apply(&agent, current) => {}
+            _ = changes.changed() => {}
+        }
+    }
+}
+
+/// Never returns.
+async fn apply(agent: &Agent, settings: Option<Docker>) {
+    if let Some(settings) = settings {
+        return reconciler::run(agent, &settings).await;
+    }
+    agent.load_containers(&[], &BTreeSet::new());
+    agent.adopted().await;
+    agent.load_containers(&[], &BTreeSet::new());
+    pending().await
+}

@@ -1,0 +1,228 @@
+//! The loop that keeps the agent's services equal to the engine's containers.
+//!
+//! It subscribes to events, then lists the containers, so that no change falls between the two. An event only says which
+//! container to inspect, except that the end of a container removes its services immediately. Every minute it inspects all
+//! containers, because engines drop events for slow readers.
+//!
+//! Unknown is not empty: without a connection nothing is removed, and a container that cannot be inspected keeps its services.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    time::Duration,
+};
+
+use lictor_agent::{
+    Agent, LOCAL_ROWS_MAX,
+    containers::ContainerService,
+    docker_api::{EngineError, default_socket},
+};
+use lictor_base::{backoff::Backoff, text::beginning};
+use lictor_config::Docker;
+use tokio::{
+    task::JoinSet,
+    time::{Instant, MissedTickBehavior, interval, sleep},
+};
+
+use crate::{
+    container::Container,
+    engine::{Engine, Event},
+    services::{is_selected, services},
+};
+
+const RECONNECT_FIRST: Duration = Duration::from_millis(100);
+const RECONNECT_MAX: Duration = Duration::from_secs(1);
+/// The interval of further attempts for containers that could not be inspected or registered.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval between two inspections of all containers.
+const LIST_INTERVAL: Duration = Duration::from_secs(60);
+/// Maximum number of concurrent inspections. One waits while the engine works on its container.
+const INSPECTIONS_AT_ONCE: usize = 32;
+/// Maximum length of a reason in the log, in bytes. It may quote a label.
+const REASON_MAX: usize = 512;
+
+/// Follows the engine, and connects again after each failure. Never returns.
+pub async fn run(agent: &Agent, settings: &Docker) {
+    let mut reconciler = Reconciler { agent, settings, containers: BTreeMap::new(), is_failing: false };
+    let mut backoff = Backoff::new(RECONNECT_FIRST, RECONNECT_MAX);
+    loop {
+        let began = Instant::now();
+        let Err(error) = reconciler.follow().await;
+        if !std::mem::replace(&mut reconciler.is_failing, true) {
+            tracing::warn!(%error, "cannot follow the container engine; keeping its services and retrying");
+        }
+        if began.elapsed() > RECONNECT_MAX {
+            backoff.reset();
+        }
+        sleep(backoff.pause()).await;
+    }
+}
+
+struct Reconciler<'a> {
+    agent: &'a Agent,
+    settings: &'a Docker,
+    /// The containers that may be running, by ID.
+    containers: BTreeMap<String, Tracked>,
+    /// Whether a failure was logged since the last connection.
+    is_failing: bool,
+}
+
+#[derive(Default)]
+struct Tracked {
+    /// Empty before the first inspection.
+    name: String,
+    /// The result of the last inspection; `None` before the first one.
+    services: Option<Vec<ContainerService>>,
+    /// Whether the last inspection has failed.
+    is_unreadable: bool,
+    /// The reasons that were logged for not registering it.
+    warned: BTreeSet<String>,
+}
+
+impl Tracked {
+    fn warn_once(&mut self, reason: &str) {
+        let reason = beginning(reason, REASON_MAX);
+        if self.warned.insert(reason.to_owned()) {
+            tracing::warn!(container = %self.name, reason, "container not registered");
+        }
+    }
+}
+
+type Inspected = Result<Option<Container>, EngineError>;
+
+/// The inspections of one connection. A container has one at a time, so that results arrive in order.
+#[derive(Default)]
+struct Inspections {
+    waiting: BTreeSet<String>,
+    /// With whether the result still counts.
+    running: BTreeMap<String, bool>,
+    results: JoinSet<(String, Inspected)>,
+}
+
+impl Inspections {
+    fn start(&mut self, engine: &Engine) {
+        let ready = self.waiting.iter().filter(|id| !self.running.contains_key(*id));
+        let ready: Vec<String> = ready.take(INSPECTIONS_AT_ONCE - self.running.len()).cloned().collect();
+        for id in ready {
+            self.waiting.remove(&id);
+            self.running.insert(id.clone(), true);
+            let engine = engine.clone();
+            self.results.spawn(async move {
+                let inspected = engine.inspect(&id).await;
+                (id, inspected)
+            });
+        }
+    }
+
+    /// Discards the inspections of a container that has ended: one that is running may still find it alive.
+    fn cancel(&mut self, id: &str) {
+        self.waiting.remove(id);
+        if let Some(counts) = self.running.get_mut(id) {
+            *counts = false;
+        }
+    }
+}
+
+impl Reconciler<'_> {
+    async fn follow(&mut self) -> Result<Infallible, EngineError> {
+        let engine = Engine { socket: self.settings.socket.clone().map_or_else(default_socket, Ok)?.into() };
+        let mut events = engine.events().await?;
+        let mut inspections = Inspections::default();
+        self.list(&engine, &mut inspections).await?;
+        tracing::info!(socket = %engine.socket.display(), "following the container engine");
+        self.is_failing = false;
+        let [mut retries, mut lists] = [RETRY_INTERVAL, LIST_INTERVAL].map(|period| {
+            let mut ticks = interval(period);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            ticks.reset();
+            ticks
+        });
+        self.load();
+        loop {
+            inspections.start(&engine);
+            let has_changed = tokio::select! {
+                event = events.next() => self.handle(event?, &mut inspections)?,
+                Some(done) = inspections.results.join_next() => {
+                    let (id, inspected) = done.map_err(EngineError::failed)?;
+                    inspections.running.remove(&id) == Some(true) && self.record(&id, inspected)
+                }
+                _ = retries.tick() => {
+                    let unreadable = self.containers.iter().filter(|(_, tracked)| tracked.is_unreadable);
+                    inspections.waiting.extend(unreadable.map(|(id, _)| id.clone()));
+                    // An ID may have become free, or a client may have deregistered a service.
+                    true
+                }
+                _ = lists.tick() => self.list(&engine, &mut inspections).await.map(|()| true)?,
+            };
+            if has_changed {
+                self.load();
+            }
+        }
+    }
+
+    /// Replaces the tracked containers by the running ones, and inspects each.
+    async fn list(&mut self, engine: &Engine, inspections: &mut Inspections) -> Result<(), EngineError> {
+        let listed = engine.list().await?.into_iter().filter(|listed| is_selected(&listed.labels, self.settings));
+        let running: BTreeSet<String> = listed.map(|listed| listed.id).collect();
+        self.containers.retain(|id, _| running.contains(id));
+        running.into_iter().try_for_each(|id| self.track(id, inspections))
+    }
+
+    fn track(&mut self, id: String, inspections: &mut Inspections) -> Result<(), EngineError> {
+        if self.containers.len() >= LOCAL_ROWS_MAX && !self.containers.contains_key(&id) {
+            return Err(EngineError::Failed(format!("the engine reports more than {LOCAL_ROWS_MAX} containers")));
+        }
+        self.containers.entry(id.clone()).or_default();
+        inspections.waiting.insert(id);
+        Ok(())
+    }
+
+    /// Returns whether the event has removed a container.
+    fn handle(&mut self, event: Event, inspections: &mut Inspections) -> Result<bool, EngineError> {
+        match event {
+            Event::Started(id, labels) if is_selected(&labels, self.settings) => self.track(id, inspections)?,
+            Event::Changed(id) if self.containers.contains_key(&id) => self.track(id, inspections)?,
+            Event::Started(..) | Event::Changed(_) => {}
+            Event::Ended(id) => {
+                inspections.cancel(&id);
+                return Ok(self.containers.remove(&id).is_some());
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns whether the result changes the container's services.
+    fn record(&mut self, id: &str, inspected: Inspected) -> bool {
+        let Some(tracked) = self.containers.get_mut(id) else { return false };
+        let was_unreadable = std::mem::replace(&mut tracked.is_unreadable, inspected.is_err());
+        let found = match inspected {
+            Ok(Some(container)) => {
+                tracked.name = container.name().into();
+                let found = services(&container, self.agent.node(), self.settings);
+                found.inspect_err(|reason| tracked.warn_once(reason)).unwrap_or_default()
+            }
+            // It stays tracked: the event of its next start may have arrived already.
+            Ok(None) => Vec::new(),
+            Err(error) => {
+                if !was_unreadable {
+                    tracing::warn!(container = id, %error, "cannot inspect container; keeping its services and retrying");
+                }
+                return false;
+            }
+        };
+        tracked.services.replace(found) != tracked.services
+    }
+
+    /// Gives the agent the services of all containers.
+    fn load(&mut self) {
+        let wanted: Vec<_> = self.containers.values().flat_map(|tracked| tracked.services.iter().flatten()).collect();
+        let unknown = self.containers.iter().filter(|(_, tracked)| tracked.services.is_none());
+        let refused = self.agent.load_containers(&wanted, &unknown.map(|(id, _)| id.as_str()).collect());
+        let refused: Vec<_> = refused.into_iter().map(|(service, error)| (service.container.clone(), error)).collect();
+        for (id, error) in refused {
+            if let Some(tracked) = self.containers.get_mut(id.as_str()) {
+                tracked.warn_once(&error.to_string());
+            }
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! Many containers, restarts of either side, conflicts and tokens, against an engine that the test serves.
+
+use std::{ops::Range, time::Duration};
+
+use lictor_tests::{agent::Agent, wait};
+use serde_json::{Value, json};
+
+use super::{mock_engine::MockEngine, wait_for_count, wait_for_log, wait_for_passing};
+
+const MANAGEMENT: &str = "5ca1ab1e-0000-4000-8000-00000000000a";
+const CONTAINERS: &str = "5ca1ab1e-0000-4000-8000-00000000000b";
+const UNREACHABLE: &str = "cannot follow the container engine";
+/// How long a test looks for a change that must not happen.
+const WATCHED: Duration = Duration::from_millis(500);
+
+fn labels(service: &str, id: &str) -> Value {
+    json!({"lictor.service": service, "lictor.id": id, "lictor.port": "80"})
+}
+
+fn names(numbers: Range<usize>) -> Vec<String> {
+    numbers.map(|number| format!("c{number}")).collect()
+}
+
+/// The modification indexes of the services and checks of `web`.
+fn indexes(agent: &Agent) -> Result<Value, String> {
+    let rows = agent.http().json("/v1/health/service/web")?;
+    let of = |row: &Value| {
+        let checks = row["Checks"].as_array().into_iter().flatten().filter(|check| check["ServiceID"] != "");
+        json!([row["Service"]["ModifyIndex"], checks.map(|check| check["ModifyIndex"].clone()).collect::<Value>()])
+    };
+    Ok(rows.as_array().into_iter().flatten().map(of).collect())
+}
+
+fn reload(agent: &Agent, settings: &str) {
+    agent.write_file("docker.hcl", settings);
+    agent.http().put("/v1/agent/reload", &Value::Null).unwrap();
+}
+
+#[test]
+fn restarts_amid_changes_leave_nothing_stale() {
+    let engine = MockEngine::start();
+    let run = |numbers| names(numbers).iter().for_each(|name| engine.run(name, &labels("web", name)));
+    let remove = |numbers| names(numbers).iter().for_each(|name| engine.remove(name));
+    run(0..50);
+    let server = Agent::server("server", 1).started();
+    let mut host =
+        Agent::sidecar("host").joining([&server.ports]).argument(format!("-hcl={}", engine.stanza(""))).started();
+    wait_for_passing(&server, "web", &names(0..50));
+    run(50..100);
+    wait_for_passing(&server, "web", &names(0..100));
+
+    // The agent is killed while containers come and go.
+    remove(0..10);
+    run(100..110);
+    host.kill();
+    remove(10..20);
+    run(110..120);
+    host.start();
+    remove(20..30);
+    run(120..130);
+    wait_for_passing(&server, "web", &names(30..130));
+    wait_for_count(&server, "web", 100);
+
+    // Neither an outage of the engine nor a restart of the agent during it writes anything.
+    let before = indexes(&server).unwrap();
+    engine.set_down(true);
+    wait_for_log(&host, UNREACHABLE);
+    host.kill();
+    host.start();
+    wait_for_log(&host, UNREACHABLE);
+    wait::hold("the services stay", WATCHED, || {
+        wait::ensure(indexes(&server)? == before, || "they have changed".into())
+    });
+    assert_eq!(host.log().matches(UNREACHABLE).count(), 1);
+    engine.set_down(false);
+    run(130..131);
+    wait_for_passing(&server, "web", &names(30..131));
+    remove(130..131);
+    wait_for_count(&server, "web", 100);
+    assert_eq!(indexes(&server).unwrap(), before);
+
+    // The engine restarts and loses events. A container that it does not describe stays as it is.
+    engine.set_down(true);
+    engine.set_broken(&["c40"]);
+    engine.set_health("c40", "unhealthy");
+    remove(30..40);
+    run(130..140);
+    engine.set_down(false);
+    wait_for_log(&host, "broken on purpose");
+    wait_for_passing(&server, "web", &names(40..140));
+    engine.set_broken(&[]);
+    wait_for_passing(&server, "web", &names(41..140));
+
+    // A host that has left does not return with containers that may have ended.
+    assert!(host.terminate().success());
+    wait_for_count(&server, "web", 0);
+    engine.set_down(true);
+    remove(40..50);
+    host.start();
+    wait_for_count(&server, "web", 100);
+    assert!(server.passing("web").unwrap().is_empty());
+    engine.set_down(false);
+    wait_for_passing(&server, "web", &names(50..140));
+    wait_for_count(&server, "web", 90);
+}
+
+#[test]
+fn other_services_and_containers_are_unaffected() {
+    let engine = MockEngine::start();
+    let mut agent = Agent::server("host", 1).with_config_directory().argument("-enable-script-checks");
+    agent.write_file("docker.hcl", &engine.stanza(""));
+    agent.write_file("file.hcl", r#"service { name = "other" id = "from-file" }"#);
+    agent = agent.started();
+    let put = |agent: &Agent, path: &str, body| drop(agent.http().put(&format!("/v1/agent/{path}"), &body).unwrap());
+    put(&agent, "service/register", json!({"Name": "other", "ID": "by-http"}));
+    engine.run("script", &json!({"lictor.service": "web", "lictor.check.args": "/bin/true"}));
+    for id in ["from-file", "by-http", "consul", "good"] {
+        engine.run(id, &labels("web", id));
+    }
+    wait_for_passing(&agent, "web", &["good"]);
+    wait_for_log(&agent, "lictor.check.args: a container cannot make the agent run a command");
+    let meta = agent.http().json("/v1/agent/service/good").unwrap()["Meta"].take();
+    put(&agent, "service/register", json!({"Name": "other", "ID": "copy", "Meta": meta}));
+    // The agent undoes this at its next attempt for the refused containers.
+    put(&agent, "service/deregister/good", Value::Null);
+    engine.set_health("script", "healthy");
+    wait_for_passing(&agent, "web", &["good"]);
+    wait::until("each refused container has one warning", super::LIMIT, || {
+        wait::ensure(agent.log().matches("container not registered").count() == 4, || agent.log())
+    });
+
+    put(&agent, "service/maintenance/good?enable=true", Value::Null);
+    engine.set_health("good", "healthy");
+    agent.kill();
+    agent.start();
+    wait_for_log(&agent, "following the container engine");
+    wait_for_passing(&agent, "other", &["by-http", "copy", "from-file"]);
+    put(&agent, "service/deregister/by-http", Value::Null);
+    wait_for_passing(&agent, "web", &["by-http"]);
+
+    // A client takes the ID of a container that is in maintenance.
+    put(&agent, "service/register", json!({"Name": "other", "ID": "good"}));
+    reload(&agent, "");
+    wait_for_count(&agent, "web", 0);
+    wait_for_passing(&agent, "other", &["copy", "from-file", "good"]);
+    reload(&agent, &engine.stanza(r#"required_labels = ["lictor.id=by-http"]"#));
+    engine.run("unselected", &labels("web", "unselected"));
+    wait_for_passing(&agent, "web", &["by-http"]);
+
+    agent.kill();
+    agent.write_file("docker.hcl", "");
+    agent.start();
+    wait_for_passing(&agent, "other", &["copy", "from-file", "good"]);
+    wait_for_count(&agent, "web", 0);
+}
+
+#[test]
+fn the_token_limits_what_containers_register() {
+    let engine = MockEngine::start();
+    let tokens = format!(r#"tokens {{ initial_management = "{MANAGEMENT}" agent = "{MANAGEMENT}" }}"#);
+    let acl = format!(r#"-hcl=acl {{ enabled = true default_policy = "deny" {tokens} }}"#);
+    let agent = Agent::dev("host").with_config_directory().argument(acl).shown(MANAGEMENT).started();
+    let token = json!({"SecretID": CONTAINERS, "ServiceIdentities": [{"ServiceName": "web"}]});
+    wait::until("the token is created", super::LIMIT, || agent.http().put("/v1/acl/token", &token));
+    reload(&agent, &engine.stanza(&format!("token = {CONTAINERS:?}")));
+    engine.run("allowed", &labels("web", "allowed"));
+    engine.run("denied", &labels("vault", "denied"));
+    wait_for_passing(&agent, "web", &["allowed"]);
+    wait_for_log(&agent, "registration rejected");
+    wait_for_count(&agent, "vault", 0);
+    assert!(!agent.log().contains(CONTAINERS));
+
+    reload(&agent, &engine.stanza(&format!("token = {MANAGEMENT:?}")));
+    wait_for_passing(&agent, "vault", &["denied"]);
+    engine.remove("allowed");
+    wait_for_count(&agent, "web", 0);
+}
