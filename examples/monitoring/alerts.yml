@@ -126,6 +126,18 @@ groups:
             datacenters. Check lictor members -wan, and ports 8300 and 8302 between the servers.
           runbook: docs/src/monitoring.md#lictordatacenterunreachable
 
+      - alert: LictorBackupOld
+        expr: |
+          time() - max by (datacenter) (lictor_backup_last_good_seconds)
+            > 2 * max by (datacenter) (lictor_backup_interval_seconds > 0)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last good backup of {{ $labels.datacenter }} is older than two intervals."
+          description: >-
+            Run lictor doctor, or look for "backup failed" in the leader's log: both name the reason.
+          runbook: docs/src/monitoring.md#lictorbackupold
+
   - name: lictor-sidecars
     rules:
       - alert: LictorSidecarDown

@@ -586,6 +586,31 @@ tests:
       - expr: *firing
         eval_time: 50m
 
+  - name: 'LictorBackupOld'
+    interval: 1m
+    input_series:
+      - series: 'up{datacenter="dc1",instance="server-1",role="server",job="lictor"}'
+        values: '1x200'
+      - series: 'lictor_backup_interval_seconds{datacenter="dc1",instance="server-1",role="server"}'
+        values: '1800x200'
+      - series: 'lictor_backup_last_good_seconds{datacenter="dc1",instance="server-1",role="server"}'
+        values: '0x89 5400x60'
+      - series: 'lictor_backup_last_good_seconds{datacenter="dc1",instance="server-2",role="server"}'
+        values: '0x200'
+      - series: 'lictor_backup_interval_seconds{datacenter="dc2",instance="server-1",role="server"}'
+        values: '0x200'
+      - series: 'lictor_backup_last_good_seconds{datacenter="dc2",instance="server-1",role="server"}'
+        values: '0x200'
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 65m
+      - expr: *firing
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="LictorBackupOld"}', value: 1}
+      - expr: *firing
+        eval_time: 100m
+
   - name: 'LictorCertificateExpiresSoon'
     interval: 1m
     input_series:

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::{
     backend::{LocalServer, server_backend},
-    backups::ArchiveService,
+    backups::{ArchiveService, scheduled},
     consensus::Consensus,
     enrollment::EnrollmentService,
     execute::Executor,
@@ -99,7 +99,7 @@ impl Role for ServerRole {
 
     async fn start(&mut self, node: NodeContext) -> Result<Arc<dyn Backend>, RoleError> {
         let prepared = self.prepared.take().ok_or("the server role was not prepared exactly once")?;
-        let NodeContext { config, cluster, pool, wan, tags, writer, reader, tls, interface, authority, tasks } = node;
+        let NodeContext { config, cluster, pool, wan, tags, writer, reader, tls, interface, authority, notices, tasks } = node;
         let RoleConfig::Server { expect, .. } = config.role else {
             return Err("not a server configuration".into());
         };
@@ -118,6 +118,7 @@ impl Role for ServerRole {
         let timers = SessionTimers::new(reader.clone());
         let (name, dir) = (config.node_name.as_str(), config.data_dir.clone());
         let archives = ArchiveService::new(consensus.clone(), reader.clone(), name, &config.datacenter, dir);
+        scheduled::start(&config, archives.clone(), raft.clone(), notices, &tasks)?;
         let executor = Executor::new(consensus, timers.clone(), archives, authority.clone(), &tasks);
         executor.limiter.set(config.request_limits);
         self.executor = Some(executor.clone());
@@ -143,9 +144,7 @@ impl Role for ServerRole {
         last_seen::start(config.data_dir.clone(), config.rejoin_age_max, &tasks);
         reachability::start(raft.clone(), own_client().relayed(), &tasks);
         start_expiry(&config, timers, &raft, &reader, &tasks);
-        let (tokens, view) = (config.acl.replicates_tokens, reader.clone());
-        Replicator { backend: backend.clone(), raft: raft.clone(), reader: view, authority: authority.clone(), tokens }
-            .start(&tasks);
+        start_replication(&config, backend.clone(), &raft, &reader, &authority, &tasks);
         let duties = Duties {
             raft_id: prepared.raft_id,
             address,
@@ -205,6 +204,12 @@ fn start_expiry(config: &Config, timers: Arc<SessionTimers>, raft: &RaftNode, re
     timeline::start(config, raft.clone(), reader.clone(), tasks);
     drains::start(raft.clone(), reader.clone(), tasks);
     sessions::start(timers, raft.clone(), reader.clone(), tasks);
+}
+
+/// Starts the leader's task that copies access control from the primary datacenter.
+fn start_replication(config: &Config, backend: Arc<dyn Backend>, raft: &RaftNode, reader: &Reader, authority: &Arc<Authority>, tasks: &Tasks) {
+    let (raft, reader, authority) = (raft.clone(), reader.clone(), authority.clone());
+    Replicator { backend, raft, reader, authority, tokens: config.acl.replicates_tokens }.start(tasks);
 }
 
 /// This server, as the other servers know it.

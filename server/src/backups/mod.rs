@@ -1,9 +1,10 @@
 //! Saves the registry as an archive (`save`), and restores it from one (`restore`). Before a restore, `warnings` looks for
-//! signs of a wrong archive, and `previous` keeps the current state.
+//! signs of a wrong archive, and `previous` keeps the current state. The leader also saves archives at regular times (`scheduled`).
 
 mod previous;
 mod restore;
 mod save;
+pub mod scheduled;
 mod warnings;
 
 use std::{path::PathBuf, sync::Arc, time::Duration};

@@ -36,6 +36,12 @@ impl<'a> Arguments<'a> {
         Ok(Self { values, variable, warnings: Vec::new(), secrets: Vec::new() })
     }
 
+    /// Arguments from the values that are given.
+    pub fn of(values: &[(&str, Option<&str>)], variable: &'a dyn Fn(&str) -> Option<String>) -> Self {
+        let values = values.iter().filter_map(|(key, value)| Some(((*key).to_owned(), (*value)?.to_owned()))).collect();
+        Self { values, variable, warnings: Vec::new(), secrets: Vec::new() }
+    }
+
     /// The keys, in alphabetical order.
     pub fn keys(&self) -> impl Iterator<Item = &str> {
         self.values.keys().map(String::as_str)

@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::{DiscoveryError, endpoints::Endpoints};
 
 /// Time limit of a request.
-const REQUEST_LIMIT: Duration = Duration::from_secs(20);
+pub const REQUEST_LIMIT: Duration = Duration::from_secs(20);
 /// Time limit of a request to a metadata service. It is on the same host, and missing outside the cloud.
 const METADATA_LIMIT: Duration = Duration::from_secs(3);
 /// Size limit of a response. A page of 500 instances has a few megabytes.
@@ -70,6 +70,11 @@ impl Request {
     pub fn post(url: impl Into<String>, content_type: &str, body: String) -> Self {
         let request = Self { method: Method::POST, body: body.into(), ..Self::get(url) };
         request.header(CONTENT_TYPE, content_type)
+    }
+
+    /// A request with any method, body and time limit.
+    pub fn new(method: Method, url: impl Into<String>, body: Bytes, limit: Duration) -> Self {
+        Self { method, body, limit, ..Self::get(url) }
     }
 
     /// A request to a metadata service.

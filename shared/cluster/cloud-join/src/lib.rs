@@ -5,6 +5,8 @@
 //!
 //! To add a provider, implement `Provider` in a new file, and add a row to `KINDS`. A test then requires its keys
 //! in `docs/src/operations/cloud-discovery.md`.
+//!
+//! A [`Bucket`] of S3 stores backups, with the same credentials as `provider=aws`.
 
 mod arguments;
 mod aws;
@@ -25,7 +27,7 @@ use async_trait::async_trait;
 use lictor_base::suggestion::nearest;
 
 use self::arguments::Arguments;
-pub use self::client::Client;
+pub use self::{aws::s3::{Bucket, BucketSettings}, client::Client};
 
 /// Time limit of a lookup with all its requests, pages and retries.
 const LOOKUP_LIMIT: Duration = Duration::from_secs(60);

@@ -62,6 +62,7 @@ pub use self::{
     reload::needs_restart,
     sections::{
         acl::Acl,
+        backup::{Backup, BackupPlace},
         catalog_copy::{CatalogCopy, CopyMode},
         docker::Docker,
         enrollment::{Enrollment, EnrollmentRequest, IntroToken, Introduction, Proof},
@@ -112,6 +113,8 @@ pub struct Config {
     pub acl: Acl,
     /// The audit log; `None`: disabled.
     pub audit: Option<LogFile>,
+    /// The backups that this server takes while it leads; `None`: disabled.
+    pub backup: Option<Backup>,
     /// The metrics with Consul's names, and where they are sent.
     pub telemetry: Telemetry,
     /// The export of traces; `None`: disabled.

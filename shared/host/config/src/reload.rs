@@ -51,6 +51,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<&'static str> {
         pid_file: "pid_file",
         enable_debug: "enable_debug",
         audit: "audit",
+        backup: "backup",
         telemetry: "telemetry",
         traces: "traces"
     } but {

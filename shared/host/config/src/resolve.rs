@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{Config, Join, Log, LogFile, RoleConfig, error::ConfigError, host::Host, layer::Partial, warnings};
 use crate::sections::{
-    acl, audit, catalog_copy,
+    acl, audit, backup, catalog_copy,
     dns::dns_settings,
     docker, enrollment, gossip, http, limits,
     listen::{advertise, bind_address, listen, sidecar_ports, tagged_addresses},
@@ -67,6 +67,7 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
         gossip: gossip::gossip(&given)?,
         acl: acl::acl(&given, &datacenter, &node_name, is_server)?,
         audit: audit::audit(&given)?,
+        backup: if is_server { backup::backup(&given, dev, host)? } else { None },
         telemetry: telemetry::telemetry(&given),
         traces: traces::traces(&given)?,
         listen,

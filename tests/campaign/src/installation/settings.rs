@@ -34,6 +34,7 @@ impl Installation {
         }
         if node.is_server && !node.runs_previous_release {
             settings["history"] = json!({"max_bytes": HISTORY_BYTES});
+            settings["backup"] = json!({"interval": "10s", "retain": 2});
         }
         if let Some(servers) = node.bootstrap_expect {
             settings["bootstrap_expect"] = servers.into();

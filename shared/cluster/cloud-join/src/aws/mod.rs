@@ -3,15 +3,13 @@
 mod credentials;
 mod ec2;
 mod ecs;
+pub mod s3;
 mod signature;
 #[cfg(test)]
 mod tests;
 
 use async_trait::async_trait;
-use http::{
-    HeaderName, Method, Uri,
-    header::{AUTHORIZATION, HOST},
-};
+use http::{Method, Uri};
 use lictor_base::time::Time;
 use serde::Deserialize;
 
@@ -19,12 +17,12 @@ use self::{
     credentials::{CredentialSources, Credentials, MetadataSource},
     ec2::AddressType,
     ecs::Tasks,
-    signature::Signable,
+    signature::{Signable, digest},
 };
 use super::{
     DiscoveryError, Provider,
     arguments::Arguments,
-    client::{Client, Reply, Request},
+    client::{Client, REQUEST_LIMIT, Reply, Request},
 };
 
 pub const KEYS: [&str; 11] = [
@@ -81,10 +79,7 @@ impl Aws {
                 Members::Instances(address)
             }
         };
-        let region = arguments.get("region").or_else(|| arguments.variable("AWS_REGION")).map(Region::Known);
-        let of_task = || arguments.variable("ECS_CONTAINER_METADATA_URI_V4").map(Region::OfTask);
-        let of_instance = || MetadataSource::of(arguments).map(Region::OfInstance);
-        let region = region.or_else(of_task).or_else(of_instance).ok_or("region is missing (add region=REGION)")?;
+        let region = Region::open(arguments)?;
         Ok(Self {
             tag: Tag { key: arguments.required("tag_key")?, value: arguments.required("tag_value")? },
             members,
@@ -114,6 +109,13 @@ impl Provider for Aws {
 }
 
 impl Region {
+    fn open(arguments: &Arguments<'_>) -> Result<Self, String> {
+        let region = arguments.get("region").or_else(|| arguments.variable("AWS_REGION")).map(Region::Known);
+        let of_task = || arguments.variable("ECS_CONTAINER_METADATA_URI_V4").map(Region::OfTask);
+        let of_instance = || MetadataSource::of(arguments).map(Region::OfInstance);
+        region.or_else(of_task).or_else(of_instance).ok_or_else(|| "region is missing (add region=REGION)".into())
+    }
+
     async fn find(&self, client: &Client) -> Result<String, DiscoveryError> {
         match self {
             Self::Known(region) => Ok(region.clone()),
@@ -153,17 +155,9 @@ impl Api<'_> {
         let headers = [("content-type", content_type), ("host", host)];
         let headers: Vec<_> = headers.into_iter().chain(target.map(|target| ("x-amz-target", target))).collect();
         let (region, service) = (self.region.as_str(), self.service);
-        let signable = Signable { region, service, time: Time::now(), headers: &headers, body };
-        let mut request = Request::post(&self.url, content_type, body.into())
-            .header(HOST, host)
-            .header(HeaderName::from_static("x-amz-date"), signable.date())
-            .header(AUTHORIZATION, signable.authorization(&self.credentials));
-        if let Some(token) = &self.credentials.session_token {
-            request = request.header(HeaderName::from_static("x-amz-security-token"), token);
-        }
-        if let Some(target) = target {
-            request = request.header(HeaderName::from_static("x-amz-target"), target);
-        }
-        self.client.send(&request).await
+        let (method, body_digest) = (&Method::POST, &digest(body));
+        let signable = Signable { method, target: "/", region, service, time: Time::now(), headers: &headers, body_digest };
+        let request = Request::new(Method::POST, &self.url, body.to_owned().into(), REQUEST_LIMIT);
+        self.client.send(&signable.sign(request, &self.credentials)).await
     }
 }

@@ -6,38 +6,58 @@ use lictor_base::time::{Time, moment};
 use ring::{digest, hmac};
 
 use super::credentials::Credentials;
+use crate::client::Request;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
-/// A `POST` request to the path `/` of a service.
+/// A request to a service.
 pub struct Signable<'a> {
+    pub method: &'a Method,
+    /// As it is sent, with all but unreserved characters encoded. Each parameter has `=`, and they are sorted.
+    pub target: &'a str,
     pub region: &'a str,
     /// The service's name in signatures, such as `ec2`.
     pub service: &'a str,
     pub time: Time,
     /// The headers to sign, with names in lower case. The headers of the signature itself are added.
-    pub headers: &'a [(&'a str, &'a str)],
-    pub body: &'a str,
+    pub headers: &'a [(&'static str, &'a str)],
+    /// The [`digest`] of the body.
+    pub body_digest: &'a str,
 }
 
 impl Signable<'_> {
-    /// The value of the header `x-amz-date`, which is always signed.
-    pub fn date(&self) -> String {
+    /// Adds the headers and their signature to the request.
+    pub fn sign(&self, request: Request, credentials: &Credentials) -> Request {
+        let date = self.date();
+        let add = |request: Request, (name, value)| request.header(HeaderName::from_static(name), value);
+        let request = self.all_headers(&date, credentials).into_iter().fold(request, add);
+        request.header(AUTHORIZATION, self.authorization(credentials))
+    }
+
+    /// The signed headers, sorted.
+    fn all_headers<'b>(&'b self, date: &'b str, credentials: &'b Credentials) -> Vec<(&'static str, &'b str)> {
+        let mut headers = self.headers.to_vec();
+        headers.push(("x-amz-date", date));
+        headers.extend(credentials.session_token.as_deref().map(|token| ("x-amz-security-token", token)));
+        headers.sort_unstable();
+        headers
+    }
+
+    /// The value of the header `x-amz-date`.
+    fn date(&self) -> String {
         moment(self.time).replace(['-', ':'], "")
     }
 
     /// The value of the `Authorization` header.
-    pub fn authorization(&self, credentials: &Credentials) -> String {
+    fn authorization(&self, credentials: &Credentials) -> String {
         let date = self.date();
         let scope = format!("{}/{}/{}/aws4_request", &date[..8], self.region, self.service);
-        let mut headers: Vec<(&str, &str)> = self.headers.to_vec();
-        headers.push(("x-amz-date", &date));
-        headers.extend(credentials.session_token.as_deref().map(|token| ("x-amz-security-token", token)));
-        headers.sort_unstable();
+        let headers = self.all_headers(&date, credentials);
         let names: Vec<&str> = headers.iter().map(|(name, _)| *name).collect();
         let names = names.join(";");
         let lines: String = headers.iter().map(|(name, value)| format!("{name}:{}\n", value.trim())).collect();
-        let request = format!("POST\n/\n\n{lines}\n{names}\n{}", digest(self.body));
+        let (path, query) = self.target.split_once('?').unwrap_or((self.target, ""));
+        let request = format!("{}\n{path}\n{query}\n{lines}\n{names}\n{}", self.method, self.body_digest);
         let text = format!("{ALGORITHM}\n{date}\n{scope}\n{}", digest(&request));
         let first = format!("AWS4{}", credentials.secret_key);
         let key = scope.split('/').fold(first.into_bytes(), |key, part| sign(&key, part));
@@ -51,8 +71,9 @@ fn sign(key: &[u8], text: &str) -> Vec<u8> {
     hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes()).as_ref().to_vec()
 }
 
-fn digest(text: &str) -> String {
-    hex(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
+/// The SHA-256 in hexadecimal digits.
+pub fn digest(bytes: impl AsRef<[u8]>) -> String {
+    hex(digest::digest(&digest::SHA256, bytes.as_ref()).as_ref())
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -83,7 +104,8 @@ mod tests {
             (&[form, host], "Param1=value1", "ff11897932ad3f4e8b18135d722051e5ac45fc38421b1da7b9d196a0fe09473a"),
         ] {
             let time = parse_moment("2015-08-30T12:36:00Z").unwrap();
-            let request = Signable { region: "us-east-1", service: "service", time, headers, body };
+            let (method, body_digest) = (&Method::POST, &digest(body));
+            let request = Signable { method, target: "/", region: "us-east-1", service: "service", time, headers, body_digest };
             assert_eq!(request.date(), "20150830T123600Z");
             let signed = request.authorization(&credentials);
             let scope = "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/service/aws4_request, ";

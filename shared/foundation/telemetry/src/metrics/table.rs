@@ -222,6 +222,10 @@ pub static RAFT_APPLIED_INDEX: Gauge =
 /// The last index included in the latest snapshot.
 pub static RAFT_SNAPSHOT_INDEX: Gauge =
     Gauge::new("lictor_raft_snapshot_index", "The index of the last Raft log entry in this server's latest snapshot.");
+/// The configured time between backups.
+pub static BACKUP_INTERVAL: Gauge = Gauge::new("lictor_backup_interval_seconds", "The time between two backups; 0 if this server takes none.");
+/// The newest backup that this server has seen as the leader.
+pub static LAST_BACKUP: Gauge = Gauge::new("lictor_backup_last_good_seconds", "Time of the last good backup that this server knows, in seconds since 1970.");
 /// The age of the oldest version of the database that is still read.
 pub static RAFT_OLDEST_READER: Gauge = Gauge::new(
     "lictor_raft_oldest_reader_seconds",
@@ -467,7 +471,7 @@ fn raft() -> Vec<Series> {
         return Vec::new();
     }
     let histograms = [&RAFT_COMMIT_SECONDS, &RAFT_LOG_WRITE_SECONDS].map(Histogram::read);
-    gauges.into_iter().chain(histograms).collect()
+    gauges.into_iter().chain(histograms).chain([&BACKUP_INTERVAL, &LAST_BACKUP].map(Gauge::read)).collect()
 }
 
 /// Reads all metrics of this table.

@@ -2,6 +2,7 @@
 
 pub mod acl;
 pub mod audit;
+pub mod backup;
 pub mod catalog_copy;
 pub mod definitions;
 pub mod dns;

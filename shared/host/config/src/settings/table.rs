@@ -536,6 +536,25 @@ settings! {
         history_exclude_locked: Option<bool> = true, "history.exclude_locked", SWITCH.shown("true or false", "false"), RESTART;
     }
 
+    section BACKUP {
+        /// The time between two backups, at least a second. `"0s"`: no backups.
+        backup_interval: Option<Duration>, "backup.interval", TIME, RESTART, words("`1h` if `backup` has any other key; otherwise no backups");
+        /// The number of backups to keep. 0: all.
+        backup_retain: Option<usize>, "backup.retain", number(), RESTART, words("`48`");
+        /// A directory, or `s3://BUCKET/FOLDER`.
+        backup_path: Option<SmolStr>, "backup.path", PATH_TEXT, RESTART, words("`backups` in `data_dir`");
+        /// The URL of a service that is compatible with S3.
+        backup_endpoint: Option<SmolStr>, "backup.s3.endpoint", TEXT.shown("URL", "\"http://127.0.0.7\""), RESTART, words("AWS");
+        /// The bucket's region.
+        backup_region: Option<SmolStr>, "backup.s3.region", TEXT, RESTART,
+            words("`AWS_REGION`; else `us-east-1` with an `endpoint`, and the instance's region without");
+        /// The ID of an access key.
+        backup_key_id: Option<SmolStr>, "backup.s3.access_key_id", TEXT, RESTART,
+            words("as for [`provider=aws`](operations/cloud-discovery.md)");
+        /// Its secret.
+        backup_secret_key: Option<SmolStr>, "backup.s3.secret_access_key", TEXT, RESTART;
+    }
+
     section USAGE {
         /// Whether this agent counts lookups and requests, and reports them to the leader. A server without it takes no reports.
         usage_enabled: Option<bool> = true, "usage.enabled", SWITCH.shown("true or false", "false"), RESTART;

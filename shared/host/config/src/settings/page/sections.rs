@@ -100,6 +100,11 @@ pub const SECTIONS: &[Section] = &[
         rows: HISTORY,
     },
     Section {
+        title: "Backups",
+        intro: "[Backups by the leader](operations/backup.md#backups-by-the-leader). Give all servers the same settings. Sidecars ignore them.",
+        rows: BACKUP,
+    },
+    Section {
         title: "Usage",
         intro: "What [`lictor consumers` and `lictor top`](something-wrong.md#who-uses-a-service) show.",
         rows: USAGE,

@@ -31,6 +31,7 @@ const EVERYTHING: &str = r#"
     log_file = "/base.log" enable_syslog = true audit { sink { path = "/audit" } } discovery_protection {}
     traces { otlp_endpoint = "http://127.0.0.9" } dogstatsd_addr = "127.0.0.9:8125"
     limits { http_rate_per_client = 1 http_rate_per_token = 1 rpc_rate = 1 request_limits { mode = "permissive" } }
+    backup { path = "s3://base" s3 { access_key_id = "base" secret_access_key = "base" } }
     addresses { http = "unix:///base.sock 127.0.0.1" } service { name = "base" } docker { enabled = true }
 "#;
 

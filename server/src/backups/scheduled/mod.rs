@@ -1,0 +1,130 @@
+//! Backups by the leader: it saves an archive at regular times, and removes the oldest ones.
+//!
+//! The files are the only record. A new leader lists them, and continues the schedule where they end. If it has a directory of its own,
+//! it therefore takes a backup at once.
+
+mod names;
+mod store;
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use lictor_base::{
+    backoff::Backoff,
+    duration::show,
+    tasks::Tasks,
+    time::{Time, moment},
+};
+use lictor_config::{Backup, Config};
+use lictor_doctor::{Kind, Notices, Symptom};
+use lictor_telemetry::metrics::{BACKUP_INTERVAL, LAST_BACKUP};
+use tokio::time::{Instant, sleep, timeout};
+
+use self::{names::Names, store::Store};
+use super::ArchiveService;
+use crate::raft::RaftNode;
+
+/// The time between two looks at the leadership and the clock.
+const PAUSE: Duration = Duration::from_millis(250);
+/// The shortest and the longest pause after a failure.
+const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// Time limit of one backup.
+const LIMIT: Duration = Duration::from_secs(3600);
+
+/// Starts the task if backups are configured.
+///
+/// # Errors
+/// The settings of the bucket are invalid.
+pub fn start(config: &Config, archives: Arc<ArchiveService>, raft: RaftNode, notices: Notices, tasks: &Tasks) -> Result<(), String> {
+    let Some(settings) = config.backup.clone() else { return Ok(()) };
+    BACKUP_INTERVAL.reach(settings.interval.as_secs());
+    let schedule = Schedule { store: Store::new(&settings.place, config)?, settings, archives, raft, notices, newest: None };
+    let stopping = tasks.stopping();
+    tasks.spawn("backups", async move { stopping.run_until_cancelled(schedule.run()).await.map_or(Ok(()), Err::<(), _>) });
+    Ok(())
+}
+
+struct Schedule {
+    settings: Backup,
+    store: Store,
+    archives: Arc<ArchiveService>,
+    raft: RaftNode,
+    notices: Notices,
+    /// The newest backup that this server has seen.
+    newest: Option<Time>,
+}
+
+impl Schedule {
+    async fn run(mut self) -> Infallible {
+        let (mut due, mut retries, mut logged) = (Instant::now(), Backoff::new(RETRY.0, RETRY.1), None);
+        loop {
+            sleep(PAUSE).await;
+            let Some(cluster) = self.archives.reader.base().cluster().filter(|_| self.raft.is_leader()) else {
+                self.notices.set(Kind::Backup, None);
+                due = Instant::now();
+                continue;
+            };
+            if Instant::now() < due {
+                continue;
+            }
+            let names = Names::new(&self.archives.datacenter, cluster);
+            let outcome = timeout(LIMIT, self.catch_up(&names)).await;
+            let failure = outcome.unwrap_or_else(|_| Err(format!("not finished within {}", show(LIMIT)))).err();
+            let pause = if let Some(error) = &failure {
+                if logged.is_none_or(|at: Instant| at.elapsed() >= self.settings.interval.max(RETRY.1)) {
+                    tracing::error!(error, "backup failed");
+                    logged = Some(Instant::now());
+                }
+                retries.pause().min(self.settings.interval)
+            } else {
+                retries.reset();
+                logged = None;
+                self.settings.interval.saturating_sub(self.age())
+            };
+            due = Instant::now() + pause;
+            self.notices.set(Kind::Backup, failure.map(|error| self.symptom(&error)));
+        }
+    }
+
+    /// Takes a backup if one is due, and removes those beyond `retain`.
+    async fn catch_up(&mut self, names: &Names) -> Result<(), String> {
+        let mut times = names.times(&self.store.list(&names.start).await?, Time::now());
+        self.note(times.last().copied());
+        if self.age() >= self.settings.interval {
+            // A leader that has been replaced must not save an old state under a new time.
+            let index = self.archives.consensus.read_index().await.map_err(|error| error.to_string())?;
+            self.archives.reader.reach(index).await;
+            let (time, state) = (Time(Time::now().0 / 1000 * 1000), self.archives.reader.base_with_keys());
+            let (file, index) = (names.of(time), state.index().0);
+            self.store.add(&file, self.archives.manifest(), state).await?;
+            tracing::info!(file, index, "backup written");
+            times.retain(|earlier| *earlier < time);
+            times.push(time);
+            self.note(Some(time));
+        }
+        let surplus = self.settings.retain.map_or(0, |retain| times.len().saturating_sub(retain.get()));
+        for time in &times[..surplus] {
+            self.store.remove(&names.of(*time)).await?;
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, newest: Option<Time>) {
+        self.newest = newest;
+        LAST_BACKUP.reach(newest.map_or(0, |time| time.0 / 1000));
+    }
+
+    /// The age of the newest backup.
+    fn age(&self) -> Duration {
+        self.newest.map_or(Duration::MAX, |time| Duration::from_millis(Time::now().0.saturating_sub(time.0)))
+    }
+
+    fn symptom(&self, error: &str) -> Symptom {
+        let remedy = "Remove the cause that the leader names. It tries again within a minute";
+        let symptom = if self.age() > self.settings.interval.saturating_mul(2) {
+            Symptom::error(Kind::Backup, "Backups fail, and there is no recent one", remedy)
+        } else {
+            Symptom::warning(Kind::Backup, "The last backup has failed", remedy)
+        };
+        symptom.with(format!("{error}; the last good one: {}", self.newest.map_or_else(|| "none known".into(), moment)))
+    }
+}

@@ -1,0 +1,105 @@
+//! The place of backups: a directory or a bucket. A backup is first written to a local file and read again. Only then it gets its name.
+
+use std::{
+    env, fs,
+    io::{self, BufWriter},
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use lictor_archive::Manifest;
+use lictor_base::{durable_files, query, reason::system_reason};
+use lictor_cloud_join::Bucket;
+use lictor_config::{BackupPlace, Config};
+use lictor_registry::state::State;
+use lictor_telemetry::host;
+
+/// A backup leaves a tenth of the data directory's disk free, or this many bytes: a server stops when that disk is full.
+const RESERVE_BYTES: u64 = 1 << 30;
+
+/// Errors are one line that names the file or the request.
+pub struct Store {
+    /// Has the backups, or with a bucket only the unfinished one.
+    directory: PathBuf,
+    bucket: Option<Bucket>,
+    /// Named after the server, because servers may share a directory.
+    unfinished: PathBuf,
+    data_dir: Option<PathBuf>,
+}
+
+impl Store {
+    pub fn new(place: &BackupPlace, config: &Config) -> Result<Self, String> {
+        let data_dir = config.data_dir.clone();
+        let (directory, bucket) = match place {
+            BackupPlace::Directory(directory) => (directory.clone(), None),
+            BackupPlace::Bucket(settings) => {
+                let bucket = Bucket::open(settings, &|name| env::var(name).ok())?;
+                (data_dir.clone().unwrap_or_else(env::temp_dir), Some(bucket))
+            }
+        };
+        let unfinished = directory.join(format!(".backup-{}.unfinished", query::encode(&config.node_name)));
+        Ok(Self { directory, bucket, unfinished, data_dir })
+    }
+
+    /// The names of the files, at least of those that begin with `start`.
+    pub async fn list(&self, start: &str) -> Result<Vec<String>, String> {
+        if let Some(bucket) = &self.bucket {
+            return bucket.list(start).await.map_err(|error| error.to_string());
+        }
+        let list = |directory: &Path| {
+            durable_files::create_directory(directory)?;
+            fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+        };
+        on_disk(self.directory.clone(), list).await
+    }
+
+    /// Adds the verified archive of a state, durably.
+    pub async fn add(&self, name: &str, manifest: Manifest, state: Arc<State>) -> Result<(), String> {
+        let data_dir = self.data_dir.clone();
+        let added = async {
+            on_disk(self.unfinished.clone(), move |path| write(path, manifest, &state, data_dir.as_deref())).await?;
+            let unfinished = self.unfinished.clone();
+            match &self.bucket {
+                Some(bucket) => bucket.put(name, &unfinished).await.map_err(|error| error.to_string()),
+                None => on_disk(self.directory.join(name), move |path| durable_files::rename(&unfinished, path)).await,
+            }
+        };
+        let added = added.await;
+        added.and(on_disk(self.unfinished.clone(), durable_files::remove).await)
+    }
+
+    pub async fn remove(&self, name: &str) -> Result<(), String> {
+        match &self.bucket {
+            Some(bucket) => bucket.delete(name).await.map_err(|error| error.to_string()),
+            None => on_disk(self.directory.join(name), durable_files::remove).await,
+        }
+    }
+}
+
+async fn on_disk<T: Send + 'static>(path: PathBuf, work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static) -> Result<T, String> {
+    let work = move || work(&path).map_err(|error| format!("{}: {}", path.display(), system_reason(&error)));
+    tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
+}
+
+fn write(path: &Path, manifest: Manifest, state: &State, data_dir: Option<&Path>) -> io::Result<()> {
+    durable_files::remove(path)?;
+    let mut file = durable_files::options().write(true).create_new(true).open(path)?;
+    let device = file.metadata()?.dev();
+    let shared = data_dir.filter(|directory| directory.metadata().is_ok_and(|directory| directory.dev() == device));
+    shared.map_or(Ok(()), require_reserve)?;
+    lictor_archive::write(BufWriter::new(&mut file), manifest, state, false)?;
+    file.sync_all()?;
+    shared.map_or(Ok(()), require_reserve)?;
+    let verified = lictor_archive::read(fs::File::open(path)?, |_| Ok(()));
+    verified.map(drop).map_err(|error| io::Error::other(error.to_string()))
+}
+
+fn require_reserve(data_dir: &Path) -> io::Result<()> {
+    let disk = host::disk(data_dir)?;
+    if disk.free >= RESERVE_BYTES.min(disk.total / 10) {
+        return Ok(());
+    }
+    let free = disk.free >> 20;
+    Err(io::Error::other(format!("the server needs the last {free} MiB of this disk (free some space, or set backup.path)")))
+}

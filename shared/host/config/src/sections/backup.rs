@@ -1,0 +1,69 @@
+//! Settings of the backups that the leader takes.
+
+use std::{num::NonZeroUsize, path::PathBuf, time::Duration};
+
+use lictor_base::duration::show;
+use lictor_cloud_join::{Bucket, BucketSettings};
+use smol_str::SmolStr;
+
+use crate::{error::ConfigError, host::Host, layer::Partial, resolve::Resolved};
+
+const INTERVAL: Duration = Duration::from_secs(3600);
+/// The names of backups have whole seconds.
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+const RETAIN: usize = 48;
+/// The default place, in the data directory.
+const DIRECTORY: &str = "backups";
+
+/// When and where backups are written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Backup {
+    pub interval: Duration,
+    /// The number of backups to keep; `None`: all.
+    pub retain: Option<NonZeroUsize>,
+    pub place: BackupPlace,
+}
+
+/// Where backups are kept.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BackupPlace {
+    Directory(PathBuf),
+    Bucket(BucketSettings),
+}
+
+/// Resolves the settings of a server; `None` if it takes no backups.
+pub(crate) fn backup(given: &Partial, dev: bool, host: Host) -> Resolved<Option<Backup>> {
+    let text = |text: &Option<SmolStr>| text.as_deref().filter(|text| !text.is_empty()).map(str::to_owned);
+    let bucket = BucketSettings {
+        url: text(&given.backup_path).unwrap_or_default(),
+        endpoint: text(&given.backup_endpoint),
+        region: text(&given.backup_region),
+        access_key_id: text(&given.backup_key_id),
+        secret_access_key: text(&given.backup_secret_key),
+    };
+    let has_other_keys = given.backup_retain.is_some() || bucket != BucketSettings::default();
+    let interval = given.backup_interval.or(has_other_keys.then_some(INTERVAL));
+    let Some(interval) = interval.filter(|interval| !interval.is_zero()) else { return Ok(None) };
+    if interval < INTERVAL_MIN {
+        let problem = format!("{} is too short (give at least \"1s\", or \"0s\" for no backups)", show(interval));
+        return Err(ConfigError::setting("backup.interval", problem));
+    }
+    let (retain, data_dir) = (NonZeroUsize::new(given.backup_retain.unwrap_or(RETAIN)), given.data_dir.as_ref());
+    let wrong = |problem: String| ConfigError::setting("backup.path", problem);
+    let path = bucket.url.as_str();
+    let place = if path.starts_with("s3://") {
+        Bucket::open(&bucket, &host.variable).map_err(|problem| ConfigError::setting("backup", problem))?;
+        BackupPlace::Bucket(bucket)
+    } else if path.contains("://") {
+        let path = lictor_net::outbound::without_passwords(path);
+        return Err(wrong(format!("{path:?} is not supported (give a directory, or s3://BUCKET/FOLDER)")));
+    } else if bucket.endpoint.is_some() {
+        return Err(wrong(format!("{path:?} is not at the endpoint of backup.s3 (write s3://BUCKET/FOLDER)")));
+    } else if path.is_empty() {
+        let missing = || wrong("is missing, and this server has no data directory (give a directory)".into());
+        BackupPlace::Directory(data_dir.filter(|_| !dev).ok_or_else(missing)?.join(DIRECTORY))
+    } else {
+        BackupPlace::Directory(path.into())
+    };
+    Ok(Some(Backup { interval, retain, place }))
+}
