@@ -52,7 +52,8 @@ until_true "DNS returns the instance in dc2" sh -c "[ \"\$(dig +short +time=5 +t
 seen "hello.service.dc2.consul resolves to $(answer hello.service.dc2.consul)"
 until_true "HTTP returns the instance in dc2" passing $HTTP 1 '&dc=dc2'
 seen "/v1/health/service/hello?dc=dc2 returns it, too"
-curl -sS --fail -X PUT -d 'from dc1' "http://$HTTP/v1/kv/greeting?dc=dc2" >/dev/null
+# The lookups above need no leader, but a write does.
+until_true "dc2 accepts a write through dc1" curl -sS --fail --max-time 10 -X PUT -d 'from dc1' "http://$HTTP/v1/kv/greeting?dc=dc2"
 [ "$(get $OTHER_HTTP '/v1/kv/greeting?raw')" = "from dc1" ] || failed "the key did not arrive in dc2"
 seen "a key written to dc2 through dc1 is stored there"
 if curl -s -o /dev/null --max-time 10 "http://$HTTP/v1/status/leader?dc=nowhere"; then

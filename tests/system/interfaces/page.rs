@@ -16,8 +16,8 @@ use serde_json::json;
 
 /// The secret of the management token.
 const MANAGEMENT: &str = "7e1d1e4f-0000-4000-8000-000000000001";
-/// Time limit for one part.
-const LIMIT: Duration = Duration::from_secs(400);
+/// Time limit for one part. It only ends a hanging script: each step has a shorter limit.
+const LIMIT: Duration = Duration::from_secs(900);
 
 /// The directory of the scripts.
 fn scripts() -> PathBuf {

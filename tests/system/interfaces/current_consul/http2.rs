@@ -44,9 +44,12 @@ fn both_protocols_carry_large_bodies_and_tell_a_client_over_the_limit() {
         assert!(ask(protocol, &[]) == format!("{value} {version} 200"), "{protocol}");
         assert!(ask(protocol, &["--head"]).ends_with(&format!("\r\n {version} 405")), "{protocol}");
     }
-    let _held: Vec<TcpStream> = (0..8).map(|_| TcpStream::connect(agent.address(agent.ports.http)).unwrap()).collect();
+    // Each attempt adds connections: the agent refuses some while it still counts one that was just closed, and ends idle ones.
+    let mut held = std::collections::VecDeque::new();
     for (protocol, version) in protocols {
         wait::until("the client is told", LIMIT, || {
+            held.extend((0..8).map(|_| TcpStream::connect(agent.address(agent.ports.http)).unwrap()));
+            held.drain(..held.len().saturating_sub(64));
             let printed = ask(protocol, &[]);
             wait::ensure(printed.ends_with(&format!("per_client).\n {version} 429")), || format!("{printed:.200}"))
         });
