@@ -24,6 +24,7 @@ use crate::{
         catalog::CatalogCommand,
         completion::CompletionFlags,
         debug::DebugFlags,
+        doctor::DoctorFlags,
         drain::{DrainFlags, UndrainFlags},
         event::EventFlags,
         history::HistoryFlags,
@@ -90,6 +91,8 @@ pub enum Command {
     Consumers(ConsumersFlags),
     /// Capture an agent's log, metrics and state over some time in an archive
     Debug(Box<DebugFlags>),
+    /// Say what is wrong with the cluster, and what to do
+    Doctor(DoctorFlags),
     /// Take instances of a service out of traffic for some time, or change their weight
     Drain(DrainFlags),
     /// Let Envoy follow services at an agent

@@ -11,6 +11,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         &[
             "init",
             "invite",
+            "doctor",
             "members",
             "join",
             "force-leave",

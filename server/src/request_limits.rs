@@ -17,8 +17,8 @@ use lictor_registry::{
 use lictor_telemetry::metrics::ExceededLimit;
 
 /// The reads that are never shed.
-const VITAL_READS: [&str; 5] =
-    ["/v1/acl/", "/v1/operator/", "/v1/status/", "/v1/lictor/drains/", "/v1/lictor/usage/top"];
+const VITAL_READS: [&str; 6] =
+    ["/v1/lictor/doctor", "/v1/acl/", "/v1/operator/", "/v1/status/", "/v1/lictor/drains/", "/v1/lictor/usage/top"];
 
 /// The limits in effect.
 #[derive(Default)]

@@ -99,7 +99,8 @@ impl Role for ServerRole {
 
     async fn start(&mut self, node: NodeContext) -> Result<Arc<dyn Backend>, RoleError> {
         let prepared = self.prepared.take().ok_or("the server role was not prepared exactly once")?;
-        let NodeContext { config, cluster, pool, wan, tags, writer, reader, tls, interface, authority, notices, tasks } = node;
+        let NodeContext { config, cluster, pool, wan, tags, writer, reader, tls, interface, authority, notices, tasks } =
+            node;
         let RoleConfig::Server { expect, .. } = config.role else {
             return Err("not a server configuration".into());
         };
@@ -207,7 +208,14 @@ fn start_expiry(config: &Config, timers: Arc<SessionTimers>, raft: &RaftNode, re
 }
 
 /// Starts the leader's task that copies access control from the primary datacenter.
-fn start_replication(config: &Config, backend: Arc<dyn Backend>, raft: &RaftNode, reader: &Reader, authority: &Arc<Authority>, tasks: &Tasks) {
+fn start_replication(
+    config: &Config,
+    backend: Arc<dyn Backend>,
+    raft: &RaftNode,
+    reader: &Reader,
+    authority: &Arc<Authority>,
+    tasks: &Tasks,
+) {
     let (raft, reader, authority) = (raft.clone(), reader.clone(), authority.clone());
     Replicator { backend, raft, reader, authority, tokens: config.acl.replicates_tokens }.start(tasks);
 }

@@ -68,6 +68,10 @@ def small(is_guarded, wanted):
         walk(page, fixture, is_guarded, where)
         if where == "server":
             continue
+        with step("view: the findings of the doctor", page):
+            page.go("")
+            page.wait("a finding", "const found = [...document.querySelectorAll('overview-findings summary')].find((each) => each.innerText.includes('Servers take no backups')); found.click(); return true")
+            page.sees("Add backup {", "overview-findings")
         if not is_guarded:
             with step("view: the link to a service's external dashboard", page):
                 page.go("services/web")

@@ -42,3 +42,12 @@ pub fn runs_long_scenario(name: &str) -> bool {
     }
     runs
 }
+
+/// The library that fakes the clock of a process that preloads it.
+pub fn fake_time_library() -> Result<PathBuf, String> {
+    let architectures = std::fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
+    let directories = architectures.chain(["/usr/lib".into(), "/usr/lib64".into()]);
+    let library =
+        directories.map(|directory| directory.join("faketime/libfaketimeMT.so.1")).find(|path| path.is_file());
+    library.ok_or_else(|| "libfaketime is missing (Debian: apt-get install faketime)".into())
+}

@@ -29,6 +29,7 @@ pub mod conformance;
 pub mod containers;
 pub mod debian;
 pub mod dns;
+pub mod doctor;
 pub mod former;
 pub mod http;
 pub mod installed;

@@ -6,6 +6,7 @@ pub mod bootstrap;
 pub mod catalog;
 pub mod completion;
 pub mod debug;
+pub mod doctor;
 pub mod drain;
 pub mod event;
 pub mod history;
@@ -50,6 +51,7 @@ pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Connect { .. } => anyhow::bail!(NO_MESH),
         Command::Consumers(flags) => usage::consumers::run(flags, out).await,
         Command::Debug(flags) => debug::run(*flags, out).await,
+        Command::Doctor(flags) => doctor::run(flags, out).await,
         Command::Drain(flags) => drain::drain(flags, out).await,
         Command::Envoy(command) => bootstrap::envoy(&command, out),
         Command::Event(flags) => event::run(flags, out).await,

@@ -10,9 +10,11 @@
 
 mod applications;
 mod changed_files;
+mod checkups;
 mod debug_config;
 mod first_contact;
 mod handover;
+mod leader_link;
 mod leaderless;
 pub mod logging;
 mod membership;
@@ -36,6 +38,7 @@ use lictor_acl::Authority;
 use lictor_backend::{Backend, LocalInterface};
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_config::Config;
+use lictor_doctor::Notices;
 use lictor_gossip::Pool;
 use lictor_net::tls::{Issued, Tls};
 use lictor_registry::view::{Reader, Writer};
@@ -72,6 +75,8 @@ pub struct NodeContext {
     pub interface: LocalInterface,
     /// Authorizes requests on this node.
     pub authority: Arc<Authority>,
+    /// What the role's tasks report to `lictor doctor`.
+    pub notices: Notices,
     /// The node's task group.
     pub tasks: Tasks,
 }

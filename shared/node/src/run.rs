@@ -11,6 +11,7 @@ use lictor_backend::{Backend, CountedBackend, LocalInterface, MeasuredBackend, R
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_config::{AgentFlags, Config, Join, needs_restart};
 use lictor_containers::Containers;
+use lictor_doctor::Notices;
 use lictor_gossip::{MemberStatus, Pool, tags};
 use lictor_http::{
     audit::Audit,
@@ -27,7 +28,10 @@ use uuid::Uuid;
 use super::{
     Enrolled, NodeContext, Role, RoleError, TakeProfile,
     changed_files::ChangedFiles,
-    first_contact, handover, leaderless,
+    checkups::Examiner,
+    first_contact, handover,
+    leader_link::LeaderLink,
+    leaderless,
     logging::{Level, file::RotatingFile},
     membership::{coordinates, join::Joining, rejoin, rejoin_addresses, wan, wan_flood_join},
     metric_sinks,
@@ -170,7 +174,7 @@ async fn start<R: Role>(
     announce(&config, id);
     let (lan_joining, wan_joining) = join_all(&config, &pool, wan.as_ref(), &tasks).await?;
     let (writer, reader) = view::new();
-    let interface = LocalInterface::default();
+    let (interface, notices) = (LocalInterface::default(), Notices::default());
     let authority = Arc::new(Authority::new(config.acl.settings.clone(), own_tokens(&config)?, reader.clone()));
     let node = NodeContext {
         config: config.clone(),
@@ -183,12 +187,15 @@ async fn start<R: Role>(
         tls: tls.clone(),
         interface: interface.clone(),
         authority: authority.clone(),
+        notices: notices.clone(),
         tasks: tasks.clone(),
     };
-    let (backend, usage) = count_usage(role.start(node).await?, &config, &authority, &reader, &interface, &tasks);
+    let own_interface = config.is_server().then(|| interface.clone());
+    let link = LeaderLink { backend: role.start(node).await?, authority: authority.clone(), interface: own_interface };
+    let (backend, usage) = count_usage(&link, &config, &reader, &tasks);
     tokens::start(&authority, backend.clone(), reader.clone(), &tasks);
     let agent = Agent::new(agent_settings(&config, id), reader.clone(), backend.clone(), authority.clone());
-    let containers = start_agent(&agent, &config, was_used, &groups.agent)?;
+    let containers = start_agent(&agent, &config, was_used, &notices, &groups.agent)?;
     leaderless::start(backend.clone(), &tasks);
     if let Some(settings) = config.protection {
         protection::start(settings, reader.clone(), &tasks);
@@ -208,7 +215,8 @@ async fn start<R: Role>(
     wan_joining.into_iter().for_each(|pool| pool.retry(async {}, &tasks));
     first_contact::wait(&context.reads, has_inherited_sockets).await;
     let watches = start_watches(&config, &context, &tasks);
-    sockets.serve(&config, &context, interface, &tls, &groups);
+    let loops = sockets.serve(&config, &context, interface, &tls, &groups);
+    Examiner { config: config.clone(), context, tls: tls.clone(), loops, notices, link }.start(&tasks);
     let started = config.clone();
     Ok(Running { flags, started, config, level, role, tls, authority, pool, wan, agent, containers, watches, groups })
 }
@@ -254,14 +262,20 @@ async fn enroll<R: Role>(
 }
 
 /// Starts the agent with the services and checks of the files, of the registration journal and of containers.
-fn start_agent(agent: &Agent, config: &Config, was_used: bool, tasks: &Tasks) -> Result<Containers, RoleError> {
+fn start_agent(
+    agent: &Agent,
+    config: &Config,
+    was_used: bool,
+    notices: &Notices,
+    tasks: &Tasks,
+) -> Result<Containers, RoleError> {
     agent.load_files(&config.services, &config.checks)?;
     if let Some(directory) = config.data_dir.clone() {
         let opened = agent.open_journal(directory, was_used, tasks);
         opened.map_err(|error| format!("cannot read the registration journal in data_dir: {error}"))?;
     }
     agent.start(tasks);
-    Ok(Containers::start(agent.clone(), config.docker.clone(), tasks))
+    Ok(Containers::start(agent.clone(), config.docker.clone(), notices.clone(), tasks))
 }
 
 /// Joins the configured targets. Returns the pools, whose other targets are still to be retried.
@@ -294,21 +308,20 @@ fn audit(config: &Config) -> Result<Option<Arc<Audit>>, RoleError> {
 
 /// Starts to count and report usage, unless that is switched off. Returns the connection to the servers for all other requests.
 fn count_usage(
-    backend: Arc<dyn Backend>,
+    link: &LeaderLink,
     config: &Config,
-    authority: &Arc<Authority>,
     reader: &view::Reader,
-    interface: &LocalInterface,
     tasks: &Tasks,
 ) -> (Arc<dyn Backend>, Arc<Usage>) {
-    let usage = Usage::new(config.values.usage_enabled, reader.clone());
+    let (usage, backend) = (Usage::new(config.values.usage_enabled, reader.clone()), link.backend.clone());
     if !usage.is_enabled() {
         return (measured(backend, config), usage);
     }
-    let (node, interface) = (config.node_name.clone(), config.is_server().then(|| interface.clone()));
-    Reporter { node, usage: usage.clone(), backend: backend.clone(), authority: authority.clone(), interface }
-        .start(tasks);
-    (measured(Arc::new(CountedBackend { backend, authority: authority.clone(), usage: usage.clone() }), config), usage)
+    Reporter { node: config.node_name.clone(), usage: usage.clone(), link: link.clone() }.start(tasks);
+    (
+        measured(Arc::new(CountedBackend { backend, authority: link.authority.clone(), usage: usage.clone() }), config),
+        usage,
+    )
 }
 
 /// Adds metrics and the configured rate limit to the connection to the servers.

@@ -53,13 +53,12 @@ impl Sockets {
         interface: LocalInterface,
         tls: &Arc<Tls>,
         groups: &TaskGroups,
-    ) {
+    ) -> lictor_dns::LoopFinder {
         let tasks = &groups.requests;
         for listener in self.http {
             tasks.spawn("HTTP", lictor_http::serve(context.clone(), listener, tasks.clone()));
         }
         tasks.spawn("kept answers", lictor_http::evict_unused_periodically(context.answers.clone(), tasks.stopping()));
-        lictor_dns::serve(self.dns, config.dns.clone(), context.reads.clone(), &groups.dns);
         lictor_grpc::serve(Applications {
             listeners: self.grpc,
             secured: self.grpc_tls,
@@ -71,5 +70,6 @@ impl Sockets {
             connections: config.grpc_limits,
             streams_per_client: config.grpc_streams_per_client,
         });
+        lictor_dns::serve(self.dns, config.dns.clone(), context.reads.clone(), &groups.dns)
     }
 }

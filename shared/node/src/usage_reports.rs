@@ -2,26 +2,20 @@
 
 use std::{sync::Arc, time::Duration};
 
-use lictor_acl::Authority;
-use lictor_backend::{Backend, Fetch, LocalInterface};
 use lictor_base::{backoff::Backoff, tasks::Tasks};
-use lictor_usage::{REPORT_PATH, Receipt, Report, SILENCE, Usage};
+use lictor_usage::{REPORT_PATH, Receipt, SILENCE, Usage};
 use tokio::time::{Instant, sleep};
+
+use super::leader_link::LeaderLink;
 
 /// The interval until the leader names one, and the shortest that it may name.
 const FIRST_INTERVAL: Duration = Duration::from_secs(2);
-/// The time for the response to a report.
-const RESPONSE_LIMIT: Duration = Duration::from_secs(5);
 
 /// The parts of a node that reports need.
 pub(super) struct Reporter {
     pub node: String,
     pub usage: Arc<Usage>,
-    /// Without the rate limit and the metrics of clients' requests.
-    pub backend: Arc<dyn Backend>,
-    pub authority: Arc<Authority>,
-    /// The HTTP interface of a server, which passes the report on unless it leads.
-    pub interface: Option<LocalInterface>,
+    pub link: LeaderLink,
 }
 
 impl Reporter {
@@ -42,7 +36,7 @@ impl Reporter {
             // With jitter, so that agents that start together do not report together.
             sleep(interval.mul_f64(rand::random_range(0.9..1.0))).await;
             let now = Instant::now();
-            if std::mem::replace(&mut leader, self.backend.leader()) != leader {
+            if std::mem::replace(&mut leader, self.link.backend.leader()) != leader {
                 (is_whole, due) = (true, now);
             }
             // Also while nothing is sent, because it makes room in the counters.
@@ -51,7 +45,7 @@ impl Reporter {
             if !has_news && now < due {
                 continue;
             }
-            match self.send(&report).await {
+            match self.link.post::<Receipt>(REPORT_PATH, &report).await {
                 Ok(receipt) => {
                     is_whole = ledger.replace(receipt.ledger) != Some(receipt.ledger) && !is_whole;
                     interval = Duration::from_millis(receipt.interval_ms.into()).clamp(FIRST_INTERVAL, SILENCE);
@@ -64,22 +58,5 @@ impl Reporter {
                 }
             }
         }
-    }
-
-    async fn send(&self, report: &Report) -> Result<Receipt, String> {
-        let fetch = Fetch {
-            method: "POST".into(),
-            path_and_query: REPORT_PATH.into(),
-            body: serde_json::to_vec(report).map_err(|error| error.to_string())?.into(),
-            token: self.authority.own_credential(),
-            limit: RESPONSE_LIMIT,
-            ..Fetch::default()
-        };
-        let fetched = match &self.interface {
-            Some(interface) => interface.answer(fetch).await.ok_or("this server is not ready")?,
-            None => self.backend.fetch(fetch).await.map_err(|error| error.to_string())?,
-        };
-        let (status, body) = (fetched.status, fetched.whole(1 << 16).await.map_err(|error| error.to_string())?);
-        serde_json::from_slice(&body).map_err(|_| format!("status {status}: {}", String::from_utf8_lossy(&body)))
     }
 }

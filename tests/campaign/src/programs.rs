@@ -44,7 +44,7 @@ impl Programs {
     /// The environment in which a program's wall clock differs by the offset in `file`, such as `+10m`.
     pub fn fake_clock(file: &Path) -> Result<[(&'static str, String); 5], String> {
         Ok([
-            ("LD_PRELOAD", fake_time_library()?.display().to_string()),
+            ("LD_PRELOAD", lictor_tests::installed::fake_time_library()?.display().to_string()),
             ("FAKETIME_TIMESTAMP_FILE", file.display().to_string()),
             ("FAKETIME_CACHE_DURATION", "1".into()),
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
@@ -52,12 +52,4 @@ impl Programs {
             ("FAKETIME_FORCE_MONOTONIC_FIX", "0".into()),
         ])
     }
-}
-
-pub fn fake_time_library() -> Result<PathBuf, String> {
-    let architectures = fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
-    let directories = architectures.chain(["/usr/lib".into(), "/usr/lib64".into()]);
-    let library =
-        directories.map(|directory| directory.join("faketime/libfaketimeMT.so.1")).find(|path| path.is_file());
-    library.ok_or_else(|| "libfaketime is missing (Debian: apt-get install faketime)".into())
 }

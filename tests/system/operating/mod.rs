@@ -1,5 +1,6 @@
-//! What an operator does when something is wrong: ask why, see who calls, and steer traffic.
+//! What an operator does when something is wrong: ask the doctor, ask why, see who calls, and steer traffic.
 
+mod doctor;
 mod drains;
 mod usage;
 mod why;

@@ -1,5 +1,6 @@
 //! The servers: consensus, their data, operations on them, and other datacenters.
 
+mod backups;
 mod cloud_discovery;
 mod cluster;
 mod datacenters;

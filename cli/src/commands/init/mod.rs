@@ -15,7 +15,7 @@ use lictor_terminal::warning::warn;
 use self::contents::{ADMIN_FILE, CA_KEY_FILE, quoted};
 
 const EXAMPLES: &str = "\
-The servers get TLS, a gossip key, and access control that denies by default. No file is overwritten.
+The servers get TLS, a gossip key, access control that denies by default, and hourly backups. No file is overwritten.
 
 Examples:
   Three servers:

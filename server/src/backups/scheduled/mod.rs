@@ -34,12 +34,22 @@ const LIMIT: Duration = Duration::from_secs(3600);
 ///
 /// # Errors
 /// The settings of the bucket are invalid.
-pub fn start(config: &Config, archives: Arc<ArchiveService>, raft: RaftNode, notices: Notices, tasks: &Tasks) -> Result<(), String> {
+pub fn start(
+    config: &Config,
+    archives: Arc<ArchiveService>,
+    raft: RaftNode,
+    notices: Notices,
+    tasks: &Tasks,
+) -> Result<(), String> {
     let Some(settings) = config.backup.clone() else { return Ok(()) };
     BACKUP_INTERVAL.reach(settings.interval.as_secs());
-    let schedule = Schedule { store: Store::new(&settings.place, config)?, settings, archives, raft, notices, newest: None };
+    let schedule =
+        Schedule { store: Store::new(&settings.place, config)?, settings, archives, raft, notices, newest: None };
     let stopping = tasks.stopping();
-    tasks.spawn("backups", async move { stopping.run_until_cancelled(schedule.run()).await.map_or(Ok(()), Err::<(), _>) });
+    tasks.spawn(
+        "backups",
+        async move { stopping.run_until_cancelled(schedule.run()).await.map_or(Ok(()), Err::<(), _>) },
+    );
     Ok(())
 }
 

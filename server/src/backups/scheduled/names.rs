@@ -27,7 +27,8 @@ impl Names {
     /// The times of the cluster's backups among these files, the oldest first. A time after `now` comes from a wrong clock, and is left out:
     /// it must neither delay the next backup nor displace a good one.
     pub fn times(&self, files: &[String], now: Time) -> Vec<Time> {
-        let mut times: Vec<Time> = files.iter().filter_map(|file| self.time(file)).filter(|time| *time <= now).collect();
+        let mut times: Vec<Time> =
+            files.iter().filter_map(|file| self.time(file)).filter(|time| *time <= now).collect();
         times.sort_unstable();
         times
     }

@@ -77,7 +77,10 @@ impl Store {
     }
 }
 
-async fn on_disk<T: Send + 'static>(path: PathBuf, work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static) -> Result<T, String> {
+async fn on_disk<T: Send + 'static>(
+    path: PathBuf,
+    work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+) -> Result<T, String> {
     let work = move || work(&path).map_err(|error| format!("{}: {}", path.display(), system_reason(&error)));
     tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
 }
@@ -101,5 +104,7 @@ fn require_reserve(data_dir: &Path) -> io::Result<()> {
         return Ok(());
     }
     let free = disk.free >> 20;
-    Err(io::Error::other(format!("the server needs the last {free} MiB of this disk (free some space, or set backup.path)")))
+    Err(io::Error::other(format!(
+        "the server needs the last {free} MiB of this disk (free some space, or set backup.path)"
+    )))
 }

@@ -27,7 +27,10 @@ use async_trait::async_trait;
 use lictor_base::suggestion::nearest;
 
 use self::arguments::Arguments;
-pub use self::{aws::s3::{Bucket, BucketSettings}, client::Client};
+pub use self::{
+    aws::s3::{Bucket, BucketSettings},
+    client::Client,
+};
 
 /// Time limit of a lookup with all its requests, pages and retries.
 const LOOKUP_LIMIT: Duration = Duration::from_secs(60);

@@ -118,6 +118,12 @@ pub fn version(member: &Member) -> &str {
     member.tags.get(BUILD).map_or("", |build| build.split(':').next().unwrap_or(build))
 }
 
+/// Lictor's version on a member; empty if its `build` tag has none.
+#[must_use]
+pub fn own_version(member: &Member) -> &str {
+    member.tags.get(BUILD).and_then(|build| build.split_once(":lictor-")).map_or("", |(_, version)| version)
+}
+
 /// The node ID of a member.
 #[must_use]
 pub fn id(member: &Member) -> Option<Uuid> {

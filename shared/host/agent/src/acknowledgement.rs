@@ -18,7 +18,7 @@ use std::{
 use lictor_backend::coalesce::{Coalesce, SharedRequest};
 use lictor_base::tasks::Tasks;
 use lictor_registry::{
-    model::{Index, Key},
+    model::{Check, Index, Key},
     state::Topic,
 };
 use parking_lot::Mutex;
@@ -221,7 +221,7 @@ impl Agent {
             tracing::warn!("not leaving the pool: registrations not loaded from the registry yet");
             return false;
         }
-        let written = self.journal_all(durable).await;
+        let written = self.journal_all(durable, containers::suspend).await;
         if let Err(error) = &written {
             tracing::error!(%error, "not leaving the pool: cannot save registrations");
         }
@@ -233,15 +233,15 @@ impl Agent {
     pub async fn keep_for_restart(&self) {
         let is_adopted = *self.inner.adopted.borrow();
         if let Some(durable) = self.inner.durable.get().filter(|_| is_adopted)
-            && let Err(error) = self.journal_all(durable).await
+            && let Err(error) = self.journal_all(durable, |_| {}).await
         {
             tracing::warn!(%error, "cannot save registrations for the restart");
         }
     }
 
-    async fn journal_all(&self, durable: &Durable) -> Result<(), String> {
+    async fn journal_all(&self, durable: &Durable, prepare: fn(&mut Check)) -> Result<(), String> {
         let mut all: Vec<(Key, JournaledGroup)> = self.inner.local().all_registered();
-        all.iter_mut().flat_map(|(_, wanted)| &mut wanted.checks).for_each(containers::suspend);
+        all.iter_mut().flat_map(|(_, wanted)| &mut wanted.checks).for_each(prepare);
         let entries = all.into_iter().map(|(group, wanted)| Entry { group, wanted: Some(wanted) }).collect();
         durable.shared.write(entries).await
     }

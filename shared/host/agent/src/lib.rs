@@ -336,6 +336,12 @@ impl Agent {
         self.inner.local().rejections.get(&id.key()).cloned()
     }
 
+    /// All rejected writes: the ID of the service, which is empty for the node and its own checks, and the reason.
+    #[must_use]
+    pub fn rejections(&self) -> Vec<(String, String)> {
+        self.inner.local().rejections.iter().map(|(id, reason)| (id.as_str().into(), reason.clone())).collect()
+    }
+
     /// Registers a service with its checks, replacing one with the same ID. Checks of that
     /// service that the definition does not have are kept, unless `replace_existing_checks`.
     /// On return, the change is durable (see `acknowledgement`) and visible in this node's view.

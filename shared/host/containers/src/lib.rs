@@ -15,6 +15,7 @@ use std::{collections::BTreeSet, convert::Infallible, future::pending};
 use lictor_agent::Agent;
 use lictor_base::tasks::Tasks;
 use lictor_config::Docker;
+use lictor_doctor::{Kind, Notices};
 use tokio::sync::watch;
 
 /// The registration of this host's containers. It runs until its tasks stop.
@@ -26,9 +27,9 @@ impl Containers {
     /// Starts to follow the engine. Without settings, it only removes the containers that an earlier process has
     /// registered.
     #[must_use]
-    pub fn start(agent: Agent, settings: Option<Docker>, tasks: &Tasks) -> Self {
+    pub fn start(agent: Agent, settings: Option<Docker>, notices: Notices, tasks: &Tasks) -> Self {
         let (settings, stopping) = (watch::Sender::new(settings), tasks.stopping());
-        let running = run(agent, settings.clone());
+        let running = run(agent, settings.clone(), notices);
         tasks.spawn("containers", async move {
             stopping.run_until_cancelled(running).await;
             Ok::<(), Infallible>(())
@@ -44,7 +45,7 @@ impl Containers {
     }
 }
 
-async fn run(agent: Agent, settings: watch::Sender<Option<Docker>>) {
+async fn run(agent: Agent, settings: watch::Sender<Option<Docker>>, notices: Notices) {
     let mut changes = settings.subscribe();
     // Before this, a container could take the ID of a service that the agent has not restored yet.
     if agent.loaded().await.is_err() {
@@ -53,16 +54,16 @@ async fn run(agent: Agent, settings: watch::Sender<Option<Docker>>) {
     loop {
         let current = changes.borrow_and_update().clone();
         tokio::select! {
-            () = apply(&agent, current) => {}
-            _ = changes.changed() => {}
+            () = apply(&agent, current, &notices) => {}
+            _ = changes.changed() => notices.set(Kind::Containers, None),
         }
     }
 }
 
 /// Never returns.
-async fn apply(agent: &Agent, settings: Option<Docker>) {
+async fn apply(agent: &Agent, settings: Option<Docker>, notices: &Notices) {
     if let Some(settings) = settings {
-        return reconciler::run(agent, &settings).await;
+        return reconciler::run(agent, &settings, notices).await;
     }
     agent.load_containers(&[], &BTreeSet::new());
     agent.adopted().await;

@@ -19,6 +19,7 @@ use lictor_agent::{
 };
 use lictor_base::{backoff::Backoff, text::beginning};
 use lictor_config::Docker;
+use lictor_doctor::{Kind, Notices, Symptom};
 use tokio::{
     task::JoinSet,
     time::{Instant, MissedTickBehavior, interval, sleep},
@@ -42,8 +43,8 @@ const INSPECTIONS_AT_ONCE: usize = 32;
 const REASON_MAX: usize = 512;
 
 /// Follows the engine, and connects again after each failure. Never returns.
-pub async fn run(agent: &Agent, settings: &Docker) {
-    let mut reconciler = Reconciler { agent, settings, containers: BTreeMap::new(), is_failing: false };
+pub async fn run(agent: &Agent, settings: &Docker, notices: &Notices) {
+    let mut reconciler = Reconciler { agent, settings, notices, containers: BTreeMap::new(), is_failing: false };
     let mut backoff = Backoff::new(RECONNECT_FIRST, RECONNECT_MAX);
     loop {
         let began = Instant::now();
@@ -51,6 +52,9 @@ pub async fn run(agent: &Agent, settings: &Docker) {
         if !std::mem::replace(&mut reconciler.is_failing, true) {
             tracing::warn!(%error, "cannot follow the container engine; keeping its services and retrying");
         }
+        let remedy = "Start the engine, and let the agent's user use its socket";
+        let symptom = Symptom::error(Kind::Containers, "Agents cannot follow their container engine", remedy);
+        notices.set(Kind::Containers, Some(symptom.with(error)));
         if began.elapsed() > RECONNECT_MAX {
             backoff.reset();
         }
@@ -61,6 +65,7 @@ pub async fn run(agent: &Agent, settings: &Docker) {
 struct Reconciler<'a> {
     agent: &'a Agent,
     settings: &'a Docker,
+    notices: &'a Notices,
     /// The containers that may be running, by ID.
     containers: BTreeMap<String, Tracked>,
     /// Whether a failure was logged since the last connection.
@@ -75,6 +80,8 @@ struct Tracked {
     services: Option<Vec<ContainerService>>,
     /// Whether the last inspection has failed.
     is_unreadable: bool,
+    /// Why the labels of the last inspection are invalid.
+    invalid: Option<String>,
     /// The reasons that were logged for not registering it.
     warned: BTreeSet<String>,
 }
@@ -199,6 +206,7 @@ impl Reconciler<'_> {
             Ok(Some(container)) => {
                 tracked.name = container.name().into();
                 let found = services(&container, self.agent.node(), self.settings);
+                tracked.invalid = found.as_ref().err().cloned();
                 found.inspect_err(|reason| tracked.warn_once(reason)).unwrap_or_default()
             }
             // It stays tracked: the event of its next start may have arrived already.
@@ -219,10 +227,22 @@ impl Reconciler<'_> {
         let unknown = self.containers.iter().filter(|(_, tracked)| tracked.services.is_none());
         let refused = self.agent.load_containers(&wanted, &unknown.map(|(id, _)| id.as_str()).collect());
         let refused: Vec<_> = refused.into_iter().map(|(service, error)| (service.container.clone(), error)).collect();
+        let invalid = self
+            .containers
+            .values()
+            .find_map(|tracked| Some(format!("{}: {}", tracked.name, tracked.invalid.as_ref()?)));
+        let mut example = invalid;
         for (id, error) in refused {
             if let Some(tracked) = self.containers.get_mut(id.as_str()) {
                 tracked.warn_once(&error.to_string());
+                example.get_or_insert_with(|| format!("{}: {error}", tracked.name));
             }
         }
+        let symptom = Symptom::error(
+            Kind::Containers,
+            "Containers are not registered",
+            "Correct their labels. The agent's log names each of them",
+        );
+        self.notices.set(Kind::Containers, example.map(|example| symptom.with(example)));
     }
 }

@@ -60,6 +60,7 @@ pub use self::{
     handler::{Transport, answer_packet},
     partial_view::MissingData,
     question::{ParsedName, Subject},
+    recursor::LoopFinder,
     response_cache::DnsResponseCache,
     server::{Bound, bind, bind_https, bind_quic, bind_tls, serve},
 };

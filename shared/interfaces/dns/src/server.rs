@@ -24,7 +24,7 @@ use smol_str::SmolStr;
 use tokio::net::TcpListener;
 
 use super::{
-    Error,
+    Error, LoopFinder,
     access_limits::QueryLimiter,
     answer::Order,
     connections::{self, ConnectionLimits, Protocol},
@@ -119,12 +119,13 @@ pub async fn bind_quic(address: SocketAddr, tls: Arc<Tls>, listeners: &mut Liste
 
 /// Starts the tasks that answer queries, and returns immediately. If a socket fails, its task ends, which stops
 /// the process (see [`Tasks::spawn`]).
-pub fn serve(sockets: Vec<Bound>, settings: Settings, reads: Arc<Reads>, tasks: &Tasks) {
+pub fn serve(sockets: Vec<Bound>, settings: Settings, reads: Arc<Reads>, tasks: &Tasks) -> LoopFinder {
     let responder = Responder { recursors: Recursors::new(&settings, tasks), ..Responder::new(settings, reads, tasks) };
     let limits = Arc::new(ConnectionLimits::new());
     for bound in sockets {
         responder.serve(bound, &limits, tasks);
     }
+    LoopFinder::new(responder.recursors)
 }
 
 /// The data shared by the tasks and threads of all sockets.

@@ -7,6 +7,7 @@ use lictor_agent::{Agent, events::Events};
 use lictor_backend::Backend;
 use lictor_base::{consul_version::ConsulVersion, query::Query, tasks::Tasks};
 use lictor_config::http::{Access, Limits, Page};
+use lictor_doctor::Records;
 use lictor_gossip::Pool;
 use lictor_net::tls::Tls;
 use lictor_reads::{Mode, Reads, explanation::Explainer};
@@ -141,6 +142,8 @@ pub struct Context {
     pub inviting: Option<Arc<Tls>>,
     /// The usage reports of all agents, while this node leads.
     pub ledger: Ledger,
+    /// This agent's checkup, and those of all agents while it leads.
+    pub checkups: Records,
 }
 
 /// The parts of a node that only its HTTP interface needs.
@@ -190,6 +193,7 @@ impl Context {
             explainer,
             inviting,
             ledger: Ledger::default(),
+            checkups: Records::default(),
         })
     }
 

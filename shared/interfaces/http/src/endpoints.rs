@@ -70,8 +70,8 @@ use super::{
 use crate::handlers::{
     acl,
     agent::{self, description, diagnostics, maintenance, profile},
-    catalog, changes, coordinate, drains, event, health, history, internal, keyring, kv, login, mesh, operator, page,
-    prepared, session, snapshot, status, txn, usage, why,
+    catalog, changes, coordinate, doctor, drains, event, health, history, internal, keyring, kv, login, mesh, operator,
+    page, prepared, session, snapshot, status, txn, usage, why,
 };
 
 /// Responds to a request.
@@ -311,6 +311,11 @@ endpoints! {
     GET "/v1/lictor/why/" "{name}" => why::explain, CheckedByHandler,
         Local "Why this agent's DNS serves each instance of a service, or not."
         right "service:read, or that to read the node or the query" => [200: WhyRow, 404, 500];
+    GET "/v1/lictor/doctor" => doctor::diagnose, Needs(Operator, Reads),
+        Write "What is wrong with the datacenter, and what to do." => [200: lictor_doctor::Diagnosis];
+    POST "/v1/lictor/doctor/checkup" => doctor::checkup, Open,
+        Write "Takes what an agent has found about itself. Only agents call it, with a token that may write their node."
+        body(Value) => [200: lictor_doctor::Receipt, 403, 409: Text];
     GET "/v1/lictor/drains/" "{service}" => drains::list, Filtered,
         Past "The drains of a service, or of all services." right "service:read" => [200: Vec<drains::DrainRow>];
     PUT "/v1/lictor/drains/" "{service}" => drains::begin, Written,

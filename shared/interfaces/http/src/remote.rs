@@ -22,6 +22,7 @@ use http::{Method, StatusCode};
 use lictor_backend::{Fetch, FetchHandler, Fetched, tokens};
 use lictor_base::tasks::grace_ended;
 use lictor_consul_json::translate::{has_addresses, translate};
+use lictor_doctor::CHECKUP_PATH;
 use lictor_reads::{FAILOVER_PATH, Mode};
 use lictor_usage::REPORT_PATH;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -54,11 +55,14 @@ const RESTORES: usize = 2;
 static RESTORE_PLACES: Semaphore = Semaphore::const_new(RESTORES);
 const SNAPSHOT: &str = "/v1/snapshot";
 const HISTORY: &str = "/v1/lictor/history/";
+const DOCTOR: &str = "/v1/lictor/doctor";
 const DRAINS: &str = "/v1/lictor/drains/";
 const INVITATIONS: &str = "/v1/lictor/invitations";
 const USAGE: &str = "/v1/lictor/usage/";
 /// The endpoints that other nodes of this datacenter may call. All others concern the called node itself.
-const ANSWERED: [(Method, &str); 28] = [
+const ANSWERED: [(Method, &str); 30] = [
+    (Method::GET, DOCTOR),
+    (Method::POST, CHECKUP_PATH),
     (Method::GET, INVITATIONS),
     (Method::PUT, INVITATIONS),
     (Method::DELETE, INVITATIONS),
@@ -89,7 +93,8 @@ const ANSWERED: [(Method, &str); 28] = [
     (Method::DELETE, "/v1/acl/"),
 ];
 /// The paths that are forwarded to other datacenters, with any method.
-const CROSSING: [&str; 17] = [
+const CROSSING: [&str; 18] = [
+    DOCTOR,
     DRAINS,
     USAGE,
     HISTORY,

@@ -50,6 +50,20 @@ pub fn servers(installation: &Installation, datacenter: usize) -> Result<(), Vio
     })
 }
 
+/// `lictor doctor` finds no lost or silent agent, and no failing backup.
+pub fn doctor(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
+    if !installation.select(|node| node.runs_previous_release).is_empty() {
+        return Ok(());
+    }
+    let leader = leader(installation, datacenter)?;
+    let findings = report(leader, "/v1/lictor/doctor")?["Findings"].take();
+    let is_fault = |kind: &String| ["leader", "server", "silent", "versions", "refused"].contains(&kind.as_str());
+    let is_failing = |summary: &String| summary.starts_with("Backups fail");
+    let is_well =
+        !texts(&findings, "/Kind").iter().any(is_fault) && !texts(&findings, "/Summary").iter().any(is_failing);
+    ensure(is_well, leader, || format!("has the findings {findings}"))
+}
+
 /// Every agent sees all others of its datacenter as alive, every server sees all servers, and the catalog agrees.
 pub fn members(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
     let expected = names(installation, |node| node.datacenter == datacenter);

@@ -87,7 +87,14 @@ pub fn wait_for_convergence(installation: &mut Installation) -> Vec<Violation> {
 
 /// Each check runs only when the iterator gets to it.
 fn unconverged(installation: &Installation) -> impl Iterator<Item = Violation> {
-    let checks = [health::servers, health::members, agreement::writes, agreement::reads, agreement::remote_reads];
+    let checks = [
+        health::servers,
+        health::members,
+        health::doctor,
+        agreement::writes,
+        agreement::reads,
+        agreement::remote_reads,
+    ];
     let in_each = |check: fn(&Installation, usize) -> Result<(), Violation>| {
         installation.datacenters().try_for_each(|datacenter| check(installation, datacenter)).err()
     };

@@ -387,6 +387,7 @@ fn a_certificate_that_expires_soon_is_told_and_shown() {
         wait::ensure(log.contains("this node's certificate expires soon") && log.contains(days), || log.clone())
     };
     wait::until("the warning", LIMIT, || warned("days=9").or_else(|_| warned("days=10")));
+    lictor_tests::doctor::wait_for(&agent, &[("warning certificate node-a", ".pem (")]);
     let metrics = agent.http().get("/v1/agent/metrics?format=prometheus").unwrap().text();
     let shown: Vec<f64> = metrics
         .lines()

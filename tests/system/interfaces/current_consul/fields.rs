@@ -11,8 +11,8 @@ use super::secured;
 
 /// Maps whose keys are the user's, or are checked elsewhere.
 const FREE: [&str; 6] = ["Meta", "NodeMeta", "ServiceMeta", "TaggedAddresses", "Header", "Config"];
-/// Only agents send this body, and one of a later release may add fields.
-const BETWEEN_AGENTS: &str = "/v1/lictor/usage/report";
+/// Only agents send these bodies, and one of a later release may add fields.
+const BETWEEN_AGENTS: [&str; 2] = ["/v1/lictor/usage/report", "/v1/lictor/doctor/checkup"];
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -66,7 +66,7 @@ fn check_completeness(rows: &[Row], description: &Value) {
     let written = rows.iter().map(|row| row.body.to_string()).collect::<String>();
     let mut missing = BTreeSet::new();
     for (path, operations) in
-        description["paths"].as_object().unwrap().iter().filter(|(path, _)| *path != BETWEEN_AGENTS)
+        description["paths"].as_object().unwrap().iter().filter(|(path, _)| !BETWEEN_AGENTS.contains(&path.as_str()))
     {
         for (method, operation) in operations.as_object().unwrap() {
             let Some(schema) = operation.pointer("/requestBody/content/application~1json/schema") else { continue };

@@ -156,7 +156,8 @@ impl Api<'_> {
         let headers: Vec<_> = headers.into_iter().chain(target.map(|target| ("x-amz-target", target))).collect();
         let (region, service) = (self.region.as_str(), self.service);
         let (method, body_digest) = (&Method::POST, &digest(body));
-        let signable = Signable { method, target: "/", region, service, time: Time::now(), headers: &headers, body_digest };
+        let signable =
+            Signable { method, target: "/", region, service, time: Time::now(), headers: &headers, body_digest };
         let request = Request::new(Method::POST, &self.url, body.to_owned().into(), REQUEST_LIMIT);
         self.client.send(&signable.sign(request, &self.credentials)).await
     }

@@ -162,17 +162,25 @@ impl Api<'_> {
     async fn send(&self, method: Method, target: &str, body: Bytes) -> Result<Reply, DiscoveryError> {
         let (body_digest, region) = (&digest(&body), &self.region);
         let headers = &[("host", self.host.as_str()), ("x-amz-content-sha256", body_digest.as_str())];
-        let signable = Signable { method: &method, target, region, service: "s3", time: Time::now(), headers, body_digest };
+        let signable =
+            Signable { method: &method, target, region, service: "s3", time: Time::now(), headers, body_digest };
         let request = Request::new(method.clone(), format!("{}{target}", self.url), body, REQUEST_LIMIT);
         self.client.send(&signable.sign(request, &self.credentials)).await
     }
 
-    async fn send_parts(&self, path: &str, upload: &str, mut part: Bytes, file: &mut File) -> Result<(), DiscoveryError> {
+    async fn send_parts(
+        &self,
+        path: &str,
+        upload: &str,
+        mut part: Bytes,
+        file: &mut File,
+    ) -> Result<(), DiscoveryError> {
         let mut parts = Vec::new();
         while !part.is_empty() {
             let number = parts.len() + 1;
             let reply = self.send(Method::PUT, &format!("{path}?partNumber={number}&{upload}"), part).await?;
-            let tag = reply.headers.get(ETAG).and_then(|tag| tag.to_str().ok()).ok_or_else(|| reply.invalid(&"no ETag"))?;
+            let tag =
+                reply.headers.get(ETAG).and_then(|tag| tag.to_str().ok()).ok_or_else(|| reply.invalid(&"no ETag"))?;
             parts.push(format!("<Part><PartNumber>{number}</PartNumber><ETag>{tag}</ETag></Part>"));
             part = next_part(file).await?;
         }
@@ -220,7 +228,8 @@ mod tests {
     fn bucket(mock: &Mock) -> Bucket {
         let (key, endpoint) = (Some("key".to_owned()), Some(format!("http://{}/", mock.address)));
         let (url, access_key_id) = ("s3://safe//a b:c".into(), key.clone());
-        Bucket::open(&BucketSettings { url, endpoint, region: None, access_key_id, secret_access_key: key }, &|_| None).unwrap()
+        Bucket::open(&BucketSettings { url, endpoint, region: None, access_key_id, secret_access_key: key }, &|_| None)
+            .unwrap()
     }
 
     #[tokio::test]
@@ -238,7 +247,9 @@ mod tests {
     #[tokio::test]
     async fn an_upload_that_fails_with_the_status_200_is_an_error_and_leaves_no_parts() {
         let mock = Mock::start(|request| match request.line.split_once(" /safe/a%20b%3Ac/x?").unwrap() {
-            ("POST", "uploads=") => ok("<InitiateMultipartUploadResult><UploadId>7</UploadId></InitiateMultipartUploadResult>"),
+            ("POST", "uploads=") => {
+                ok("<InitiateMultipartUploadResult><UploadId>7</UploadId></InitiateMultipartUploadResult>")
+            }
             ("POST", _) => ok("\n <Error><Code>InternalError</Code><Message>Try again</Message></Error>"),
             _ => (200, vec![("etag", "\"tag\"".into())], String::new()),
         });
@@ -246,7 +257,8 @@ mod tests {
         file.as_file().set_len(PART_BYTES + 1).unwrap();
         let error = bucket(&mock).put("x", file.path()).await.unwrap_err();
         assert!(error.to_string().ends_with("InternalError: Try again"), "{error}");
-        let sent: Vec<_> = mock.received().iter().map(|request| request.line.replace(" /safe/a%20b%3Ac/x?", " ")).collect();
+        let sent: Vec<_> =
+            mock.received().iter().map(|request| request.line.replace(" /safe/a%20b%3Ac/x?", " ")).collect();
         let parts = ["PUT partNumber=1&uploadId=7", "PUT partNumber=2&uploadId=7"];
         assert_eq!(sent, ["POST uploads=", parts[0], parts[1], "POST uploadId=7", "DELETE uploadId=7"]);
     }

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use http::{HeaderName, Method, header::AUTHORIZATION};
 use lictor_base::time::{Time, moment};
 use ring::{digest, hmac};
 
@@ -105,7 +106,8 @@ mod tests {
         ] {
             let time = parse_moment("2015-08-30T12:36:00Z").unwrap();
             let (method, body_digest) = (&Method::POST, &digest(body));
-            let request = Signable { method, target: "/", region: "us-east-1", service: "service", time, headers, body_digest };
+            let request =
+                Signable { method, target: "/", region: "us-east-1", service: "service", time, headers, body_digest };
             assert_eq!(request.date(), "20150830T123600Z");
             let signed = request.authorization(&credentials);
             let scope = "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/service/aws4_request, ";

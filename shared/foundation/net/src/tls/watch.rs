@@ -47,6 +47,24 @@ fn tell(certificates: &[CertificateInUse]) {
     metrics::set_certificates(shown.collect());
 }
 
+fn ends_soon(certificate: &CertificateInUse, now: i64) -> bool {
+    let is_issued = certificate.path == OwnCertificate::source().path;
+    certificate.validity.not_after.saturating_sub(now) <= if is_issued { WARN_BEFORE_ISSUED_S } else { WARN_BEFORE_S }
+}
+
+impl Tls {
+    /// The files of the certificates that have expired or will soon, each with its earliest end.
+    #[must_use]
+    pub fn expiring(&self) -> BTreeMap<PathBuf, Time> {
+        let mut expiring = BTreeMap::new();
+        for dated in self.certificates().into_iter().filter(|dated| ends_soon(dated, now())) {
+            let end = Time(u64::try_from(dated.validity.not_after).unwrap_or(0) * 1000);
+            expiring.entry(dated.path).and_modify(|known| *known = end.min(*known)).or_insert(end);
+        }
+        expiring
+    }
+}
+
 fn now() -> i64 {
     i64::try_from(Time::now().0 / 1000).unwrap_or(i64::MAX)
 }
@@ -96,8 +114,7 @@ impl ReportedCertificates {
         let mut reported = BTreeMap::new();
         for dated in certificates {
             let left = dated.validity.not_after.saturating_sub(now);
-            let is_issued = dated.path == OwnCertificate::source().path;
-            if left > if is_issued { WARN_BEFORE_ISSUED_S } else { WARN_BEFORE_S } {
+            if !ends_soon(dated, now) {
                 continue;
             }
             let certificate = (dated.path.clone(), dated.validity.not_after);

@@ -223,9 +223,13 @@ pub static RAFT_APPLIED_INDEX: Gauge =
 pub static RAFT_SNAPSHOT_INDEX: Gauge =
     Gauge::new("lictor_raft_snapshot_index", "The index of the last Raft log entry in this server's latest snapshot.");
 /// The configured time between backups.
-pub static BACKUP_INTERVAL: Gauge = Gauge::new("lictor_backup_interval_seconds", "The time between two backups; 0 if this server takes none.");
+pub static BACKUP_INTERVAL: Gauge =
+    Gauge::new("lictor_backup_interval_seconds", "The time between two backups; 0 if this server takes none.");
 /// The newest backup that this server has seen as the leader.
-pub static LAST_BACKUP: Gauge = Gauge::new("lictor_backup_last_good_seconds", "Time of the last good backup that this server knows, in seconds since 1970.");
+pub static LAST_BACKUP: Gauge = Gauge::new(
+    "lictor_backup_last_good_seconds",
+    "Time of the last good backup that this server knows, in seconds since 1970.",
+);
 /// The age of the oldest version of the database that is still read.
 pub static RAFT_OLDEST_READER: Gauge = Gauge::new(
     "lictor_raft_oldest_reader_seconds",

@@ -67,3 +67,40 @@ pub(crate) fn backup(given: &Partial, dev: bool, host: Host) -> Resolved<Option<
     };
     Ok(Some(Backup { interval, retain, place }))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_and_their_errors() {
+        let resolve = |interval: Option<u64>, path: &str, endpoint: &str| {
+            let given = Partial {
+                backup_interval: interval.map(Duration::from_millis),
+                backup_path: Some(path.into()),
+                backup_endpoint: Some(endpoint.into()),
+                data_dir: Some("/data".into()),
+                ..Partial::default()
+            };
+            format!(
+                "{:?}",
+                backup(&given, false, Host { variable: |_| None, ..Host::THIS }).map_err(|error| error.to_string())
+            )
+        };
+        for (interval, path, endpoint, expected) in [
+            (None, "", "", "Ok(None)"),
+            (Some(0), "/safe", "", "Ok(None)"),
+            (None, "/safe", "", r#"interval: 3600s, retain: Some(48), place: Directory("/safe")"#),
+            (Some(1000), "", "", r#"Directory("/data/backups")"#),
+            (Some(999), "", "", "999ms is too short"),
+            (None, "s3://safe/a", "http://127.0.0.1:9/", "place: Bucket"),
+            (None, "s3:///a", "", "names no bucket"),
+            (None, "s3://safe", "127.0.0.1:9", "is invalid (write https://HOST"),
+            (None, "gs://safe", "", "is not supported"),
+            (None, "/safe", "http://127.0.0.1:9", "is not at the endpoint"),
+        ] {
+            let found = resolve(interval, path, endpoint);
+            assert!(found.contains(expected), "{found}");
+        }
+    }
+}

@@ -2,11 +2,12 @@
 //!
 //! Responses are passed on unchanged and cached for their TTL (`response`, `cache`). Concurrent identical queries share
 //! one query (`question`) to the responsible recursors (`upstreams`), over UDP (`datagrams`), TCP or TLS (`connections`).
-//! All resources are limited, and queries for our own names never wait here.
+//! All resources are limited, and queries for our own names never wait here. `loops` finds recursors that ask this agent in turn.
 
 mod cache;
 mod connections;
 mod datagrams;
+mod loops;
 mod question;
 mod response;
 #[cfg(test)]
@@ -23,9 +24,11 @@ use tokio::{
     time::Instant,
 };
 
+pub use self::loops::LoopFinder;
 pub(super) use self::question::ForwardedQuery;
 use self::{
     cache::{Cache, RecursorAnswer},
+    loops::Probe,
     question::Key,
     upstreams::Upstreams,
 };
@@ -48,6 +51,7 @@ pub(super) struct Recursors {
 struct Memory {
     cache: Cache,
     in_flight: HashMap<InFlightKey, watch::Receiver<Option<RecursorResult>>>,
+    probes: Vec<Arc<Probe>>,
 }
 
 /// The result of a query; `None`: no recursor answered.
@@ -101,6 +105,9 @@ impl Recursors {
 
     fn join_or_start(self: &Arc<Self>, asked: &ForwardedQuery, transport: Transport) -> Option<CachedOrInFlight> {
         let mut memory = self.memory.lock();
+        if memory.probes.iter().any(|probe| probe.catches(asked)) {
+            return None;
+        }
         let key = asked.key();
         if let Some(kept) = memory.cache.get(&key, Instant::now()) {
             return Some(CachedOrInFlight::Known(kept));

@@ -39,6 +39,8 @@ struct TrackRecord {
     failed: Option<Instant>,
     /// A moving average; zero before the first query.
     response_time: Duration,
+    /// Whether it has given no conclusive response since it was last probed for a loop.
+    is_suspect: bool,
 }
 
 impl TrackRecord {
@@ -92,8 +94,24 @@ impl Upstreams {
             }
             // A quick refusal must not make a recursor the fastest.
             record.measure(self.timeout);
+            record.is_suspect = true;
         }
         None
+    }
+
+    /// The recursors that have failed since the last call, and those among `known`.
+    pub fn take_suspects(&self, known: &[Recursor]) -> Vec<Recursor> {
+        let is_suspect = |upstream: &&Upstream| {
+            std::mem::take(&mut upstream.record.lock().is_suspect) || known.contains(&upstream.recursor)
+        };
+        self.all.iter().filter(is_suspect).map(|upstream| upstream.recursor.clone()).collect()
+    }
+
+    /// Sends a query to one recursor, and waits for the response without using it.
+    pub async fn send_to(&self, recursor: &Recursor, query: &ForwardedQuery) {
+        if let Some(upstream) = self.all.iter().find(|upstream| upstream.recursor == *recursor) {
+            drop(upstream.ask(query, Transport::Udp, self.timeout).await);
+        }
     }
 
     /// The responsible recursors in the order of the strategy, with those that failed recently last.

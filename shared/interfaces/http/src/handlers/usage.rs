@@ -6,42 +6,25 @@
 use std::time::Duration;
 
 use lictor_acl::{Level, Resource};
-use lictor_backend::BackendError;
 use lictor_base::{duration, time::Time};
 use lictor_usage::{Report, Reports};
 use serde::Serialize;
 
-use super::{catalog::named, history::limit};
+use super::{catalog::named, history::limit, leader_memory};
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
-    context::datacenter_asked,
-    remote,
     route::Request,
     scans,
 };
 
-/// Marks a request that a server has passed on, so that two servers that disagree about the leader form no loop.
-const PASSED_ON: &str = "passed-on";
 /// How far back missing names are listed by default.
 const MISSING_PERIOD: Duration = Duration::from_secs(3600);
 
 /// The response of the server that has the reports; `None` if that is this one.
 async fn from_leader(context: &Context, request: &Request) -> Result<Option<Answer>, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
-    if !context.holds_keys() {
-        return remote::fetch(context, request).await.map(Some);
-    }
-    if context.backend.leader().is_some_and(|leader| Some(leader) != context.settings.identity.server_address) {
-        if request.query.has(PASSED_ON) {
-            return Err(BackendError::NoLeader.into());
-        }
-        let separator = if request.target.contains('?') { '&' } else { '?' };
-        match remote::fetch_target(context, request, format!("{}{separator}{PASSED_ON}", request.target)).await {
-            // The leader has just been lost.
-            Err(Failure::Backend(_)) => {}
-            answered => return answered.map(Some),
-        }
+    if let Some(answer) = leader_memory::ask(context, request).await? {
+        return Ok(Some(answer));
     }
     let off = "Usage is not collected: the leader has usage.enabled = false";
     if context.reads.usage.is_enabled() { Ok(None) } else { Err(Failure::Conflict(off.into())) }
@@ -94,17 +77,13 @@ pub(crate) async fn top(context: &Context, request: &Request) -> Result<Answer, 
     answer(context, request, |reports, shows_tokens| reports.top(limit, shows_tokens)).await
 }
 
-/// Takes the report of an agent. Servers send theirs with their own secret, which no guard accepts.
+/// Takes the report of an agent.
 pub(crate) async fn report(context: &Context, request: &Request) -> Result<Answer, Failure> {
     if let Some(answer) = from_leader(context, request).await? {
         return Ok(answer);
     }
-    let report: Report = serde_json::from_slice(&request.body)
-        .map_err(|error| Failure::BadRequest(format!("Request decode failed: {error}")))?;
-    context.authority.authorize_node(&request.token, &report.node).await?;
+    let report: Report = leader_memory::decode(request)?;
+    leader_memory::admit(context, request, &report.node).await?;
     let state = context.reader.load_full();
-    if state.node(&report.node).is_none() {
-        return Err(Failure::Conflict(format!("The node {:?} is not registered", report.node)));
-    }
     Ok(Answer::json(encode(&context.ledger.take(report, &state, Time::now()), false)))
 }

@@ -190,6 +190,15 @@ impl<'a> HealthRow<'a> {
             servers,
         }
     }
+
+    #[must_use]
+    pub fn for_doctor(&self) -> lictor_doctor::Servers<'a> {
+        lictor_doctor::Servers {
+            voters: self.servers.iter().filter(|server| server.voter).count(),
+            tolerance: self.failure_tolerance,
+            unhealthy: self.servers.iter().filter(|server| !server.healthy).map(|server| server.name).collect(),
+        }
+    }
 }
 
 /// The health and roles of the servers, by ID.

@@ -198,6 +198,8 @@ fn traffic() -> Vec<Row> {
         Row(GET, "/v1/lictor/drains/*", "", "", WEB, Hidden("mended")),
         Row(DELETE, "/v1/lictor/drains/*", "web", "", WRITES_WEB, Denied(200)),
         Row(POST, "/v1/lictor/usage/report", "", r#"{"Node": "node-a"}"#, WRITES_NODE, Denied(200)),
+        Row(POST, "/v1/lictor/doctor/checkup", "", r#"{"Node": "node-a"}"#, WRITES_NODE, Denied(200)),
+        Row(GET, "/v1/lictor/doctor", "", "", OBSERVES, Denied(200)),
         Row(GET, "/v1/lictor/usage/consumers/*", "web", "", OBSERVES, Denied(200)),
         Row(GET, "/v1/lictor/usage/unused", "", "", OBSERVES, Denied(200)),
         Row(GET, "/v1/lictor/usage/missing", "", "", OBSERVES, Denied(200)),

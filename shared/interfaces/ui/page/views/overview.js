@@ -33,6 +33,7 @@ class Overview extends Part {
       head("Overview", { sub: datacenter() || agent.value?.Datacenter }),
       h("overview-mirror"),
       h("overview-tiles", { class: "view" }),
+      h("overview-findings", { class: "view" }),
       h("div", { class: "grid halves" }, h("overview-critical", { class: "view" }), h("overview-feed", { class: "view" })),
       h("overview-servers", { class: "view" }),
       h("div", { class: "grid halves" }, h("overview-agent", { class: "view" }), h("overview-datacenters", { class: "view" })),
@@ -56,6 +57,25 @@ class Mirror extends Part {
   show() {
     const { Status: status, Output: output } = this.#check ?? {};
     return output && h("p", { class: "hint" }, badge(status, "mirror"), " ", output.split("\n", 1)[0]);
+  }
+}
+
+/// The findings of `lictor doctor`. Nothing is shown without `operator:read`.
+class Findings extends Part {
+  #found = null;
+
+  start(signal) {
+    const take = (found) => { this.#found = found; this.update(); };
+    watch("/v1/lictor/doctor", { pollMs: POLL_MS, signal, take, fail: () => take(null) });
+  }
+
+  show() {
+    const { Findings: all, Examined: examined } = this.#found ?? {};
+    const item = (found) => h("li", { key: found.Summary }, h("details", null,
+      h("summary", null, badge(found.Severity === "error" ? "critical" : "warning", found.Severity), " ", found.Summary),
+      found.Nodes.map((at) => h("p", null, node(at.Node), " ", at.Detail)),
+      found.Count > found.Nodes.length && h("p", null, `and ${found.Count - found.Nodes.length} more`), h("p", { class: "hint" }, found.Remedy)));
+    return all && panel("Doctor", all.length ? h("ul", { class: "lines" }, all.map(item)) : empty(`Nothing is wrong with ${count(examined, "agent")}.`));
   }
 }
 
@@ -313,6 +333,7 @@ function distanceMs(a, b) {
 }
 
 customElements.define("overview-mirror", Mirror);
+customElements.define("overview-findings", Findings);
 customElements.define("overview-tiles", Tiles);
 customElements.define("overview-critical", Critical);
 customElements.define("overview-feed", Feed);

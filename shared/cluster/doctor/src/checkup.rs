@@ -1,0 +1,114 @@
+//! What an agent reports about itself, and the leader's memory of it.
+
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use lictor_base::text::beginning;
+use parking_lot::Mutex;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Symptom;
+
+/// The endpoint that takes checkups.
+pub const CHECKUP_PATH: &str = "/v1/lictor/doctor/checkup";
+/// An unchanged checkup is sent again after this time.
+pub const REPEAT: Duration = Duration::from_secs(60);
+/// An older checkup is forgotten.
+const AGE_MAX: Duration = Duration::from_secs(150);
+/// Limit on the symptoms, and on the settings, of one checkup.
+const ENTRIES_MAX: usize = 24;
+/// Limit on each text, in bytes.
+const TEXT_BYTES: usize = 400;
+
+/// The result of an agent's examination of itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Checkup {
+    pub node: String,
+    pub symptoms: Vec<Symptom>,
+    /// The settings that should be equal on all agents that have them.
+    pub settings: BTreeMap<String, String>,
+}
+
+impl Checkup {
+    /// Cuts it to the limits, and keeps errors first.
+    #[must_use]
+    pub fn bounded(mut self) -> Self {
+        let cut = |text: &str| beginning(text, TEXT_BYTES).to_owned();
+        self.symptoms.sort_by_key(|symptom| symptom.severity);
+        let symptom = |symptom: &Symptom| Symptom {
+            summary: cut(&symptom.summary),
+            remedy: cut(&symptom.remedy),
+            detail: cut(&symptom.detail),
+            ..*symptom
+        };
+        Self {
+            symptoms: self.symptoms.iter().take(ENTRIES_MAX).map(symptom).collect(),
+            settings: self.settings.iter().take(ENTRIES_MAX).map(|(key, value)| (cut(key), cut(value))).collect(),
+            node: self.node,
+        }
+    }
+}
+
+/// The response to a checkup.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+#[schemars(rename = "CheckupReceipt")]
+pub struct Receipt {
+    /// The server's clock, in milliseconds since 1970.
+    pub time_ms: u64,
+}
+
+/// The latest checkup of each node: the agent's own, and on the leader those of all agents.
+#[derive(Debug, Default)]
+pub struct Records(Mutex<Latest>);
+
+#[derive(Debug, Default)]
+struct Latest {
+    /// By the node's name in lower case.
+    checkups: BTreeMap<String, (Instant, Arc<Checkup>)>,
+    pruned: Option<Instant>,
+}
+
+impl Records {
+    pub fn take(&self, checkup: Checkup, now: Instant) {
+        let mut latest = self.0.lock();
+        if latest.pruned.is_none_or(|pruned| now.duration_since(pruned) > REPEAT) {
+            latest.checkups.retain(|_, (taken, _)| now.duration_since(*taken) <= AGE_MAX);
+            latest.pruned = Some(now);
+        }
+        latest.checkups.insert(checkup.node.to_lowercase(), (now, Arc::new(checkup.bounded())));
+    }
+
+    /// The checkup of a node, unless it is too old.
+    #[must_use]
+    pub fn of(&self, node: &str, now: Instant) -> Option<Arc<Checkup>> {
+        let found = self.0.lock().checkups.get(&node.to_lowercase()).cloned();
+        found.filter(|(taken, _)| now.duration_since(*taken) <= AGE_MAX).map(|(_, checkup)| checkup)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Kind, Severity};
+
+    #[test]
+    fn records_are_bounded_in_size_and_age() {
+        let (records, now, long) = (Records::default(), Instant::now(), "é".repeat(1000));
+        let mut symptoms = vec![Symptom::warning(Kind::Disk, &long, &long).with(&long); 100];
+        symptoms.push(Symptom::error(Kind::Clock, "late", ""));
+        let settings = (0..100).map(|number| (number.to_string(), long.clone())).collect();
+        records.take(Checkup { node: "Host".into(), symptoms, settings }, now);
+        let kept = records.of("hosT", now + AGE_MAX).unwrap();
+        assert_eq!((kept.symptoms.len(), kept.settings.len()), (ENTRIES_MAX, ENTRIES_MAX));
+        assert_eq!((kept.symptoms[0].severity, kept.symptoms[1].detail.len()), (Severity::Error, TEXT_BYTES));
+        assert!(records.of("host", now + AGE_MAX * 2).is_none());
+        records.take(Checkup::default(), now + AGE_MAX * 2);
+        assert_eq!(records.0.lock().checkups.len(), 1);
+    }
+}

@@ -1,0 +1,69 @@
+//! The result of a diagnosis, in which equal symptoms of many agents are one finding.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{Kind, Severity, Symptom};
+
+/// Limit on the agents that a finding names.
+const NAMED_MAX: usize = 20;
+/// Limit on the findings.
+const FINDINGS_MAX: usize = 200;
+
+/// What is wrong with a datacenter.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct Diagnosis {
+    pub datacenter: String,
+    /// The number of agents that are alive.
+    pub agents: usize,
+    /// How many of them have been examined.
+    pub examined: usize,
+    /// Errors come first.
+    pub findings: Vec<Finding>,
+}
+
+/// One thing that is wrong.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct Finding {
+    pub severity: Severity,
+    pub kind: Kind,
+    pub summary: String,
+    pub remedy: String,
+    /// The number of affected agents; 0 if it concerns the cluster as a whole.
+    pub count: usize,
+    /// The first 20 of them.
+    pub nodes: Vec<Affected>,
+}
+
+/// An agent that a finding concerns.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct Affected {
+    pub node: String,
+    pub detail: String,
+}
+
+/// Collects symptoms.
+#[derive(Default)]
+pub(crate) struct Findings(BTreeMap<(Severity, Kind, String), Finding>);
+
+impl Findings {
+    /// Adds a symptom of an agent, or of the whole cluster.
+    pub fn add(&mut self, node: Option<&str>, symptom: Symptom) {
+        let Symptom { severity, kind, summary, remedy, detail } = symptom;
+        let new = Finding { severity, kind, summary: summary.clone(), remedy, count: 0, nodes: Vec::new() };
+        let finding = self.0.entry((severity, kind, summary)).or_insert(new);
+        if let Some(node) = node {
+            finding.count += 1;
+            finding.nodes.extend((finding.count <= NAMED_MAX).then(|| Affected { node: node.into(), detail }));
+        }
+    }
+
+    pub fn finish(self) -> Vec<Finding> {
+        self.0.into_values().take(FINDINGS_MAX).collect()
+    }
+}

@@ -1,0 +1,115 @@
+//! One thing that is wrong at one agent.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use parking_lot::Mutex;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// How urgent a finding is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Severity {
+    /// Something fails now, or anybody can make it fail.
+    Error,
+    /// Something is at risk.
+    Warning,
+}
+
+/// The subject of a finding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schemars(rename = "FindingKind")]
+pub enum Kind {
+    Leader,
+    Server,
+    Tolerance,
+    Failed,
+    Silent,
+    Versions,
+    Settings,
+    OpenPort,
+    Certificate,
+    Clock,
+    Disk,
+    Backup,
+    Refused,
+    Containers,
+    Loop,
+    Resolver,
+    /// A kind of a later release.
+    #[serde(other)]
+    Other,
+}
+
+/// What an agent has found about itself. Symptoms that differ only in their detail become one finding.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Symptom {
+    pub severity: Severity,
+    pub kind: Kind,
+    pub summary: String,
+    pub remedy: String,
+    /// The value, file or address at this agent.
+    pub detail: String,
+}
+
+impl Symptom {
+    #[must_use]
+    pub fn error(kind: Kind, summary: &str, remedy: &str) -> Self {
+        Self { severity: Severity::Error, ..Self::warning(kind, summary, remedy) }
+    }
+
+    #[must_use]
+    pub fn warning(kind: Kind, summary: &str, remedy: &str) -> Self {
+        Self {
+            severity: Severity::Warning,
+            kind,
+            summary: summary.into(),
+            remedy: remedy.into(),
+            detail: String::new(),
+        }
+    }
+
+    /// Sets the detail.
+    #[must_use]
+    pub fn with(self, detail: impl Into<String>) -> Self {
+        Self { detail: detail.into(), ..self }
+    }
+
+    /// Makes it an error if the condition holds.
+    #[must_use]
+    pub fn urgent_if(self, is_urgent: bool) -> Self {
+        Self { severity: if is_urgent { Severity::Error } else { self.severity }, ..self }
+    }
+}
+
+/// The symptoms that an agent's tasks have noticed, one of each kind. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct Notices(Arc<Mutex<BTreeMap<Kind, Symptom>>>);
+
+impl Notices {
+    /// Replaces or removes the symptom of a kind.
+    pub fn set(&self, kind: Kind, symptom: Option<Symptom>) {
+        match symptom {
+            Some(symptom) => self.0.lock().insert(kind, symptom),
+            None => self.0.lock().remove(&kind),
+        };
+    }
+
+    #[must_use]
+    pub fn all(&self) -> Vec<Symptom> {
+        self.0.lock().values().cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kind_of_a_later_release_is_accepted() {
+        let kinds: Vec<Kind> = serde_json::from_str(r#"["open-port", "weather"]"#).unwrap();
+        assert_eq!(kinds, [Kind::OpenPort, Kind::Other]);
+    }
+}

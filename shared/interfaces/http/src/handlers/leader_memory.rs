@@ -1,0 +1,44 @@
+//! Requests about what agents report to the leader, which keeps it in memory and outside Raft.
+
+use lictor_backend::BackendError;
+use serde::de::DeserializeOwned;
+
+use crate::{Context, Failure, answer::Answer, context::datacenter_asked, remote, route::Request};
+
+/// Marks a request that a server has passed on, so that two servers that disagree about the leader form no loop.
+const PASSED_ON: &str = "passed-on";
+
+/// The leader's response; `None` if this server leads, or knows no leader that responds.
+pub(super) async fn ask(context: &Context, request: &Request) -> Result<Option<Answer>, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    if !context.holds_keys() {
+        return remote::fetch(context, request).await.map(Some);
+    }
+    if context.backend.leader().is_some_and(|leader| Some(leader) != context.settings.identity.server_address) {
+        if request.query.has(PASSED_ON) {
+            return Err(BackendError::NoLeader.into());
+        }
+        let separator = if request.target.contains('?') { '&' } else { '?' };
+        match remote::fetch_target(context, request, format!("{}{separator}{PASSED_ON}", request.target)).await {
+            // The leader has just been lost.
+            Err(Failure::Backend(_)) => {}
+            answered => return answered.map(Some),
+        }
+    }
+    Ok(None)
+}
+
+/// Reads a report. Unknown fields are ignored, because a later release may add some.
+pub(super) fn decode<T: DeserializeOwned>(request: &Request) -> Result<T, Failure> {
+    serde_json::from_slice(&request.body)
+        .map_err(|error| Failure::BadRequest(format!("Request decode failed: {error}")))
+}
+
+/// Checks that the caller may report for a node. Servers present their own secret, which no guard of an endpoint accepts.
+pub(super) async fn admit(context: &Context, request: &Request, node: &str) -> Result<(), Failure> {
+    context.authority.authorize_node(&request.token, node).await?;
+    match context.reader.load().node(node) {
+        Some(_) => Ok(()),
+        None => Err(Failure::Conflict(format!("The node {node:?} is not registered"))),
+    }
+}

@@ -1,0 +1,66 @@
+//! The symptoms of the host's disk and resolver. Reading them may block.
+
+use std::{
+    fs,
+    net::{IpAddr, SocketAddr},
+    path::Path,
+};
+
+use lictor_config::Config;
+use lictor_doctor::{Kind, Symptom};
+use lictor_telemetry::host;
+
+/// A disk is nearly full with less than a tenth and less than this many bytes free. At a tenth of that, it is an error.
+const ENOUGH_BYTES: u64 = 5 << 30;
+const RESOLVER_FILE: &str = "/etc/resolv.conf";
+/// The only port that this file can name.
+const RESOLVER_PORT: u16 = 53;
+
+pub(super) fn symptoms(config: &Config) -> Vec<Symptom> {
+    let resolves_all = config.dns.recursors.iter().any(|recursor| recursor.domain.is_root());
+    let may_be_named = !resolves_all && config.listen.dns.iter().any(|address| address.port() == RESOLVER_PORT);
+    let is_dead_end =
+        may_be_named && fs::read_to_string(RESOLVER_FILE).is_ok_and(|file| names_only(&file, &config.listen.dns));
+    let summary = "Hosts resolve only the registry's names: resolv.conf names only the agent, which has no recursor";
+    let resolver = is_dead_end
+        .then(|| Symptom::warning(Kind::Resolver, summary, "Set `recursors` to the DNS servers of your network"));
+    config.data_dir.as_deref().and_then(disk).into_iter().chain(resolver).collect()
+}
+
+fn disk(directory: &Path) -> Option<Symptom> {
+    let disk = host::disk(directory).ok()?;
+    let enough = ENOUGH_BYTES.min(disk.total / 10);
+    let percent = (disk.free * 100).checked_div(disk.total).filter(|_| disk.free < enough)?;
+    let symptom =
+        Symptom::warning(Kind::Disk, "Disks are nearly full", "Free some space. A server stops when its disk is full");
+    Some(symptom.urgent_if(disk.free < enough / 10).with(format!("{}: {percent} % free", directory.display())))
+}
+
+/// Whether the text of a `resolv.conf` names servers, and only these.
+fn names_only(file: &str, own: &[SocketAddr]) -> bool {
+    let server = |line: &str| line.strip_prefix("nameserver")?.split_whitespace().next()?.parse::<IpAddr>().ok();
+    let is_own = |server: &IpAddr| {
+        let serves = |own: &SocketAddr| own.ip() == *server || (own.ip().is_unspecified() && server.is_loopback());
+        own.iter().filter(|own| own.port() == RESOLVER_PORT).any(serves)
+    };
+    let servers: Vec<IpAddr> = file.lines().filter_map(server).collect();
+    !servers.is_empty() && servers.iter().all(is_own)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn resolver_files() {
+        for (file, own, expected) in [
+            ("nameserver 127.0.0.1\r\n# nameserver 10.0.0.1\nsearch x", "127.0.0.1:53", true),
+            ("nameserver\t127.0.0.2 # the agent", "0.0.0.0:53", true),
+            ("nameserver 127.0.0.1\nnameserver 10.0.0.1", "0.0.0.0:53", false),
+            ("nameserver 127.0.0.1", "127.0.0.1:8600", false),
+            ("search x", "127.0.0.1:53", false),
+        ] {
+            assert_eq!(names_only(file, &[own.parse().unwrap()]), expected, "{file}");
+        }
+    }
+}

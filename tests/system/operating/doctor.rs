@@ -1,0 +1,108 @@
+//! Causes each finding of `lictor doctor`. Those about certificates and failing backups are with the tests of these features.
+
+use std::{fs, process::Command};
+
+use lictor_tests::{
+    cluster::Cluster,
+    doctor, former, installed,
+    namespaces::{Entered, enter_test},
+    skips::skip,
+};
+
+use super::*;
+use crate::access::rules::bare_sidecar;
+
+#[test]
+fn a_healthy_cluster_has_no_finding_until_it_loses_servers() {
+    let mut cluster = Cluster::start_with(3, 1, |agent| agent.argument("-hcl=backup { retain = 1 }"));
+    wait_for_output(&cluster.sidecars[0], "", "doctor", &["Examined 4 of 4 agents in dc1: nothing is wrong."]);
+    cluster.servers[0].kill();
+    let lost = &cluster.servers[0].name;
+    let expected =
+        [(&*format!("error server {lost}"), "no further one may fail"), (&*format!("warning failed {lost}"), "")];
+    doctor::wait_for(&cluster.sidecars[0], &expected);
+    doctor::wait_for_none(&cluster.sidecars[0], " silent ");
+    cluster.servers[1].kill();
+    for agent in [&cluster.servers[2], &cluster.sidecars[0]] {
+        doctor::wait_for(agent, &[("error leader", "of 3 servers alive")]);
+    }
+    let (code, output) = run(&cluster.sidecars[0], "", "doctor");
+    assert!(
+        code == 3 && output.starts_with("ERROR    No leader") && output.contains("Examined 1 of"),
+        "{code} {output}"
+    );
+}
+
+#[test]
+fn faults_of_sidecars_reach_the_leader() {
+    let (Some(former), Some(_)) = (former::find(), installed::find("faketime", "faketime")) else { return };
+    let server = server();
+    doctor::wait_for(&server, &[("warning tolerance", "only 1"), ("warning backup server", "no backups")]);
+    assert_eq!(run(&server, MANAGEMENT, "doctor -format=json").0, 2);
+    assert_eq!(run(&server, token(&server, "catalog", READS_CATALOG), "doctor").0, 1);
+
+    let mut odd =
+        sidecar("odd", &server).argument(r#"-hcl=service { name = "web" } dns_config { only_passing = true }"#);
+    let socket = odd.directory().join("engine.sock");
+    odd = odd.argument(format!("-hcl=docker {{ enabled = true socket = {socket:?} }}"));
+    let library = installed::fake_time_library().unwrap().display().to_string();
+    let [one, zero] = ["1", "0"].map(String::from);
+    odd.set_environment(&[
+        ("LD_PRELOAD", library),
+        ("FAKETIME", "+90".into()),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", one),
+        ("FAKETIME_FORCE_MONOTONIC_FIX", zero),
+    ]);
+    let mut others = [odd, bare_sidecar("tokenless", &server), bare_sidecar("old", &server).of_program(&former)];
+    others.iter_mut().for_each(Agent::start);
+    let expected = [
+        ("error refused odd", "web: "),
+        ("error containers odd", "engine.sock"),
+        ("warning settings odd", "dns_config.only_passing = false (true)"),
+        ("warning clock odd", " s ahead"),
+        ("warning silent tokenless", ""),
+        ("warning versions old", "(0.1.0)"),
+    ];
+    doctor::wait_for(&server, &expected);
+}
+
+#[test]
+fn recursors_that_ask_each_other_form_a_loop() {
+    let (one, other) = (Agent::dev("one"), Agent::dev("other"));
+    let (one_dns, other_dns) = (one.address(one.ports.dns), other.address(other.ports.dns));
+    let one = one.argument(format!("-recursor={other_dns}")).started();
+    let mut other = other.argument(format!("-recursor={one_dns}")).started();
+    drop(one.dns().addresses("example.test"));
+    doctor::wait_for(&one, &[("error loop one", &other_dns.to_string())]);
+    other.kill();
+    doctor::wait_for_none(&one, " loop ");
+}
+
+#[test]
+fn faults_of_a_host_are_found() {
+    match enter_test(module_path!(), "faults_of_a_host_are_found") {
+        Entered::Inside => {}
+        Entered::Ran(status) => return assert!(status.success(), "inside namespaces: {status}"),
+        Entered::Impossible(reason) => return skip("namespaces", &reason),
+    }
+    let everywhere = r#"-hcl=serf_lan = "0.0.0.0" acl { enabled = true }"#;
+    let flags = ["-client=0.0.0.0", "-bind=0.0.0.0", "-advertise=127.0.0.1", everywhere];
+    let server = flags.into_iter().fold(Agent::server("open", 1).with_dns_port(53), Agent::argument);
+    let (data, resolver) = (server.data_directory(), server.directory().join("resolv.conf"));
+    fs::create_dir_all(&data).unwrap();
+    fs::write(&resolver, "nameserver 127.0.0.1\n").unwrap();
+    assert!(
+        Command::new("mount").args(["-t", "tmpfs", "-o", "size=100m", "tmpfs"]).arg(&data).status().unwrap().success()
+    );
+    assert!(Command::new("mount").arg("--bind").arg(&resolver).arg("/etc/resolv.conf").status().unwrap().success());
+    let server = server.started();
+    let ports =
+        ["Tokens can cross", "without a certificate", "gossip port"].map(|text| ("warning open-port open", text));
+    doctor::wait_for(
+        &server,
+        &[&ports[..], &[("error open-port open", "0.0.0.0:"), ("warning resolver open", "")]].concat(),
+    );
+    doctor::wait_for_none(&server, " disk ");
+    fs::write(data.join("filler"), vec![0; 91 << 20]).unwrap();
+    doctor::wait_for(&server, &[("warning disk open", "% free")]);
+}

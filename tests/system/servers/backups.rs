@@ -1,0 +1,137 @@
+//! The leader's backups, in a directory and in a real S3 server.
+
+use std::{fs, path::Path, process::Command, time::Duration};
+
+use lictor_tests::{agent::Agent, cluster::Cluster, doctor, http, installed, ports, process::Process, wait};
+use serde_json::json;
+use tempfile::TempDir;
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// The names of the backups in a directory, the oldest first.
+fn backups(directory: &Path) -> Vec<String> {
+    let names =
+        fs::read_dir(directory).into_iter().flatten().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let mut names: Vec<_> = names.filter(|name| name.starts_with("dc1-")).collect();
+    names.sort();
+    names
+}
+
+/// Restores a file into a new server, and returns the value of a key there.
+fn restored(file: &Path, key: &str) -> serde_json::Value {
+    let server = Agent::server("new", 1).started();
+    wait::until("the restore succeeds", LIMIT, || {
+        let output = server.command(&["snapshot", "restore", file.to_str().unwrap()]);
+        wait::ensure(output.status.success(), || format!("{output:?}"))
+    });
+    server.http().json(&format!("/v1/kv/{key}?raw")).unwrap()
+}
+
+/// Waits for two more backups in the log, so that the newest one was begun after now.
+fn wait_for_new_backup(server: &Agent) {
+    let count = || server.log().matches("backup written").count();
+    let before = count();
+    wait::until("two more backups", LIMIT, || wait::ensure(count() >= before + 2, || server.log()));
+}
+
+#[test]
+fn a_directory_keeps_the_last_backups_through_a_failure_and_a_change_of_the_leader() {
+    let home = TempDir::new().unwrap();
+    let directory = home.path().join("backups");
+    // A file is in the way.
+    fs::write(&directory, "").unwrap();
+    let settings = format!(r#"-hcl=backup {{ interval = "1s" retain = 2 path = {directory:?} }}"#);
+    let mut cluster = Cluster::start_with(3, 0, |agent| agent.argument(&settings));
+    doctor::wait_for(&cluster.servers[0], &[("error backup", directory.to_str().unwrap())]);
+    fs::remove_file(&directory).unwrap();
+    fs::create_dir_all(&directory).unwrap();
+    let foreign = "dc1-20200101T000000Z-0badcafe.snap";
+    fs::write(directory.join(foreign), "of another cluster").unwrap();
+    doctor::wait_for_none(&cluster.servers[0], " backup ");
+
+    let leader = cluster.leader();
+    cluster.servers.remove(leader).kill();
+    wait::until("a write", LIMIT, || cluster.servers[0].http().put("/v1/kv/saved", &json!("by the next leader")));
+    let leader = &cluster.servers[cluster.leader()];
+    wait_for_new_backup(leader);
+    let metrics = leader.http().get("/v1/agent/metrics?format=prometheus").unwrap().text();
+    assert!(
+        metrics.contains("\nlictor_backup_interval_seconds 1\n")
+            && metrics.contains("\nlictor_backup_last_good_seconds 1")
+    );
+    wait_for_new_backup(leader);
+    cluster.kill_servers();
+    let names = backups(&directory);
+    // The leader may have been killed before it removed the oldest one.
+    assert!(names[0] == foreign && (3..=4).contains(&names.len()), "{names:?}");
+    assert_eq!(restored(&directory.join(names.last().unwrap()), "saved"), "by the next leader");
+}
+
+/// SeaweedFS with the bucket `safe`. Returns the ports of S3, and of the same files without authentication.
+fn start_s3(weed: &Path, home: &Path) -> (Process, u16, u16) {
+    let key = json!({"accessKey": "lictor", "secretKey": "right"});
+    let identities = json!({"identities": [{"name": "lictor", "credentials": [key], "actions": ["Admin"]}]});
+    fs::write(home.join("s3.json"), identities.to_string()).unwrap();
+    let (s3, files, mut command) = (ports::free(), ports::free(), Command::new(weed));
+    command.current_dir(home).args([
+        "server",
+        "-ip=127.0.0.1",
+        "-ip.bind=127.0.0.1",
+        "-dir=.",
+        "-s3",
+        "-s3.config=s3.json",
+    ]);
+    command.args([
+        "-s3.port.iceberg=0",
+        "-master.volumeSizeLimitMB=64",
+        "-master.telemetry=false",
+        "-volume.minFreeSpace=0",
+    ]);
+    command.args(["-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"]);
+    for (part, port) in [("s3", s3), ("filer", files), ("master", ports::free()), ("volume", ports::free())] {
+        command.arg(format!("-{part}.port={port}")).arg(format!("-{part}.port.grpc={}", ports::free()));
+    }
+    let process = Process::start("weed", home, &mut command);
+    wait::until("the bucket exists", LIMIT, || http::Client::new(files).require("POST", "/buckets/safe/", b""));
+    (process, s3, files)
+}
+
+#[test]
+fn a_bucket_gets_backups_in_parts_and_only_with_the_right_key() {
+    let Some(weed) = installed::find_or("weed", "conda-forge: seaweedfs") else { return };
+    let home = TempDir::new().unwrap();
+    let (_s3, port, files) = start_s3(&weed, home.path());
+    let configure = |server: &Agent, secret: &str| {
+        let s3 = json!({"endpoint": format!("http://127.0.0.1:{port}"), "access_key_id": "lictor", "secret_access_key": secret});
+        let backup = json!({"interval": "1s", "retain": 1, "path": "s3://safe/a folder", "s3": s3});
+        server.write_file("backup.json", &json!({"backup": backup}).to_string());
+    };
+    let mut server = Agent::server("server", 1).with_config_directory();
+    configure(&server, "mistaken");
+    server.start();
+    doctor::wait_for(&server, &[("error backup server", "SignatureDoesNotMatch")]);
+    assert!(!server.log().contains("mistaken"));
+    server.kill();
+    configure(&server, "right");
+    server.start();
+    wait_for_new_backup(&server);
+
+    // Random values exceed one part of 8 MiB, also compressed.
+    let mut noise = vec![0; 450_000];
+    for number in 0..20 {
+        std::io::Read::read_exact(&mut fs::File::open("/dev/urandom").unwrap(), &mut noise).unwrap();
+        server.http().require("PUT", &format!("/v1/kv/noise/{number}"), &noise).unwrap();
+    }
+    server.http().put("/v1/kv/saved", &json!("in a bucket")).unwrap();
+    wait_for_new_backup(&server);
+    server.kill();
+    let (files, folder) = (http::Client::new(files), "/buckets/safe/a%20folder/");
+    let listed = files.send("GET", folder, &[("Accept", "application/json")], b"").unwrap();
+    let listed: serde_json::Value = serde_json::from_slice(&listed.body).unwrap();
+    let paths = lictor_tests::agent::texts(&listed["Entries"], "/FullPath");
+    assert!((1..=2).contains(&paths.len()), "{paths:?}");
+    let newest = files.get(&paths.iter().max().unwrap().replace(' ', "%20")).unwrap().body;
+    assert!(newest.len() > 8 << 20, "{}", newest.len());
+    fs::write(home.path().join("newest.snap"), newest).unwrap();
+    assert_eq!(restored(&home.path().join("newest.snap"), "saved"), "in a bucket");
+}
