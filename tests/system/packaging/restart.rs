@@ -36,7 +36,7 @@ struct Host {
 
 #[test]
 fn restarts_are_invisible_and_a_stop_leaves() {
-    binary::path("lictor");
+    drop(binary::path("lictor"));
     let Some(debian) = Debian::started_in_this_network(&binary::directory()) else { return };
     let cluster = Cluster::start(1, 1);
     let (mut host, watcher) = (Host::install(debian, &cluster.servers[0]), &cluster.sidecars[0]);
