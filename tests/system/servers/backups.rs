@@ -92,7 +92,10 @@ fn start_s3(weed: &Path, home: &Path) -> (Process, u16, u16) {
         command.arg(format!("-{part}.port={port}")).arg(format!("-{part}.port.grpc={}", ports::free()));
     }
     let process = Process::start("weed", home, &mut command);
-    wait::until("the bucket exists", LIMIT, || http::Client::new(files).require("POST", "/buckets/safe/", b""));
+    wait::until("the bucket exists", LIMIT, || {
+        let status = http::Client::new(files).send("POST", "/buckets/safe/", &[], b"")?.status;
+        wait::ensure([201, 409].contains(&status), || status.to_string())
+    });
     (process, s3, files)
 }
 

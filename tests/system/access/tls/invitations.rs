@@ -79,7 +79,8 @@ fn invited(name: &str, invitation: &str) -> Agent {
 fn is_refused(name: &str, invitation: &str, reason: &str) {
     let mut host = invited(name, invitation);
     host.start();
-    let (status, log) = (host.wait_for_end(), host.log());
+    assert!(host.ends_within(LIMIT), "{}", host.log());
+    let (log, status) = (host.log(), host.wait_for_end());
     assert!(status.code() == Some(1) && log.contains(reason) && !log.contains(&invitation[8..60]), "{log}");
     assert!(!host.data_directory().join("enrollment.json").exists());
 }

@@ -67,11 +67,12 @@ fn restarts_amid_changes_leave_nothing_stale() {
     wait_for_log(&host, UNREACHABLE);
     host.kill();
     host.start();
-    wait_for_log(&host, UNREACHABLE);
+    let warnings = || host.log().matches(UNREACHABLE).count();
+    wait::until("the second process warns", LIMIT, || wait::ensure(warnings() >= 2, || host.log()));
     wait::hold("the services stay", WATCHED, || {
         wait::ensure(indexes(&server)? == before, || "they have changed".into())
     });
-    assert_eq!(host.log().matches(UNREACHABLE).count(), 1);
+    assert_eq!(warnings(), 2, "each process warns once");
     engine.set_down(false);
     run(130..131);
     wait_for_passing(&server, "web", &names(30..131));
