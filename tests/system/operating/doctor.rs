@@ -85,7 +85,7 @@ fn faults_of_a_host_are_found() {
         Entered::Ran(status) => return assert!(status.success(), "inside namespaces: {status}"),
         Entered::Impossible(reason) => return skip("namespaces", &reason),
     }
-    let everywhere = r#"-hcl=serf_lan = "0.0.0.0" acl { enabled = true }"#;
+    let everywhere = r#"-hcl=serf_lan = "0.0.0.0" acl { enabled = true } backup { interval = "1s" retain = 1 }"#;
     let flags = ["-client=0.0.0.0", "-bind=0.0.0.0", "-advertise=127.0.0.1", everywhere];
     let server = flags.into_iter().fold(Agent::server("open", 1).with_dns_port(53), Agent::argument);
     let (data, resolver) = (server.data_directory(), server.directory().join("resolv.conf"));
@@ -104,5 +104,5 @@ fn faults_of_a_host_are_found() {
     );
     doctor::wait_for_none(&server, " disk ");
     fs::write(data.join("filler"), vec![0; 91 << 20]).unwrap();
-    doctor::wait_for(&server, &[("warning disk open", "% free")]);
+    doctor::wait_for(&server, &[("warning disk open", "% free"), ("error backup open", "the server needs the last")]);
 }

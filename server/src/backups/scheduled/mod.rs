@@ -99,6 +99,8 @@ impl Schedule {
     async fn catch_up(&mut self, names: &Names) -> Result<(), String> {
         let mut times = names.times(&self.store.list(&names.start).await?, Time::now());
         self.note(times.last().copied());
+        // Before the backup too, because it may need that space. A failure is reported after the backup.
+        let _ = self.prune(names, &mut times).await;
         if self.age() >= self.settings.interval {
             // A leader that has been replaced must not save an old state under a new time.
             let index = self.archives.consensus.read_index().await.map_err(|error| error.to_string())?;
@@ -111,9 +113,13 @@ impl Schedule {
             times.push(time);
             self.note(Some(time));
         }
-        let surplus = self.settings.retain.map_or(0, |retain| times.len().saturating_sub(retain.get()));
-        for time in &times[..surplus] {
-            self.store.remove(&names.of(*time)).await?;
+        self.prune(names, &mut times).await
+    }
+
+    async fn prune(&self, names: &Names, times: &mut Vec<Time>) -> Result<(), String> {
+        while self.settings.retain.is_some_and(|retain| times.len() > retain.get()) {
+            self.store.remove(&names.of(times[0])).await?;
+            times.remove(0);
         }
         Ok(())
     }

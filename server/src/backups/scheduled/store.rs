@@ -2,10 +2,11 @@
 
 use std::{
     env, fs,
-    io::{self, BufWriter},
+    io::{self, BufWriter, Write},
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Arc,
+    thread,
 };
 
 use lictor_archive::Manifest;
@@ -14,9 +15,12 @@ use lictor_cloud_join::Bucket;
 use lictor_config::{BackupPlace, Config};
 use lictor_registry::state::State;
 use lictor_telemetry::host;
+use tokio::sync::oneshot;
 
 /// A backup leaves a tenth of the data directory's disk free, or this many bytes: a server stops when that disk is full.
 const RESERVE_BYTES: u64 = 1 << 30;
+/// The free space is checked before each write of at most this many bytes.
+const WRITE_BYTES: usize = 256 << 10;
 
 /// Errors are one line that names the file or the request.
 pub struct Store {
@@ -77,25 +81,47 @@ impl Store {
     }
 }
 
+/// Works on a thread of its own: the process would wait for one of the runtime before it exits.
 async fn on_disk<T: Send + 'static>(
     path: PathBuf,
     work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
 ) -> Result<T, String> {
     let work = move || work(&path).map_err(|error| format!("{}: {}", path.display(), system_reason(&error)));
-    tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
+    let (sender, result) = oneshot::channel();
+    let started = thread::Builder::new().name("backup".into()).spawn(move || drop(sender.send(work())));
+    started.map_err(|error| format!("cannot start a thread: {error}"))?;
+    result.await.map_err(|_| "the thread of the backup has ended")?
 }
 
 fn write(path: &Path, manifest: Manifest, state: &State, data_dir: Option<&Path>) -> io::Result<()> {
     durable_files::remove(path)?;
-    let mut file = durable_files::options().write(true).create_new(true).open(path)?;
+    let file = durable_files::options().write(true).create_new(true).open(path)?;
     let device = file.metadata()?.dev();
     let shared = data_dir.filter(|directory| directory.metadata().is_ok_and(|directory| directory.dev() == device));
-    shared.map_or(Ok(()), require_reserve)?;
-    lictor_archive::write(BufWriter::new(&mut file), manifest, state, false)?;
+    let mut writer = BufWriter::with_capacity(WRITE_BYTES, Sparing { file: &file, shared });
+    lictor_archive::write(&mut writer, manifest, state, false)?;
+    writer.flush()?;
     file.sync_all()?;
-    shared.map_or(Ok(()), require_reserve)?;
     let verified = lictor_archive::read(fs::File::open(path)?, |_| Ok(()));
     verified.map(drop).map_err(|error| io::Error::other(error.to_string()))
+}
+
+/// A file that leaves the reserve of a disk free.
+struct Sparing<'a> {
+    file: &'a fs::File,
+    /// The data directory, if it is on the same disk.
+    shared: Option<&'a Path>,
+}
+
+impl Write for Sparing<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.shared.map_or(Ok(()), require_reserve)?;
+        self.file.write(&bytes[..bytes.len().min(WRITE_BYTES)])
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
 }
 
 fn require_reserve(data_dir: &Path) -> io::Result<()> {
@@ -105,6 +131,6 @@ fn require_reserve(data_dir: &Path) -> io::Result<()> {
     }
     let free = disk.free >> 20;
     Err(io::Error::other(format!(
-        "the server needs the last {free} MiB of this disk (free some space, or set backup.path)"
+        "the server needs the last {free} MiB of this disk (free some space, lower backup.retain, or set backup.path)"
     )))
 }

@@ -47,16 +47,17 @@ pub struct Affected {
     pub detail: String,
 }
 
-/// Collects symptoms.
+/// Collects symptoms. The remedy is part of the key, so that no agent gives the advice for another.
 #[derive(Default)]
-pub(crate) struct Findings(BTreeMap<(Severity, Kind, String), Finding>);
+pub(crate) struct Findings(BTreeMap<(Severity, Kind, String, String), Finding>);
 
 impl Findings {
     /// Adds a symptom of an agent, or of the whole cluster.
     pub fn add(&mut self, node: Option<&str>, symptom: Symptom) {
         let Symptom { severity, kind, summary, remedy, detail } = symptom;
-        let new = Finding { severity, kind, summary: summary.clone(), remedy, count: 0, nodes: Vec::new() };
-        let finding = self.0.entry((severity, kind, summary)).or_insert(new);
+        let new =
+            Finding { severity, kind, summary: summary.clone(), remedy: remedy.clone(), count: 0, nodes: Vec::new() };
+        let finding = self.0.entry((severity, kind, summary, remedy)).or_insert(new);
         if let Some(node) = node {
             finding.count += 1;
             finding.nodes.extend((finding.count <= NAMED_MAX).then(|| Affected { node: node.into(), detail }));
@@ -64,6 +65,12 @@ impl Findings {
     }
 
     pub fn finish(self) -> Vec<Finding> {
-        self.0.into_values().take(FINDINGS_MAX).collect()
+        let omitted = self.0.len().saturating_sub(FINDINGS_MAX);
+        let mut shown = Self(self.0.into_iter().take(FINDINGS_MAX).collect());
+        if omitted > 0 {
+            let summary = format!("{omitted} further findings are omitted");
+            shown.add(None, Symptom::warning(Kind::Other, &summary, "Remove the causes of the others first"));
+        }
+        shown.0.into_values().collect()
     }
 }

@@ -37,7 +37,7 @@ pub enum Kind {
     Containers,
     Loop,
     Resolver,
-    /// A kind of a later release.
+    /// Anything else, such as a kind of a later release.
     #[serde(other)]
     Other,
 }

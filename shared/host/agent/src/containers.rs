@@ -6,7 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use lictor_registry::model::{Check, CheckId, Origin, Service, ServiceId, Status};
+use lictor_acl::{Level, Resource};
+use lictor_registry::model::{Check, CheckId, Origin, Service, ServiceId, ServiceName, Status};
 use smol_str::{SmolStr, format_smolstr};
 use tokio::time::Instant;
 
@@ -44,6 +45,8 @@ pub enum ContainerError {
     ServiceTaken(ServiceId),
     #[error("another check of this agent has the ID \"{0}\": deregister it, or give the container another ID")]
     CheckTaken(CheckId),
+    #[error("docker.token may not write the service \"{0}\": give it that permission, or the container another name")]
+    Denied(ServiceName),
     #[error(transparent)]
     Agent(#[from] AgentError),
 }
@@ -78,6 +81,11 @@ impl Agent {
         services: &[&'a ContainerService],
         unknown: &BTreeSet<&str>,
     ) -> Vec<(&'a ContainerService, ContainerError)> {
-        self.change(|local| local.replace_containers(services, unknown, Instant::now()))
+        // The servers check this too, but without them this host would serve the service.
+        let is_denied = |definition: &ServiceDefinition| {
+            let caller = self.inner.authority.recall(&definition.token).filter(|_| !definition.token.is_none());
+            caller.is_some_and(|caller| !caller.rights.allow(Resource::Service, Level::Write, &definition.service.name))
+        };
+        self.change(|local| local.replace_containers(services, unknown, is_denied, Instant::now()))
     }
 }

@@ -80,8 +80,8 @@ struct Tracked {
     services: Option<Vec<ContainerService>>,
     /// Whether the last inspection has failed.
     is_unreadable: bool,
-    /// Why the labels of the last inspection are invalid.
-    invalid: Option<String>,
+    /// Why the last inspection has given no services, with the container's name or ID.
+    problem: Option<String>,
     /// The reasons that were logged for not registering it.
     warned: BTreeSet<String>,
 }
@@ -202,11 +202,14 @@ impl Reconciler<'_> {
     fn record(&mut self, id: &str, inspected: Inspected) -> bool {
         let Some(tracked) = self.containers.get_mut(id) else { return false };
         let was_unreadable = std::mem::replace(&mut tracked.is_unreadable, inspected.is_err());
+        tracked.problem = None;
         let found = match inspected {
+            // The attributes of its event include its name and its image, which are no labels.
+            Ok(Some(container)) if !is_selected(&container.config.labels, self.settings) => Vec::new(),
             Ok(Some(container)) => {
                 tracked.name = container.name().into();
                 let found = services(&container, self.agent.node(), self.settings);
-                tracked.invalid = found.as_ref().err().cloned();
+                tracked.problem = found.as_ref().err().map(|reason| format!("{}: {reason}", tracked.name));
                 found.inspect_err(|reason| tracked.warn_once(reason)).unwrap_or_default()
             }
             // It stays tracked: the event of its next start may have arrived already.
@@ -215,6 +218,7 @@ impl Reconciler<'_> {
                 if !was_unreadable {
                     tracing::warn!(container = id, %error, "cannot inspect container; keeping its services and retrying");
                 }
+                tracked.problem = Some(format!("{id:.12}: {error}"));
                 return false;
             }
         };
@@ -227,11 +231,7 @@ impl Reconciler<'_> {
         let unknown = self.containers.iter().filter(|(_, tracked)| tracked.services.is_none());
         let refused = self.agent.load_containers(&wanted, &unknown.map(|(id, _)| id.as_str()).collect());
         let refused: Vec<_> = refused.into_iter().map(|(service, error)| (service.container.clone(), error)).collect();
-        let invalid = self
-            .containers
-            .values()
-            .find_map(|tracked| Some(format!("{}: {}", tracked.name, tracked.invalid.as_ref()?)));
-        let mut example = invalid;
+        let mut example = self.containers.values().find_map(|tracked| tracked.problem.clone());
         for (id, error) in refused {
             if let Some(tracked) = self.containers.get_mut(id.as_str()) {
                 tracked.warn_once(&error.to_string());
@@ -241,7 +241,7 @@ impl Reconciler<'_> {
         let symptom = Symptom::error(
             Kind::Containers,
             "Containers are not registered",
-            "Correct their labels. The agent's log names each of them",
+            "Correct their labels, or docker.token. The agent's log names each of them",
         );
         self.notices.set(Kind::Containers, example.map(|example| symptom.with(example)));
     }

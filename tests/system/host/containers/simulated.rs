@@ -68,7 +68,7 @@ fn restarts_amid_changes_leave_nothing_stale() {
     host.kill();
     host.start();
     let warnings = || host.log().matches(UNREACHABLE).count();
-    wait::until("the second process warns", LIMIT, || wait::ensure(warnings() >= 2, || host.log()));
+    wait::until("the second process warns", super::LIMIT, || wait::ensure(warnings() >= 2, || host.log()));
     wait::hold("the services stay", WATCHED, || {
         wait::ensure(indexes(&server)? == before, || "they have changed".into())
     });
@@ -167,7 +167,8 @@ fn the_token_limits_what_containers_register() {
     engine.run("allowed", &labels("web", "allowed"));
     engine.run("denied", &labels("vault", "denied"));
     wait_for_passing(&agent, "web", &["allowed"]);
-    wait_for_log(&agent, "registration rejected");
+    wait_for_log(&agent, "docker.token may not write the service");
+    lictor_tests::doctor::wait_for(&agent, &[("error containers host", "denied: docker.token")]);
     wait_for_count(&agent, "vault", 0);
     assert!(!agent.log().contains(CONTAINERS));
 

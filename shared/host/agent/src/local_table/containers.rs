@@ -10,6 +10,7 @@ use super::{Local, group_of};
 use crate::{
     ScriptChecks,
     containers::{CHECK_KIND, ContainerError, ContainerService, container_of},
+    definition::ServiceDefinition,
     refuse_unsupported,
 };
 
@@ -19,6 +20,7 @@ impl Local {
         &mut self,
         services: &[&'a ContainerService],
         unknown: &BTreeSet<&str>,
+        is_denied: impl Fn(&ServiceDefinition) -> bool,
         now: Instant,
     ) -> Vec<(&'a ContainerService, ContainerError)> {
         let wanted: BTreeSet<(Key, &str)> =
@@ -28,7 +30,14 @@ impl Local {
             (!unknown.contains(container) && !wanted.contains(&(key.clone(), container))).then(|| key.clone())
         });
         gone.collect::<Vec<_>>().into_iter().for_each(|key| self.remove_service_entry(key));
-        let put = |wanted: &&'a ContainerService| Some((*wanted, self.put_container(wanted, now).err()?));
+        let put = |wanted: &&'a ContainerService| {
+            let service = &wanted.definition.service;
+            // The health of a registered service must arrive, even after its token has lost the permission.
+            if !self.services.contains_key(&service.id.key()) && is_denied(&wanted.definition) {
+                return Some((*wanted, ContainerError::Denied(service.name.clone())));
+            }
+            Some((*wanted, self.put_container(wanted, now).err()?))
+        };
         services.iter().filter_map(put).collect()
     }
 

@@ -14,12 +14,11 @@ const INTERVAL: &str = "10s";
 const KINDS: [(&str, Kind); 5] =
     [("http", Kind::Http), ("https", Kind::Https), ("tcp", Kind::Tcp), ("grpc", Kind::Grpc), ("ttl", Kind::Ttl)];
 /// The keys that mean the same as in a configuration file.
-const OPTIONS: [&str; 11] = [
+const OPTIONS: [&str; 10] = [
     "interval",
     "timeout",
     "status",
     "method",
-    "disable_redirects",
     "tls_server_name",
     "tls_skip_verify",
     "grpc_use_tls",
@@ -113,6 +112,10 @@ impl<'a> DeclaredCheck<'a> {
             self.options.remove("interval");
         } else {
             self.options.entry("interval").or_insert(INTERVAL.into());
+        }
+        if key == "http" {
+            // A redirect would let the container choose what the agent requests.
+            self.options.insert("disable_redirects".into(), true.into());
         }
         self.options.insert(key.into(), value.into());
         Ok(Some(self.options.into()))

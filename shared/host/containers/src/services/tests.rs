@@ -42,6 +42,7 @@ fn summary(container: &Value, settings: &Docker) -> String {
         let checks = found.definition.checks.iter().map(|check| {
             let runs = &check.definition;
             let kind = lictor_agent::check::kind_name(runs);
+            assert_eq!(runs.disable_redirects, !runs.http.is_empty());
             format!(" {kind}={}{}{} {:?}", runs.http, runs.tcp, runs.grpc, runs.interval + runs.ttl)
         });
         let (tags, checks) = (service.tags.join("|"), checks.collect::<String>());
