@@ -50,8 +50,8 @@ const NAMES: [&str; 31] = [
     "type",
 ];
 
-/// The commands that refuse empty names, because they would then act on more instances.
-const SELECTING: [&str; 2] = ["drain", "undrain"];
+/// The commands that refuse empty names, because they would then act on more instances or nodes.
+const SELECTING: [&str; 3] = ["drain", "undrain", "invite"];
 
 /// Translates a command line. The first word is the name under which the program was started.
 pub fn translated(words: impl IntoIterator<Item = OsString>, line: &Command) -> Vec<OsString> {

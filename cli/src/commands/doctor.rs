@@ -4,11 +4,12 @@ use std::{io, process::ExitCode, time::Duration};
 
 use clap::Args;
 use lictor_api_client::{
+    client::ClientError,
     own_endpoints::explain,
     query::Query,
     target::{self, HttpFlags},
 };
-use lictor_doctor::{Diagnosis, Finding, Kind, Severity};
+use lictor_doctor::{Cluster, Diagnosis, Finding, Kind, Severity, diagnose};
 use lictor_terminal::{
     format::{self, FormatFlags},
     text::one_line,
@@ -49,8 +50,14 @@ pub async fn run(flags: DoctorFlags, out: &mut impl io::Write) -> anyhow::Result
     let (agent, end) = (target::agent(&flags.http)?, Instant::now() + PATIENCE);
     let query = Query::new("/v1/lictor/doctor").maybe("dc", flags.http.datacenter.as_deref());
     let diagnosis = loop {
-        let found: Diagnosis =
-            agent.get(query.as_str()).await.map_err(|error| explain(error, "cannot examine the cluster"))?;
+        let found: Diagnosis = match agent.get(query.as_str()).await {
+            Ok(found) => found,
+            // Before its first leader, an agent cannot check the token, and shows nothing.
+            Err(ClientError::Status { reason, .. }) if reason.starts_with("No cluster leader") => {
+                diagnose(&Cluster { datacenter: "", members: Vec::new(), servers: None })
+            }
+            Err(error) => return Err(explain(error, "cannot examine the cluster")),
+        };
         if Instant::now() >= end || found.findings.iter().all(|finding| finding.kind != Kind::Silent) {
             break found;
         }
@@ -76,7 +83,10 @@ fn text(diagnosis: &Diagnosis) -> String {
     let counts: Vec<_> =
         [count(Severity::Error, "error"), count(Severity::Warning, "warning")].into_iter().flatten().collect();
     let verdict = if counts.is_empty() { "nothing is wrong".into() } else { counts.join(", ") };
-    let last = format!("Examined {examined} of {agents} agents in {datacenter}: {verdict}.");
+    let last = match agents {
+        0 => format!("No agent could be examined: {verdict}."),
+        _ => format!("Examined {examined} of {agents} agents in {datacenter}: {verdict}."),
+    };
     findings.iter().flat_map(describe).chain([last]).map(|line| one_line(&line) + "\n").collect()
 }
 

@@ -10,7 +10,7 @@ use lictor_tests::{
 };
 
 use super::*;
-use crate::access::rules::bare_sidecar;
+use crate::access::rules::{bare_sidecar, start_alone};
 
 #[test]
 fn a_healthy_cluster_has_no_finding_until_it_loses_servers() {
@@ -38,7 +38,10 @@ fn faults_of_sidecars_reach_the_leader() {
     let (Some(former), Some(_)) = (former::find(), installed::find("faketime", "faketime")) else { return };
     let server = server();
     doctor::wait_for(&server, &[("warning tolerance", "only 1"), ("warning backup server", "no backups")]);
-    assert_eq!(run(&server, MANAGEMENT, "doctor -format=json").0, 2);
+    wait::until("there are only warnings", LIMIT, || {
+        let (code, output) = run(&server, MANAGEMENT, "doctor -format=json");
+        wait::ensure(code == 2, || output)
+    });
     assert_eq!(run(&server, token(&server, "catalog", READS_CATALOG), "doctor").0, 1);
 
     let mut odd =
@@ -64,6 +67,21 @@ fn faults_of_sidecars_reach_the_leader() {
         ("warning versions old", "(0.1.0)"),
     ];
     doctor::wait_for(&server, &expected);
+
+    // An agent that loses its token, as in a restore, cannot say so.
+    let tokens = server.http().json("/v1/acl/tokens").unwrap();
+    let token =
+        tokens.as_array().unwrap().iter().find(|token| token["NodeIdentities"][0]["NodeName"] == "odd").unwrap();
+    server.http().require("DELETE", &format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap()), b"").unwrap();
+    assert!(doctor::findings(&server).unwrap().iter().any(|line| line.starts_with("warning silent odd")));
+}
+
+#[test]
+fn a_server_that_never_had_a_leader_says_so() {
+    let mut server = Agent::server("alone", 3).argument(r#"-hcl=acl { enabled = true default_policy = "deny" }"#);
+    start_alone(&mut server);
+    let (code, output) = run(&server, MANAGEMENT, "doctor");
+    assert!(code == 3 && output.starts_with("ERROR    No leader"), "{code} {output}");
 }
 
 #[test]

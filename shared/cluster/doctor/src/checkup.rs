@@ -10,6 +10,7 @@ use lictor_base::text::beginning;
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use crate::Symptom;
 
@@ -32,6 +33,9 @@ pub struct Checkup {
     pub symptoms: Vec<Symptom>,
     /// The settings that should be equal on all agents that have them.
     pub settings: BTreeMap<String, String>,
+    /// The accessor ID of the token that it came with, which the leader adds. Without that token, the agent can report no change.
+    #[serde(skip)]
+    pub token: Option<Uuid>,
 }
 
 impl Checkup {
@@ -49,7 +53,7 @@ impl Checkup {
         Self {
             symptoms: self.symptoms.iter().take(ENTRIES_MAX).map(symptom).collect(),
             settings: self.settings.iter().take(ENTRIES_MAX).map(|(key, value)| (cut(key), cut(value))).collect(),
-            node: self.node,
+            ..self
         }
     }
 }
@@ -103,7 +107,7 @@ mod tests {
         let mut symptoms = vec![Symptom::warning(Kind::Disk, &long, &long).with(&long); 100];
         symptoms.push(Symptom::error(Kind::Clock, "late", ""));
         let settings = (0..100).map(|number| (number.to_string(), long.clone())).collect();
-        records.take(Checkup { node: "Host".into(), symptoms, settings }, now);
+        records.take(Checkup { node: "Host".into(), symptoms, settings, token: None }, now);
         let kept = records.of("hosT", now + AGE_MAX).unwrap();
         assert_eq!((kept.symptoms.len(), kept.settings.len()), (ENTRIES_MAX, ENTRIES_MAX));
         assert_eq!((kept.symptoms[0].severity, kept.symptoms[1].detail.len()), (Severity::Error, TEXT_BYTES));

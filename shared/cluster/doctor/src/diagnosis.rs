@@ -45,7 +45,7 @@ pub fn diagnose(cluster: &Cluster<'_>) -> Diagnosis {
         let symptoms = member.checkup.iter().flat_map(|checkup| checkup.symptoms.iter().cloned());
         symptoms.for_each(|symptom| findings.add(Some(member.name), symptom));
         if member.checkup.is_none() && cluster.servers.is_some() {
-            let remedy = "Look at their logs. They run an earlier release, cannot reach the servers, or lack a token that may write their node";
+            let remedy = "Look at their logs. They run an earlier release, cannot reach the servers, or lack a token that may write their node (`lictor invite -node=NAME` gives one)";
             findings
                 .add(Some(member.name), Symptom::warning(Kind::Silent, "Agents do not report to the leader", remedy));
         }
@@ -63,7 +63,12 @@ fn servers(cluster: &Cluster<'_>, findings: &mut Findings) {
     let Some(Servers { voters, tolerance, unhealthy }) = &cluster.servers else {
         let known = cluster.members.iter().filter(|member| member.is_server);
         let (all, alive) = (known.clone().count(), known.filter(|member| member.is_alive).count());
-        let summary = format!("No leader answers, so writes fail. This agent sees {alive} of {all} servers alive");
+        let seen = if cluster.members.is_empty() {
+            String::new()
+        } else {
+            format!(". This agent sees {alive} of {all} servers alive")
+        };
+        let summary = format!("No leader answers, so writes fail{seen}");
         let remedy = "Start the missing servers: a leader needs more than half of them. `lictor operator raft list-peers -stale` lists them";
         return findings.add(None, Symptom::error(Kind::Leader, &summary, remedy));
     };

@@ -228,6 +228,8 @@ impl Sync {
         let token = local.prover.token();
         if std::mem::replace(&mut self.token, token) != self.token {
             local.renew_proofs();
+            // The new token may have the permission that rejected writes lacked.
+            self.held.retain(|_, hold| hold.failures == 0);
         }
         for group in local.take_dirty() {
             // A local change need not wait because its group was just written.
@@ -324,8 +326,12 @@ impl Sync {
             return vec![registrant];
         }
         let mut all = match group.as_str().is_empty() {
-            // The node's checks may be from files as well.
-            true => vec![own.agent.clone(), registrant, own.registration.clone(), own.default.clone()],
+            // The node's checks may be from files as well. A server needs no token for its own node.
+            true => {
+                let of_server =
+                    if local.is_server { self.agent.inner.authority.own_credential() } else { Credential::none() };
+                vec![own.agent.clone(), registrant, own.registration.clone(), own.default.clone(), of_server]
+            }
             false => vec![registrant, own.default.clone(), own.agent.clone()],
         };
         all.retain(|credential| !credential.is_none());

@@ -89,7 +89,8 @@ impl Examiner {
             symptoms.push(symptom.with(list(&looping)));
         }
         symptoms.extend(self.notices.all());
-        Checkup { node: config.node_name.clone(), symptoms, settings: settings::compared(config) }.bounded()
+        Checkup { node: config.node_name.clone(), symptoms, settings: settings::compared(config), token: None }
+            .bounded()
     }
 }
 
@@ -116,7 +117,7 @@ fn refused(rejections: &[(String, String)]) -> Option<Symptom> {
     let ((id, reason), others) = rejections.split_first()?;
     let id = if id.is_empty() { "the node" } else { id };
     let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-    let remedy = "Give the service a token that may write it, or correct its definition. Until then, lookups lack it or its changes";
+    let remedy = "Do what the reason says. Until then, lookups lack the registration or its changes";
     Some(
         Symptom::error(Kind::Refused, "The servers refuse registrations", remedy).with(format!("{id}{more}: {reason}")),
     )

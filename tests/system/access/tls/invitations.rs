@@ -135,6 +135,8 @@ fn only_a_valid_invitation_admits_a_host() {
     for (flags, reason) in [
         (format!("-revoke={}", accessor.as_str().unwrap()), "There is no invitation"),
         (format!("-revoke={open}"), "not an ID"),
+        ("-node=".into(), "a value is required"),
+        ("-node=a\u{a0}b".into(), "Invalid node name"),
         ("-ttl=soon".into(), "Invalid duration \"soon\""),
     ] {
         assert!(server.run(&format!("invite {flags}")).unwrap_err().contains(reason), "{flags}");

@@ -1,6 +1,6 @@
 //! `/v1/lictor/doctor`: what is wrong with the datacenter. The leader answers. Without one, the agent says what it knows itself.
 
-use std::time::Instant;
+use std::{sync::Arc, time::Instant};
 
 use lictor_backend::BackendError;
 use lictor_base::time::Time;
@@ -29,17 +29,21 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
     let report = if leads(context) { Some(context.backend.servers(false, &request.token).await?) } else { None };
     let (mut members, now) = (context.members.members(), Instant::now());
     members.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-    let autopilot = context.reader.load().autopilot().cloned().unwrap_or_default();
+    let state = context.reader.load_full();
+    let autopilot = state.autopilot().cloned().unwrap_or_default();
     let servers = report.as_ref().map(|report| HealthRow::new(report, &members, &autopilot).for_doctor());
     // Those of an earlier time as the leader may be outdated.
-    let is_current = |name: &str| servers.is_some() || name == context.settings.identity.node_name;
+    let is_current = |checkup: &Arc<Checkup>| {
+        (servers.is_some() || checkup.node == context.settings.identity.node_name)
+            && checkup.token.is_none_or(|id| state.access_token(id).is_some())
+    };
     let present = members.iter().filter(|member| matches!(member.status, MemberStatus::Alive | MemberStatus::Failed));
     let members = present.map(|member| Member {
         name: &member.name,
         is_server: tags::is_server(member),
         is_alive: member.status == MemberStatus::Alive,
         version: tags::own_version(member),
-        checkup: context.checkups.of(&member.name, now).filter(|_| is_current(&member.name)),
+        checkup: context.checkups.of(&member.name, now).filter(is_current),
     });
     let members = members.collect();
     let cluster = Cluster { datacenter: context.datacenter(), members, servers };
@@ -56,7 +60,10 @@ pub(crate) async fn checkup(context: &Context, request: &Request) -> Result<Answ
     if !leads(context) {
         return Err(BackendError::NoLeader.into());
     }
-    context.checkups.take(checkup, Instant::now());
+    // The token of another datacenter may be unknown to the registry.
+    let token =
+        context.authority.accessor(&request.token).filter(|id| context.reader.load().access_token(*id).is_some());
+    context.checkups.take(Checkup { token, ..checkup }, Instant::now());
     Ok(Answer::json(encode(&Receipt { time_ms: Time::now().0 }, false)))
 }
 

@@ -93,7 +93,7 @@ pub(crate) async fn create(context: &Context, request: &Request) -> Result<Answe
 
 fn invitee(request: &Request) -> Result<Invitee<'_>, Failure> {
     let Some(node) = request.query.get("node") else { return Ok(Invitee::AnyNewNode) };
-    if !(1..=MAX_NODE_BYTES).contains(&node.len()) || node.trim() != node || node.contains(char::is_control) {
+    if !(1..=MAX_NODE_BYTES).contains(&node.len()) || node.contains(|c: char| c.is_control() || c.is_whitespace()) {
         let problem = format!("Invalid node name {node:?}: use 1 to {MAX_NODE_BYTES} letters, digits and dashes");
         return Err(Failure::BadRequest(problem));
     }
