@@ -4,6 +4,7 @@
 use std::{thread, time::Duration};
 
 use lictor_tests::{agent::Agent, cluster::Cluster, wait};
+use rustix::process::{Resource, getrlimit};
 use serde_json::json;
 
 use super::{Effort, ONCE, RUN_SECONDS, in_turn, throughput};
@@ -22,6 +23,9 @@ use crate::{
 const SHARE_LEFT: f64 = 0.95;
 const HOSTS: usize = 5000;
 const SERVICES: usize = 1000;
+/// A server accepts this share of its file descriptors at its port (`lictor_net::limits`), less a reserve.
+const DESCRIPTOR_SHARE: u64 = 5;
+const DESCRIPTOR_RESERVE: u64 = 200;
 /// How long the reports are measured.
 const MEASURED: Duration = Duration::from_secs(30);
 
@@ -69,18 +73,23 @@ fn reports() -> Figure {
             &json!({"Node": format!("host-{host}"), "Address": "10.0.0.1", "Service": service}),
         );
     }
+    // Each host has its own connection, as far as this machine allows.
+    let share =
+        getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX).saturating_sub(DESCRIPTOR_RESERVE) / DESCRIPTOR_SHARE;
+    let connections = usize::try_from(share).unwrap_or(HOSTS).clamp(1, HOSTS);
     let (processes, reports) =
-        (Processes::one("server", server.pid()), Reports::start(server.ports.server, HOSTS, SERVICES));
+        (Processes::one("server", server.pid()), Reports::start(server.ports.server, HOSTS, connections, SERVICES));
     wait::until("every host has reported", 3 * START, || {
-        wait::ensure(reports.accepted() >= HOSTS, || format!("{} have", reports.accepted()))
+        wait::ensure(reports.hosts() == HOSTS, || format!("{} have", reports.hosts()))
     });
     let work = processes.during(|| {
         let before = reports.accepted();
         thread::sleep(MEASURED);
         (reports.accepted() - before) as f64
     });
+    assert_eq!(reports.hosts(), HOSTS, "the hosts that still report");
     let note = format!(
-        "{:.0} reports/s with {LOOKUPS} services each; includes the pings of their connections",
+        "{:.0} reports/s with {LOOKUPS} services each; includes the pings of {connections} connections",
         work.per_second()
     );
     Figure::new(format!("reports of {HOSTS} hosts"), 100.0 * work.share(), "% of a core").at_most(10.0).noted(note)
