@@ -40,7 +40,7 @@ impl Reports {
     pub fn start(port: u16, hosts: usize, connections: usize, services: usize) -> Self {
         let (runtime, counts) = (runtime(), Arc::<Counts>::default());
         let address = format!("http://127.0.0.1:{port}");
-        let connect = |_| Channel::from_shared(address.clone()).unwrap().connect_lazy();
+        let connect = |_| Channel::from_shared(address.clone()).expect("a valid address").connect_lazy();
         let channels: Vec<_> = runtime.block_on(async { (0..connections).map(connect).collect() });
         for host in 0..hosts {
             let lookup =

@@ -23,8 +23,8 @@ use crate::{
 const SHARE_LEFT: f64 = 0.95;
 const HOSTS: usize = 5000;
 const SERVICES: usize = 1000;
-/// A server accepts this share of its file descriptors at its port (`lictor_net::limits`), less a reserve.
-const DESCRIPTOR_SHARE: u64 = 5;
+/// A server gives sidecars at least this share of its file descriptors (`lictor_net::limits`), less a reserve.
+const DESCRIPTOR_SHARE: u64 = 7;
 const DESCRIPTOR_RESERVE: u64 = 200;
 /// How long the reports are measured.
 const MEASURED: Duration = Duration::from_secs(30);
