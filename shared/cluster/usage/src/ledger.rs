@@ -28,10 +28,10 @@ const MAX_ROWS: usize = 1_000_000;
 const MAX_HOSTS: usize = 50_000;
 /// Limit on the rows of one host for names that did not exist.
 pub(crate) const MAX_UNKNOWN_ROWS: usize = 2 * REPORTED_UNKNOWN;
-/// Each node lengthens the interval of reports by this many milliseconds, so that the leader gets 200 a second.
-const INTERVAL_MS_PER_NODE: usize = 5;
+/// Each node lengthens the interval of reports by this many milliseconds, so that the leader gets 125 a second.
+const INTERVAL_MS_PER_NODE: usize = 8;
 /// The shortest and the longest interval, in milliseconds.
-const INTERVAL_MS: (usize, usize) = (2000, 30_000);
+const INTERVAL_MS: (usize, usize) = (2000, 40_000);
 /// A host without a report for this long no longer reports.
 const OVERDUE: Duration = SILENCE.saturating_mul(2);
 /// The time between two searches for rows to forget.

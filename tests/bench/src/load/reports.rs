@@ -19,8 +19,8 @@ use super::streams::runtime;
 pub const LOOKUPS: usize = 50;
 /// The key prefixes that it reads.
 const PREFIXES: usize = 5;
-/// The time over which the first reports are spread.
-pub const START: Duration = Duration::from_secs(25);
+/// The time over which the first reports are spread: the longest interval.
+pub const START: Duration = Duration::from_secs(40);
 
 /// Hosts that report until this is dropped.
 pub struct Reports {

@@ -27,7 +27,7 @@ const SERVICES: usize = 1000;
 const DESCRIPTOR_SHARE: u64 = 7;
 const DESCRIPTOR_RESERVE: u64 = 200;
 /// How long the reports are measured.
-const MEASURED: Duration = Duration::from_secs(30);
+const MEASURED: Duration = START;
 
 /// Runs the section.
 pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {

@@ -6,7 +6,7 @@ import { isUnavailable, localTime, reloading } from "./history.js";
 import { empty, some, trouble, waiting } from "./parts.js";
 import { to } from "./route.js";
 
-/// Agents report every 2 to 30 s. These are the polling interval and the minimum pause after a request, in ms.
+/// Agents report every 2 to 40 s. These are the polling interval and the minimum pause after a request, in ms.
 const POLL_MS = 10000;
 const PAUSE_MS = 200;
 
