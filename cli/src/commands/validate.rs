@@ -5,7 +5,7 @@ use std::{io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::{Context, bail};
 use clap::Args;
-use lictor_config::{AgentFlags, Config, UNREAD_REMEDY};
+use lictor_config::{AgentFlags, Config};
 use lictor_net::tls::Tls;
 
 /// Flags of `validate`.
@@ -30,10 +30,11 @@ pub struct ValidateFlags {
 pub fn run(flags: ValidateFlags, out: &mut impl Write, warnings: &mut impl Write) -> anyhow::Result<ExitCode> {
     let failed = "Config validation failed";
     let agent = AgentFlags::of_files(flags.paths, flags.config_format.as_deref()).context(failed)?;
-    let config = Config::load(&agent).context(failed)?;
-    if let Some(file) = config.unread_files.first() {
-        bail!("{failed}: {}: not read ({UNREAD_REMEDY})", file.display());
+    // First, because the file may have the settings whose absence the next step would report.
+    if let Some(problem) = agent.unread_file() {
+        bail!("{failed}: {problem}");
     }
+    let config = Config::load(&agent).context(failed)?;
     if agent.present_files().is_empty() {
         writeln!(warnings, "No file was read: those in a directory must end in .json or .hcl")?;
     }

@@ -22,9 +22,6 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 /// At the beginning of the path of a TLS file, this stands for the directory of the configuration file.
 const OWN_DIRECTORY: &str = "${config_dir}/";
 
-/// What to do about a file with another extension.
-pub const UNREAD_REMEDY: &str = "the file name must end in .json or .hcl: rename it, or set -config-format";
-
 /// The format of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -50,12 +47,17 @@ impl Format {
 
 /// Reads a file, or the files of a directory ordered by name. If a format is given, it overrides the file extension.
 pub fn read(path: &Path, format: Option<Format>) -> Result<Vec<Partial>, ConfigError> {
-    let files = list(path, format)?;
-    if files.is_empty() && !path.is_dir() {
-        let warnings = vec![format!("{}: not read ({UNREAD_REMEDY})", path.display())];
-        return Ok(vec![Partial { warnings, unread_files: vec![path.into()], ..Partial::default() }]);
+    if let Some(problem) = unread(path, format) {
+        return Ok(vec![Partial { warnings: vec![problem], ..Partial::default() }]);
     }
-    files.iter().map(|(file, format)| read_file(file, *format)).collect()
+    list(path, format)?.iter().map(|(file, format)| read_file(file, *format)).collect()
+}
+
+/// The problem and its remedy, if `path` is a file that [`read`] ignores because of its extension.
+pub fn unread(path: &Path, format: Option<Format>) -> Option<String> {
+    let remedy = "the file name must end in .json or .hcl: rename it, or set -config-format";
+    let is_ignored = !path.is_dir() && list(path, format).is_ok_and(|files| files.is_empty());
+    is_ignored.then(|| format!("{}: not read ({remedy})", path.display()))
 }
 
 /// The files that [`read`] reads, with their formats.

@@ -259,6 +259,12 @@ impl AgentFlags {
         self.files().flat_map(listed).collect()
     }
 
+    /// The problem of the first file that is named but ignored because of its extension.
+    #[must_use]
+    pub fn unread_file(&self) -> Option<String> {
+        self.files().find_map(|path| file::unread(path, self.format()))
+    }
+
     /// The format of the files, which overrides their extensions.
     pub(super) fn format(&self) -> Option<Format> {
         self.config_format

@@ -56,7 +56,6 @@ pub use self::sections::{dns, http};
 pub use self::{
     arguments::{go_style_args, parse_go_style, with_go_booleans},
     error::ConfigError,
-    file::UNREAD_REMEDY,
     flags::AgentFlags,
     layer::Values,
     reload::needs_restart,
@@ -178,8 +177,6 @@ pub struct Config {
     pub ignored: Vec<String>,
     /// Settings that are not used as written: one sentence each, with the value in use and the remedy.
     pub warnings: Vec<String>,
-    /// Files that were named but not read, because of their extension.
-    pub unread_files: Vec<PathBuf>,
 }
 
 /// The role of a node in its datacenter.

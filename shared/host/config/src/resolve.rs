@@ -99,7 +99,6 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
         skip_leave_on_interrupt: given.skip_leave_on_interrupt.unwrap_or(is_server),
         ignored,
         warnings,
-        unread_files: given.unread_files,
     })
 }
 

@@ -671,6 +671,5 @@ settings! {
         watches: Vec<lictor_watch::Definition>,
         ignored: Vec<String>,
         warnings: Vec<String>,
-        unread_files: Vec<PathBuf>,
     }
 }
