@@ -1,6 +1,6 @@
 //! The leader ends drains whose time is over.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use lictor_base::{tasks::Tasks, time::Time};
 use lictor_registry::{
@@ -15,8 +15,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// Starts the task.
 pub fn start(raft: RaftNode, reader: Reader, tasks: &Tasks) {
-    let stopping = tasks.stopping();
-    let expire = async move {
+    tasks.spawn_loop("expiry of drains", async move {
         loop {
             tokio::time::sleep(PAUSE).await;
             let now = Time::now();
@@ -27,8 +26,5 @@ pub fn start(raft: RaftNode, reader: Reader, tasks: &Tasks) {
                 tracing::debug!(%error, "cannot end drains; retrying");
             }
         }
-    };
-    tasks.spawn("expiry of drains", async move {
-        stopping.run_until_cancelled::<_>(expire).await.map_or(Ok(()), Err::<(), Infallible>)
     });
 }

@@ -19,8 +19,7 @@ const FAILURES: u32 = 2;
 
 /// Starts the task. `client` asks for relays.
 pub fn start(raft: RaftNode, client: Client, tasks: &Tasks) {
-    let stopping = tasks.stopping();
-    let run = async move {
+    tasks.spawn_cancellable(async move {
         let mut failures = 0;
         loop {
             sleep(INTERVAL).await;
@@ -32,9 +31,6 @@ pub fn start(raft: RaftNode, client: Client, tasks: &Tasks) {
                 failures = 0;
             }
         }
-    };
-    tasks.spawn_short(async move {
-        stopping.run_until_cancelled(run).await;
     });
 }
 

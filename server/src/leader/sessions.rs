@@ -98,11 +98,7 @@ fn deadline(session: &Session, now: Instant) -> Instant {
 
 /// Starts the task that expires sessions while this server is the leader.
 pub fn start(timers: Arc<SessionTimers>, raft: RaftNode, reader: Reader, tasks: &Tasks) {
-    let stopping = tasks.stopping();
-    tasks.spawn("session timers", async move {
-        stopping.run_until_cancelled(keep_time(&timers, &raft, &reader)).await;
-        Ok::<(), std::convert::Infallible>(())
-    });
+    tasks.spawn_loop("session timers", async move { keep_time(&timers, &raft, &reader).await });
 }
 
 async fn keep_time(timers: &SessionTimers, raft: &RaftNode, reader: &Reader) {

@@ -14,11 +14,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Starts the task. Until a leader is known for the first time, `PATIENCE` counts from now.
 pub(super) fn start(backend: Arc<dyn Backend>, tasks: &Tasks) {
-    let stopping = tasks.stopping();
-    tasks.spawn("leader watch", async move {
-        stopping.run_until_cancelled(watch(backend)).await;
-        Ok::<(), String>(())
-    });
+    tasks.spawn_loop("leader watch", watch(backend));
 }
 
 async fn watch(backend: Arc<dyn Backend>) {

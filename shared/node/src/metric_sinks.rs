@@ -1,7 +1,5 @@
 //! Sends this agent's metrics to the servers in `telemetry`.
 
-use std::convert::Infallible;
-
 use lictor_base::tasks::Tasks;
 use lictor_config::Telemetry;
 use lictor_telemetry::sinks;
@@ -12,9 +10,6 @@ pub(super) fn start(telemetry: &Telemetry, context: &lictor_http::Context, tasks
     if sinks.is_empty() {
         return;
     }
-    let (stopping, reporting) = (tasks.stopping(), sinks::report(sinks, naming, lictor_http::metrics_reader(context)));
-    tasks.spawn("metric sinks", async move {
-        stopping.run_until_cancelled(reporting).await;
-        Ok::<(), Infallible>(())
-    });
+    let reporting = sinks::report(sinks, naming, lictor_http::metrics_reader(context));
+    tasks.spawn_loop("metric sinks", async { match reporting.await {} });
 }

@@ -18,11 +18,7 @@ const NAMED: usize = 10;
 
 /// Starts the task.
 pub(super) fn start(protection: Protection, reader: Reader, tasks: &Tasks) {
-    let stopping = tasks.stopping();
-    tasks.spawn("protection watch", async move {
-        stopping.run_until_cancelled(watch(protection, reader)).await;
-        Ok::<(), String>(())
-    });
+    tasks.spawn_loop("protection watch", watch(protection, reader));
 }
 
 async fn watch(protection: Protection, reader: Reader) {

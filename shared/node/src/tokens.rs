@@ -1,6 +1,6 @@
 //! Lets the node ask the servers or the primary datacenter for tokens that it does not have.
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use lictor_acl::Authority;
 use lictor_backend::{Backend, tokens::ServerTokens};
@@ -10,9 +10,6 @@ use lictor_registry::view::Reader;
 /// Connects `authority` to `backend`, and starts the task that keeps such tokens up to date.
 pub(super) fn start(authority: &Arc<Authority>, backend: Arc<dyn Backend>, reader: Reader, tasks: &Tasks) {
     authority.connect(Arc::new(ServerTokens { backend, reader }));
-    let (authority, stopping) = (authority.clone(), tasks.stopping());
-    tasks.spawn("tokens of other nodes", async move {
-        stopping.run_until_cancelled(authority.refresh_tokens()).await;
-        Ok::<(), Infallible>(())
-    });
+    let authority = authority.clone();
+    tasks.spawn_loop("tokens of other nodes", async move { authority.refresh_tokens().await });
 }

@@ -20,11 +20,7 @@ pub(super) struct Reporter {
 
 impl Reporter {
     pub fn start(self, tasks: &Tasks) {
-        let stopping = tasks.stopping();
-        tasks.spawn("usage reports", async move {
-            stopping.run_until_cancelled(self.run()).await;
-            Ok::<(), String>(())
-        });
+        tasks.spawn_loop("usage reports", self.run());
     }
 
     async fn run(self) {

@@ -10,7 +10,7 @@
 //!
 //! The services are kept in memory only. Their number and the size of each are limited.
 
-use std::{convert::Infallible, mem, sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use http::HeaderMap;
 use lictor_acl::{Authority, Credential, Rights};
@@ -145,11 +145,7 @@ pub(crate) fn start(
             authority: authority.clone(),
             translates_wan: settings.translates_wan,
         };
-        let stopping = tasks.stopping();
-        tasks.spawn("a copy of a remote service", async move {
-            stopping.run_until_cancelled(updater.run()).await;
-            Ok::<(), Infallible>(())
-        });
+        tasks.spawn_loop("a copy of a remote service", updater.run());
         CachedService {
             name: name.clone(),
             content,

@@ -112,11 +112,7 @@ impl Enrollment {
 
     /// Starts to renew the certificate.
     pub fn start(self, node: RunningNode, tasks: &Tasks) {
-        let stopping = tasks.stopping();
-        tasks.spawn("this node's certificate", async move {
-            stopping.run_until_cancelled(self.renew_regularly(node)).await;
-            Ok::<(), String>(())
-        });
+        tasks.spawn_loop("this node's certificate", self.renew_regularly(node));
     }
 
     async fn renew_regularly(mut self, node: RunningNode) {

@@ -6,7 +6,7 @@
 mod names;
 mod store;
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use lictor_base::{
     backoff::Backoff,
@@ -45,11 +45,7 @@ pub fn start(
     BACKUP_INTERVAL.reach(settings.interval.as_secs());
     let schedule =
         Schedule { store: Store::new(&settings.place, config)?, settings, archives, raft, notices, newest: None };
-    let stopping = tasks.stopping();
-    tasks.spawn(
-        "backups",
-        async move { stopping.run_until_cancelled(schedule.run()).await.map_or(Ok(()), Err::<(), _>) },
-    );
+    tasks.spawn_loop("backups", schedule.run());
     Ok(())
 }
 
@@ -64,7 +60,7 @@ struct Schedule {
 }
 
 impl Schedule {
-    async fn run(mut self) -> Infallible {
+    async fn run(mut self) {
         let (mut due, mut retries, mut logged) = (Instant::now(), Backoff::new(RETRY.0, RETRY.1), None);
         loop {
             sleep(PAUSE).await;

@@ -6,16 +6,14 @@ use std::{
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Arc,
-    thread,
 };
 
 use lictor_archive::Manifest;
-use lictor_base::{durable_files, query, reason::system_reason};
+use lictor_base::{durable_files, query, reason::system_reason, tasks::detached};
 use lictor_cloud_join::Bucket;
 use lictor_config::{BackupPlace, Config};
 use lictor_registry::state::State;
 use lictor_telemetry::host;
-use tokio::sync::oneshot;
 
 /// A backup leaves a tenth of the data directory's disk free, or this many bytes: a server stops when that disk is full.
 const RESERVE_BYTES: u64 = 1 << 30;
@@ -81,16 +79,12 @@ impl Store {
     }
 }
 
-/// Works on a thread of its own: the process would wait for one of the runtime before it exits.
 async fn on_disk<T: Send + 'static>(
     path: PathBuf,
     work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
 ) -> Result<T, String> {
     let work = move || work(&path).map_err(|error| format!("{}: {}", path.display(), system_reason(&error)));
-    let (sender, result) = oneshot::channel();
-    let started = thread::Builder::new().name("backup".into()).spawn(move || drop(sender.send(work())));
-    started.map_err(|error| format!("cannot start a thread: {error}"))?;
-    result.await.map_err(|_| "the thread of the backup has ended")?
+    detached("backup", work).await?
 }
 
 fn write(path: &Path, manifest: Manifest, state: &State, data_dir: Option<&Path>) -> io::Result<()> {

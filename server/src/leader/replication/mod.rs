@@ -49,11 +49,7 @@ impl Replicator {
         if !settings.enabled || !settings.has_other_primary() {
             return;
         }
-        let stopping = tasks.stopping();
-        tasks.spawn("ACL replication", async move {
-            stopping.run_until_cancelled(self.run()).await;
-            Ok::<(), String>(())
-        });
+        tasks.spawn_loop("ACL replication", self.run());
     }
 
     async fn run(self) {

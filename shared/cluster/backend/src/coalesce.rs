@@ -80,10 +80,7 @@ impl<Q: SharedRequest> Coalesce<Q> {
             !std::mem::replace(&mut queue.under_way, true)
         };
         if first {
-            let (stopping, asking) = (self.tasks.stopping(), SenderTask { shared: self.clone(), ended: false });
-            self.tasks.spawn_short(async move {
-                stopping.run_until_cancelled(asking.run()).await;
-            });
+            self.tasks.spawn_cancellable(SenderTask { shared: self.clone(), ended: false }.run());
         }
         receiver.await.ok()
     }

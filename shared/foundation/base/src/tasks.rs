@@ -4,9 +4,9 @@
 //! resolves and `main` exits with that error. Short tasks (one connection, one request) use [`Tasks::spawn_short`];
 //! they only have to end before the shutdown completes.
 
-use std::{fmt::Display, future::Future, pin::Pin, time::Duration};
+use std::{fmt::Display, future::Future, pin::Pin, thread, time::Duration};
 
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 /// How long a client's request may still take when its tasks stop.
@@ -27,7 +27,7 @@ pub struct Tasks {
 /// running.
 #[must_use]
 pub fn background_threads() -> usize {
-    std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2))
+    thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2))
 }
 
 /// Resolves [`GRACE`] after `stopping` is cancelled.
@@ -44,6 +44,18 @@ pub async fn run_with_grace<T>(stopping: &CancellationToken, work: impl Future<O
         result = work => Some(result),
         () = grace_ended(stopping) => None,
     }
+}
+
+/// Runs work that may hang, such as on a network disk, on a thread of its own. The process does not wait for that thread before
+/// it exits, as it does for those of the runtime.
+///
+/// # Errors
+/// The thread cannot be started, or `work` panics.
+pub async fn detached<T: Send + 'static>(name: &str, work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
+    let (sender, result) = oneshot::channel();
+    let started = thread::Builder::new().name(name.into()).spawn(move || drop(sender.send(work())));
+    started.map_err(|error| format!("cannot start a thread: {error}"))?;
+    result.await.map_err(|_| format!("the thread {name:?} has ended"))
 }
 
 impl Default for Tasks {
@@ -65,6 +77,18 @@ impl Tasks {
         self.spawn_named(name, Box::pin(async { task.await.map_err(|error| error.to_string()) }));
     }
 
+    /// Starts a long-lived task that never returns and needs no cleanup: it is dropped when the group stops.
+    pub fn spawn_loop(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        let stopping = self.stopping();
+        self.spawn_named(
+            name,
+            Box::pin(async move {
+                stopping.run_until_cancelled(task).await;
+                Ok(())
+            }),
+        );
+    }
+
     fn spawn_named(&self, name: &'static str, task: BoxedTask<Result<(), String>>) {
         let (shutdown, failure) = (self.shutdown.clone(), self.failure.clone());
         self.spawn_short(async move {
@@ -82,7 +106,13 @@ impl Tasks {
         self.tracker.spawn(task);
     }
 
-    /// The token that is cancelled when the group stops. Every loop selects on it.
+    /// Starts a task that may complete on its own, and is dropped when the group stops.
+    pub fn spawn_cancellable(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let stopping = self.stopping();
+        self.spawn_short(async move { stopping.run_until_cancelled(task).await.unwrap_or_default() });
+    }
+
+    /// The token that is cancelled when the group stops.
     #[must_use]
     pub fn stopping(&self) -> CancellationToken {
         self.shutdown.clone()
@@ -164,6 +194,8 @@ mod tests {
             stopping.cancelled().await;
             Ok::<(), String>(())
         });
+        tasks.spawn_loop("loop", std::future::pending());
+        tasks.spawn_cancellable(std::future::pending());
         assert!(tasks.shutdown(Duration::from_secs(5)).await);
         assert!(tokio::time::timeout(Duration::from_millis(10), tasks.failed()).await.is_err());
     }

@@ -10,7 +10,7 @@ mod engine;
 mod reconciler;
 mod services;
 
-use std::{collections::BTreeSet, convert::Infallible, future::pending};
+use std::{collections::BTreeSet, future::pending};
 
 use lictor_agent::Agent;
 use lictor_base::tasks::Tasks;
@@ -28,12 +28,8 @@ impl Containers {
     /// registered.
     #[must_use]
     pub fn start(agent: Agent, settings: Option<Docker>, notices: Notices, tasks: &Tasks) -> Self {
-        let (settings, stopping) = (watch::Sender::new(settings), tasks.stopping());
-        let running = run(agent, settings.clone(), notices);
-        tasks.spawn("containers", async move {
-            stopping.run_until_cancelled(running).await;
-            Ok::<(), Infallible>(())
-        });
+        let settings = watch::Sender::new(settings);
+        tasks.spawn_loop("containers", run(agent, settings.clone(), notices));
         Self { settings }
     }
 

@@ -222,7 +222,7 @@ impl Responder {
 
     fn serve(&self, bound: Bound, limits: &Arc<ConnectionLimits>, tasks: &Tasks) {
         let Bound { sockets, address } = bound;
-        let (responder, limits, stopping) = (self.clone(), limits.clone(), tasks.stopping());
+        let (responder, limits) = (self.clone(), limits.clone());
         let (tcp, protocol) = match sockets {
             Sockets::Plain(udp, tcp) => {
                 datagrams::serve(udp, address, self, tasks);
@@ -240,9 +240,8 @@ impl Responder {
                 return;
             }
         };
-        tasks.spawn("DNS connections", async move {
-            stopping.run_until_cancelled(connections::accept_all(&tcp, &protocol, &limits, &responder)).await;
-            Ok::<(), Error>(())
+        tasks.spawn_loop("DNS connections", async move {
+            connections::accept_all(&tcp, &protocol, &limits, &responder).await
         });
     }
 

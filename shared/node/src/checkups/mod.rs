@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use lictor_base::{
     backoff::Backoff,
-    tasks::Tasks,
+    tasks::{Tasks, detached},
     time::{Time, moment},
 };
 use lictor_config::Config;
@@ -37,11 +37,7 @@ pub(super) struct Examiner {
 
 impl Examiner {
     pub fn start(self, tasks: &Tasks) {
-        let stopping = tasks.stopping();
-        tasks.spawn("checkups", async move {
-            stopping.run_until_cancelled(self.run()).await;
-            Ok::<(), String>(())
-        });
+        tasks.spawn_loop("checkups", self.run());
     }
 
     async fn run(mut self) {
@@ -73,7 +69,7 @@ impl Examiner {
 
     async fn examine(&mut self) -> Checkup {
         let config = self.config.clone();
-        let mut symptoms = tokio::task::spawn_blocking(move || host::symptoms(&config)).await.unwrap_or_default();
+        let mut symptoms = detached("checkup", move || host::symptoms(&config)).await.unwrap_or_default();
         let (config, context) = (&self.config, &self.context);
         symptoms.extend(ports::symptoms(config, context, &self.tls));
         symptoms.extend(certificates(&self.tls));

@@ -68,14 +68,13 @@ impl Joining {
     /// Starts to retry the other targets until one could be joined, and then runs `afterwards`. If the limit of attempts is
     /// reached, the process ends.
     pub fn retry(self, afterwards: impl Future<Output = ()> + Send + 'static, tasks: &Tasks) {
-        let (stopping, group) = (tasks.stopping(), tasks.clone());
-        let retry = async move {
+        let group = tasks.clone();
+        tasks.spawn_cancellable(async move {
             match self.try_on().await {
                 Ok(()) => afterwards.await,
                 Err(reason) => group.fail(reason),
             }
-        };
-        tasks.spawn_short(async move { stopping.run_until_cancelled(retry).await.unwrap_or_default() });
+        });
     }
 
     /// Retries the hosts and each cloud provider side by side, so that a provider that does not answer delays nothing.

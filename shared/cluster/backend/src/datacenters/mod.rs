@@ -161,9 +161,9 @@ impl Inner {
         let datacenter = &gate.datacenter;
         tracing::warn!(datacenter, reason, "datacenter unreachable; requests fail until it responds");
         let held = UNREACHABLE_DATACENTERS.hold();
-        let (inner, stopping) = (self.clone(), self.tasks.stopping());
-        self.tasks.spawn_short(async move {
-            stopping.run_until_cancelled(inner.until_it_answers(&gate)).await;
+        let inner = self.clone();
+        self.tasks.spawn_cancellable(async move {
+            inner.until_it_answers(&gate).await;
             drop(held);
         });
     }

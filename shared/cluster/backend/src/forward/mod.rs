@@ -167,10 +167,8 @@ impl<S: Servers> Forward<S> {
     #[must_use]
     pub fn new(servers: S, timeouts: Timeouts, reader: Reader, tasks: &Tasks) -> Self {
         let route = Arc::new(Route::new(servers, timeouts));
-        let (routing, stopping) = (route.clone(), tasks.stopping());
-        tasks.spawn_short(async move {
-            stopping.run_until_cancelled(routing.router.run(&routing.servers)).await;
-        });
+        let routing = route.clone();
+        tasks.spawn_cancellable(async move { routing.router.run(&routing.servers).await });
         let barrier = Coalesce::new(Barrier(route.clone()), tasks.clone());
         let (fetches, fetches_abroad) = (Semaphore::new(fetch::MAX_FETCHES), Semaphore::new(fetch::MAX_FETCHES_ABROAD));
         Self { route, reader, barrier, fetches, fetches_abroad }
