@@ -162,7 +162,7 @@ async fn start<R: Role>(
 ) -> Result<Running<R>, RoleError> {
     raise_descriptors();
     let was_used = config.data_dir.as_deref().is_some_and(lictor_agent::was_used);
-    let (flags, config, tls) = enroll(&mut role, flags, config).await?;
+    let (flags, config, tls) = listeners.hold_during(Box::pin(enroll(&mut role, flags, config))).await?;
     let has_inherited_sockets = !listeners.is_empty();
     let sockets = Sockets::bind(&config, &tls, listeners).await?;
     let (cluster, groups) = (OwnCluster::default(), TaskGroups::default());

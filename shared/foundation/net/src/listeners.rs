@@ -12,18 +12,21 @@ use std::{
         unix::net as unix,
     },
     path::{Path, PathBuf},
+    pin::pin,
     time::Duration,
 };
 
 use rustix::net::{SocketType, getsockname, listen, sockopt};
 use tokio::{
     net::{TcpListener, UnixListener},
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 /// How long systemd may take to close its descriptor of a socket that is no longer used.
 const RELEASE_LIMIT: Duration = Duration::from_secs(2);
 const RELEASE_PAUSE: Duration = Duration::from_millis(10);
+/// Resolvers give up on a server after five seconds.
+const HOLD_LIMIT: Duration = Duration::from_secs(2);
 /// The queues of a socket that waits for the next process. `net.core.somaxconn` and `net.core.rmem_max` limit them.
 const QUEUED_CONNECTIONS: i32 = 4096;
 const QUEUED_BYTES: usize = 2 * 1024 * 1024;
@@ -137,17 +140,29 @@ impl Listeners {
     /// Listens for connections at a path.
     ///
     /// # Errors
-    /// The system's error. Unless its socket is [inherited](Self::has_inherited), the file must not exist.
+    /// The system's error. Unless its socket is [inherited](Self::inherited), the file must not exist.
     pub async fn unix(&mut self, path: &Path) -> io::Result<UnixListener> {
         let socket = self.open(Address::Unix(path.into()), || unix::UnixListener::bind(path)).await?;
         socket.set_nonblocking(true)?;
         UnixListener::from_std(socket)
     }
 
-    /// Whether an inherited socket at this path is available.
+    /// The owner of an inherited socket at this path, if one is available.
     #[must_use]
-    pub fn has_inherited(&self, path: &Path) -> bool {
-        self.sockets.iter().any(|socket| !socket.is_used && socket.address == Address::Unix(path.into()))
+    pub fn inherited(&self, path: &Path) -> Option<Owner> {
+        let is_available = |socket: &&Socket| !socket.is_used && socket.address == Address::Unix(path.into());
+        self.sockets.iter().find(is_available).map(|socket| socket.owner)
+    }
+
+    /// Awaits a step of the start that may take any time. If it takes longer than clients should wait, the sockets of the previous
+    /// process close, so that clients are refused.
+    pub async fn hold_during<T>(&mut self, step: impl Future<Output = T>) -> T {
+        let mut step = pin!(step);
+        if let Ok(result) = timeout(HOLD_LIMIT, &mut step).await {
+            return result;
+        }
+        self.close_unused_if(|socket| socket.owner == Owner::Agent);
+        step.await
     }
 
     /// Closes the inherited sockets that nothing listens on.
@@ -177,7 +192,7 @@ impl Listeners {
             socket.is_used = true;
             return socket.descriptor.try_clone().map(S::from);
         }
-        let is_released = self.close_unused_if(|inherited| inherited.overlaps(&address));
+        let is_released = self.close_unused_if(|inherited| inherited.address.overlaps(&address));
         let deadline = Instant::now() + RELEASE_LIMIT;
         let socket = loop {
             match bind() {
@@ -193,8 +208,8 @@ impl Listeners {
     }
 
     /// Returns whether it has closed a socket.
-    fn close_unused_if(&mut self, is_selected: impl Fn(&Address) -> bool) -> bool {
-        let unused = self.sockets.extract_if(.., |socket| !socket.is_used && is_selected(&socket.address));
+    fn close_unused_if(&mut self, is_selected: impl Fn(&Socket) -> bool) -> bool {
+        let unused = self.sockets.extract_if(.., |socket| !socket.is_used && is_selected(socket));
         let unused: Vec<Socket> = unused.collect();
         for Socket { address, owner, .. } in &unused {
             match owner {
@@ -250,6 +265,20 @@ mod tests {
         assert_eq!(next.tcp(tcp).await.unwrap_err().kind(), ErrorKind::AddrInUse, "an address is used once");
         drop(next);
         assert!(!path.exists());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clients_are_refused_during_a_slow_start() {
+        let mut first = Listeners::default();
+        let address = first.tcp("127.0.0.1:0".parse().unwrap()).await.unwrap().local_addr().unwrap();
+        let mut next = handed_over(first);
+        for (time, is_held) in [(HOLD_LIMIT / 2, true), (HOLD_LIMIT * 2, false)] {
+            let connects = async {
+                sleep(time).await;
+                net::TcpStream::connect(address).is_ok()
+            };
+            assert_eq!(next.hold_during(connects).await, is_held);
+        }
     }
 
     #[tokio::test]

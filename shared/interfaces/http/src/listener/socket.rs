@@ -4,7 +4,7 @@ use std::{
     fs, io,
     net::{IpAddr, SocketAddr},
     os::unix::{
-        fs::{FileTypeExt, PermissionsExt, chown},
+        fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt, chown},
         net::UnixStream as BlockingStream,
     },
     path::{Path, PathBuf},
@@ -13,11 +13,12 @@ use std::{
 
 use lictor_config::http::Ownership;
 use lictor_net::{
-    listeners::Listeners,
+    listeners::{Listeners, Owner},
     tls::{IncomingConnection, Port, Tls},
 };
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio_util::either::Either;
+use uuid::Uuid;
 
 /// Why a socket could not be bound.
 #[derive(Debug, thiserror::Error)]
@@ -68,14 +69,18 @@ pub async fn bind_path(
     listeners: &mut Listeners,
 ) -> Result<UnixListener, BindError> {
     let failed = |source| BindError::PathFailed { path: path.into(), source };
+    let inherited = listeners.inherited(path);
     match fs::symlink_metadata(path) {
-        Ok(_) if listeners.has_inherited(path) => {}
+        Ok(_) if inherited.is_some() => {}
         Ok(found) if !found.file_type().is_socket() => return Err(BindError::NoSocket(path.into())),
         Ok(_) if BlockingStream::connect(path).is_ok() => return Err(BindError::PathInUse(path.into())),
         Ok(_) => fs::remove_file(path).map_err(failed)?,
         Err(_) => {}
     }
     let socket = listeners.unix(path).await.map_err(failed)?;
+    // The previous process may have had other settings.
+    let ownership =
+        if inherited == Some(Owner::Agent) { with_defaults(ownership, path).map_err(failed)? } else { ownership };
     if ownership.user.is_some() || ownership.group.is_some() {
         chown(path, ownership.user, ownership.group).map_err(failed)?;
     }
@@ -83,6 +88,19 @@ pub async fn bind_path(
         fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(failed)?;
     }
     Ok(socket)
+}
+
+/// Completes the settings with what a new socket at this path would get from the process and its directory.
+fn with_defaults(given: Ownership, path: &Path) -> io::Result<Ownership> {
+    let probe = path.with_file_name(format!(".lictor-{}", Uuid::new_v4()));
+    let new = fs::File::options().write(true).create_new(true).mode(0o777).open(&probe)?.metadata();
+    fs::remove_file(probe)?;
+    let new = new?;
+    Ok(Ownership {
+        user: given.user.or(Some(new.uid())),
+        group: given.group.or(Some(new.gid())),
+        mode: given.mode.or(Some(new.mode() & 0o777)),
+    })
 }
 
 /// A listening socket.

@@ -174,6 +174,19 @@ async fn the_configuration_says_who_may_do_what() {
 }
 
 #[tokio::test]
+async fn an_inherited_socket_loses_a_mode_that_is_no_longer_configured() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("http.sock");
+    let (socket, mut listeners) = (std::os::unix::net::UnixListener::bind(&path).unwrap(), Listeners::default());
+    let mode = || std::fs::metadata(&path).unwrap().permissions().mode();
+    let default = mode();
+    std::fs::set_permissions(&path, PermissionsExt::from_mode(default ^ 0o022)).unwrap();
+    listeners.inherit(socket.into(), lictor_net::listeners::Owner::Agent);
+    bind_path(&path, Ownership::default(), &mut listeners).await.unwrap();
+    assert_eq!((mode(), directory.path().read_dir().unwrap().count()), (default, 1));
+}
+
+#[tokio::test]
 async fn a_socket_in_the_file_system() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("http.sock");

@@ -1,30 +1,23 @@
 //! Tests of the whole HTTP interface over real connections, with [`Fake`] as the backend.
 
-mod acl;
+mod access;
 mod agent;
 mod blocking;
+mod cache;
 mod connections;
 mod datacenters;
 mod diagnostics;
 mod events;
-mod guards;
 mod health;
 mod history;
-mod issuers;
-mod key_copies;
 mod key_listing;
 mod kv;
 mod large_responses;
-mod login;
 mod page;
 mod prepared;
 mod profile;
-mod remote_copies;
-mod response_cache;
-mod rights;
 mod robustness;
 mod scans;
-mod shared_reads;
 
 use std::{
     net::SocketAddr,

@@ -20,15 +20,13 @@ use proptest::prelude::*;
 use tokio::io::AsyncWriteExt;
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    super::{
-        answer::Answer,
-        read::cached_response,
-        route::{self, Origin, Request, Router},
-    },
-    *,
+use super::*;
+use crate::{
+    answer::Answer,
+    cache::response_cache::ResponseCache,
+    read::cached_response,
+    route::{self, Origin, Request, Router},
 };
-use crate::cache::response_cache::ResponseCache;
 
 /// Every catalog read, with every parameter that affects the response.
 const QUESTIONS: [&str; 42] = [

@@ -1,0 +1,9 @@
+//! Tokens, logins, and the permissions that routes require.
+
+mod acl;
+mod guards;
+mod issuers;
+mod login;
+mod rights;
+
+use super::*;
