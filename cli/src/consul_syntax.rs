@@ -8,6 +8,8 @@
 use std::{
     any::TypeId,
     ffi::{OsStr, OsString},
+    ops::Deref,
+    str::FromStr,
 };
 
 use clap::{Arg, Command};
@@ -50,8 +52,26 @@ const NAMES: [&str; 31] = [
     "type",
 ];
 
-/// The commands that refuse empty names, because they would then act on more instances or nodes.
-const SELECTING: [&str; 3] = ["drain", "undrain", "invite"];
+/// The value of a flag that narrows what a command changes. It is never empty, because an unset variable of a script would
+/// select everything.
+#[derive(Clone, Debug)]
+pub struct Selector(String);
+
+impl FromStr for Selector {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if text.is_empty() { Err("a value is required") } else { Ok(Self(text.into())) }
+    }
+}
+
+impl Deref for Selector {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
 
 /// Translates a command line. The first word is the name under which the program was started.
 pub fn translated(words: impl IntoIterator<Item = OsString>, line: &Command) -> Vec<OsString> {
@@ -97,9 +117,7 @@ fn translated_arguments(words: &[OsString], command: &Command) -> Vec<OsString> 
                 next += 1;
                 Some(following.clone())
             });
-            let names_nothing = value.as_ref().is_some_and(|value| value.is_empty())
-                && is_name(flag, name)
-                && !SELECTING.contains(&command.get_name());
+            let names_nothing = value.as_ref().is_some_and(|value| value.is_empty()) && is_name(flag, name);
             translated.extend((!names_nothing).then(|| written(name, value)));
             continue;
         }

@@ -3,7 +3,7 @@
 use std::{io, process::ExitCode};
 
 use anyhow::bail;
-use clap::{Args, builder::NonEmptyStringValueParser};
+use clap::Args;
 use lictor_api_client::{
     client::{Agent, ClientError},
     history::Author,
@@ -21,6 +21,8 @@ use lictor_terminal::{
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::consul_syntax::Selector;
+
 const EXAMPLES: &str = "\
 A drain also applies to instances that are registered later, and ends by itself. The same selectors replace an earlier drain.
 
@@ -33,18 +35,18 @@ Examples:
     lictor drain -list
     lictor undrain -service=web -node=host-1";
 
-/// Selects instances. An empty value is refused, because an unset variable of a script would select all.
+/// Selects instances.
 #[derive(Args, Debug)]
 struct Selectors {
     /// The name of the service
-    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
-    service: Option<String>,
+    #[arg(long, value_name = "NAME")]
+    service: Option<Selector>,
     /// Only the instances with this ID
-    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
-    id: Option<String>,
+    #[arg(long, value_name = "ID")]
+    id: Option<Selector>,
     /// Only the instances on this node
-    #[arg(long, value_name = "NODE", value_parser = NonEmptyStringValueParser::new())]
-    node: Option<String>,
+    #[arg(long, value_name = "NODE")]
+    node: Option<Selector>,
 }
 
 /// Flags of `drain`.
@@ -116,7 +118,7 @@ impl Selectors {
 
     /// Compares the node and the ID of a drain. `fits_any` says whether a selector that is left out matches every value.
     fn fit(&self, drain: &Drain, fits_any: bool) -> bool {
-        let fits = |wanted: &Option<String>, own: &str| match wanted {
+        let fits = |wanted: &Option<Selector>, own: &str| match wanted {
             Some(wanted) => wanted.to_lowercase() == own.to_lowercase(),
             None => fits_any || own.is_empty(),
         };

@@ -5,7 +5,7 @@ use std::{
     process::ExitCode,
 };
 
-use clap::{Args, builder::NonEmptyStringValueParser};
+use clap::Args;
 use hyper::StatusCode;
 use lictor_api_client::{
     client::ClientError,
@@ -22,6 +22,8 @@ use lictor_terminal::{
 };
 use serde::Deserialize;
 use serde_json::Value;
+
+use crate::consul_syntax::Selector;
 
 const PATH: &str = "/v1/lictor/invitations";
 const EXAMPLES: &str = "\
@@ -42,8 +44,8 @@ Examples:
 #[command(after_long_help = EXAMPLES)]
 pub struct InviteFlags {
     /// Admit only this node, even if the name is in use [default: any node with a new name]
-    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
-    node: Option<String>,
+    #[arg(long, value_name = "NAME")]
+    node: Option<Selector>,
     /// How long the invitation is valid [default: 1h]
     #[arg(long, value_name = "DURATION")]
     ttl: Option<String>,

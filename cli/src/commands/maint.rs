@@ -10,18 +10,13 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
-use lictor_registry::model::Drain;
+use lictor_registry::model::{Drain, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use lictor_terminal::{
     format::{FormatFlags, json},
     warning::warn,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-/// The check that marks a node in maintenance mode.
-const NODE_CHECK: &str = "_node_maintenance";
-/// The prefix of the check ID that marks a service in maintenance mode.
-const SERVICE_CHECK_PREFIX: &str = "_service_maintenance:";
 
 /// The kind of entry for a drain, which this command cannot end.
 const DRAIN: &str = "Drain";
@@ -140,8 +135,8 @@ async fn maintained(agent: &Agent) -> anyhow::Result<Vec<Maintained>> {
 
 fn of_checks(node: &str, checks: BTreeMap<String, Check>) -> Vec<Maintained> {
     let found = checks.into_iter().filter_map(|(id, check)| match id.as_str() {
-        NODE_CHECK => Some(Maintained { kind: "Node", name: node.into(), reason: check.notes }),
-        id if id.starts_with(SERVICE_CHECK_PREFIX) => {
+        NODE_MAINTENANCE => Some(Maintained { kind: "Node", name: node.into(), reason: check.notes }),
+        id if id.starts_with(SERVICE_MAINTENANCE) => {
             let kind = if id == Drain::check_id(&check.service_id).as_str() { DRAIN } else { "Service" };
             Some(Maintained { kind, name: check.service_id, reason: check.notes })
         }

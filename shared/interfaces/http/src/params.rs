@@ -93,6 +93,17 @@ pub fn switch(query: &Query, name: &str) -> Result<bool, Failure> {
     }
 }
 
+/// How long something lasts, from a second to a year.
+///
+/// # Errors
+/// 400 if the value is no such duration.
+pub fn lifetime(query: &Query, name: &str, default: Duration) -> Result<Duration, Failure> {
+    let Some(text) = query.get(name) else { return Ok(default) };
+    let allowed = Duration::from_secs(1)..=Duration::from_secs(8760 * 3600);
+    let invalid = || format!("Invalid duration {text:?}: use one from 1s to 8760h, in the units s, m and h");
+    duration::parse(text).ok().filter(|own| allowed.contains(own)).ok_or_else(|| Failure::BadRequest(invalid()))
+}
+
 /// The metadata that a node must have: `?node-meta=rack:r1`, repeatable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeMeta(Vec<(String, String)>);

@@ -7,7 +7,7 @@ use lictor_base::time::Time;
 use lictor_doctor::{Checkup, Cluster, Member, Receipt};
 use lictor_gossip::{MemberStatus, tags};
 
-use super::leader_memory;
+use super::leader_memory::{self, leads};
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
@@ -65,8 +65,4 @@ pub(crate) async fn checkup(context: &Context, request: &Request) -> Result<Answ
         context.authority.accessor(&request.token).filter(|id| context.reader.load().access_token(*id).is_some());
     context.checkups.take(Checkup { token, ..checkup }, Instant::now());
     Ok(Answer::json(encode(&Receipt { time_ms: Time::now().0 }, false)))
-}
-
-fn leads(context: &Context) -> bool {
-    context.holds_keys() && context.backend.leader() == context.settings.identity.server_address
 }

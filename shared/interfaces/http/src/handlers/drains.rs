@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lictor_acl::{Level, Resource, Rights};
 use lictor_backend::BackendError;
-use lictor_base::{duration, time::moment};
+use lictor_base::time::moment;
 use lictor_registry::{
     command::{Command, DrainCommand, NewDrain},
     model::{Drain, Selector},
@@ -19,7 +19,7 @@ use crate::{
     answer::Answer,
     context::datacenter_asked,
     json::history::AuthorRow,
-    params::{Options, switch},
+    params::{Options, lifetime, switch},
     read::{self, INDEX, Rows},
     remote,
     route::Request,
@@ -28,7 +28,6 @@ use crate::{
 
 /// The duration of a drain that names none.
 const DEFAULT_DURATION: Duration = Duration::from_secs(30 * 60);
-const DURATIONS: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(365 * 24 * 3600);
 
 /// A drain, with the instances that it selects now.
 #[derive(Serialize, JsonSchema)]
@@ -111,10 +110,7 @@ pub(crate) async fn begin(context: &Context, request: &Request) -> Result<Answer
     let reason = query.get("reason").map(str::trim).filter(|reason| !reason.is_empty());
     let reason =
         reason.ok_or_else(|| Failure::BadRequest("Missing reason: say why, for those who find the drain".into()))?;
-    let duration = query.get("for").map_or(Ok(DEFAULT_DURATION), |text| {
-        let invalid = || format!("Invalid duration {text:?}: use one from 1s to 8760h, in the units s, m and h");
-        duration::parse(text).ok().filter(|own| DURATIONS.contains(own)).ok_or_else(|| Failure::BadRequest(invalid()))
-    })?;
+    let duration = lifetime(query, "for", DEFAULT_DURATION)?;
     let weight = query.get("weight").map(|text| {
         let invalid =
             || format!("Invalid weight {text:?}: use 1 to 65535, or none to take the instances out of traffic");
@@ -132,8 +128,12 @@ pub(crate) async fn end(context: &Context, request: &Request) -> Result<Answer, 
 fn selector(context: &Context, request: &Request) -> Result<Selector, Failure> {
     context.refuse_other_datacenter(datacenter_asked(&request.query))?;
     let service = named(&request.parameter, "Missing service name")?.into();
-    let text = |name| request.query.get(name).unwrap_or_default();
-    Ok(Selector { service, node: text("node").into(), id: text("id").into() })
+    // An unset variable of a script must not select all instances.
+    let text = |name| match request.query.get(name) {
+        Some("") => Err(Failure::BadRequest(format!("Empty value for ?{name}: give one, or omit it to select all"))),
+        given => Ok(given.unwrap_or_default()),
+    };
+    Ok(Selector { service, node: text("node")?.into(), id: text("id")?.into() })
 }
 
 async fn write(context: &Context, request: &Request, command: DrainCommand) -> Result<Answer, Failure> {

@@ -14,7 +14,7 @@ pub(super) async fn ask(context: &Context, request: &Request) -> Result<Option<A
     if !context.holds_keys() {
         return remote::fetch(context, request).await.map(Some);
     }
-    if context.backend.leader().is_some_and(|leader| Some(leader) != context.settings.identity.server_address) {
+    if context.backend.leader().is_some() && !leads(context) {
         if request.query.has(PASSED_ON) {
             return Err(BackendError::NoLeader.into());
         }
@@ -26,6 +26,11 @@ pub(super) async fn ask(context: &Context, request: &Request) -> Result<Option<A
         }
     }
     Ok(None)
+}
+
+/// Whether this agent is the leader.
+pub(super) fn leads(context: &Context) -> bool {
+    context.holds_keys() && context.backend.leader() == context.settings.identity.server_address
 }
 
 /// Reads a report. Unknown fields are ignored, because a later release may add some.

@@ -1,15 +1,12 @@
 //! `/v1/lictor/invitations/...`: creates, lists and revokes the invitations with which new hosts join.
 
-use std::{ops::RangeInclusive, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use lictor_acl::{
     Credential,
     invitation::{Invitation, Invitee},
 };
-use lictor_base::{
-    duration,
-    time::{Time, moment},
-};
+use lictor_base::time::{Time, moment};
 use lictor_reads::Mode;
 use lictor_registry::{
     command::{AccessCommand, Named, Presence},
@@ -21,10 +18,9 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::{ask, done, enabled, write};
-use crate::{Context, Failure, answer::Answer, context::datacenter_asked, remote, route::Request};
+use crate::{Context, Failure, answer::Answer, context::datacenter_asked, params::lifetime, remote, route::Request};
 
 const DEFAULT_LIFE: Duration = Duration::from_secs(3600);
-const LIVES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(365 * 24 * 3600);
 /// The limit of `node_name`.
 const MAX_NODE_BYTES: usize = 128;
 const NOT_ENABLED: &str = "This server creates no invitations: set auto_config { allow_invitations = true } on all servers. \
@@ -68,7 +64,7 @@ pub(crate) async fn create(context: &Context, request: &Request) -> Result<Answe
     if !context.holds_keys() {
         return remote::fetch_once(context, request).await;
     }
-    let (invitee, life) = (invitee(request)?, life(request)?);
+    let (invitee, life) = (invitee(request)?, lifetime(&request.query, "ttl", DEFAULT_LIFE)?);
     let tls = context.inviting.as_ref().filter(|tls| tls.secures_rpc() && !tls.server_authorities().is_empty());
     let tls = tls.ok_or_else(|| Failure::Conflict(NOT_ENABLED.into()))?;
     context.reads.ensure(Mode::Leader).await?;
@@ -98,12 +94,6 @@ fn invitee(request: &Request) -> Result<Invitee<'_>, Failure> {
         return Err(Failure::BadRequest(problem));
     }
     Ok(Invitee::Node(node))
-}
-
-fn life(request: &Request) -> Result<Duration, Failure> {
-    let Some(text) = request.query.get("ttl") else { return Ok(DEFAULT_LIFE) };
-    let invalid = || format!("Invalid duration {text:?}: use one from 1s to 8760h, in the units s, m and h");
-    duration::parse(text).ok().filter(|life| LIVES.contains(life)).ok_or_else(|| Failure::BadRequest(invalid()))
 }
 
 pub(crate) async fn revoke(context: &Context, request: &Request) -> Result<Answer, Failure> {
