@@ -86,6 +86,8 @@ pub struct Explanation {
     pub code: &'static str,
     /// Whether the response has records that the caller may know of.
     pub has_answer: bool,
+    /// Whether the caller may read what the name asks for, and every node of its datacenter.
+    pub sees_all: bool,
     /// Whether instances with a warning are left out (`only_passing`).
     pub only_passing: bool,
     pub policies: Policies,

@@ -61,6 +61,8 @@ fn fill(server: &Agent, host: &Agent) {
     instance(server, "a", json!({"Service": "near", "Meta": near}), json!([]));
     instance(server, "b", json!({"Service": "resort", "Meta": resort}), check("c", "resort", "critical"));
     put(host, "/v1/agent/service/register", &json!({"Name": "near", "Port": 81, "Meta": near}));
+    instance(server, "a", json!({"Service": "near-invalid", "Meta": near}), json!([]));
+    put(host, "/v1/agent/service/register", &json!({"Name": "near-invalid", "Address": "a..b", "Meta": near}));
     put(host, "/v1/agent/service/register", &json!({"Name": "resting", "Port": 82}));
     put(host, "/v1/agent/service/maintenance/resting?enable=true", &Value::Null);
     put(host, "/v1/lictor/drains/drained?reason=kernel&force", &Value::Null);
@@ -100,6 +102,7 @@ fn each_way_to_be_absent_has_its_reason() {
         ("secret", false, "dns-token dns-token"),
         ("hidden", false, "dns-token"),
         ("near", true, "distant"),
+        ("near-invalid", true, "address"),
         ("resort", true, "last-resort check"),
         ("typo", true, "policy"),
         ("zoned", true, "policy"),

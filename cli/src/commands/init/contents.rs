@@ -3,6 +3,7 @@
 use std::{net::Ipv4Addr, path::Path};
 
 use lictor_base::consul_version::ConsulVersion;
+use lictor_base::text::shell_word;
 use lictor_gossip::GossipKey;
 use rcgen::{Issuer, KeyPair, SanType};
 use uuid::Uuid;
@@ -98,7 +99,7 @@ impl Cluster<'_> {
 
     fn environment(&self, directory: &Path) -> String {
         let address = |server: &Address| {
-            format!("export CONSUL_HTTP_ADDR={}\n", quoted(&format!("https://{}:8501", server.host())))
+            format!("export CONSUL_HTTP_ADDR={}\n", shell_word(&format!("https://{}:8501", server.host())))
         };
         let addresses: Vec<String> = self.servers.iter().map(address).collect();
         format!(
@@ -108,14 +109,8 @@ impl Cluster<'_> {
              export CONSUL_CACERT={}\n\
              # Any server works.\n{}",
             self.management_token,
-            quoted(&directory.join(CA_FILE).to_string_lossy()),
+            shell_word(&directory.join(CA_FILE).to_string_lossy()),
             addresses.join("# "),
         )
     }
-}
-
-/// The text as one word of a shell.
-pub fn quoted(text: &str) -> String {
-    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:".contains(c));
-    if is_plain { text.into() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }

@@ -10,9 +10,10 @@ use std::{io, path::PathBuf, process::ExitCode};
 
 use anyhow::Context;
 use clap::Args;
+use lictor_base::text::shell_word;
 use lictor_terminal::warning::warn;
 
-use self::contents::{ADMIN_FILE, CA_KEY_FILE, quoted};
+use self::contents::{ADMIN_FILE, CA_KEY_FILE};
 
 const EXAMPLES: &str = "\
 The servers get TLS, a gossip key, access control that denies by default, and hourly backups. No file is overwritten.
@@ -58,7 +59,7 @@ pub fn run(flags: &InitFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCo
         _ => {}
     }
     // A shell searches `PATH` for a file without a slash, and an argument must not look like a flag.
-    let shown = |name: &str| quoted(&PathBuf::from(".").join(&flags.out).join(name).to_string_lossy());
+    let shown = |name: &str| shell_word(&PathBuf::from(".").join(&flags.out).join(name).to_string_lossy());
     writeln!(out, "Wrote the files of a protected cluster to {}\n", flags.out.display())?;
     writeln!(out, "1. Copy each folder to its server, and start the agent there:")?;
     for server in &servers {

@@ -50,6 +50,11 @@ pub(super) fn of_instance(instance: &Instance, asked: RecordType, name: &Name) -
     }
 }
 
+/// Whether any query can get the instance's location.
+pub(super) fn is_valid(instance: &Instance) -> bool {
+    [RecordType::A, RecordType::AAAA].into_iter().any(|asked| of_instance(instance, asked, &Name::root()).is_some())
+}
+
 fn choose<'a>(usual: &'a str, asked: RecordType, tagged: impl Fn(&str) -> Option<&'a str>) -> &'a str {
     let networks: &[&str] = match asked {
         RecordType::A => &["lan_ipv4"],

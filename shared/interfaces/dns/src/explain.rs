@@ -24,7 +24,6 @@ use lictor_registry::{
 use smol_str::SmolStr;
 
 use super::{
-    address,
     answer::{is_other, selection::Selection},
     question::{self, Subject},
     server::Responder,
@@ -107,12 +106,13 @@ impl Inquiry<'_> {
         };
         rights.require(resource, Level::Read, asked)?;
         self.facts.datacenter = datacenter.clone().filter(|datacenter| is_other(datacenter, settings));
+        self.facts.sees_all = self.sees_all(resource, asked);
         (self.facts.code, self.facts.has_answer) = self.ask(name).await;
         self.examine_agent(resource, asked).await;
         let examined = match &subject {
             Subject::Service { tag, port, .. } => {
                 (self.facts.service, self.facts.tag, self.facts.port) = (asked.clone(), tag.clone(), port.clone());
-                self.service(name).await
+                self.service().await
             }
             Subject::Node { .. } => self.node(asked).await,
             Subject::Query { .. } => self.require_all_instances().map(|()| self.query(asked))?,
@@ -121,10 +121,21 @@ impl Inquiry<'_> {
         let has_state = !self.facts.findings.contains(&Finding::NoState);
         self.facts.findings.extend(examined.err().filter(|_| has_state));
         // The code would reveal instances that the caller may not see.
-        if !self.facts.has_answer && !rights.sees_all_instances() && matches!(self.facts.code, "NOERROR" | "NXDOMAIN") {
+        let may_hide = !(self.facts.sees_all && rights.sees_all_instances());
+        if !self.facts.has_answer && may_hide && matches!(self.facts.code, "NOERROR" | "NXDOMAIN") {
             self.facts.code = "";
         }
         Ok(())
+    }
+
+    /// Whether the caller may read the subject of a name, and every node, in the name's datacenter.
+    fn sees_all(&self, resource: Resource, name: &str) -> bool {
+        let sees_all = |rights: &Rights| {
+            rights.allow(resource, Level::Read, name) && rights.allow_all_below(Resource::Node, Level::Read, "")
+        };
+        let Some(datacenter) = &self.facts.datacenter else { return sees_all(self.rights) };
+        let caller = self.responder.reads.authority.recall_in(datacenter, true, self.token);
+        caller.is_some_and(|caller| sees_all(&caller.rights))
     }
 
     /// For names whose answer is not traced to its instances.
@@ -203,9 +214,11 @@ impl Inquiry<'_> {
         state.instances(service).any(|instance| self.rights.sees_instance(&instance.node.name, service))
     }
 
-    async fn service(&mut self, name: &Name) -> Result<(), Finding> {
+    async fn service(&mut self) -> Result<(), Finding> {
         let (responder, service) = (self.responder, self.facts.service.clone());
-        let had_answer = std::mem::take(&mut self.facts.has_answer);
+        let had_answer = self.facts.has_answer;
+        // Until the instances are known, the answer could reveal those that the caller may not see.
+        self.facts.has_answer &= self.facts.sees_all;
         let of_caller = self.rows(LookupSubject::Service(service.clone()), self.token).await?;
         if !self.sees_any(&of_caller, &service) {
             let all = self.rows(LookupSubject::Services, self.token).await.unwrap_or_default();
@@ -229,15 +242,7 @@ impl Inquiry<'_> {
             // Both lists have the same order.
             while standings.next_if(|(own, _)| own.node_and_id() < instance.node_and_id()).is_some() {}
             let standing = standings.next_if(|(own, _)| own.node_and_id() == instance.node_and_id());
-            let has_address = || {
-                [RecordType::A, RecordType::AAAA]
-                    .iter()
-                    .any(|kind| address::of_instance(instance, *kind, name).is_some())
-            };
-            let standing = match standing.map_or(Standing::Hidden, |(_, standing)| standing) {
-                standing if standing.is_served() && !has_address() => Standing::InvalidAddress,
-                standing => standing,
-            };
+            let standing = standing.map_or(Standing::Hidden, |(_, standing)| standing);
             if self.rights.sees_instance(&instance.node.name, &service) {
                 self.facts.instances.push((instance.clone(), standing));
             }

@@ -24,8 +24,10 @@ impl<R: Rng> Search<'_, R> {
             (Some(tag), _) => {
                 let all = Selection { service, tag: None, port: None, rights: self.order.rights.as_deref() };
                 // A distant instance is served under a tag that the nearby ones lack.
-                let is_available =
-                    |standing| matches!(standing, Standing::Judged(verdict) if verdict != Verdict::Unhealthy);
+                let is_available = |standing| match standing {
+                    Standing::Judged(verdict) => verdict != Verdict::Unhealthy,
+                    other => other == Standing::InvalidAddress,
+                };
                 let has_longer = |instance: &Instance| instance.service.tags.iter().any(|longer| is_below(longer, tag));
                 all.judge(self.state, self.settings)
                     .0

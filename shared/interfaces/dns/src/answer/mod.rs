@@ -16,7 +16,7 @@ use hickory_proto::{
 use lictor_acl::{Level, Resource, Rights};
 use lictor_backend::prepared::{self, ExecutionOptions};
 use lictor_config::dns::{Settings, seconds};
-use lictor_reads::{Lookup, LookupSubject};
+use lictor_reads::{Lookup, LookupSubject, explanation::Standing};
 use lictor_registry::{
     model::{Index, Node, SERVER_SERVICE, Status},
     state::{Instance, State, Topic},
@@ -341,7 +341,9 @@ impl<'a, R: Rng> Search<'a, R> {
     fn served(&self, service: &str, tag: Option<&str>) -> Vec<&'a Arc<Instance>> {
         let selection = Selection { service, tag, port: self.port.as_deref(), rights: self.order.rights.as_deref() };
         let (standings, _) = selection.judge(self.state, self.settings);
-        standings.into_iter().filter(|(_, standing)| standing.is_served()).map(|(instance, _)| instance).collect()
+        // An instance with an invalid address gets no record, but its name exists.
+        let is_kept = |standing: Standing| standing.is_served() || standing == Standing::InvalidAddress;
+        standings.into_iter().filter(|(_, standing)| is_kept(*standing)).map(|(instance, _)| instance).collect()
     }
 
     fn port_of(&self, instance: &Instance) -> Option<u16> {

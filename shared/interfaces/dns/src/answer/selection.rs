@@ -7,8 +7,10 @@ use lictor_config::dns::Settings;
 use lictor_reads::explanation::Standing;
 use lictor_registry::{
     model::Status,
-    state::{Instance, Policies, State, Steering},
+    state::{Instance, Policies, State, Steering, Verdict},
 };
+
+use crate::address;
 
 /// The instances that a question asks for.
 pub struct Selection<'a> {
@@ -33,24 +35,33 @@ impl Selection<'_> {
         // Both lists have the same order.
         let is_healthy = |instance| healthy.next_if(|next| Arc::ptr_eq(next, instance)).is_some();
         let health = state.instances(self.service).map(is_healthy);
-        let all: Vec<_> =
-            state.instances(self.service).zip(health).map(|(own, health)| (own, self.mismatch(own), health)).collect();
+        let all: Vec<_> = state
+            .instances(self.service)
+            .zip(health)
+            .map(|(own, health)| (own, self.mismatch(own, health), health))
+            .collect();
         let candidates = all.iter().filter(|(_, mismatch, _)| mismatch.is_none());
         let steering =
             Steering::of(candidates.map(|(instance, _, health)| (&***instance, *health)), settings.asker.as_ref());
         let standings = all.into_iter().map(|(instance, mismatch, is_healthy)| {
-            (instance, mismatch.unwrap_or_else(|| Standing::Judged(steering.verdict(instance, is_healthy))))
+            let judged = || match steering.verdict(instance, is_healthy) {
+                Verdict::LastResort if !address::is_valid(instance) => Standing::InvalidAddress,
+                verdict => Standing::Judged(verdict),
+            };
+            (instance, mismatch.unwrap_or_else(judged))
         });
         (standings.collect(), steering.policies)
     }
 
-    fn mismatch(&self, instance: &Instance) -> Option<Standing> {
+    fn mismatch(&self, instance: &Instance, is_healthy: bool) -> Option<Standing> {
         if self.rights.is_some_and(|rights| !rights.sees_instance(&instance.node.name, &instance.service.name)) {
             Some(Standing::Hidden)
         } else if self.tag.is_some_and(|tag| !instance.has_tag(tag)) {
             Some(Standing::LacksTag)
+        } else if instance.service.port_named(self.port).is_none() {
+            Some(Standing::LacksPort)
         } else {
-            instance.service.port_named(self.port).is_none().then_some(Standing::LacksPort)
+            (is_healthy && !address::is_valid(instance)).then_some(Standing::InvalidAddress)
         }
     }
 }

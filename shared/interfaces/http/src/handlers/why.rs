@@ -1,6 +1,5 @@
 //! `/v1/lictor/why/...`: why this agent's DNS serves the instances of a service, or not.
 
-use lictor_acl::{Level, Resource};
 use lictor_reads::explanation::Finding;
 
 use super::catalog::named;
@@ -32,7 +31,6 @@ pub(crate) async fn explain(context: &Context, request: &Request) -> Result<Answ
         contact: context.backend.contact(),
         has_dns_port: context.settings.dns.1 > 0,
         has_zone: context.reads.settings.asker.has_zone(),
-        sees_all_nodes: rights.allow_all_below(Resource::Node, Level::Read, ""),
     };
     Ok(Answer::json(encode(&WhyRow::new(explanation, &circumstances), request.query.has("pretty"))))
 }

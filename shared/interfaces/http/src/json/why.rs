@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use lictor_base::{
     duration,
+    text::shell_word,
     time::{Time, moment},
 };
 use lictor_reads::explanation::{Explanation, Finding, Standing};
@@ -23,8 +24,6 @@ pub struct Circumstances<'a> {
     pub contact: Contact,
     pub has_dns_port: bool,
     pub has_zone: bool,
-    /// Whether the caller may read all nodes.
-    pub sees_all_nodes: bool,
 }
 
 /// Why a name has an answer at this agent, or not.
@@ -84,12 +83,6 @@ fn reason(kind: &str, summary: impl Into<String>, remedy: impl Into<String>) -> 
     Reason { kind: kind.into(), summary: summary.into(), remedy: remedy.into(), ..Reason::default() }
 }
 
-/// A name as an argument of a shell command.
-fn word(name: &str) -> String {
-    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:/".contains(&byte));
-    if is_plain { name.into() } else { format!("'{}'", name.replace('\'', r"'\''")) }
-}
-
 const SERVERS: &str = "Look at the servers: lictor members";
 const DNS_TOKEN: &str = "Give this agent a token for DNS that may read services and nodes (acl.tokens.dns)";
 
@@ -105,16 +98,12 @@ impl WhyRow {
             ..InstanceReasons::of(&instance.node, &instance.service, facts.port.as_deref())
         });
         let mut instances: Vec<_> = rows.collect();
-        agent
-            .own
-            .iter()
-            .for_each(|(rejection, service)| add_own(&mut instances, agent.node, service, rejection.as_deref()));
-        let findings = facts
-            .findings
-            .iter()
-            .map(|finding| describe(finding, &facts, agent))
-            .chain(remarks(&facts, agent))
-            .collect();
+        let lacks_catalog = facts.findings.iter().any(|own| matches!(own, Finding::NoState | Finding::Unavailable(_)));
+        for (rejection, service) in &agent.own {
+            add_own(&mut instances, agent.node, service, rejection.as_deref(), lacks_catalog);
+        }
+        let findings =
+            facts.findings.iter().map(|finding| describe(finding, &facts)).chain(remarks(&facts, agent)).collect();
         Self {
             name: facts.name,
             service: facts.service.into(),
@@ -141,7 +130,13 @@ impl InstanceReasons {
 }
 
 /// Adds what this agent knows about one of its own instances.
-fn add_own(instances: &mut Vec<InstanceReasons>, node: &Node, service: &Service, rejection: Option<&str>) {
+fn add_own(
+    instances: &mut Vec<InstanceReasons>,
+    node: &Node,
+    service: &Service,
+    rejection: Option<&str>,
+    lacks_catalog: bool,
+) {
     let refused = rejection.map(|why| {
         reason(
             "refused",
@@ -155,7 +150,8 @@ fn add_own(instances: &mut Vec<InstanceReasons>, node: &Node, service: &Service,
     if let Some(row) = instances.iter_mut().find(is_same) {
         return row.reasons.extend(refused);
     }
-    let unsent = || reason("unsent", "It is registered at this agent, and not yet at the servers", SERVERS);
+    let elsewhere = if lacks_catalog { "which cannot read the catalog" } else { "and not yet at the servers" };
+    let unsent = || reason("unsent", format!("It is registered at this agent, {elsewhere}"), SERVERS);
     instances.push(InstanceReasons {
         reasons: vec![refused.unwrap_or_else(unsent)],
         ..InstanceReasons::of(node, service, None)
@@ -225,8 +221,9 @@ fn reasons(instance: &Instance, standing: Standing, facts: &Explanation) -> Vec<
 
 /// The flags that select the service in another command.
 fn selecting(facts: &Explanation) -> String {
-    let datacenter = facts.datacenter.as_ref().map(|name| format!(" -datacenter={}", word(name))).unwrap_or_default();
-    format!("-service={}{datacenter}", word(&facts.service))
+    let datacenter =
+        facts.datacenter.as_ref().map(|name| format!(" -datacenter={}", shell_word(name))).unwrap_or_default();
+    format!("-service={}{datacenter}", shell_word(&facts.service))
 }
 
 /// Only the servers know the selectors of a drain.
@@ -246,7 +243,7 @@ fn of_check(check: &Check, instance: &Instance, facts: &Explanation) -> Reason {
             format!("On {node}: lictor maint -disable"),
         ),
         _ if check.is_maintenance() => {
-            let remedy = format!("On {node}: lictor maint -disable -service={}", word(&check.service_id));
+            let remedy = format!("On {node}: lictor maint -disable -service={}", shell_word(&check.service_id));
             reason("maintenance", format!("It is in maintenance mode: {notes}"), remedy)
         }
         Status::Critical if check.id.as_str() == SERF_HEALTH => reason(
@@ -273,9 +270,9 @@ fn of_check(check: &Check, instance: &Instance, facts: &Explanation) -> Reason {
     Reason { output: check.output.to_string(), since: (check.since > Time(0)).then(|| moment(check.since)), ..found }
 }
 
-fn describe(finding: &Finding, facts: &Explanation, agent: &Circumstances<'_>) -> Reason {
+fn describe(finding: &Finding, facts: &Explanation) -> Reason {
     let servers = format!("{SERVERS}{}", if facts.datacenter.is_some() { " -wan" } else { "" });
-    let scope = if agent.sees_all_nodes { "" } else { " on the nodes that your token may read" };
+    let scope = if facts.sees_all { "" } else { " on the nodes that your token may read" };
     let forms = |domain: &str| {
         format!(
             "Use the name of a service, [TAG.]NAME.service.{0}, NAME.node.{0} or NAME.query.{0}",
@@ -332,12 +329,12 @@ fn describe(finding: &Finding, facts: &Explanation, agent: &Circumstances<'_>) -
         Finding::Query(service) => {
             let summary =
                 format!("The prepared query selects among the instances of {service:?}, by its own conditions");
-            reason("query", summary, format!("See: lictor why {}", word(service)))
+            reason("query", summary, format!("See: lictor why {}", shell_word(service)))
         }
         Finding::Mesh(service) => reason(
             "mesh",
             "The name asks for mesh proxies",
-            format!("For the instances themselves: lictor why {}", word(service)),
+            format!("For the instances themselves: lictor why {}", shell_word(service)),
         ),
     }
 }
@@ -358,7 +355,7 @@ fn remarks(facts: &Explanation, agent: &Circumstances<'_>) -> impl Iterator<Item
     let no_zone = lacks_zone.then(|| {
         reason("policy", "The service prefers its caller's zone, and this agent has none", "Set locality.zone")
     });
-    let hidden = (!agent.sees_all_nodes && !facts.service.is_empty()).then(|| {
+    let hidden = (!facts.sees_all && !facts.service.is_empty()).then(|| {
         reason(
             "rights",
             "Your token may not read all nodes, so instances on the others are left out here",

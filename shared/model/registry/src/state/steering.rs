@@ -110,7 +110,8 @@ impl<'a> Steering<'a> {
         let policies = latest.map(|service| Policies::of(&service.meta)).unwrap_or_default();
         let only_near = asker.zip(policies.prefer).filter(|(asker, vicinity)| {
             let near = || candidates.iter().filter(|(instance, _)| asker.is_near(instance, *vicinity));
-            let healthy = near().filter(|(_, is_healthy)| *is_healthy).count();
+            // `discovery_protection` calls critical instances healthy. They must not displace distant ones that are.
+            let healthy = near().filter(|(own, is_healthy)| *is_healthy && own.status() != Status::Critical).count();
             healthy > 0 && 2 * healthy >= near().count()
         });
         let serves_unhealthy = policies.has_last_resort && candidates.iter().all(|(_, is_healthy)| !is_healthy);
@@ -203,6 +204,14 @@ mod tests {
         let rows = ["a::+", "b:2:+"].map(|text| instance(text, &meta("zone", ""), 1));
         let asker = Asker::new("a", Locality::new("r", "").as_deref(), &Meta::new());
         assert_eq!([served(&rows, Some(&asker)), served(&rows, None)], ["ab", "ab"]);
+    }
+
+    #[test]
+    fn protected_instances_do_not_displace_distant_ones() {
+        let rows = ["a:1:-", "b:1:-", "c:2:+"].map(|text| instance(text, &meta("zone", ""), 1));
+        let asker = Asker::new("x", Locality::new("r", "1").as_deref(), &Meta::new());
+        let steering = Steering::of(rows.iter().map(|row| (row, true)), Some(&asker));
+        assert_eq!(rows.each_ref().map(|row| steering.verdict(row, true)), [Verdict::Served; 3]);
     }
 
     #[test]
