@@ -46,6 +46,9 @@ pub struct Header {
     pub node: String,
     /// The node's datacenter.
     pub datacenter: String,
+    /// The release that wrote the file. Another one may have dropped fields that it does not know.
+    #[serde(default)]
+    pub release: String,
     /// The Raft IDs of the servers that the state came from.
     pub server_ids: Vec<u64>,
     /// The state's index.

@@ -56,6 +56,7 @@ use self::{
     copy_policy::{CopyPolicy, LastUses},
     state_saver::{ServerIds, StateSaver},
     stream::Follow,
+    stream_decoder::StreamDecoder,
 };
 pub use self::{copy_policy::CopyLimits, role::SidecarRole, state_saver::LastKnown};
 
@@ -138,6 +139,7 @@ impl Sidecar {
         if policy.needs_uses() {
             writer.record_uses();
         }
+        let may_lack_fields = settings.last_known.as_ref().is_some_and(|known| known.is_of_other_release);
         if let Some(last_known) = settings.last_known.take() {
             contact = contact.of_earlier_life(last_known.age);
             server_ids.set(last_known.server_ids);
@@ -154,10 +156,12 @@ impl Sidecar {
             tasks.spawn("last good state", saver.run(tasks.stopping()));
         }
         let backend = Forward::new(known, settings.timeouts, reader, tasks);
+        let mut decoder = StreamDecoder::new(writer);
+        decoder.may_lack_fields = may_lack_fields;
         let follow = Follow::new(
             settings,
             servers,
-            writer,
+            decoder,
             (contact, server_ids, authority, backend.router()),
             connect().without_position(),
             policy,

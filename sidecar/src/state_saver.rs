@@ -22,6 +22,7 @@ use crate::{
     last_good::{self, Header, LoadError},
 };
 
+const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// The shortest time between two writes, except for the one at shutdown.
 const SPACING: Duration = Duration::from_secs(30);
 /// The longest time without a write while a leader is known.
@@ -79,6 +80,8 @@ pub struct LastKnown {
     pub last_uses: Vec<LastUse>,
     /// The settings of the servers that it came from.
     pub access: Option<ServerSettings>,
+    /// Whether another release has stored it.
+    pub is_of_other_release: bool,
 }
 
 /// Loads the stored state, unless it is older than `max_age`. A file that cannot be used is logged and ignored.
@@ -92,8 +95,15 @@ pub async fn last_known(settings: &SidecarSettings, max_age: Duration) -> Option
             let age = Duration::from_millis(Time::now().0.saturating_sub(header.led_at.0));
             let usable = age < max_age;
             info!(path = %path.display(), index = header.index.0, ?age, usable, "loaded the stored state");
-            let Header { server_ids, last_uses, access, .. } = header;
-            usable.then_some(LastKnown { state, server_ids, age, last_uses, access })
+            let Header { server_ids, last_uses, access, release, .. } = header;
+            usable.then_some(LastKnown {
+                state,
+                server_ids,
+                age,
+                last_uses,
+                access,
+                is_of_other_release: release != RELEASE,
+            })
         }
         Ok(Err(LoadError::Absent)) => None,
         Ok(Err(error)) => {
@@ -154,7 +164,7 @@ impl StateSaver {
         (contact, server_ids, last_uses): (Arc<ServerContact>, Arc<ServerIds>, LastUses),
     ) -> Self {
         let (node, datacenter) = (settings.node.to_string(), settings.datacenter.clone());
-        let header = Header { node, datacenter, ..Header::default() };
+        let header = Header { node, datacenter, release: RELEASE.into(), ..Header::default() };
         // A state loaded at startup is already on disk.
         let state = reader.base();
         let written = (state.index() > Index(0)).then(|| Written::new(&state, &authority));

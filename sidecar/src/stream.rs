@@ -24,7 +24,6 @@ use lictor_proto::{
 use lictor_registry::{
     model::{Index, Key},
     state::{State, Topic},
-    view::Writer,
 };
 use rand::seq::SliceRandom;
 use tokio::{
@@ -136,23 +135,23 @@ pub struct Follow {
 }
 
 impl Follow {
-    /// Creates the task for the servers in `servers` and the view of `writer`.
+    /// Creates the task for the servers in `servers` and the view of `decoder`.
     #[must_use]
     pub fn new(
         settings: SidecarSettings,
         servers: watch::Receiver<Vec<SocketAddr>>,
-        writer: Writer,
+        decoder: StreamDecoder,
         (contact, server_ids, authority, router): (Arc<ServerContact>, Arc<ServerIds>, Arc<Authority>, Arc<Router>),
         client: Client,
         mut policy: CopyPolicy,
     ) -> Self {
-        let state = writer.state();
+        let state = decoder.writer.state();
         // An empty view does not show how large the registry is. The first heartbeat does.
         policy.copies_everything |= state.index() > Index(0) && !state.is_partial() && policy.wants_everything(0);
         Self {
             settings,
             servers,
-            decoder: StreamDecoder::new(writer),
+            decoder,
             contact,
             authority,
             last_refusal: None,
@@ -268,7 +267,7 @@ impl Follow {
     }
 
     async fn follow_everything(&mut self, server: SocketAddr) -> Ended {
-        let is_resumable = !self.anew && !self.decoder.writer.state().is_partial();
+        let is_resumable = !self.anew && !self.decoder.may_lack_fields && !self.decoder.writer.state().is_partial();
         let resume = if is_resumable { self.decoder.index() } else { Index(0) };
         let mut stream = match self.open(server, resume).await {
             Ok(stream) => stream,
@@ -354,7 +353,8 @@ impl Follow {
         server: &mut FollowedServer,
     ) -> Result<(), Ended> {
         if !heartbeat.server_ids.is_empty() && server.server_ids.replace(heartbeat.server_ids.clone()).is_none() {
-            self.decoder.replacement = self.replacement(&heartbeat);
+            let reload = self.decoder.may_lack_fields.then_some(Replacement::Unverified);
+            self.decoder.replacement = self.replacement(&heartbeat).or(reload);
         }
         let has_diverged = matches!(self.decoder.replacement, Some(Replacement::Diverged | Replacement::NewCluster));
         let (own, cluster) =

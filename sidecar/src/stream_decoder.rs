@@ -78,13 +78,15 @@ pub struct StreamDecoder {
     loading: Option<(Loader, usize)>,
     /// Set from the first heartbeat of a stream until its whole state has arrived.
     pub replacement: Option<Replacement>,
+    /// Whether the view is from the file of another release, so that no stream may continue it.
+    pub may_lack_fields: bool,
 }
 
 impl StreamDecoder {
     /// Creates an absorber that updates the view of `writer`.
     #[must_use]
     pub fn new(writer: Writer) -> Self {
-        Self { writer, loading: None, replacement: None }
+        Self { writer, loading: None, replacement: None, may_lack_fields: false }
     }
 
     /// The index of the view.
@@ -142,6 +144,7 @@ impl StreamDecoder {
     /// Replaces the view by a state that shares nothing with it.
     pub fn replace(&mut self, state: State) {
         let (former, new) = (self.writer.state().position(), state.position());
+        self.may_lack_fields = false;
         match self.replacement.take() {
             None => return self.writer.replace(state),
             Some(Replacement::Unverified) => return self.writer.reload(state),

@@ -98,11 +98,12 @@ impl Follow {
         let state = self.decoder.writer.state();
         let copied: BTreeSet<&Topic> = state.copied_topics().collect();
         let has_copy = |topic| if state.is_partial() { copied.contains(topic) } else { state.index() > Index(0) };
-        let index_of = |topic| if has_copy(topic) { state.index_of(topic) } else { Index(0) };
+        let is_current = !self.decoder.may_lack_fields;
+        let index_of = |topic| if is_current && has_copy(topic) { state.index_of(topic) } else { Index(0) };
         let subscriptions = topics.iter().filter_map(|topic| Subscription::new(topic, index_of(topic)));
         SubscribeRequest {
             begin: Some(self.watch_request(state.index())),
-            common_index: state.common_index().0,
+            common_index: if is_current { state.common_index().0 } else { 0 },
             service_prefixes: self.policy.prefixes().map(ToString::to_string).collect(),
             subscribe: subscriptions.collect(),
             incremental_nodes: true,

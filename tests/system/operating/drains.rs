@@ -3,6 +3,7 @@
 use lictor_tests::former;
 
 use super::*;
+use crate::access::rules::USED_MODE;
 
 #[test]
 fn a_drain_holds_until_it_ends() {
@@ -37,6 +38,7 @@ fn a_drain_holds_until_it_ends() {
         let (code, output) = run(&other, token, command);
         assert!(code == 1 && output.contains(text), "{command}: {output}");
     }
+    assert_eq!(other.http().send("DELETE", "/v1/lictor/drains/web?node=", &[], b"").unwrap().status, 400);
     assert!(!wait_for_output(&other, reader, "drain -list", &["kernel"]).contains("token "));
 
     let snapshot = server.http().get("/v1/snapshot").unwrap().body;
@@ -81,7 +83,7 @@ fn weight(agent: &Agent) -> Value {
 fn drains_wait_for_the_servers_upgrade_and_hold_at_older_sidecars() {
     let Some(former) = former::find() else { return };
     let mut server = Agent::server("server", 1).of_program(&former).started();
-    let old = Agent::sidecar("old").of_program(&former).joining([&server.ports]).started();
+    let mut old = Agent::sidecar("old").of_program(&former).joining([&server.ports]).started();
     let new = Agent::sidecar("new").joining([&server.ports]).started();
     put(
         &old,
@@ -104,4 +106,19 @@ fn drains_wait_for_the_servers_upgrade_and_hold_at_older_sidecars() {
         wait::ensure(output.contains("warns") && output.contains("It is drained"), || output)
     });
     wait_for_output(&new, "", "consumers web", &["new", "dns", "Only 2 of 3 agents have reported. Missing: old"]);
+
+    // The older release drops the weight, also from its stored state.
+    let mut partial =
+        Agent::sidecar("partial").of_program(&former).joining([&server.ports]).argument(USED_MODE).started();
+    put(&new, "/v1/agent/service/register", &json!({"Name": "api", "Port": 2}));
+    wait_for_output(&new, "", "drain -service=api -weight=7 -reason=test", &["weight 7"]);
+    for agent in [&mut old, &mut partial] {
+        let weight = |agent: &Agent, mode: &str| {
+            let mut rows = agent.http().json(&format!("/v1/health/service/api?{mode}"))?;
+            Ok::<_, String>(rows[0]["Service"]["Weights"]["Passing"].take())
+        };
+        assert_eq!(wait::until("the instance is copied", LIMIT, || weight(agent, "consistent")), 1);
+        crate::servers::upgrade::upgrade(agent);
+        wait::until("the weight arrives", LIMIT, || wait::ensure(weight(agent, "stale")? == 7, || agent.log()));
+    }
 }
