@@ -7,7 +7,7 @@
 //! - [`namespaces`] gives every agent its own host with a network that can be cut, if the kernel allows it;
 //! - [`large`] tests with many keys, and [`former`] builds the previous release;
 //! - [`abuse`] attacks an agent while a normal client uses it;
-//! - [`mirror`] connects two registries with `lictor mirror`;
+//! - [`mirror`] connects two registries with `lictor mirror`, and [`mock_engine`] has containers without Docker;
 //! - [`patroni`] runs PostgreSQL servers that elect their leader through an agent, [`lock`] competes for a lock;
 //! - [`skips`] is the only way for a test not to run;
 //! - [`http`] and [`dns`] are clients, [`wait`] waits for a condition with a deadline, [`stop`] ends threads;
@@ -36,6 +36,7 @@ pub mod installed;
 pub mod large;
 pub mod lock;
 pub mod mirror;
+pub mod mock_engine;
 pub mod namespaces;
 pub mod patroni;
 pub mod ports;

@@ -48,14 +48,7 @@ fn faults_of_sidecars_reach_the_leader() {
         sidecar("odd", &server).argument(r#"-hcl=service { name = "web" } dns_config { only_passing = true }"#);
     let socket = odd.directory().join("engine.sock");
     odd = odd.argument(format!("-hcl=docker {{ enabled = true socket = {socket:?} }}"));
-    let library = installed::fake_time_library().unwrap().display().to_string();
-    let [one, zero] = ["1", "0"].map(String::from);
-    odd.set_environment(&[
-        ("LD_PRELOAD", library),
-        ("FAKETIME", "+90".into()),
-        ("FAKETIME_DONT_FAKE_MONOTONIC", one),
-        ("FAKETIME_FORCE_MONOTONIC_FIX", zero),
-    ]);
+    odd.set_environment(&installed::fake_clock(("FAKETIME", "+90".into())).unwrap());
     let mut others = [odd, bare_sidecar("tokenless", &server), bare_sidecar("old", &server).of_program(&former)];
     others.iter_mut().for_each(Agent::start);
     let expected = [

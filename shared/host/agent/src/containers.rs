@@ -45,7 +45,9 @@ pub enum ContainerError {
     ServiceTaken(ServiceId),
     #[error("another check of this agent has the ID \"{0}\": deregister it, or give the container another ID")]
     CheckTaken(CheckId),
-    #[error("docker.token may not write the service \"{0}\": give it that permission, or the container another name")]
+    #[error(
+        "docker.token may not write the service \"{0}\", or is unknown: give it that permission, or the container another name"
+    )]
     Denied(ServiceName),
     #[error(transparent)]
     Agent(#[from] AgentError),
@@ -82,9 +84,11 @@ impl Agent {
         unknown: &BTreeSet<&str>,
     ) -> Vec<(&'a ContainerService, ContainerError)> {
         // The servers check this too, but without them this host would serve the service.
-        let is_denied = |definition: &ServiceDefinition| {
-            let caller = self.inner.authority.recall(&definition.token).filter(|_| !definition.token.is_none());
-            caller.is_some_and(|caller| !caller.rights.allow(Resource::Service, Level::Write, &definition.service.name))
+        let has_leader = self.inner.backend.contact().known_leader;
+        let is_denied = |definition: &ServiceDefinition| match self.inner.authority.recall(&definition.token) {
+            _ if definition.token.is_none() => false,
+            Some(caller) => !caller.rights.allow(Resource::Service, Level::Write, &definition.service.name),
+            None => !has_leader,
         };
         self.change(|local| local.replace_containers(services, unknown, is_denied, Instant::now()))
     }

@@ -23,9 +23,9 @@ pub struct Container {
     pub host_config: HostConfig,
     #[serde(default)]
     pub network_settings: NetworkSettings,
-    /// Whether the two fields above are those of another container.
+    /// The ID of another container, if the two fields above are that one's.
     #[serde(skip)]
-    pub shares_network: bool,
+    pub network_of: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -114,7 +114,7 @@ impl Container {
     /// Takes the addresses and bindings of [`Container::network_owner`].
     pub fn share_network(&mut self, owner: Self) {
         (self.host_config, self.network_settings) = (owner.host_config, owner.network_settings);
-        self.shares_network = true;
+        self.network_of = Some(owner.id);
     }
 }
 

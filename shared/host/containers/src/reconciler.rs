@@ -78,6 +78,8 @@ struct Tracked {
     name: String,
     /// The result of the last inspection; `None` before the first one.
     services: Option<Vec<ContainerService>>,
+    /// The ID of the container whose addresses it has.
+    network_of: Option<String>,
     /// Whether the last inspection has failed.
     is_unreadable: bool,
     /// Why the last inspection has given no services, with the container's name or ID.
@@ -186,6 +188,9 @@ impl Reconciler<'_> {
 
     /// Returns whether the event has removed a container.
     fn handle(&mut self, event: Event, inspections: &mut Inspections) -> Result<bool, EngineError> {
+        let (Event::Started(id, _) | Event::Changed(id) | Event::Ended(id)) = &event;
+        let dependants = self.containers.iter().filter(|(_, tracked)| tracked.network_of.as_ref() == Some(id));
+        inspections.waiting.extend(dependants.map(|(id, _)| id.clone()));
         match event {
             Event::Started(id, labels) if is_selected(&labels, self.settings) => self.track(id, inspections)?,
             Event::Changed(id) if self.containers.contains_key(&id) => self.track(id, inspections)?,
@@ -208,6 +213,7 @@ impl Reconciler<'_> {
             Ok(Some(container)) if !is_selected(&container.config.labels, self.settings) => Vec::new(),
             Ok(Some(container)) => {
                 tracked.name = container.name().into();
+                tracked.network_of.clone_from(&container.network_of);
                 let found = services(&container, self.agent.node(), self.settings);
                 tracked.problem = found.as_ref().err().map(|reason| format!("{}: {reason}", tracked.name));
                 found.inspect_err(|reason| tracked.warn_once(reason)).unwrap_or_default()

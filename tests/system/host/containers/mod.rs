@@ -1,6 +1,5 @@
 //! Containers register themselves: `real` uses this machine's Docker Engine, and `simulated` an engine that the test serves.
 
-mod mock_engine;
 mod real;
 mod simulated;
 

@@ -2,10 +2,10 @@
 
 use std::{ops::Range, time::Duration};
 
-use lictor_tests::{agent::Agent, wait};
+use lictor_tests::{agent::Agent, mock_engine::MockEngine, wait};
 use serde_json::{Value, json};
 
-use super::{mock_engine::MockEngine, wait_for_count, wait_for_log, wait_for_passing};
+use super::{wait_for_count, wait_for_log, wait_for_passing};
 
 const MANAGEMENT: &str = "5ca1ab1e-0000-4000-8000-00000000000a";
 const CONTAINERS: &str = "5ca1ab1e-0000-4000-8000-00000000000b";
@@ -176,4 +176,32 @@ fn the_token_limits_what_containers_register() {
     wait_for_passing(&agent, "vault", &["denied"]);
     engine.remove("allowed");
     wait_for_count(&agent, "web", 0);
+}
+
+#[test]
+fn a_service_ends_with_the_container_whose_network_it_uses() {
+    let engine = MockEngine::start();
+    engine.run("owner", &json!({}));
+    engine.run("dependant", &labels("web", "dependant"));
+    engine.share_network("dependant", "owner");
+    let agent = Agent::dev("host").argument(format!("-hcl={}", engine.stanza(""))).started();
+    wait_for_passing(&agent, "web", &["dependant"]);
+    engine.remove("owner");
+    wait_for_count(&agent, "web", 0);
+}
+
+#[test]
+fn an_unknown_token_registers_nothing_without_servers() {
+    let (engine, mut server) = (MockEngine::start(), crate::access::rules::server());
+    let stanza = engine.stanza(&format!("token = {CONTAINERS:?}"));
+    let host = crate::access::rules::sidecar("host", &server).argument(format!("-hcl={stanza}")).started();
+    wait_for_log(&host, "following the container engine");
+    server.kill();
+    wait::until("the host has no leader", super::LIMIT, || {
+        let answer = host.http().get("/v1/catalog/nodes?stale")?;
+        wait::ensure(answer.header("x-consul-knownleader") == Some("false"), || answer.text())
+    });
+    engine.run("intruder", &labels("vault", "intruder"));
+    wait_for_log(&host, "or is unknown");
+    assert_eq!(host.http().json("/v1/catalog/service/vault?stale"), Ok(json!([])));
 }

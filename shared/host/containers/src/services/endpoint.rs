@@ -38,7 +38,7 @@ impl Port {
 
 /// The ports that a container exposes or publishes.
 pub fn exposed_ports(container: &Container) -> BTreeSet<Port> {
-    let published = container.network_settings.ports.keys().filter(|_| !container.shares_network);
+    let published = container.network_settings.ports.keys().filter(|_| container.network_of.is_none());
     container.config.exposed_ports.keys().chain(published).filter_map(|key| Port::parse(key)).collect()
 }
 

@@ -6,19 +6,21 @@ use std::{
     io::{self, BufRead, BufReader, Write},
     os::unix::net::{UnixListener, UnixStream},
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     thread,
 };
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+/// It serves until it is dropped.
+#[derive(Debug)]
 pub struct MockEngine {
     directory: TempDir,
     state: Arc<Mutex<State>>,
 }
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct State {
     /// By ID, which is also the name.
     containers: BTreeMap<String, Value>,
@@ -31,11 +33,18 @@ struct State {
 }
 
 impl MockEngine {
+    /// Starts an engine without containers.
+    ///
+    /// # Panics
+    /// The socket cannot be created.
+    #[must_use]
     pub fn start() -> Self {
-        let engine = Self { directory: TempDir::new().unwrap(), state: Arc::default() };
-        let (listener, state) = (UnixListener::bind(engine.socket()).unwrap(), engine.state.clone());
+        let directory = TempDir::new().unwrap_or_else(|error| panic!("no temporary directory: {error}"));
+        let engine = Self { directory, state: Arc::default() };
+        let listener = UnixListener::bind(engine.socket()).unwrap_or_else(|error| panic!("no socket: {error}"));
+        let state = engine.state.clone();
         thread::spawn(move || {
-            for stream in listener.incoming().flatten().take_while(|_| !state.lock().unwrap().is_dropped) {
+            for stream in listener.incoming().flatten().take_while(|_| !locked(&state).is_dropped) {
                 // An error means that the agent has stopped.
                 let _ = serve(stream, &state);
             }
@@ -44,6 +53,7 @@ impl MockEngine {
     }
 
     /// The `docker` stanza for this engine, with further settings.
+    #[must_use]
     pub fn stanza(&self, settings: &str) -> String {
         format!("docker {{ enabled = true socket = {:?} {settings} }}", self.socket())
     }
@@ -59,18 +69,37 @@ impl MockEngine {
         state.publish("start", name, labels);
     }
 
+    /// Lets a running container use the network of another one.
+    pub fn share_network(&self, name: &str, owner: &str) {
+        let mut state = self.state();
+        let Some(container) = state.containers.get_mut(name) else { return };
+        container["HostConfig"] = json!({"NetworkMode": format!("container:{owner}")});
+        state.publish("start", name, &Value::Null);
+    }
+
+    /// Sets the result of a container's own check, if the container runs.
     pub fn set_health(&self, name: &str, status: &str) {
         let mut state = self.state();
-        state.containers.get_mut(name).unwrap()["State"]["Health"] = json!({"Status": status});
+        let Some(container) = state.containers.get_mut(name) else { return };
+        container["State"]["Health"] = json!({"Status": status});
         state.publish(&format!("health_status: {status}"), name, &Value::Null);
     }
 
+    /// Ends a container, if it runs.
     pub fn remove(&self, name: &str) {
         let mut state = self.state();
-        state.containers.remove(name).unwrap();
-        state.publish("die", name, &Value::Null);
+        if state.containers.remove(name).is_some() {
+            state.publish("die", name, &Value::Null);
+        }
     }
 
+    /// The running containers by name, as an inspection shows them.
+    #[must_use]
+    pub fn containers(&self) -> BTreeMap<String, Value> {
+        self.state().containers.clone()
+    }
+
+    /// Lets the inspection of these containers fail.
     pub fn set_broken(&self, names: &[&str]) {
         self.state().broken = names.iter().map(ToString::to_string).collect();
     }
@@ -82,20 +111,24 @@ impl MockEngine {
         state.subscribers.clear();
     }
 
-    fn socket(&self) -> PathBuf {
+    /// The path for `docker.socket`.
+    #[must_use]
+    pub fn socket(&self) -> PathBuf {
         self.directory.path().join("engine.sock")
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap()
+        locked(&self.state)
     }
+}
+
+fn locked(state: &Mutex<State>) -> MutexGuard<'_, State> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Drop for MockEngine {
     fn drop(&mut self) {
-        if let Ok(mut state) = self.state.lock() {
-            state.is_dropped = true;
-        }
+        self.state().is_dropped = true;
         // Wakes the thread, unless it has ended.
         let _ = UnixStream::connect(self.socket());
     }
@@ -111,12 +144,14 @@ impl State {
 fn serve(mut stream: UnixStream, state: &Mutex<State>) -> io::Result<()> {
     let lines = BufReader::new(&stream).lines().map_while(Result::ok);
     let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-    let mut state = state.lock().unwrap();
+    let mut state = locked(state);
     let path = head.first().and_then(|line| line.strip_prefix("GET ")).filter(|_| !state.is_down);
     let Some(path) = path else { return Ok(()) };
     let (status, body) = match path.split(['/', '?', ' ']).skip(1).collect::<Vec<_>>()[..] {
         ["events", ..] => {
             stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
+            // A subscriber that does not read loses its connection.
+            stream.set_nonblocking(true)?;
             state.subscribers.push(stream);
             return Ok(());
         }
