@@ -40,16 +40,4 @@ impl Programs {
         let is_slim = !node.is_server && node.number % 2 == 1 && slim.is_file();
         Ok(if is_slim { vec![slim] } else { vec![self.tested.clone(), "agent".into()] })
     }
-
-    /// The environment in which a program's wall clock differs by the offset in `file`, such as `+10m`.
-    pub fn fake_clock(file: &Path) -> Result<[(&'static str, String); 5], String> {
-        Ok([
-            ("LD_PRELOAD", lictor_tests::installed::fake_time_library()?.display().to_string()),
-            ("FAKETIME_TIMESTAMP_FILE", file.display().to_string()),
-            ("FAKETIME_CACHE_DURATION", "1".into()),
-            ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
-            // Turns off a workaround of the library that ends timed waits immediately, so the allocator's threads spin.
-            ("FAKETIME_FORCE_MONOTONIC_FIX", "0".into()),
-        ])
-    }
 }

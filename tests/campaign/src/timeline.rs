@@ -3,9 +3,11 @@
 use std::{
     fmt,
     net::Ipv4Addr,
-    sync::LazyLock,
+    sync::{LazyLock, Weak},
     time::{Duration, Instant, SystemTime},
 };
+
+use lictor_tests::mock_engine::MockEngine;
 
 /// How long after the end of a fault its agents need not work yet.
 const RECOVERY: Duration = Duration::from_secs(15);
@@ -72,6 +74,8 @@ pub struct Member {
     pub is_retired: bool,
     /// It has joined before the last calm period.
     pub is_established: bool,
+    /// The container engine of its host, if it has one.
+    pub engine: Weak<MockEngine>,
 }
 
 /// A reason for something not to work. The numbers are those of agents, except in `Procedure`.
@@ -245,6 +249,7 @@ mod tests {
             address: None,
             is_retired: false,
             is_established: true,
+            engine: Weak::new(),
         };
         let mut timeline = Timeline { members: (0..4).map(member).collect(), ..Timeline::default() };
         troubles.iter().for_each(|trouble| timeline.begin(*trouble));

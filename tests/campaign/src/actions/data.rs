@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Outcome, Performed, disks, heal, settle};
 use crate::{
-    installation::{Installation, LIMIT},
+    installation::{Installation, LIMIT, Node},
     oracles::{Oracle, Violation},
     schedule::Feature,
     timeline::{Rollback, Span, Time, Trouble, now},
@@ -43,6 +43,13 @@ pub fn roll_back(
     operate(installation)?;
     settle(installation, datacenter)?;
     super::secrets::expect_new_certificates(installation, datacenter);
+    // As certificates.md says, a host whose tokens are gone needs a new invitation.
+    let has_lost_tokens = |node: &Node| node.invitation.as_ref().is_some_and(|(_, joined)| *joined >= from);
+    for at in installation.select(|node| node.datacenter == datacenter && has_lost_tokens(node)) {
+        heal(installation, |other| other == at)?;
+        installation.kill(&[at]);
+        installation.start_invited(at)?;
+    }
     // Other datacenters get their tokens from the primary one.
     let concerns_all = datacenter == 0 && installation.schedule.has(Feature::AccessControl);
     let mut timeline = installation.timeline();

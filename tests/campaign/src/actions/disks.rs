@@ -143,7 +143,13 @@ pub fn empty_disk(installation: &mut Installation, step: Step) -> Performed {
     if installation.nodes[at].fault.is_some() {
         return Ok(Outcome::Skipped("the target has a fault already"));
     }
-    start_empty(installation, at)?;
+    if installation.nodes[at].invitation.is_some() {
+        settle(installation, step.datacenter)?;
+        replace(installation, at, None)?;
+        installation.start_invited(at)?;
+    } else {
+        start_empty(installation, at)?;
+    }
     Ok(Outcome::Done)
 }
 

@@ -52,7 +52,7 @@ pub fn perform(installation: &mut Installation, step: Step) -> Performed {
         Action::Freeze => processes::freeze(installation, step),
         Action::CrashPoint => processes::crash_point(installation, step),
         Action::JumpClock => processes::jump_clock(installation, step),
-        Action::Restart | Action::Upgrade => processes::restart(installation, step),
+        Action::Restart | Action::Upgrade | Action::RestartInPlace => processes::restart(installation, step),
         Action::Reload => processes::reload(installation, step),
         Action::Isolate => network::isolate(installation, step),
         Action::CutFromServers | Action::Reset => network::cut_from_servers(installation, step),

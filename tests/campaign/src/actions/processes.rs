@@ -86,7 +86,7 @@ pub fn set_clock(node: &Node, offset: &str) -> Result<(), String> {
 
 pub fn reload(installation: &mut Installation, step: Step) -> Performed {
     for_intact_targets(installation, step, |installation, at| {
-        wait_for_http(installation, at)?;
+        installation.wait_for_http(at)?;
         let node = &installation.nodes[at];
         node.write_settings(&installation.settings(node))?;
         installation.nodes[at].signal(Signal::HUP);
@@ -94,15 +94,8 @@ pub fn reload(installation: &mut Installation, step: Step) -> Performed {
     })
 }
 
-/// An agent handles signals from the time when it answers.
-fn wait_for_http(installation: &mut Installation, at: usize) -> Result<(), Violation> {
-    installation.retry(|installation| Ok(installation.nodes[at].http().get("/v1/agent/version").map(drop)?))
-}
-
 pub fn restart(installation: &mut Installation, step: Step) -> Performed {
-    for_intact_targets(installation, step, |installation, at| {
-        restart_one(installation, at, step.action == Action::Upgrade)
-    })
+    for_intact_targets(installation, step, |installation, at| restart_one(installation, at, step.action))
 }
 
 /// Upgrades the agents that still run the previous release.
@@ -111,10 +104,11 @@ pub fn finish_upgrade(installation: &mut Installation) -> Result<(), Violation> 
     if !remaining.is_empty() {
         heal(installation, |_| true)?;
     }
-    remaining.into_iter().try_for_each(|at| restart_one(installation, at, true))
+    remaining.into_iter().try_for_each(|at| restart_one(installation, at, Action::Upgrade))
 }
 
-fn restart_one(installation: &mut Installation, at: usize, upgrades: bool) -> Result<(), Violation> {
+fn restart_one(installation: &mut Installation, at: usize, action: Action) -> Result<(), Violation> {
+    let (upgrades, is_in_place) = (action == Action::Upgrade, action == Action::RestartInPlace);
     let Node { datacenter, is_server, .. } = installation.nodes[at];
     let has_previous_servers = |installation: &Installation| {
         !installation.select(|node| node.is_server && node.runs_previous_release).is_empty()
@@ -123,23 +117,23 @@ fn restart_one(installation: &mut Installation, at: usize, upgrades: bool) -> Re
         // The manual says: servers first.
         let servers = installation.select(|node| node.is_server && node.runs_previous_release);
         settle(installation, datacenter)?;
-        servers.into_iter().try_for_each(|server| restart_one(installation, server, true))?;
+        servers.into_iter().try_for_each(|server| restart_one(installation, server, Action::Upgrade))?;
     }
     if is_server {
         settle(installation, datacenter)?;
     }
-    wait_for_http(installation, at)?;
+    installation.wait_for_http(at)?;
     let hands_over = !has_previous_servers(installation)
         && installation.servers(datacenter).len() > 2
         && installation.leader(datacenter) == Some(at);
     let start = now();
     installation.timeline().begin(Trouble::Down(at));
-    installation.nodes[at].signal(Signal::TERM);
+    installation.nodes[at].signal(if is_in_place { Signal::USR2 } else { Signal::TERM });
     installation.wait_for_exit(at)?;
     if hands_over {
         check_handover(installation, at, Span::since(start))?;
     }
-    if !is_server && !installation.schedule.has(Feature::StayOnTerminate) {
+    if !is_server && !is_in_place && !installation.schedule.has(Feature::StayOnTerminate) {
         installation.timeline().record(Trouble::Impaired(at), start);
     }
     let had_previous_servers = has_previous_servers(installation);
@@ -153,7 +147,7 @@ fn restart_one(installation: &mut Installation, at: usize, upgrades: bool) -> Re
     if had_previous_servers && !has_previous_servers(installation) {
         installation.timeline().end(|trouble| matches!(trouble, Trouble::Procedure(_)));
     }
-    wait_for_http(installation, at)
+    installation.wait_for_http(at)
 }
 
 /// Checks that a leader has transferred its leadership before its exit.

@@ -4,6 +4,7 @@
 //! A request is sent once. Workloads record what happened, and judge it in the next calm period.
 
 mod caller;
+mod containers;
 mod drains;
 mod health;
 mod history;
@@ -71,6 +72,8 @@ pub enum Kind {
     History,
     /// Drains of instances with lookup policies, which `why` must explain
     Drains,
+    /// Containers that start, change their health and end on every host
+    Containers,
 }
 
 impl Kind {
@@ -97,6 +100,7 @@ impl Kind {
             Self::Mirrored => Box::<mirrored::Mirrored>::default(),
             Self::History => Box::<history::History>::default(),
             Self::Drains => Box::<drains::Drains>::default(),
+            Self::Containers => Box::<containers::Containers>::default(),
         }
     }
 }

@@ -13,12 +13,12 @@ use std::{
     time::Duration,
 };
 
-use lictor_tests::{http, namespaces::Network, wait};
+use lictor_tests::{http, installed, mock_engine::MockEngine, namespaces::Network, wait};
 use rustix::process::Signal;
 
 pub use self::node::{Fault, Node};
 use crate::{
-    clients::Shared,
+    clients::{Kind, Shared},
     oracles::{Oracle, Violation},
     programs::Programs,
     schedule::{Feature, Schedule, Target},
@@ -152,6 +152,8 @@ impl Installation {
             has_left: false,
             fault: None,
             process: None,
+            engine: self.schedule.clients.contains(&Kind::Containers).then(|| Arc::new(MockEngine::start())),
+            invitation: None,
         };
         node.mount_disk()?;
         node::write(&node.directory.join("clock"), "+0")?;
@@ -173,6 +175,7 @@ impl Installation {
             address: None,
             is_retired: false,
             is_established: false,
+            engine: self.nodes[at].engine.as_ref().map(Arc::downgrade).unwrap_or_default(),
         });
         Ok(at)
     }
@@ -186,7 +189,8 @@ impl Installation {
         let node = &self.nodes[at];
         node.write_settings(&self.settings(node))?;
         if self.schedule.has(Feature::FakeClocks) {
-            environment.extend(Programs::fake_clock(&node.directory.join("clock"))?);
+            let offset = ("FAKETIME_TIMESTAMP_FILE", node.directory.join("clock").display().to_string());
+            environment.extend(installed::fake_clock(offset)?);
         }
         let command = self.programs.agent(node)?;
         self.timeline().members[at].address = (node.fault != Some(Fault::ForeignDisk)).then(|| node.address());
@@ -202,6 +206,11 @@ impl Installation {
             self.nodes[at].signal(Signal::KILL);
         }
         agents.iter().for_each(|&at| self.nodes[at].process = None);
+    }
+
+    /// An agent handles signals from the time when it answers.
+    pub fn wait_for_http(&mut self, at: usize) -> Result<(), Violation> {
+        self.retry(|installation| Ok(installation.nodes[at].http().get("/v1/agent/version").map(drop)?))
     }
 
     /// Waits for the end of an agent that has been asked to stop.

@@ -5,13 +5,15 @@ use std::{
     net::Ipv4Addr,
     path::{Path, PathBuf},
     process::{Command, ExitStatus},
+    sync::Arc,
 };
 
-use lictor_tests::{containers::attempt, dns, http, namespaces::Host, process::Process};
+use lictor_tests::{containers::attempt, dns, http, mock_engine::MockEngine, namespaces::Host, process::Process};
 use rustix::process::Signal;
 use serde_json::Value;
 
 use super::{DNS_PORT, HTTP_PORT, tokens};
+use crate::timeline::Time;
 
 /// Size of a data directory's file system while it is not full.
 const DISK_BYTES: u64 = 1 << 30;
@@ -33,6 +35,10 @@ pub struct Node {
     /// The fault that its process or disk has now.
     pub fault: Option<Fault>,
     pub process: Option<Process>,
+    /// The container engine of its host, if the schedule has containers.
+    pub engine: Option<Arc<MockEngine>>,
+    /// Its latest invitation, and when it had joined with it.
+    pub invitation: Option<(String, Time)>,
     /// For its configuration, its log and its data directory.
     pub directory: PathBuf,
 }

@@ -36,6 +36,9 @@ impl Installation {
             settings["history"] = json!({"max_bytes": HISTORY_BYTES});
             settings["backup"] = json!({"interval": "10s", "retain": 2});
         }
+        if let Some(engine) = node.engine.as_ref().filter(|_| !node.runs_previous_release) {
+            settings["docker"] = json!({"enabled": true, "socket": engine.socket(), "token": tokens::WRITER});
+        }
         if let Some(servers) = node.bootstrap_expect {
             settings["bootstrap_expect"] = servers.into();
         }
@@ -48,6 +51,19 @@ impl Installation {
     fn feature_settings(&self, feature: Feature, node: &Node) -> Value {
         let is_sidecar = !node.is_server;
         match feature {
+            // The servers issue these settings. The tokens of DNS and of the file's service remain the host's own.
+            Feature::AccessControl if node.invitation.is_some() => {
+                json!({"acl": {"tokens": {"config_file_service_registration": tokens::AGENT, "dns": tokens::DNS}}})
+            }
+            Feature::GossipKey | Feature::Tls | Feature::AutoEncrypt | Feature::CurrentConsul
+                if node.invitation.is_some() =>
+            {
+                json!({})
+            }
+            Feature::Invitations => match &node.invitation {
+                Some((invitation, _)) => json!({"auto_config": {"invitation": invitation}}),
+                None => json!({"auto_config": {"allow_invitations": true}}),
+            },
             Feature::AccessControl => self.access_control(node),
             Feature::TokenReplication => json!({"acl": {"enable_token_replication": true}}),
             Feature::GossipKey => json!({"encrypt": self.gossip_key}),

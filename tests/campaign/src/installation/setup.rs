@@ -15,7 +15,7 @@ use crate::{
     oracles::Violation,
     programs::Programs,
     schedule::{Feature, Schedule},
-    timeline::{Trouble, now},
+    timeline::{Time, Trouble, now},
 };
 
 /// Hosts for new servers, new addresses, and other clusters.
@@ -68,11 +68,29 @@ impl Installation {
         if self.schedule.has(Feature::AccessControl) {
             self.create_tokens()?;
         }
-        self.select(|node| node.process.is_none()).into_iter().try_for_each(|at| self.start(at))?;
+        self.select(|node| node.is_server && node.process.is_none()).into_iter().try_for_each(|at| self.start(at))?;
+        let are_invited = self.schedule.has(Feature::Invitations);
+        for at in self.select(|node| !node.is_server) {
+            if are_invited { self.start_invited(at)? } else { self.start(at)? }
+        }
         self.datacenters().try_for_each(|datacenter| self.create_data(datacenter))?;
         if self.schedule.has(Feature::Mirror) {
             self.mirror = Some(Mirror::start(self)?);
         }
+        Ok(())
+    }
+
+    /// Starts a sidecar with a new invitation, and waits until it has joined. Its servers must work.
+    pub fn start_invited(&mut self, at: usize) -> Result<(), Violation> {
+        let server = self.operator(self.nodes[at].datacenter);
+        let path = format!("/v1/lictor/invitations?node={}", self.nodes[at].name);
+        let created = self.retry(|_| Ok(server.require("PUT", &path, b"")?))?;
+        let created: Value = serde_json::from_slice(&created.body).map_err(|error| format!("{path}: {error}"))?;
+        let invitation = created["Invitation"].as_str().unwrap_or_default();
+        self.nodes[at].invitation = Some((invitation.into(), Time::MAX));
+        self.start(at)?;
+        self.wait_for_http(at)?;
+        self.nodes[at].invitation = Some((invitation.into(), now()));
         Ok(())
     }
 

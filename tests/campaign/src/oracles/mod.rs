@@ -30,6 +30,7 @@ pub enum Oracle {
     Health,
     History,
     Steering,
+    Containers,
     Resources,
     Processes,
     Procedures,

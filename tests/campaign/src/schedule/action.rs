@@ -61,6 +61,8 @@ pub enum Action {
     Restart,
     /// The same with the program under test (needs previous-release)
     Upgrade,
+    /// SIGUSR2 and start, as `systemctl restart` does: a sidecar does not leave
+    RestartInPlace,
     /// Reload the configuration
     Reload,
     /// Add a server

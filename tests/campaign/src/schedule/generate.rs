@@ -50,7 +50,7 @@ impl Schedule {
 
 fn probability(feature: Feature) -> f64 {
     match feature {
-        Feature::AccessControl | Feature::TokenReplication => 0.65,
+        Feature::AccessControl | Feature::TokenReplication | Feature::Invitations => 0.65,
         Feature::Mirror | Feature::FakeClocks => 0.3,
         Feature::LaxSidecar | Feature::PreviousRelease => 0.15,
         Feature::BusyClients => 0.1,

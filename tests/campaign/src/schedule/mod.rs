@@ -86,6 +86,8 @@ pub enum Feature {
     CurrentConsul,
     /// Entries of the history expire after ten seconds
     ShortHistory,
+    /// Sidecars join with invitations (needs access-control and auto-encrypt; not with lax-sidecar or previous-release)
+    Invitations,
 }
 
 impl Feature {
@@ -96,6 +98,12 @@ impl Feature {
             Self::TokenReplication => is_federated && schedule.has(Self::AccessControl),
             Self::LaxSidecar => schedule.has(Self::AccessControl) && !schedule.has(Self::PreviousRelease),
             Self::AutoEncrypt => schedule.has(Self::Tls),
+            Self::Invitations => {
+                schedule.has(Self::AccessControl)
+                    && schedule.has(Self::AutoEncrypt)
+                    && !schedule.has(Self::LaxSidecar)
+                    && !schedule.has(Self::PreviousRelease)
+            }
             Self::RemoteCopies => is_federated,
             // The previous release accepts tokens of another datacenter only as copies, and none for remote copies.
             Self::PreviousRelease if is_federated && schedule.has(Self::AccessControl) => {
