@@ -113,12 +113,16 @@ fn drains_wait_for_the_servers_upgrade_and_hold_at_older_sidecars() {
     put(&new, "/v1/agent/service/register", &json!({"Name": "api", "Port": 2}));
     wait_for_output(&new, "", "drain -service=api -weight=7 -reason=test", &["weight 7"]);
     for agent in [&mut old, &mut partial] {
-        let weight = |agent: &Agent, mode: &str| {
-            let mut rows = agent.http().json(&format!("/v1/health/service/api?{mode}"))?;
-            Ok::<_, String>(rows[0]["Service"]["Weights"]["Passing"].take())
-        };
-        assert_eq!(wait::until("the instance is copied", LIMIT, || weight(agent, "consistent")), 1);
+        wait_for_own_weight(agent, 1);
         crate::servers::upgrade::upgrade(agent);
-        wait::until("the weight arrives", LIMIT, || wait::ensure(weight(agent, "stale")? == 7, || agent.log()));
+        wait_for_own_weight(agent, 7);
     }
+}
+
+/// Waits for the weight that an agent's own copy gives the instance of `api`.
+fn wait_for_own_weight(agent: &Agent, expected: u64) {
+    wait::until(&format!("{} has the weight {expected}", agent.name), LIMIT, || {
+        let rows = agent.http().json("/v1/health/service/api?stale")?;
+        wait::ensure(rows[0]["Service"]["Weights"]["Passing"] == expected, || rows.to_string())
+    });
 }
