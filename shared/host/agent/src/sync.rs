@@ -159,11 +159,12 @@ impl Sync {
     async fn keep(&mut self) {
         let inner = self.agent.inner.clone();
         let own_node = inner.reader.wait_for(&Topic::Node(inner.node.name.key()));
+        let access = inner.authority.changes();
         let registry = wait_for_current_view(&self.agent);
         tokio::pin!(registry);
         self.adopt_last_known();
         loop {
-            let view_changed = own_node.next();
+            let (view_changed, token_changed) = (own_node.next(), access.next());
             self.pass();
             if self.settle_at.is_some_and(|at| at <= Instant::now()) {
                 self.settle().await;
@@ -172,6 +173,7 @@ impl Sync {
             let wake_at = self.settle_at.into_iter().fold(self.wake_at(behind), Instant::min);
             tokio::select! {
                 () = inner.changed.notified() => {}
+                () = token_changed => {}
                 () = view_changed => self.next_pass = self.next_pass.min(Instant::now() + PASS_DELAY),
                 () = inner.reader.reach(self.floor), if behind => {}
                 () = tokio::time::sleep_until(wake_at) => {}
@@ -232,8 +234,8 @@ impl Sync {
             self.held.retain(|_, hold| hold.failures == 0);
         }
         for group in local.take_dirty() {
-            // A local change need not wait because its group was just written.
-            if self.held.get(&group).is_some_and(|hold| hold.failures == 0) {
+            // A local change need not wait because its group was just written, or was rejected with another token.
+            if self.held.get(&group).is_some_and(|hold| hold.failures == 0) || !local.rejections.contains_key(&group) {
                 self.held.remove(&group);
             }
             if let Some(changed) = self.flying.get_mut(&group) {
@@ -417,8 +419,11 @@ impl Sync {
             }
             Err(WriteError::Refused(refusal)) => self.delay_rejected(group, &refusal),
             Err(WriteError::Denied(denial)) => {
-                let remedy = "register it with a token that has the permission, or give such a token to this agent \
-                    (acl.tokens)";
+                let remedy = if self.agent.inner.local().is_from_container(&group) {
+                    "set docker.token to a token that has the permission"
+                } else {
+                    "register it with a token that has the permission, or give such a token to this agent (acl.tokens)"
+                };
                 self.delay_rejected(group, &format_args!("{denial}: {remedy}"));
             }
             Err(WriteError::Unreachable(error)) => {

@@ -179,6 +179,10 @@ impl Local {
 
     /// Sets the token for writing a group; none removes it.
     pub(super) fn set_token(&mut self, group: &Key, by: Credential) {
+        if self.token(group) != by {
+            // The new token may have the permission that the former one lacked.
+            self.rejections.remove(group);
+        }
         if by.is_none() {
             self.tokens.remove(group);
         } else {

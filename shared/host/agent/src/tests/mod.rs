@@ -35,6 +35,8 @@ struct Registry {
     stuck: AtomicBool,
     /// Writes take five seconds.
     is_slow: AtomicBool,
+    /// Writes with another token are denied.
+    required_token: Mutex<Option<Credential>>,
 }
 
 impl Registry {
@@ -46,6 +48,7 @@ impl Registry {
             leads: AtomicBool::new(true),
             stuck: AtomicBool::new(false),
             is_slow: AtomicBool::new(false),
+            required_token: Mutex::default(),
         })
     }
 
@@ -96,8 +99,11 @@ impl Registry {
 
 #[async_trait]
 impl Backend for Registry {
-    async fn send(&self, request: Request, _: &Credential) -> Result<Response, BackendError> {
+    async fn send(&self, request: Request, token: &Credential) -> Result<Response, BackendError> {
         match request {
+            Request::Write(_) if self.required_token.lock().as_ref().is_some_and(|required| required != token) => {
+                Err(BackendError::Denied("Permission denied".into()))
+            }
             Request::Write(command) => {
                 tokio::task::yield_now().await;
                 if self.is_slow.load(Ordering::SeqCst) {

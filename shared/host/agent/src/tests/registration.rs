@@ -166,3 +166,22 @@ async fn a_change_during_a_write_of_the_same_group_does_not_wait() {
     assert!(before.elapsed() < Duration::from_millis(100), "{:?}", before.elapsed());
     assert_eq!(registry.reader.load().node_checks("here").count(), 20);
 }
+
+#[tokio::test(start_paused = true)]
+async fn another_token_ends_the_delay_of_a_rejected_service() {
+    for is_of_agent in [false, true] {
+        let (registry, token) = (Registry::new(), Credential::new("right"));
+        *registry.required_token.lock() = Some(token.clone());
+        let ((agent, _tasks), web) = (started(&registry).await, service(&json!({"Name": "web"})));
+        agent.load_files(std::slice::from_ref(&web), &[]).unwrap();
+        tokio::time::sleep(Duration::from_secs(600)).await;
+        assert!(agent.rejection(&web.service.id).is_some());
+        if is_of_agent {
+            agent.inner.authority.set_own(lictor_acl::OwnTokens { agent: token, ..Default::default() });
+        } else {
+            agent.load_files(&[ServiceDefinition { token, ..web }], &[]).unwrap();
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        assert!(registry.reader.base().node_service("here", "web").is_some(), "{is_of_agent}");
+    }
+}

@@ -202,9 +202,10 @@ impl Authority {
         self.own.load_full()
     }
 
-    /// Replaces the node's own tokens.
+    /// Replaces the node's own tokens, which counts as one of the [`Authority::changes`].
     pub fn set_own(&self, tokens: OwnTokens) {
         self.own.store(Arc::new(tokens));
+        self.reader.wake(Topic::Access);
     }
 
     /// The state of the replication from the primary datacenter.
