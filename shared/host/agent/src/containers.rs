@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use lictor_acl::{Level, Resource};
-use lictor_registry::model::{Check, CheckId, Origin, Service, ServiceId, ServiceName, Status};
+use lictor_registry::model::{Check, CheckId, Origin, SERVER_SERVICE, Service, ServiceId, ServiceName, Status};
 use smol_str::{SmolStr, format_smolstr};
 use tokio::time::Instant;
 
@@ -49,6 +49,8 @@ pub enum ContainerError {
         "docker.token may not write the service \"{0}\", or is unknown: give it that permission, or the container another name"
     )]
     Denied(ServiceName),
+    #[error("the service \"{SERVER_SERVICE}\" stands for the servers: give the container another name")]
+    Reserved,
     #[error(transparent)]
     Agent(#[from] AgentError),
 }
@@ -76,8 +78,8 @@ impl Agent {
     /// Replaces the services of all containers by these, except those of the containers whose state is `unknown`.
     /// Services that were registered in other ways stay as they are. Does not wait.
     ///
-    /// Returns the services that are not registered, with the reasons. Call it after [`Agent::loaded`], so that the
-    /// agent knows which IDs are in use.
+    /// Returns the services that are not registered, with the reasons. If the agent restores another service with
+    /// one of these IDs later, that one replaces the container's.
     pub fn load_containers<'a>(
         &self,
         services: &[&'a ContainerService],

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use lictor_base::text::beginning;
+use lictor_base::{text::beginning, time::parse_moment};
 use lictor_registry::model::Status;
 use serde::{Deserialize, Deserializer, de::IgnoredAny};
 
@@ -34,6 +34,11 @@ pub struct State {
     running: bool,
     paused: bool,
     restarting: bool,
+    /// In the format of RFC 3339.
+    started_at: String,
+    /// Whether the container whose network it uses has restarted, which leaves this one in a namespace without interfaces.
+    #[serde(skip)]
+    has_lost_network: bool,
     /// The second name is that of Podman before 4.3.
     #[serde(alias = "Healthcheck", deserialize_with = "or_default")]
     health: Health,
@@ -113,6 +118,8 @@ impl Container {
 
     /// Takes the addresses and bindings of [`Container::network_owner`].
     pub fn share_network(&mut self, owner: Self) {
+        let starts = parse_moment(&self.state.started_at).zip(parse_moment(&owner.state.started_at));
+        self.state.has_lost_network = starts.is_some_and(|(own, of_owner)| own < of_owner);
         (self.host_config, self.network_settings) = (owner.host_config, owner.network_settings);
         self.network_of = Some(owner.id);
     }
@@ -128,6 +135,9 @@ impl State {
     pub fn health(&self) -> (Status, String) {
         match self.health.status.as_str() {
             _ if self.paused => (Status::Critical, "The container is paused".into()),
+            _ if self.has_lost_network => {
+                (Status::Critical, "The container whose network it uses has restarted: restart this one, too".into())
+            }
             "" | "none" => (Status::Passing, "The container is running".into()),
             "healthy" => (Status::Passing, "The container is healthy".into()),
             "starting" => (Status::Critical, "The container is starting".into()),
@@ -149,6 +159,21 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_restart_of_the_owner_ends_a_shared_network() {
+        let started = |time: &str| Container {
+            state: State { started_at: format!("2027-01-31T{time}"), ..State::default() },
+            ..Container::default()
+        };
+        for (owner, expected) in
+            [("12:00:00.4999Z", Status::Passing), ("13:00:00+01:00", Status::Passing), ("12:00:01Z", Status::Critical)]
+        {
+            let mut guest = started("12:00:00.5Z");
+            guest.share_network(started(owner));
+            assert_eq!(guest.state.health().0, expected, "{owner}");
+        }
+    }
 
     #[test]
     fn state_becomes_a_check() {

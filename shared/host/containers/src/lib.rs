@@ -43,10 +43,9 @@ impl Containers {
 
 async fn run(agent: Agent, settings: watch::Sender<Option<Docker>>, notices: Notices) {
     let mut changes = settings.subscribe();
-    // Before this, a container could take the ID of a service that the agent has not restored yet.
-    if agent.loaded().await.is_err() {
-        agent.adopted().await;
-    }
+    // Until then, a container could take the ID of a service that the agent has not restored yet. Without servers it does not wait
+    // any longer, because ended containers would stay in this host's lookups.
+    let _ = agent.loaded().await;
     loop {
         let current = changes.borrow_and_update().clone();
         tokio::select! {

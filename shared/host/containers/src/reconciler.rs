@@ -237,11 +237,12 @@ impl Reconciler<'_> {
         let unknown = self.containers.iter().filter(|(_, tracked)| tracked.services.is_none());
         let refused = self.agent.load_containers(&wanted, &unknown.map(|(id, _)| id.as_str()).collect());
         let refused: Vec<_> = refused.into_iter().map(|(service, error)| (service.container.clone(), error)).collect();
-        let mut example = self.containers.values().find_map(|tracked| tracked.problem.clone());
+        let mut problems: BTreeMap<String, String> =
+            self.containers.iter().filter_map(|(id, tracked)| Some((id.clone(), tracked.problem.clone()?))).collect();
         for (id, error) in refused {
             if let Some(tracked) = self.containers.get_mut(id.as_str()) {
                 tracked.warn_once(&error.to_string());
-                example.get_or_insert_with(|| format!("{}: {error}", tracked.name));
+                problems.entry(id.into()).or_insert_with(|| format!("{}: {error}", tracked.name));
             }
         }
         let symptom = Symptom::error(
@@ -249,6 +250,7 @@ impl Reconciler<'_> {
             "Containers are not registered",
             "Correct their labels, or docker.token. The agent's log names each of them",
         );
-        self.notices.set(Kind::Containers, example.map(|example| symptom.with(example)));
+        let more = if problems.len() > 1 { format!("{} containers, such as ", problems.len()) } else { String::new() };
+        self.notices.set(Kind::Containers, problems.pop_first().map(|(_, first)| symptom.with(more + &first)));
     }
 }

@@ -2,7 +2,11 @@
 
 use std::{ops::Range, time::Duration};
 
-use lictor_tests::{agent::Agent, mock_engine::MockEngine, wait};
+use lictor_tests::{
+    agent::{Agent, texts},
+    mock_engine::MockEngine,
+    wait,
+};
 use serde_json::{Value, json};
 
 use super::{wait_for_count, wait_for_log, wait_for_passing};
@@ -115,6 +119,7 @@ fn other_services_and_containers_are_unaffected() {
     let put = |agent: &Agent, path: &str, body| drop(agent.http().put(&format!("/v1/agent/{path}"), &body).unwrap());
     put(&agent, "service/register", json!({"Name": "other", "ID": "by-http"}));
     engine.run("script", &json!({"lictor.service": "web", "lictor.check.args": "/bin/true"}));
+    engine.run("servers", &labels("Consul", "servers"));
     for id in ["from-file", "by-http", "consul", "good"] {
         engine.run(id, &labels("web", id));
     }
@@ -127,7 +132,7 @@ fn other_services_and_containers_are_unaffected() {
     engine.set_health("script", "healthy");
     wait_for_passing(&agent, "web", &["good"]);
     wait::until("each refused container has one warning", super::LIMIT, || {
-        wait::ensure(agent.log().matches("container not registered").count() == 4, || agent.log())
+        wait::ensure(agent.log().matches("container not registered").count() == 5, || agent.log())
     });
 
     put(&agent, "service/maintenance/good?enable=true", Value::Null);
@@ -204,4 +209,31 @@ fn an_unknown_token_registers_nothing_without_servers() {
     engine.run("intruder", &labels("vault", "intruder"));
     wait_for_log(&host, "or is unknown");
     assert_eq!(host.http().json("/v1/catalog/service/vault?stale"), Ok(json!([])));
+}
+
+#[test]
+fn containers_are_followed_after_a_restart_without_servers() {
+    let (engine, mut server) = (MockEngine::start(), Agent::server("server", 1).started());
+    engine.run("before", &labels("web", "before"));
+    let stanza = format!("-hcl={}", engine.stanza(""));
+    let mut host = Agent::sidecar("host").joining([&server.ports]).argument(stanza).started();
+    wait_for_passing(&server, "web", &["before"]);
+    let stored = host.data_directory().join("last-good.state");
+    wait::until("the state is stored", super::LIMIT, || wait::ensure(stored.exists(), String::new));
+    // The stored state lacks this service, so a container can take its ID.
+    host.http().put("/v1/agent/service/register", &json!({"Name": "other", "ID": "taken"})).unwrap();
+    wait_for_passing(&server, "other", &["taken"]);
+    server.kill();
+    host.kill();
+    engine.remove("before");
+    ["during", "taken"].into_iter().for_each(|id| engine.run(id, &labels("web", id)));
+    host.start();
+    wait::until("the host serves the running containers", super::LIMIT, || {
+        let ids = texts(&host.http().json("/v1/health/service/web?passing&stale")?, "/Service/ID");
+        wait::ensure(ids.contains(&"during".into()) && !ids.contains(&"before".into()), || format!("{ids:?}"))
+    });
+    server.start();
+    wait_for_passing(&server, "web", &["during"]);
+    wait_for_log(&host, "another service of this agent has the ID");
+    wait_for_passing(&server, "other", &["taken"]);
 }

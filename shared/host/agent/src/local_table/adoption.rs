@@ -84,7 +84,15 @@ impl Local {
             let forgotten = self.restored.contains(&key)
                 || is_forgotten(key.clone())
                 || service.sidecar_of().is_some_and(is_forgotten);
-            if service.origin == Origin::Agent && !forgotten && !self.services.contains_key(&key) {
+            if service.origin != Origin::Agent || forgotten {
+                continue;
+            }
+            // A container has taken an ID whose owner this process did not know yet.
+            if self.adopted && self.is_from_container(&key) && containers::container_of(service).is_none() {
+                self.remove_service_entry(key.clone());
+                self.set_token(&key, Credential::none());
+            }
+            if !self.services.contains_key(&key) {
                 let service = Service { node: self.node.name.clone(), ..Service::clone(service) };
                 self.services.insert(key, Arc::new(service));
             }

@@ -42,13 +42,16 @@ impl Local {
     }
 
     /// Whether the group is the service of a container.
-    pub(super) fn is_from_container(&self, group: &Key) -> bool {
+    pub(crate) fn is_from_container(&self, group: &Key) -> bool {
         self.services.get(group).is_some_and(|service| container_of(service).is_some())
     }
 
     fn put_container(&mut self, wanted: &ContainerService, now: Instant) -> Result<(), ContainerError> {
         let (definition, check_id) = (&wanted.definition, wanted.check_id());
         let key = definition.service.id.key();
+        if definition.service.name.eq_ignore_ascii_case(SERVER_SERVICE) {
+            return Err(ContainerError::Reserved);
+        }
         let is_taken = match self.services.get(&key) {
             Some(found) => container_of(found) != Some(&wanted.container),
             None => self.is_server && key.as_str() == SERVER_SERVICE,
