@@ -50,7 +50,7 @@ impl Role for SidecarRole {
 
     async fn start(&mut self, context: NodeContext) -> Result<Arc<dyn Backend>, RoleError> {
         let node_id = tags::id(&context.pool.own());
-        let servers = follow_servers(context.pool, context.config.datacenter.clone(), &context.tasks);
+        let servers = follow_servers(context.pool.clone(), context.config.datacenter.clone(), &context.tasks);
         let config = &context.config;
         if let Some(directory) = config.data_dir.clone() {
             identity::store_cluster(directory, context.cluster.clone(), &context.tasks);
@@ -79,6 +79,7 @@ impl Role for SidecarRole {
             let node = RunningNode {
                 config: context.config.clone(),
                 tls: context.tls,
+                pool: context.pool,
                 servers,
                 backend: backend.clone(),
                 cluster: context.cluster,

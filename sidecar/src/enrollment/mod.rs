@@ -6,6 +6,7 @@
 //! configuration, when the servers have another CA, and when they may have one: the node has changed its cluster, or can follow
 //! no server.
 
+mod join_targets;
 mod request;
 mod stored;
 
@@ -21,12 +22,14 @@ use lictor_base::{
     time::Time,
 };
 use lictor_config::{Config, EnrollmentRequest, Proof};
+use lictor_gossip::Pool;
 use lictor_net::tls::{Issued, Tls, fingerprint};
 use lictor_node::server_addresses;
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
 
 use self::{
+    join_targets::JoinTargets,
     request::{RESPONSE_LIMIT, RequestError, digest_of, request},
     stored::{Encoded, Enrolled},
 };
@@ -48,6 +51,7 @@ pub struct RunningNode {
     pub config: Arc<Config>,
     /// Gets the new certificate.
     pub tls: Arc<Tls>,
+    pub pool: Pool,
     /// The known RPC addresses.
     pub servers: watch::Receiver<Vec<SocketAddr>>,
     /// Knows whether there is a leader.
@@ -116,8 +120,9 @@ impl Enrollment {
     }
 
     async fn renew_regularly(mut self, node: RunningNode) {
-        let RunningNode { config, tls, servers, backend, cluster, access, mut current_authority } = node;
+        let RunningNode { config, tls, pool, servers, backend, cluster, access, mut current_authority } = node;
         let Some(asked) = &config.enrollment.request else { return };
+        let mut targets = JoinTargets { pool, backend: backend.clone(), servers: servers.clone() };
         let mut issuing_cluster = cluster.get();
         let renew = self.renew.clone();
         let (mut unreachable_limit, mut issued_tokens) = (UNREACHABLE_LIMIT, Vec::new());
@@ -129,6 +134,11 @@ impl Enrollment {
                 () = unreachable(&*backend, &mut unreachable_limit) => {}
                 () = replaced(&self.current.authority, &mut current_authority) => {}
                 () = changed(&cluster, &mut issuing_cluster) => {}
+                settings = targets.corrected(self.current.settings.as_ref()) => {
+                    self.current.settings = Some(settings);
+                    store(&config, &self.current);
+                    continue;
+                }
             }
             let asked_cluster = cluster.get();
             // A reload brings back the token that this process has started with.

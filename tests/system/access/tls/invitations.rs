@@ -46,8 +46,7 @@ impl Server {
         // The test's server must not look for members at the usual port.
         let file = moved.join("server.hcl");
         fs::write(&file, fs::read_to_string(&file).unwrap().replace("\"127.0.0.1:8301\"", "")).unwrap();
-        let agent = agent.argument(format!("-config-dir={}", moved.display())).argument("-grpc-tls-port=-1");
-        Self { agent: agent.argument(format!("-https-port={}", ports::free())).shown(token).started(), token }
+        Self { agent: with_files_of(agent, &moved, token).started(), token }
     }
 
     fn run(&self, command: &str) -> Result<String, String> {
@@ -63,6 +62,11 @@ impl Server {
         let created: Value = serde_json::from_str(&json).unwrap();
         (created["ID"].as_str().unwrap().into(), created["Invitation"].as_str().unwrap().into())
     }
+}
+
+fn with_files_of(server: Agent, folder: &Path, token: &'static str) -> Agent {
+    let server = server.argument(format!("-config-dir={}", folder.display())).argument("-grpc-tls-port=-1");
+    server.argument(format!("-https-port={}", ports::free())).shown(token)
 }
 
 fn give(host: &Agent, invitation: &str) {
@@ -181,4 +185,28 @@ fn a_host_needs_its_invitation_only_once() {
     wait_until_passing(&server.agent, "host");
     wait_for_dns(&host, "host");
     wait_for_dns(&server.agent, "host");
+}
+
+#[test]
+fn a_host_finds_the_servers_that_have_replaced_those_of_its_invitation() {
+    let mut first = Server::start();
+    let mut host = invited("host", &first.invite("").1).started();
+    let second = Agent::server("server-2", 0).joining([&first.agent.ports]);
+    let second = with_files_of(second, &first.agent.directory().join("moved"), first.token).started();
+    wait::until("both servers vote", LIMIT, || {
+        let peers = second.http().json("/v1/status/peers")?;
+        wait::ensure(peers.as_array().map(Vec::len) == Some(2), || peers.to_string())
+    });
+    first.run("leave").unwrap();
+    first.agent.wait_for_end();
+    let (file, expected) =
+        (host.data_directory().join("enrollment.json"), second.address(second.ports.serf_lan).to_string());
+    wait::until("the host has recorded the new server", LIMIT, || {
+        let stored: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+        let targets = &stored["settings"]["retry_join"];
+        wait::ensure(*targets == serde_json::json!([expected]), || targets.to_string())
+    });
+    host.terminate();
+    host.start();
+    wait_until_passing(&second, "host");
 }

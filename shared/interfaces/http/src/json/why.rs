@@ -321,7 +321,8 @@ fn describe(finding: &Finding, facts: &Explanation) -> Reason {
             "unknown",
             format!("No {kind} {name:?} is registered{scope}"),
             format!(
-                "If it was: lictor history {}. If its host should register it, run this command there. For a container: lictor doctor",
+                "If it was: lictor history {}. If its host should register it, run this command there. \
+                 For a container: lictor doctor",
                 selecting(facts)
             ),
         ),
