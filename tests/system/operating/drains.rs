@@ -54,6 +54,8 @@ fn a_drain_holds_until_it_ends() {
     wait_for_ports(&host, "web", &[2, 3]);
     server.http().require("PUT", "/v1/snapshot", &snapshot).unwrap();
     wait_for_output(&host, reader, "why web", &["NOT SERVED  web on host, 127.0.0.1:3"]);
+    // The host shows its registration before it has written it again. Killed in between, it would adopt the restored one.
+    wait_for_output(&other, reader, "why web", &["NOT SERVED  web on host, 127.0.0.1:3"]);
 
     // A restarted agent takes its registration from the servers, and must not take the drain's weight for its own.
     wait_for_output(&other, writer, &format!("{drain} -weight=2"), &["weight 2"]);

@@ -155,7 +155,7 @@ printf '\036000\n'
 case $kind in
 agent | debian)
     start host-a -dev
-    eventually sh -c 'lictor members | grep alive'
+    eventually sh -c 'lictor members | grep alive && lictor catalog services | grep -x consul'
     ;;
 cluster)
     for number in 1 2 3; do start_server $number; done
