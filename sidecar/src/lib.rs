@@ -128,7 +128,7 @@ impl Sidecar {
     pub fn start(
         mut settings: SidecarSettings,
         servers: watch::Receiver<Vec<SocketAddr>>,
-        mut writer: Writer,
+        writer: Writer,
         connect: &Connect,
         authority: Arc<Authority>,
         tasks: &Tasks,
@@ -136,28 +136,27 @@ impl Sidecar {
         let mut contact = ServerContact::new(settings.silence_limit).publishing(settings.sidecar_authority.clone());
         let (server_ids, last_uses) = (Arc::new(ServerIds::default()), LastUses::default());
         let policy = CopyPolicy::new(&settings.node, &settings.copy, settings.copy_limits, last_uses.clone());
+        let mut decoder = StreamDecoder::new(writer);
         if policy.needs_uses() {
-            writer.record_uses();
+            decoder.writer.record_uses();
         }
-        let may_lack_fields = settings.last_known.as_ref().is_some_and(|known| known.is_of_other_release);
         if let Some(last_known) = settings.last_known.take() {
             contact = contact.of_earlier_life(last_known.age);
             server_ids.set(last_known.server_ids);
             last_uses.load(last_known.last_uses);
             last_known.access.into_iter().for_each(|access| refusal::follow_settings(&authority, access));
-            writer.replace(last_known.state);
+            decoder.writer.replace(last_known.state);
+            decoder.may_lack_fields = last_known.is_of_other_release;
         }
         let contact = Arc::new(contact);
         let known = KnownServers::new(servers.clone(), contact.clone(), connect);
-        let reader = writer.reader();
+        let reader = decoder.writer.reader();
         if let Some(directory) = settings.data_dir.clone() {
             let sources = (contact.clone(), server_ids.clone(), last_uses);
             let saver = StateSaver::new(directory, &settings, reader.clone(), authority.clone(), sources);
             tasks.spawn("last good state", saver.run(tasks.stopping()));
         }
         let backend = Forward::new(known, settings.timeouts, reader, tasks);
-        let mut decoder = StreamDecoder::new(writer);
-        decoder.may_lack_fields = may_lack_fields;
         let follow = Follow::new(
             settings,
             servers,
@@ -166,7 +165,7 @@ impl Sidecar {
             connect().without_position(),
             policy,
         );
-        tasks.spawn("watch stream", follow.run(tasks.stopping()));
+        tasks.spawn_loop("watch stream", follow.run());
         Arc::new(backend)
     }
 }

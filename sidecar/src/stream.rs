@@ -30,7 +30,6 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
 };
-use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 use tracing::{debug, error, info, warn};
 
@@ -167,16 +166,8 @@ impl Follow {
         }
     }
 
-    /// Runs until `stopping`.
-    ///
-    /// # Errors
-    /// None: every failure is retried.
-    pub async fn run(mut self, stopping: CancellationToken) -> Result<(), std::convert::Infallible> {
-        stopping.run_until_cancelled(self.follow_servers()).await;
-        Ok(())
-    }
-
-    async fn follow_servers(&mut self) {
+    /// Never returns: every failure is retried.
+    pub async fn run(mut self) {
         let mut backoff = Backoff::new(MIN_BACKOFF, self.settings.max_backoff);
         loop {
             let Some(server) = self.next_server() else {

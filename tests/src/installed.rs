@@ -43,16 +43,20 @@ pub fn runs_long_scenario(name: &str) -> bool {
     runs
 }
 
-/// The environment that fakes the wall clock of a process. `offset` is the variable of libfaketime that says by how much.
-pub fn fake_clock(offset: (&'static str, String)) -> Result<[(&'static str, String); 5], String> {
+/// The library that fakes the clock of a process that preloads it.
+pub fn fake_time_library() -> Result<PathBuf, String> {
     let architectures = std::fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
     let directories = architectures.chain(["/usr/lib".into(), "/usr/lib64".into()]);
     let library =
         directories.map(|directory| directory.join("faketime/libfaketimeMT.so.1")).find(|path| path.is_file());
-    let library = library.ok_or("libfaketime is missing (Debian: apt-get install faketime)")?;
+    library.ok_or_else(|| "libfaketime is missing (Debian: apt-get install faketime)".into())
+}
+
+/// The environment that fakes the wall clock of a process. `offset` is the variable of libfaketime with the difference.
+pub fn fake_clock(offset: (&'static str, String)) -> Result<[(&'static str, String); 5], String> {
     Ok([
         offset,
-        ("LD_PRELOAD", library.display().to_string()),
+        ("LD_PRELOAD", fake_time_library()?.display().to_string()),
         ("FAKETIME_CACHE_DURATION", "1".into()),
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
         // Turns off a workaround of the library that ends timed waits immediately, so the allocator's threads spin.

@@ -163,7 +163,7 @@ impl Options {
     fn runner(&self, is_used: impl Fn(Feature) -> bool) -> Result<Runner, String> {
         namespaces::possible()?;
         if is_used(Feature::FakeClocks) {
-            lictor_tests::installed::fake_clock(("FAKETIME", String::new()))?;
+            lictor_tests::installed::fake_time_library()?;
         }
         let tested = self.program.as_deref().map_or_else(|| Ok(binary::path("lictor")), programs::checked)?;
         let previous = match &self.previous {

@@ -4,7 +4,7 @@
 //! resolves and `main` exits with that error. Short tasks (one connection, one request) use [`Tasks::spawn_short`];
 //! they only have to end before the shutdown completes.
 
-use std::{fmt::Display, future::Future, pin::Pin, thread, time::Duration};
+use std::{convert::Infallible, fmt::Display, future::Future, pin::Pin, thread, time::Duration};
 
 use tokio::sync::{oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -46,7 +46,7 @@ pub async fn run_with_grace<T>(stopping: &CancellationToken, work: impl Future<O
     }
 }
 
-/// Runs work that may hang, such as on a network disk, on a thread of its own. The process does not wait for that thread before
+/// Runs work that may hang, such as on a network disk, on a separate thread. The process does not wait for that thread before
 /// it exits, as it does for those of the runtime.
 ///
 /// # Errors
@@ -80,13 +80,10 @@ impl Tasks {
     /// Starts a long-lived task that never returns and needs no cleanup: it is dropped when the group stops.
     pub fn spawn_loop(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         let stopping = self.stopping();
-        self.spawn_named(
-            name,
-            Box::pin(async move {
-                stopping.run_until_cancelled(task).await;
-                Ok(())
-            }),
-        );
+        self.spawn(name, async move {
+            stopping.run_until_cancelled(task).await;
+            Ok::<(), Infallible>(())
+        });
     }
 
     fn spawn_named(&self, name: &'static str, task: BoxedTask<Result<(), String>>) {

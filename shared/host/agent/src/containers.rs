@@ -78,8 +78,8 @@ impl Agent {
     /// Replaces the services of all containers by these, except those of the containers whose state is `unknown`.
     /// Services that were registered in other ways stay as they are. Does not wait.
     ///
-    /// Returns the services that are not registered, with the reasons. If the agent restores another service with
-    /// one of these IDs later, that one replaces the container's.
+    /// Returns the services that are not registered, with the reasons. A service that the agent restores later
+    /// replaces a container's service with the same ID.
     pub fn load_containers<'a>(
         &self,
         services: &[&'a ContainerService],

@@ -43,8 +43,8 @@ impl Containers {
 
 async fn run(agent: Agent, settings: watch::Sender<Option<Docker>>, notices: Notices) {
     let mut changes = settings.subscribe();
-    // Until then, a container could take the ID of a service that the agent has not restored yet. Without servers it does not wait
-    // any longer, because ended containers would stay in this host's lookups.
+    // Before the agent has restored its services, a container could take their IDs. Without servers, the wait ends after a few
+    // seconds, because ended containers would stay in this host's lookups.
     let _ = agent.loaded().await;
     loop {
         let current = changes.borrow_and_update().clone();

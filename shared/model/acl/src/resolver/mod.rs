@@ -202,7 +202,7 @@ impl Authority {
         self.own.load_full()
     }
 
-    /// Replaces the node's own tokens, which counts as one of the [`Authority::changes`].
+    /// Replaces the node's own tokens, and wakes the subscribers of [`Authority::changes`].
     pub fn set_own(&self, tokens: OwnTokens) {
         self.own.store(Arc::new(tokens));
         self.reader.wake(Topic::Access);
