@@ -360,11 +360,21 @@ impl Run {
         let health = HealthRow::new(&report, members, &autopilot);
         AUTOPILOT_HEALTHY.set(usize::from(health.healthy));
         FAILURE_TOLERANCE.set(health.failure_tolerance);
-        let Some(dead) = servers::dead(&report, members, &autopilot, Time::now()) else { return };
+        let find_dead = || servers::dead(&raft.report()?, members, &autopilot, Time::now());
+        let Some(dead) = find_dead() else { return };
         let Some(server) = raft.servers().into_iter().find(|server| server.address.node_id == dead) else { return };
         let name = &server.address.name;
-        match timeout(SERVER_CHANGE, raft.remove_server(server.raft_id)).await {
-            Ok(Ok(())) => tracing::info!(server = %name, "removed failed server (CleanupDeadServers)"),
+        let removal = async {
+            let membership = raft.lock_membership().await?;
+            // An operator may have removed another server meanwhile.
+            if find_dead() == Some(dead) {
+                membership.remove(server.raft_id).await?;
+                tracing::info!(server = %name, "removed failed server (CleanupDeadServers)");
+            }
+            Ok::<_, MembershipError>(())
+        };
+        match timeout(SERVER_CHANGE, removal).await {
+            Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(server = %name, %error, "cannot remove failed server"),
             Err(_) => tracing::debug!(server = %name, "removal of failed server still in progress"),
         }

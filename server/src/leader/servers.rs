@@ -47,14 +47,16 @@ pub async fn change(raft: &RaftNode, change: &ServersChange) -> Result<(), AskEr
         }
         ServersChange::Remove(name) => {
             let server = find(&servers, name).map_err(AskError::Rejected)?;
-            confirmed(raft, |report, within| check_removable(server.address.node_id, report, within)).await?;
-            tracing::info!(server = %server.address.name, rpc = %server.address.rpc, "removing server at an \
-                operator's request");
-            raft.remove_server(server.raft_id).await.map_err(|error| match error {
+            let failed = |error| match error {
                 MembershipError::NotLeader { .. } => AskError::NotLeader { leader: leader() },
                 MembershipError::InProgress | MembershipError::Refused(_) => AskError::Rejected(error.to_string()),
                 MembershipError::TimedOut(_) | MembershipError::Stopped(_) => AskError::Unknown(error.to_string()),
-            })
+            };
+            let membership = raft.lock_membership().await.map_err(failed)?;
+            confirmed(raft, |report, within| check_removable(server.address.node_id, report, within)).await?;
+            tracing::info!(server = %server.address.name, rpc = %server.address.rpc, "removing server at an \
+                operator's request");
+            membership.remove(server.raft_id).await.map_err(failed)
         }
     }
 }

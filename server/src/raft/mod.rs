@@ -54,8 +54,8 @@ pub use self::{
     migration::MigrationError,
     network::{DirectService, RaftService, is_direct, is_readable},
     node::{
-        BootstrapError, MembershipError, ProposeError, RaftNode, RaftSettings, ReadError, ServerInfo, StartError,
-        TransferError,
+        BootstrapError, MembershipError, MembershipLock, ProposeError, RaftNode, RaftSettings, ReadError, ServerInfo,
+        StartError, TransferError,
     },
     proposal::MAX_PROPOSAL_BYTES,
     recovery::RecoveryError,

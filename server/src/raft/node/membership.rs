@@ -1,12 +1,18 @@
 //! The set of servers, and changes to it while the cluster runs.
+//!
+//! A change of the voters has two steps, and fails if another change comes between them. Therefore, every change holds
+//! the [`MembershipLock`].
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use openraft::{ChangeMembers, ReadPolicy, async_runtime::WatchReceiver};
-use tokio::time::timeout;
+use openraft::{ChangeMembers, RaftMetrics, ReadPolicy, async_runtime::WatchReceiver};
+use tokio::{sync::MutexGuard, time::timeout};
 
 use super::{MembershipError, RaftNode};
-use crate::raft::ServerAddress;
+use crate::raft::{ServerAddress, TypeConfig};
 
 /// The time limit for a new server to catch up, and for a majority to agree on a change.
 const CHANGE_LIMIT: Duration = Duration::from_secs(60);
@@ -22,6 +28,30 @@ pub struct ServerInfo {
     pub voter: bool,
     /// Whether it is the leader, as far as this server knows.
     pub leader: bool,
+}
+
+/// The exclusive right to change the set of servers. A check of that set remains valid while the caller holds it.
+#[derive(Debug)]
+pub struct MembershipLock<'a> {
+    node: &'a RaftNode,
+    _guard: MutexGuard<'a, ()>,
+}
+
+impl MembershipLock<'_> {
+    /// Removes a voter or non-voter, whether it is reachable or not. Does nothing if the server is not a member.
+    pub async fn remove(&self, id: u64) -> Result<(), MembershipError> {
+        match self.node.servers().into_iter().find(|server| server.raft_id == id) {
+            None => Ok(()),
+            Some(server) if server.voter => self.change(ChangeMembers::RemoveVoters([id].into())).await,
+            Some(_) => self.change(ChangeMembers::RemoveNodes([id].into())).await,
+        }
+    }
+
+    async fn change(&self, change: ChangeMembers<u64, ServerAddress>) -> Result<(), MembershipError> {
+        let keep_as_non_voters = false;
+        within_limit(self.node.inner.raft.change_membership(change, keep_as_non_voters)).await??;
+        Ok(())
+    }
 }
 
 impl RaftNode {
@@ -54,60 +84,79 @@ impl RaftNode {
         if !voter || known.is_some_and(|known| known.voter) {
             return Ok(());
         }
-        let caught_up = timeout(CHANGE_LIMIT, self.caught_up(id)).await;
-        caught_up.map_err(|_| MembershipError::TimedOut(CHANGE_LIMIT))??;
-        self.change(ChangeMembers::AddVoterIds([id].into()), true).await
+        within_limit(self.caught_up(id)).await??;
+        self.lock_membership().await?.change(ChangeMembers::AddVoterIds([id].into())).await
     }
 
     /// Updates the address of a server, for example after it restarted elsewhere. An unknown
     /// server is added as a non-voter.
     pub async fn update_server(&self, id: u64, address: ServerAddress) -> Result<(), MembershipError> {
-        self.change(ChangeMembers::SetNodes(BTreeMap::from([(id, address)])), true).await
+        self.lock_membership().await?.change(ChangeMembers::SetNodes(BTreeMap::from([(id, address)]))).await
     }
 
-    /// Removes a voter or non-voter, whether it is reachable or not. Does nothing if the server is not a member.
+    /// [`MembershipLock::remove`], for a removal that does not depend on the other servers.
     pub async fn remove_server(&self, id: u64) -> Result<(), MembershipError> {
-        match self.servers().into_iter().find(|server| server.raft_id == id) {
-            None => Ok(()),
-            Some(server) if server.voter => self.change(ChangeMembers::RemoveVoters([id].into()), false).await,
-            Some(_) => self.change(ChangeMembers::RemoveNodes([id].into()), false).await,
-        }
+        self.lock_membership().await?.remove(id).await
     }
 
     /// Completes a change of the voters that a timeout or a new leader has interrupted after its first step. Until then, every
     /// commit needs a majority of both the former and the new voters.
     pub async fn complete_change(&self) -> Result<(), MembershipError> {
-        let membership = self.inner.raft.server_metrics().borrow_watched().membership_config.clone();
-        match membership.membership().get_joint_config().as_slice() {
-            [_, new] => self.change(ChangeMembers::ReplaceAllVoters(new.clone()), false).await,
-            _ => Ok(()),
+        if self.pending_voters().is_some() {
+            self.lock_membership().await?;
         }
+        Ok(())
     }
 
-    async fn change(&self, change: ChangeMembers<u64, ServerAddress>, retain: bool) -> Result<(), MembershipError> {
-        let raft = &self.inner.raft;
-        let changed = async {
-            // A new leader does not know the commit index before its first own entry is committed.
-            // Until then it would treat the current membership as a change in progress.
-            raft.ensure_linearizable(ReadPolicy::ReadIndex).await?;
-            Ok::<_, MembershipError>(raft.change_membership(change, retain).await?)
-        };
-        timeout(CHANGE_LIMIT, changed).await.map_err(|_| MembershipError::TimedOut(CHANGE_LIMIT))?.map(drop)
+    /// Waits for all earlier changes, and completes an interrupted one.
+    pub async fn lock_membership(&self) -> Result<MembershipLock<'_>, MembershipError> {
+        let lock = MembershipLock { node: self, _guard: within_limit(self.inner.membership_lock.lock()).await? };
+        within_limit(self.membership_committed()).await??;
+        if let Some(voters) = self.pending_voters() {
+            lock.change(ChangeMembers::ReplaceAllVoters(voters)).await?;
+        }
+        Ok(lock)
+    }
+
+    /// The new voters of a change that lacks its second step.
+    fn pending_voters(&self) -> Option<BTreeSet<u64>> {
+        let membership = self.inner.raft.server_metrics().borrow_watched().membership_config.clone();
+        membership.membership().get_joint_config().get(1).cloned()
+    }
+
+    async fn membership_committed(&self) -> Result<(), MembershipError> {
+        // A new leader does not know the commit index before its first own entry is committed.
+        self.inner.raft.ensure_linearizable(ReadPolicy::ReadIndex).await?;
+        // The metrics may still lack the last step of a caller that has given up.
+        let latest = self.inner.raft.with_raft_state(|state| *state.membership_state.effective().log_id()).await;
+        let latest = latest.map_err(|error| MembershipError::Stopped(error.to_string()))?;
+        self.wait_as_leader(|now| *now.committed_membership_config.log_id() >= latest).await
     }
 
     async fn caught_up(&self, id: u64) -> Result<(), MembershipError> {
+        self.wait_as_leader(|now| {
+            let matched = now.replication.as_ref().and_then(|all| all.get(&id).copied().flatten());
+            let wanted = now.last_log_index.unwrap_or(0).saturating_sub(CAUGHT_UP_ENTRIES);
+            matched.is_some_and(|matched| matched.index >= wanted)
+        })
+        .await
+    }
+
+    async fn wait_as_leader(&self, holds: impl Fn(&RaftMetrics<TypeConfig>) -> bool) -> Result<(), MembershipError> {
         let mut metrics = self.inner.raft.metrics();
         loop {
             let now = metrics.borrow_watched().clone();
-            let Some(replication) = &now.replication else {
+            if now.replication.is_none() {
                 return Err(MembershipError::NotLeader { leader: self.leader().map(|(_, address)| address) });
-            };
-            let matched = replication.get(&id).copied().flatten().map(|id| id.index);
-            let wanted = now.last_log_index.unwrap_or(0).saturating_sub(CAUGHT_UP_ENTRIES);
-            if matched.is_some_and(|matched| matched >= wanted) {
+            }
+            if holds(&now) {
                 return Ok(());
             }
             metrics.changed().await.map_err(|_| MembershipError::Stopped("it is stopping".into()))?;
         }
     }
+}
+
+async fn within_limit<T>(step: impl Future<Output = T>) -> Result<T, MembershipError> {
+    timeout(CHANGE_LIMIT, step).await.map_err(|_| MembershipError::TimedOut(CHANGE_LIMIT))
 }

@@ -23,14 +23,14 @@ use lictor_base::tasks::Tasks;
 use lictor_registry::{model::Index, view::Reader};
 use openraft::{Raft, ReadPolicy, async_runtime::WatchReceiver};
 use tokio::{
-    sync::{Semaphore, watch},
+    sync::{Mutex, Semaphore, watch},
     time::timeout,
 };
 
 pub(super) use self::leader_death::LatestConnection;
 pub use self::{
     errors::{BootstrapError, MembershipError, ProposeError, ReadError, StartError, TransferError},
-    membership::ServerInfo,
+    membership::{MembershipLock, ServerInfo},
     settings::RaftSettings,
 };
 use super::{
@@ -63,6 +63,7 @@ struct Inner {
     /// One permit is one KiB of commands.
     in_flight: Semaphore,
     leader: watch::Sender<Option<u64>>,
+    membership_lock: Mutex<()>,
     stability: report::Stability,
 }
 

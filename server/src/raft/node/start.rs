@@ -9,7 +9,7 @@ use std::{
 use lictor_base::{durable_files, tasks::Tasks};
 use lictor_registry::view;
 use openraft::Raft;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Mutex, Semaphore, watch};
 
 use super::{Inner, LatestConnection, RaftNode, RaftSettings, StartError, propose::IN_FLIGHT_KIB};
 use crate::raft::{
@@ -83,6 +83,7 @@ impl RaftNode {
             reader,
             in_flight: Semaphore::new(IN_FLIGHT_KIB),
             leader: watch::Sender::new(None),
+            membership_lock: Mutex::default(),
             stability: super::report::Stability::default(),
         };
         let node = Self { inner: Arc::new(inner) };

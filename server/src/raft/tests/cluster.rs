@@ -13,6 +13,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::FutureExt;
+use lictor_backend::{ServerName, ServersChange, forward::AskError};
 use lictor_base::tasks::Tasks;
 use lictor_ports::ReservedPort;
 use lictor_registry::{
@@ -27,7 +29,12 @@ use tonic::transport::Server;
 use uuid::Uuid;
 
 use super::{Ignored, registration};
-use crate::raft::{BootstrapError, ProposeError, RaftNode, RaftSettings, ServerAddress, data_dir::new_raft_id};
+use crate::{
+    leader::servers,
+    raft::{
+        BootstrapError, MembershipError, ProposeError, RaftNode, RaftSettings, ServerAddress, data_dir::new_raft_id,
+    },
+};
 
 /// The time limit for every step of a test.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -350,6 +357,62 @@ async fn leadership_is_handed_over_and_servers_leave() {
     let renamed = servers.iter().find(|server| server.raft_id == places[2].raft_id).unwrap();
     assert!(renamed.address == moved && renamed.voter && !renamed.leader);
     running[1].write("after").await;
+    for server in running {
+        server.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removal_succeeds_beside_the_leaders_own_changes() {
+    let (places, running) = three(false).await;
+    let leader = &running[0].node;
+    let duties = async {
+        while leader.servers().len() == 3 {
+            leader.complete_change().await?;
+            leader.update_server(places[1].raft_id, places[1].server()).await?;
+        }
+        Ok(())
+    };
+    let results = within(async { tokio::join!(duties, leader.remove_server(places[2].raft_id)) }).await;
+    assert_eq!(results, (Ok::<_, MembershipError>(()), Ok(())));
+    for server in running {
+        server.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_change_is_completed_before_the_next() {
+    let (places, running) = three(false).await;
+    let leader = &running[0].node;
+    let membership = within(leader.lock_membership()).await.unwrap();
+    // The first poll sends the first step.
+    drop(membership.remove(places[2].raft_id).now_or_never());
+    drop(membership);
+    drop(within(leader.lock_membership()).await.unwrap());
+    assert_eq!(leader.servers().len(), 2);
+    for server in running {
+        server.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_removals_keep_the_quorum() {
+    let (places, running) = three(false).await;
+    let leader = &running[0].node;
+    let place = Place::new(false);
+    let fourth = place.start().await;
+    within(leader.add_server(place.raft_id, place.server(), true)).await.unwrap();
+    fourth.stop().await;
+    running[0].write("before").await;
+    // Either removal leaves two of three voters alive. Both would leave one of two.
+    let [first, second] = [1, 2].map(|index| ServersChange::Remove(ServerName::Address(places[index].server().rpc)));
+    let results =
+        within(async { tokio::join!(servers::change(leader, &first), servers::change(leader, &second)) }).await;
+    assert!(
+        matches!(&results, (Ok(()), Err(AskError::Rejected(reason))) if reason.contains("only 1 of 2 voters")),
+        "{results:?}"
+    );
+    running[0].write("after").await;
     for server in running {
         server.stop().await;
     }
