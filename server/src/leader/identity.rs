@@ -52,8 +52,8 @@ pub async fn may_add(
     let remedy = "check the join addresses, or empty its data directory";
     let report = match client.servers(rpc, true, by).await {
         Ok(report) => report,
-        // It may have missed a change of the servers' secret.
-        Err(AskError::Denied(_)) if own.zip(theirs).is_some() => return true,
+        // It may lack the servers' current secret, and has no leader to ask about it.
+        Err(AskError::Denied(_) | AskError::Rejected(_)) if own.zip(theirs).is_some() => return true,
         Err(error) => {
             return refuse(&format_args!("server {} does not say its cluster ({error}); {remedy}", member.name));
         }

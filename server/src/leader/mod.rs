@@ -23,6 +23,7 @@ pub mod watch_streams;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
+    error::Error,
     path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
@@ -386,13 +387,15 @@ impl Run {
             tracing::debug!(%error, "change to the set of servers still in progress");
         }
         for (member, id) in members.iter().filter_map(|member| Some((member, formation::raft_id(member)?))) {
-            let Ok(changed) = timeout(SERVER_CHANGE, self.sync_server(member, id)).await else {
+            let has_left = member.status == MemberStatus::Left;
+            let limit = if has_left { servers::CONFIRM_LIMIT + SERVER_CHANGE } else { SERVER_CHANGE };
+            let Ok(changed) = timeout(limit, self.sync_server(member, id)).await else {
                 self.unfinished.insert(id);
                 tracing::debug!(server = %member.name, "change to the set of servers still in progress");
                 continue;
             };
             let is_server = || self.duties.raft.servers().iter().any(|server| server.raft_id == id);
-            let has_finished = self.unfinished.remove(&id) && is_server() == (member.status != MemberStatus::Left);
+            let has_finished = self.unfinished.remove(&id) && is_server() != has_left;
             match changed.map(|changed| changed || has_finished) {
                 Ok(false) => {}
                 Ok(true) => {
@@ -405,7 +408,7 @@ impl Run {
     }
 
     /// Returns whether anything had to be changed.
-    async fn sync_server(&self, member: &Member, id: u64) -> Result<bool, MembershipError> {
+    async fn sync_server(&self, member: &Member, id: u64) -> Result<bool, Box<dyn Error + Send + Sync>> {
         let duties = &self.duties;
         let Some(rpc) = tags::server_address(member, &duties.datacenter) else { return Ok(false) };
         let present = duties.raft.servers();
@@ -427,7 +430,7 @@ impl Run {
             (MemberStatus::Alive, Some(known)) if known.address != address => {
                 duties.raft.update_server(id, address).await?;
             }
-            (MemberStatus::Left, Some(_)) if id != duties.raft_id => duties.raft.remove_server(id).await?,
+            (MemberStatus::Left, Some(known)) if id != duties.raft_id => servers::remove(&duties.raft, known).await?,
             _ => return Ok(false),
         }
         Ok(true)

@@ -1,8 +1,8 @@
-//! Changes to the set of servers by an operator, and the removal of permanently failed servers.
+//! Changes to the set of servers by an operator, and the removal of servers that have left or failed permanently.
 //!
 //! A single wrong command must not cost the cluster its quorum. A change is rejected if fewer voters would remain
 //! alive than are needed for a majority. Only servers that have answered since the command arrived count as alive.
-//! All functions are pure, except [`change`] and its helper, which wait for answers and execute the change.
+//! All functions are pure, except [`change`] and its helpers, which wait for answers and execute the change.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use uuid::Uuid;
 use crate::raft::{MembershipError, RaftNode, ServerInfo, TransferError};
 
 /// How long to wait for answers that confirm that a change is safe.
-const CONFIRM_LIMIT: Duration = Duration::from_secs(3);
+pub(super) const CONFIRM_LIMIT: Duration = Duration::from_secs(3);
 const CONFIRM_PAUSE: Duration = Duration::from_millis(50);
 /// A server that has answered the leader within this time has not failed.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
@@ -28,9 +28,8 @@ const DEAD_AFTER: Duration = Duration::from_secs(10 * 60);
 /// # Errors
 /// [`AskError`]. `Rejected` contains the reason.
 pub async fn change(raft: &RaftNode, change: &ServersChange) -> Result<(), AskError> {
-    let leader = || raft.leader().map(|(_, address)| address.rpc);
     if !raft.is_leader() {
-        return Err(AskError::NotLeader { leader: leader() });
+        return Err(not_leader(raft));
     }
     let servers = raft.servers();
     match change {
@@ -40,25 +39,35 @@ pub async fn change(raft: &RaftNode, change: &ServersChange) -> Result<(), AskEr
                 confirmed(raft, |report, within| may_lead(to, report, within)).await?;
             }
             raft.transfer_leadership(to.map(|to| to.raft_id)).await.map_err(|error| match error {
-                TransferError::NotLeader => AskError::NotLeader { leader: leader() },
+                TransferError::NotLeader => not_leader(raft),
                 TransferError::NoTarget => AskError::Rejected(error.to_string()),
                 TransferError::TimedOut(_) | TransferError::Stopped(_) => AskError::Unknown(error.to_string()),
             })
         }
         ServersChange::Remove(name) => {
             let server = find(&servers, name).map_err(AskError::Rejected)?;
-            let failed = |error| match error {
-                MembershipError::NotLeader { .. } => AskError::NotLeader { leader: leader() },
-                MembershipError::InProgress | MembershipError::Refused(_) => AskError::Rejected(error.to_string()),
-                MembershipError::TimedOut(_) | MembershipError::Stopped(_) => AskError::Unknown(error.to_string()),
-            };
-            let membership = raft.lock_membership().await.map_err(failed)?;
-            confirmed(raft, |report, within| check_removable(server.address.node_id, report, within)).await?;
             tracing::info!(server = %server.address.name, rpc = %server.address.rpc, "removing server at an \
                 operator's request");
-            membership.remove(server.raft_id).await.map_err(failed)
+            remove(raft, server).await
         }
     }
+}
+
+/// Removes a server that may still vote, if the others have a quorum without it. Raft would accept the removal anyway, and
+/// not even the server's return could then restore the quorum.
+pub(super) async fn remove(raft: &RaftNode, server: &ServerInfo) -> Result<(), AskError> {
+    let failed = |error| match error {
+        MembershipError::NotLeader { .. } => not_leader(raft),
+        MembershipError::InProgress | MembershipError::Refused(_) => AskError::Rejected(error.to_string()),
+        MembershipError::TimedOut(_) | MembershipError::Stopped(_) => AskError::Unknown(error.to_string()),
+    };
+    let membership = raft.lock_membership().await.map_err(failed)?;
+    confirmed(raft, |report, within| check_removable(server.address.node_id, report, within)).await?;
+    membership.remove(server.raft_id).await.map_err(failed)
+}
+
+fn not_leader(raft: &RaftNode) -> AskError {
+    AskError::NotLeader { leader: raft.leader().map(|(_, address)| address.rpc) }
 }
 
 /// Waits until servers that have answered since the call confirm that the change is safe.

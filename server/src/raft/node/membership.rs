@@ -94,7 +94,7 @@ impl RaftNode {
         self.lock_membership().await?.change(ChangeMembers::SetNodes(BTreeMap::from([(id, address)]))).await
     }
 
-    /// [`MembershipLock::remove`], for a removal that does not depend on the other servers.
+    /// [`MembershipLock::remove`], for a server that can no longer vote, so that no quorum depends on it.
     pub async fn remove_server(&self, id: u64) -> Result<(), MembershipError> {
         self.lock_membership().await?.remove(id).await
     }

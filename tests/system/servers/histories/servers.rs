@@ -8,13 +8,18 @@ use lictor_tests::{
 
 use super::*;
 
+const TOKEN: &str = "8e1d1e4f-0000-4000-8000-000000000001";
+
+fn enable_access_control(server: &Agent) {
+    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": TOKEN}});
+    server.write_file("acl.json", &json!({"acl": acl}).to_string());
+}
+
 #[test]
 fn leave_succeeds_after_the_removal_is_committed() {
-    const TOKEN: &str = "8e1d1e4f-0000-4000-8000-000000000001";
-    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": TOKEN}});
     let mut cluster = Cluster::start_with(3, 0, |agent| {
         let agent = agent.with_config_directory().shown(TOKEN);
-        agent.write_file("acl.json", &json!({"acl": acl}).to_string());
+        enable_access_control(&agent);
         agent
     });
     while cluster.servers.len() > 1 {
@@ -38,6 +43,33 @@ fn leave_fails_if_no_leader_removes_the_server() {
     let error = String::from_utf8_lossy(&left.stderr);
     assert!(!left.status.success() && error.contains("no leader has confirmed its removal"), "{error}");
     assert!(cluster.servers[0].wait_for_end().success());
+}
+
+#[test]
+fn a_server_that_the_quorum_needs_stays_a_voter_after_leave() {
+    let mut cluster = Cluster::start(3, 0);
+    let leader = cluster.leader();
+    cluster.servers[(leader + 1) % 3].kill();
+    let needed = &mut cluster.servers[(leader + 2) % 3];
+    assert!(!needed.command(&["leave"]).status.success());
+    needed.wait_for_end();
+    needed.start();
+    fill(needed, "after", 1);
+    has_voters(needed, &["server-1", "server-2", "server-3"]).unwrap();
+}
+
+#[test]
+fn a_removed_server_returns_without_the_secret_of_the_servers() {
+    let mut cluster = Cluster::start_with(2, 0, |agent| agent.with_config_directory().shown(TOKEN));
+    cluster.servers.iter().for_each(|server| drop(cluster_id(server)));
+    assert!(cluster.servers[1].command(&["leave"]).status.success());
+    cluster.servers[1].wait_for_end();
+    cluster.servers[0].kill();
+    cluster.servers.iter().for_each(enable_access_control);
+    cluster.servers[0].start();
+    fill(&cluster.servers[0], "meanwhile", 1);
+    cluster.servers[1].start();
+    wait::until("it votes again", LIMIT, || has_voters(&cluster.servers[0], &["server-1", "server-2"]));
 }
 
 #[test]
