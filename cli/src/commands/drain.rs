@@ -180,7 +180,7 @@ pub async fn drain(flags: DrainFlags, out: &mut impl io::Write) -> anyhow::Resul
     if flags.format.is_json() {
         write!(out, "{}", format::json(&drains.iter().map(|(_, row)| row).collect::<Vec<_>>())?)?;
     } else if drains.is_empty() {
-        warn("There are no drains");
+        warn("There are no drains of services and nodes that you may read");
     } else {
         write!(out, "{}", table(&drains))?;
     }

@@ -66,10 +66,10 @@ fn servers(cluster: &Cluster<'_>, findings: &mut Findings) {
         let seen = if cluster.members.is_empty() {
             String::new()
         } else {
-            format!(". This agent sees {alive} of {all} servers alive")
+            format!(". Gossip last saw {alive} of {all} servers alive")
         };
         let summary = format!("No leader answers, so writes fail{seen}");
-        let remedy = "Start the missing servers: a leader needs more than half of them. `lictor operator raft list-peers -stale` lists them";
+        let remedy = "Check that the servers run and reach each other: a leader needs more than half of the voters. On a running server, `lictor operator raft list-peers -stale` lists them";
         return findings.add(None, Symptom::error(Kind::Leader, &summary, remedy));
     };
     let left = if *tolerance == 0 { "no further one may fail".into() } else { format!("{tolerance} more may fail") };

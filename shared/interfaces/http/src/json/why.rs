@@ -345,7 +345,8 @@ fn remarks(facts: &Explanation, agent: &Circumstances<'_>) -> impl Iterator<Item
     let is_stale = !agent.contact.known_leader && !facts.findings.contains(&Finding::NoState);
     let stale = is_stale.then(|| {
         let age = duration::show(Duration::from_secs(agent.contact.last.as_secs()));
-        reason("stale", format!("No leader is known: this agent's copy is {age} old"), SERVERS)
+        let remedy = format!("{SERVERS}. If they are alive, they may refuse this agent: run lictor doctor on a server");
+        reason("stale", format!("No leader is known: this agent's copy is {age} old"), remedy)
     });
     let no_port = (!agent.has_dns_port).then(|| reason("no-dns", "This agent has no DNS port", "Set ports.dns"));
     let invalid = facts.policies.invalid.as_ref().map(|(key, value)| {
