@@ -86,6 +86,8 @@ def silent(page, process):
 def everything(page, agent, servers, process):
     """`agent` serves the page and has this process ID. `servers` have a `name`, an `address` (RPC) and a `process`
     each."""
+    # Tables have only the rows near the window, and findings and recent changes push the servers down.
+    page.resize(1360, 2400)
     silent(page, process)
     by_address = {server["address"]: server for server in servers}
 
