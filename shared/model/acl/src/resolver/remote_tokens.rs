@@ -23,7 +23,7 @@ use lictor_registry::{
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{AuthenticatedCaller, Authority, own_token, rules_of, token_of};
 use crate::{Credential, Denial, DownPolicy, Rights, Settings};
@@ -34,6 +34,8 @@ pub const TOKENS_AT_ONCE: usize = 256;
 const REFRESH: Duration = Duration::from_secs(3);
 /// The time between two attempts to resolve the token for DNS, whose queries cannot wait for it.
 const DNS_PAUSE: Duration = Duration::from_millis(500);
+/// How long a server waits for the initial tokens. A leader without access control never creates them.
+const INITIAL_TOKENS_LIMIT: Duration = Duration::from_secs(2);
 /// A token that nobody has used for this long is forgotten, but not while it cannot be requested again.
 const UNUSED_LIMIT: Duration = Duration::from_secs(600);
 /// Limit on the kept tokens. The least recently used one makes room.
@@ -188,6 +190,9 @@ impl Authority {
     pub(super) async fn inquire(&self, credential: &Credential) -> Result<Arc<AuthenticatedCaller>, Denial> {
         let Some(source) = self.source.get() else { return Err(Denial::NotFound) };
         let caught_up = source.catch_up().await;
+        if caught_up.is_ok() && !self.settings().is_sidecar {
+            let _ = timeout(INITIAL_TOKENS_LIMIT, self.wait_for_initial_tokens()).await;
+        }
         if let Some(caller) = self.recall(credential) {
             return Ok(caller);
         }
@@ -221,6 +226,16 @@ impl Authority {
         };
         self.remote.put(credential, rows, &settings);
         self.recall(credential).ok_or(Denial::NotFound)
+    }
+
+    /// The leader of a new or restored registry serves requests shortly before it has created the tokens of its
+    /// configuration. The servers' secret comes with the last of them.
+    async fn wait_for_initial_tokens(&self) {
+        let incomplete_at = |state: &State| state.servers_secret().is_none().then(|| state.index());
+        loop {
+            let Some(Index(index)) = incomplete_at(&self.reader.base()) else { return };
+            self.reader.reach(Index(index + 1)).await;
+        }
     }
 
     /// The token of a credential, for a node that asks this server or for its holder. `None` if there is no such token, or if
@@ -296,4 +311,71 @@ impl Authority {
 /// The anonymous token before anybody has changed it.
 fn without_grants() -> TokenRows {
     TokenRows([AccessRow::Token(Arc::new(AccessToken::new(ANONYMOUS, Secret::new(""))))].into())
+}
+
+#[cfg(test)]
+mod tests {
+    use lictor_registry::{
+        command::{AccessCommand, Command},
+        view::{self, Writer},
+    };
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::{OwnTokens, new_servers_secret};
+
+    const INITIAL: &str = "00000000-aaaa-bbbb-cccc-000000000001";
+
+    /// The source of a leader, whose view is always current.
+    struct Leader;
+
+    #[async_trait]
+    impl TokenSource for Leader {
+        fn contact(&self) -> Contact {
+            Contact { known_leader: true, last: Duration::ZERO }
+        }
+
+        async fn catch_up(&self) -> Result<(), String> {
+            Ok(())
+        }
+
+        async fn look_up(&self, _: &str, _: &[Credential]) -> Result<Vec<Option<TokenRows>>, String> {
+            Err("a leader asks nobody".into())
+        }
+    }
+
+    fn new_leader() -> (Writer, Authority) {
+        let (writer, reader) = view::new();
+        let authority = Authority::new(Settings { enabled: true, ..Settings::default() }, OwnTokens::default(), reader);
+        authority.connect(Arc::new(Leader));
+        (writer, authority)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_leader_does_not_call_its_initial_token_unknown() {
+        let (mut writer, authority) = new_leader();
+        let accessor = Uuid::new_v4();
+        let initialise = async {
+            sleep(INITIAL_TOKENS_LIMIT / 2).await;
+            let management = Some(Secret::new(INITIAL));
+            let command = AccessCommand::Initialise { management, accessor, servers: new_servers_secret() };
+            let mut state = State::default();
+            state.apply(Index(1), Time(1), &Command::Access(command));
+            writer.replace(state);
+        };
+        let credential = Credential::new(INITIAL);
+        let (caller, ()) = tokio::join!(authority.identify(&credential), initialise);
+        assert_eq!(caller.unwrap().accessor, Some(accessor));
+
+        let start = Instant::now();
+        assert!(matches!(authority.identify(&Credential::new("other")).await, Err(Denial::NotFound)));
+        assert_eq!(start.elapsed(), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_wait_for_initial_tokens_ends() {
+        let (_writer, authority) = new_leader();
+        let identified = timeout(2 * INITIAL_TOKENS_LIMIT, authority.identify(&Credential::new(INITIAL))).await;
+        assert!(matches!(identified, Ok(Err(Denial::NotFound))));
+    }
 }
