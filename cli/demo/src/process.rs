@@ -36,13 +36,20 @@ impl Processes {
         let start = || {
             let log = File::options().create(true).append(true).open(self.log(name))?;
             let errors = log.try_clone()?;
-            let mut command = Command::new(&self.program);
+            let mut command = self.new_command();
             command.args(arguments).stdin(Stdio::null()).stdout(log).stderr(errors).process_group(0).kill_on_drop(true);
             command.spawn()
         };
         let child = start().map_err(|source| Failure::Process { process: name.into(), source })?;
         self.running.insert(name.into(), child);
         Ok(())
+    }
+
+    /// This program without the operator's variables, which are those for another cluster.
+    fn new_command(&self) -> Command {
+        let mut command = Command::new(&self.program);
+        command.env_clear();
+        command
     }
 
     /// Runs a command of this program at an agent. Returns the command line and its output, as a terminal shows them.
@@ -52,9 +59,8 @@ impl Processes {
     pub async fn command(&self, host: &Host, arguments: &[&str]) -> Result<String, Failure> {
         let line = format!("lictor {}", arguments.join(" "));
         let failure = |source| Failure::Process { process: line.clone(), source };
-        let mut command = Command::new(&self.program);
-        // The operator's variables are those for another cluster.
-        command.env_clear().args(arguments).arg(format!("-http-addr={}", host.http_address())).kill_on_drop(true);
+        let mut command = self.new_command();
+        command.args(arguments).arg(format!("-http-addr={}", host.http_address())).kill_on_drop(true);
         let output = command.stdin(Stdio::null()).output().await.map_err(failure)?;
         if !output.status.success() {
             return Err(failure(io::Error::other(String::from_utf8_lossy(&output.stderr))));
