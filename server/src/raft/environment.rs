@@ -18,6 +18,12 @@ pub(crate) type Runtime = openraft::impls::TokioRuntime;
 #[cfg(test)]
 pub(crate) type Runtime = simulation::runtime::SeededRuntime;
 
+/// A real connection of the type `S`, or a simulated one.
+#[cfg(not(test))]
+pub(super) type Stream<S> = S;
+#[cfg(test)]
+pub(super) type Stream<S> = tokio_util::either::Either<S, turmoil::net::TcpStream>;
+
 /// Runs blocking work on a thread for blocking tasks and returns its result.
 ///
 /// # Errors
@@ -63,12 +69,21 @@ pub(super) async fn connect(address: &str) -> io::Result<()> {
     tokio::net::TcpStream::connect(address).await.map(drop)
 }
 
-/// Whether this is a simulation, which has only connections of [`channel`].
-pub(super) fn is_simulated() -> bool {
+/// A direct connection to another server. Outside a simulation, `open` makes it.
+///
+/// # Errors
+/// The server cannot be reached.
+pub(super) async fn stream<'a, S, F: Future<Output = io::Result<S>>>(
+    address: &'a str,
+    open: impl FnOnce(&'a str) -> F,
+) -> io::Result<Stream<S>> {
     #[cfg(test)]
-    return simulation::shared_state::is_active();
+    return match simulation::shared_state::is_active() {
+        true => turmoil::net::TcpStream::connect(address).await.map(Stream::Right),
+        false => open(address).await.map(Stream::Left),
+    };
     #[cfg(not(test))]
-    false
+    open(address).await
 }
 
 /// A lazy connection to another server: it is established on first use.

@@ -128,9 +128,6 @@ impl Peers {
 
     /// The direct connection to a server; `None` if gRPC must be used.
     async fn direct(&self, address: &str) -> Result<Option<Arc<DirectConnection>>, Status> {
-        if environment::is_simulated() {
-            return Ok(None);
-        }
         let entry = {
             let mut direct = self.direct.lock();
             if direct.len() >= MAX_CHANNELS && !direct.contains_key(address) {

@@ -1,7 +1,7 @@
 //! A connection to a peer. Any number of requests can be in progress. It closes when it is dropped, after an error, and if
 //! a request was abandoned while it was being written.
 
-use std::{collections::HashMap, io, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
@@ -21,12 +21,13 @@ use tokio_util::{
 use tonic::{Code, Status};
 
 use super::{HELLO, WELCOME, codec, frame, parse};
-use crate::raft::network::Method;
+use crate::raft::{environment, network::Method};
 
 /// A connection is closed if sent data is not acknowledged for this long.
 const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(4);
 
-type Stream = Either<TcpStream, TlsStream<TcpStream>>;
+type Socket = Either<TcpStream, TlsStream<TcpStream>>;
+type Stream = environment::Stream<Socket>;
 
 /// Why there is no connection.
 pub enum ConnectError {
@@ -43,7 +44,7 @@ impl From<io::Error> for ConnectError {
 }
 
 /// The requests without a response, by number. `None` once the connection is closed.
-type Waiting = Arc<Mutex<Option<HashMap<u32, oneshot::Sender<Result<Bytes, Status>>>>>>;
+type Waiting = Arc<Mutex<Option<BTreeMap<u32, oneshot::Sender<Result<Bytes, Status>>>>>>;
 
 /// A connection to a peer.
 pub struct DirectConnection {
@@ -61,14 +62,7 @@ pub async fn connect(
     limit: Duration,
 ) -> Result<DirectConnection, ConnectError> {
     let opening = async {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        let limit_ms = u32::try_from(UNACKNOWLEDGED_LIMIT.as_millis()).unwrap_or(u32::MAX);
-        rustix::net::sockopt::set_tcp_user_timeout(&stream, limit_ms).map_err(io::Error::from)?;
-        let mut stream = match tls.asks_by_tls() {
-            true => Either::Right(tls.connect(stream, datacenter).await?),
-            false => Either::Left(stream),
-        };
+        let mut stream = environment::stream(address, |address| open_socket(address, tls, datacenter)).await?;
         stream.write_all(&HELLO).await?;
         stream.flush().await?;
         let mut welcome = [0; WELCOME.len()];
@@ -82,10 +76,21 @@ pub async fn connect(
     Ok(DirectConnection::new(stream))
 }
 
+async fn open_socket(address: &str, tls: &Tls, datacenter: &str) -> io::Result<Socket> {
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    let limit_ms = u32::try_from(UNACKNOWLEDGED_LIMIT.as_millis()).unwrap_or(u32::MAX);
+    rustix::net::sockopt::set_tcp_user_timeout(&stream, limit_ms)?;
+    Ok(match tls.asks_by_tls() {
+        true => Either::Right(tls.connect(stream, datacenter).await?),
+        false => Either::Left(stream),
+    })
+}
+
 impl DirectConnection {
     fn new(stream: Stream) -> Self {
         let (reader, writer) = tokio::io::split(stream);
-        let (waiting, closed) = (Waiting::new(Mutex::new(Some(HashMap::new()))), CancellationToken::new());
+        let (waiting, closed) = (Waiting::new(Mutex::new(Some(BTreeMap::new()))), CancellationToken::new());
         let (answered, ended) = (waiting.clone(), closed.clone());
         tokio::spawn(async move {
             ended.run_until_cancelled(receive(reader, &answered)).await;

@@ -4,9 +4,9 @@ use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt, stream::FuturesUnordered};
-use lictor_proto::connection::{ConnectInfo, Connection};
+use lictor_proto::connection::ConnectInfo;
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     time::sleep,
 };
 use tokio_util::codec::Framed;
@@ -38,7 +38,10 @@ impl DirectService {
     ///
     /// # Errors
     /// The connection has failed, or the peer has violated the protocol.
-    pub async fn serve(&self, mut connection: Connection) -> io::Result<()> {
+    pub async fn serve(
+        &self,
+        mut connection: impl AsyncRead + AsyncWrite + Connected<ConnectInfo = ConnectInfo> + Unpin,
+    ) -> io::Result<()> {
         let peer = connection.connect_info();
         let mut hello = [0; HELLO.len()];
         connection.read_exact(&mut hello).await?;
@@ -51,6 +54,9 @@ impl DirectService {
         let mut responses = FuturesUnordered::new();
         loop {
             tokio::select! {
+                // A fixed order lets a simulation repeat its run.
+                biased;
+                Some(response) = responses.next() => frames.send(response).await?,
                 request = frames.next(), if responses.len() < MAX_REQUESTS => match request {
                     None => return Ok(()),
                     Some(request) => {
@@ -58,7 +64,6 @@ impl DirectService {
                         responses.push(self.answer(number, method, body, &peer));
                     }
                 },
-                Some(response) = responses.next() => frames.send(response).await?,
                 () = sleep(IDLE_LIMIT), if responses.is_empty() => return Ok(()),
             }
         }

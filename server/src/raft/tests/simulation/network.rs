@@ -1,4 +1,4 @@
-//! The simulated network below gRPC: turmoil's connections instead of TCP's.
+//! The simulated network below Raft's direct connections and gRPC: turmoil's connections instead of TCP's.
 
 use std::{
     future::Future,
@@ -7,10 +7,14 @@ use std::{
     task::{Context, Poll},
 };
 
-use futures_util::{Stream, stream};
+use futures_util::{Stream, StreamExt};
 use hyper_util::rt::TokioIo;
 use lictor_proto::connection::ConnectInfo;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    sync::mpsc,
+};
+use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::DropGuard;
 use tonic::{
     codegen::{Service, http::Uri},
@@ -19,6 +23,7 @@ use tonic::{
 use turmoil::net::{TcpListener, TcpStream};
 
 use super::{server::name, shared_state};
+use crate::raft::{DirectService, is_direct};
 
 /// A lazy connection inside the simulation.
 pub(in crate::raft) fn channel(endpoint: &Endpoint) -> Channel {
@@ -55,16 +60,34 @@ impl Service<Uri> for Connect {
     }
 }
 
-/// The incoming connections.
-pub(super) fn incoming(listener: TcpListener) -> impl Stream<Item = io::Result<Accepted>> {
-    stream::unfold(listener, |listener| async move {
-        let accepted = listener.accept().await.map(|(stream, _)| {
+/// Serves the direct connections with `direct`, and returns the others. Without it, peers must fall back to gRPC.
+pub(super) fn incoming(
+    listener: TcpListener,
+    direct: Option<DirectService>,
+) -> impl Stream<Item = io::Result<Accepted>> {
+    let (grpc, others) = mpsc::unbounded_channel();
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
             let info = ConnectInfo::default();
             let before = shared_state::with(|world| world.broken_connections);
-            Accepted { stream, _closes: info.closed.clone().drop_guard(), info, before }
-        });
-        Some((accepted, listener))
-    })
+            let accepted = Accepted { stream, _closes: info.closed.clone().drop_guard(), info, before };
+            tokio::spawn(dispatch(accepted, direct.clone(), grpc.clone()));
+        }
+    });
+    UnboundedReceiverStream::new(others).map(Ok)
+}
+
+async fn dispatch(mut accepted: Accepted, direct: Option<DirectService>, grpc: mpsc::UnboundedSender<Accepted>) {
+    let mut first = [0];
+    let Ok(1) = accepted.stream.peek(&mut first).await else { return };
+    match direct.filter(|_| is_direct(first[0])) {
+        Some(direct) => {
+            shared_state::with(|world| world.direct_connections += 1);
+            // Faults end connections with errors.
+            drop(direct.serve(accepted).await);
+        }
+        None => drop(grpc.send(accepted)),
+    }
 }
 
 /// An accepted connection.

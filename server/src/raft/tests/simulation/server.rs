@@ -1,5 +1,5 @@
 //! A simulated server: a real [`RaftNode`] with its real log, state machine, snapshots and
-//! gRPC, and a port for clients.
+//! transport, and a port for clients.
 //!
 //! A client sends one request and gets one answer, each as a frame: a length in four bytes, then postcard.
 //! The port handles reads and writes as the servers' real handlers do, without the rest of the API.
@@ -125,7 +125,9 @@ pub(super) async fn live(server: usize, servers: usize) -> turmoil::Result {
     }
     let raft = TcpListener::bind(("0.0.0.0", RAFT_PORT)).await?;
     let _listening = Listening::begin(server);
-    tokio::spawn(Server::builder().add_service(node.service()).serve_with_incoming(network::incoming(raft)));
+    let service = node.service();
+    let direct = shared_state::with(|world| world.without_direct != Some(server)).then(|| service.direct());
+    tokio::spawn(Server::builder().add_service(service).serve_with_incoming(network::incoming(raft, direct)));
     tokio::spawn(watch(server, servers, node.clone()));
     let clients = TcpListener::bind(("0.0.0.0", CLIENT_PORT)).await?;
     tokio::spawn(async move {
