@@ -4,7 +4,7 @@ use std::{
     fs,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
-    process::{Command, ExitStatus, Output},
+    process::{ExitStatus, Output},
     thread,
     time::Duration,
 };
@@ -14,7 +14,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::{
-    binary, dns, http,
+    barrier, binary, child, dns, http,
     namespaces::Host,
     ports::Ports,
     process::{Memory, Process},
@@ -68,10 +68,24 @@ impl Agent {
     /// A sidecar that runs the slim `lictor-sidecar` binary.
     #[must_use]
     pub fn slim_sidecar(name: &str) -> Self {
-        let mut agent = Self::sidecar(name);
-        agent.binary = "lictor-sidecar";
-        agent.arguments.remove(0);
-        agent
+        Self::sidecar(name).slim()
+    }
+
+    /// Lets a sidecar run the slim `lictor-sidecar` binary.
+    #[must_use]
+    pub fn slim(mut self) -> Self {
+        self.binary = "lictor-sidecar";
+        self.arguments.remove(0);
+        self
+    }
+
+    /// An agent whose only argument is `-data-dir`. Further ones must give it this name and address.
+    pub(crate) fn with_default_ports(name: &str, address: Ipv4Addr) -> Self {
+        let mut agent = Self::new(name);
+        agent.arguments.truncate(1);
+        agent.address = address;
+        agent.ports = Ports::DEFAULT;
+        agent.with_data_directory()
     }
 
     /// An agent configured by files alone, including its ports: its only argument is `-config-dir`.
@@ -119,6 +133,11 @@ impl Agent {
         self.program = None;
     }
 
+    /// Whether it runs the program under test.
+    pub(crate) fn is_current(&self) -> bool {
+        self.program.is_none()
+    }
+
     /// Runs the agent on `host`, with all its interfaces at that host's address.
     #[must_use]
     pub fn on(mut self, host: &Host) -> Self {
@@ -128,7 +147,7 @@ impl Agent {
         self.argument(format!("-bind={}", host.address)).argument(format!("-client={}", host.address))
     }
 
-    /// Sets environment variables in addition to the test's own, from the next start on.
+    /// Sets environment variables, from the next start on.
     pub fn set_environment(&mut self, variables: &[(&str, String)]) {
         self.environment = variables.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
     }
@@ -281,14 +300,14 @@ impl Agent {
         // Every wrapper replaces itself with the agent (`exec`), so
         // signals sent to the child's process ID reach the agent.
         let mut command = match (&self.namespace, self.descriptors) {
-            (None, None) => Command::new(binary),
+            (None, None) => child::command(binary),
             (None, Some(descriptors)) => {
-                let mut command = Command::new("sh");
+                let mut command = child::command("sh");
                 command.arg("-c").arg(format!("ulimit -n {descriptors} && exec \"$@\"")).arg("sh").arg(binary);
                 command
             }
             (Some(namespace), _) => {
-                let mut command = Command::new("nsenter");
+                let mut command = child::command("nsenter");
                 command.arg(format!("--net={namespace}")).arg("--").arg(binary);
                 command
             }
@@ -297,12 +316,23 @@ impl Agent {
         self.process = Some(Process::start(&self.name, self.directory.path(), &mut command));
     }
 
-    /// Starts the agent and waits until its HTTP API responds.
+    /// Starts the agent and waits until it has passed the [`barrier`].
+    ///
+    /// # Panics
+    /// As [`Agent::start`], and if the agent exits or does not settle in time.
+    #[must_use]
+    pub fn started(self) -> Self {
+        let agent = self.started_unsettled();
+        barrier::settle(&[&agent]);
+        agent
+    }
+
+    /// Starts an agent that cannot settle, or that the test has no token for, and waits until it reports a leader.
     ///
     /// # Panics
     /// As [`Agent::start`], and if the agent exits or does not respond in time.
     #[must_use]
-    pub fn started(mut self) -> Self {
+    pub fn started_unsettled(mut self) -> Self {
         self.start();
         self.wait_for_http();
         self
@@ -439,7 +469,7 @@ impl Agent {
     #[must_use]
     pub fn command(&self, arguments: &[&str]) -> Output {
         let address = format!("-http-addr={}", self.address(self.ports.http));
-        let mut command = Command::new(binary::path("lictor"));
+        let mut command = child::command(binary::path("lictor"));
         command.args(arguments).arg(address);
         command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"))
     }
@@ -479,9 +509,15 @@ impl Agent {
     /// # Errors
     /// The agent does not answer, or has another number.
     pub fn has_instances(&self, count: usize) -> Result<(), String> {
-        let metrics = self.http().get("/v1/agent/metrics?format=prometheus")?.text();
-        let found = metrics.lines().find_map(|line| line.strip_prefix(r#"lictor_view_rows{kind="instances"} "#));
-        wait::ensure(found == Some(&count.to_string()), || format!("{found:?} instances"))
+        let found = self.gauge(r#"lictor_view_rows{kind="instances"}"#)?;
+        wait::ensure(found == count as u64, || format!("{found} instances"))
+    }
+
+    /// The value of a metric with whole numbers. `name` includes its labels.
+    pub(crate) fn gauge(&self, name: &str) -> Result<u64, String> {
+        let metrics = self.http().require("GET", "/v1/agent/metrics?format=prometheus", b"")?.text();
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
+        value.ok_or_else(|| format!("there is no metric {name}"))
     }
 
     /// The status of a check of `node`, or `None` if the node or check does not exist.

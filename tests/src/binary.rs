@@ -1,27 +1,20 @@
-//! The binaries under test, built once per test process with the test's own profile,
-//! so that `cargo test --workspace` is the only command needed on a clean clone.
-//!
-//! `cargo test --workspace` has compiled all libraries with the features that tests need.
-//! In the same profile, the build here includes this package, which requests the same features,
-//! so it only links. Optimized binaries have the features of a release, for benchmarks. Set
-//! `LICTOR_TESTS_BUILT`, as `.ci/run` does, if the binaries are up to date.
+//! The binaries under test. Tests only find them: `tests/run` has built them. Commands such as the benchmarks and the
+//! campaign call [`build`] first.
 
 use std::{
     env,
     fs::{self, File},
     path::{Path, PathBuf},
     process::Command,
-    sync::OnceLock,
 };
+
+use crate::containers::succeeded;
 
 /// The binaries, each in the package of the same name.
 const BINARIES: [&str; 4] = ["lictor", "lictor-sidecar", "hello", "hello-client"];
-/// Variables that `cargo test` sets and that must not reach the build:
+/// Variables that `cargo run` sets and that must not reach the build:
 /// build scripts that watch them (ring's does) would run again each time.
-const VARIABLES_OF_THE_TEST: [&str; 4] = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_", "CARGO_CRATE_"];
-
-/// Environment variable that says that the binaries are built from the current source.
-const BUILT: &str = "LICTOR_TESTS_BUILT";
+const VARIABLES_OF_CARGO: [&str; 4] = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_", "CARGO_CRATE_"];
 
 /// The directory of this profile's binaries: `target/debug` or `target/release`.
 #[must_use]
@@ -44,50 +37,61 @@ pub(crate) fn lock(directory: &Path) -> Result<File, String> {
     file.and_then(|file| file.lock().map(|()| file)).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// The path of `name` (`lictor`, `lictor-sidecar`, `hello`, `hello-client`), built first if necessary.
+/// The path of `name`: `lictor`, `lictor-sidecar`, `hello` or `hello-client`.
 ///
 /// # Panics
-/// The build fails. The message contains the compiler's output.
+/// It has not been built.
 #[must_use]
 pub fn path(name: &str) -> PathBuf {
-    static BUILD: OnceLock<Result<(), String>> = OnceLock::new();
-    built(&BUILD, &directory(), &BINARIES, name)
+    prepared(directory().join(name))
 }
 
-/// The path of the slim sidecar as it is distributed: in a profile of its own, for its size.
+/// As [`path`], in a profile for production. `tests/run release` builds these.
 ///
 /// # Panics
-/// The build fails. The message contains the compiler's output.
+/// It has not been built.
 #[must_use]
-pub fn slim() -> PathBuf {
-    static BUILD: OnceLock<Result<(), String>> = OnceLock::new();
-    let sidecar = "lictor-sidecar";
-    built(&BUILD, &directory().with_file_name("slim"), &[sidecar], sidecar)
+pub fn optimized(profile: &str, name: &str) -> PathBuf {
+    prepared(target().join(profile).join(name))
 }
 
-/// Builds the binaries in `directory`, once, and returns the path of the one with this name.
-fn built(once: &OnceLock<Result<(), String>>, directory: &Path, binaries: &[&str], name: &str) -> PathBuf {
-    let built = || if env::var_os(BUILT).is_some() { Ok(()) } else { build(directory, binaries) };
-    if let Err(messages) = once.get_or_init(built) {
-        panic!("cargo build: {messages}");
-    }
-    let path = directory.join(name);
-    assert!(path.is_file(), "{}: no build made it", path.display());
+/// Returns the path of something that `tests/run` makes before the tests, or panics if it is missing.
+pub(crate) fn prepared(path: PathBuf) -> PathBuf {
+    assert!(path.exists(), "{} is missing: run this test with `tests/run`, which prepares it", path.display());
     path
 }
 
+/// Builds the binaries in the profile of this program.
+///
+/// # Panics
+/// The build fails.
+pub fn build() {
+    build_in(&directory(), &BINARIES);
+}
+
+/// Builds the slim sidecar as it is distributed, and returns its path.
+///
+/// # Panics
+/// The build fails.
+#[must_use]
+pub fn build_slim() -> PathBuf {
+    build_in(&target().join("slim"), &["lictor-sidecar"]);
+    optimized("slim", "lictor-sidecar")
+}
+
 /// The `cargo` command, without the variables that would make it rebuild dependencies.
-pub(crate) fn cargo() -> Command {
+#[must_use]
+pub fn cargo() -> Command {
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     for (variable, _) in env::vars_os() {
-        if VARIABLES_OF_THE_TEST.iter().any(|prefix| variable.to_string_lossy().starts_with(prefix)) {
+        if VARIABLES_OF_CARGO.iter().any(|prefix| variable.to_string_lossy().starts_with(prefix)) {
             cargo.env_remove(variable);
         }
     }
     cargo
 }
 
-fn build(directory: &Path, binaries: &[&str]) -> Result<(), String> {
+fn build_in(directory: &Path, binaries: &[&str]) {
     let mut cargo = cargo();
     cargo.current_dir(env!("CARGO_MANIFEST_DIR")).args(["build", "--quiet"]);
     for binary in binaries {
@@ -98,9 +102,8 @@ fn build(directory: &Path, binaries: &[&str]) -> Result<(), String> {
         Some(profile) => profile,
     };
     if profile == "dev" {
-        cargo.args(["--package", env!("CARGO_PKG_NAME")]);
+        cargo.args(["--package", "lictor-features"]);
     }
     cargo.args(["--profile", profile]).arg("--target-dir").arg(directory.parent().unwrap_or(directory));
-    let output = cargo.output().map_err(|error| error.to_string())?;
-    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
+    succeeded(&mut cargo);
 }

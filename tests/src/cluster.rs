@@ -1,4 +1,4 @@
-//! A cluster of servers and sidecars.
+//! A cluster of servers and sidecars. New tests use [`Cluster::init`], unless their subject is another configuration.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -6,6 +6,8 @@ use rustix::process::Signal;
 
 use crate::{
     agent::{Agent, texts},
+    barrier,
+    init::InitFiles,
     namespaces::Host,
     wait,
 };
@@ -20,10 +22,38 @@ pub struct Cluster {
     pub servers: Vec<Agent>,
     /// `sidecar-1`, `sidecar-2`, ...; those with an even number run the slim binary.
     pub sidecars: Vec<Agent>,
+    files: Option<InitFiles>,
 }
 
 impl Cluster {
-    /// Starts every agent, and waits until each one reports every node as passing.
+    /// Starts a cluster as users do, with `lictor init` and `lictor invite`, and waits until it has settled. The agents get
+    /// no further token or setting. The test's own HTTP requests have the token of `admin.env`.
+    ///
+    /// # Panics
+    /// A command fails, or the cluster does not settle in time.
+    #[must_use]
+    pub fn init(servers: usize, sidecars: usize) -> Self {
+        let files = InitFiles::write(servers);
+        let mut cluster = Self { servers: files.servers(), sidecars: Vec::new(), files: Some(files) };
+        cluster.servers.iter_mut().for_each(Agent::start);
+        cluster.settle();
+
+        cluster.sidecars = (1..=sidecars).map(|number| sidecar(number, |name| cluster.files().invite(name))).collect();
+        cluster.sidecars.iter_mut().for_each(Agent::start);
+        cluster.settle();
+        cluster
+    }
+
+    /// The files of [`Cluster::init`], for an operator's commands and further invitations.
+    ///
+    /// # Panics
+    /// The cluster was started in another way.
+    #[must_use]
+    pub fn files(&self) -> &InitFiles {
+        self.files.as_ref().expect("only `Cluster::init` writes files")
+    }
+
+    /// Starts a cluster without TLS and access control, and waits until it has settled.
     ///
     /// # Panics
     /// The cluster is not complete in time.
@@ -55,16 +85,15 @@ impl Cluster {
         let join: Vec<SocketAddr> = tier.iter().map(|agent| agent.address(agent.ports.serf_lan)).collect();
         tier = tier.into_iter().map(|agent| configure(agent.joining_at(join.clone()))).collect();
         let sidecars = (1..=sidecars).map(|number| {
-            let make = if number % 2 == 0 { Agent::slim_sidecar } else { Agent::sidecar };
-            let agent = place(make(&format!("sidecar-{number}")), servers + number - 1);
+            let agent = place(sidecar(number, Agent::sidecar), servers + number - 1);
             configure(agent.joining_at(join.clone()))
         });
         let sidecars = sidecars.collect();
-        let mut cluster = Self { servers: tier, sidecars };
+        let mut cluster = Self { servers: tier, sidecars, files: None };
         for agent in cluster.agents_mut() {
             agent.start();
         }
-        cluster.wait_until_complete();
+        cluster.settle();
         cluster
     }
 
@@ -78,11 +107,12 @@ impl Cluster {
         self.servers.iter_mut().chain(&mut self.sidecars)
     }
 
-    /// Waits until every agent is running and reports every node's `serfHealth` as passing.
+    /// Waits until every agent reports exactly the cluster's nodes as passing, every server votes, the cluster has its
+    /// ID, and all have passed the [`barrier`].
     ///
     /// # Panics
     /// This takes too long, or an agent has exited.
-    pub fn wait_until_complete(&mut self) {
+    pub fn settle(&mut self) {
         let mut names: Vec<String> = self.agents().map(|agent| agent.name.clone()).collect();
         names.sort_unstable();
         for agent in self.agents_mut() {
@@ -92,6 +122,30 @@ impl Cluster {
                 let passing = texts(&checks, "/Node");
                 wait::ensure(passing == names, || format!("it knows {passing:?}"))
             });
+        }
+
+        for agent in self.agents() {
+            wait::until(&format!("{} knows all voters", agent.name), FORMATION_LIMIT, || {
+                let voters = texts(&agent.http().json("/v1/status/peers")?, "");
+                wait::ensure(voters.len() == self.servers.len(), || format!("it knows {voters:?}"))
+            });
+        }
+        // The previous release has no ID.
+        if self.agents().all(Agent::is_current) {
+            self.wait_for_id();
+        }
+        barrier::settle(&self.agents().collect::<Vec<_>>());
+    }
+
+    /// An agent repeats a write after a change of the leader only if it knows the cluster's ID.
+    fn wait_for_id(&self) {
+        for server in &self.servers {
+            wait::until(&format!("{} knows the cluster's ID", server.name), FORMATION_LIMIT, || server.cluster_id());
+        }
+        // A sidecar would pass that request on to a server.
+        for sidecar in &self.sidecars {
+            let file = sidecar.data_directory().join("cluster-id");
+            wait::until(&format!("{} has stored the cluster's ID", sidecar.name), FORMATION_LIMIT, || file.metadata());
         }
     }
 
@@ -121,4 +175,10 @@ impl Cluster {
             server.kill();
         }
     }
+}
+
+/// The sidecar with this number, which `make` creates from its name.
+fn sidecar(number: usize, make: impl Fn(&str) -> Agent) -> Agent {
+    let agent = make(&format!("sidecar-{number}"));
+    if number.is_multiple_of(2) { agent.slim() } else { agent }
 }

@@ -1,9 +1,14 @@
 //! The machine's Docker Engine, used through the `docker` command. Tests
 //! that need it skip themselves, with a message, if it is not available.
 
-use std::{collections::BTreeSet, env, fs, path::Path, process::Command};
+use std::{
+    collections::BTreeSet,
+    env, fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
-use crate::{binary, skips::skip};
+use crate::{binary, skips::skip, source};
 
 /// Timeout for one `docker` command, in seconds: an engine whose
 /// containerd has died accepts commands but never finishes them.
@@ -42,13 +47,32 @@ pub fn succeeded(command: &mut Command) -> String {
     attempt(command).unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Creates the image `name` with one static program, `/program`, from Rust source. `changes` are instructions of a
-/// Dockerfile. The program must succeed with the argument `0`. If no engine starts it, skips the test and returns false.
+fn image_archive() -> PathBuf {
+    binary::target().join("tmp/container/image.tar")
+}
+
+/// Compiles `bin/in-container.rs` for [`program_image`].
+///
+/// # Errors
+/// The program does not compile, or cannot be stored.
+pub fn build_program() -> Result<(), String> {
+    let directory = image_archive().with_file_name("root");
+    let _lock = binary::lock(&directory)?;
+    fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+
+    let mut rustc = Command::new(env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
+    rustc.args(["--edition=2024", "-Ctarget-feature=+crt-static", "-o"]).arg(directory.join("program"));
+    attempt(rustc.arg(source::root().join("tests/src/bin/in-container.rs")))?;
+    attempt(Command::new("tar").current_dir(directory).arg("-cf").arg(image_archive()).arg("program")).map(drop)
+}
+
+/// Creates the image `name` with `bin/in-container.rs` as `/program`. `changes` are instructions of a Dockerfile. If no
+/// engine starts it, skips the test and returns false.
 ///
 /// # Panics
-/// The program does not compile.
+/// The program has not been built.
 #[must_use]
-pub fn program_image(name: &str, source: &str, changes: &[&str]) -> bool {
+pub fn program_image(name: &str, changes: &[&str]) -> bool {
     match attempt(docker().args(["version", "--format", "{{.Server.Version}}"])) {
         Ok(version) => eprintln!("Docker Engine {version}"),
         Err(error) => {
@@ -56,13 +80,8 @@ pub fn program_image(name: &str, source: &str, changes: &[&str]) -> bool {
             return false;
         }
     }
-    let directory = tempfile::tempdir().unwrap_or_else(|error| panic!("no temporary directory: {error}"));
-    fs::write(directory.path().join("program.rs"), source).unwrap_or_else(|error| panic!("program.rs: {error}"));
-    let mut build = Command::new(env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
-    succeeded(build.current_dir(&directory).args(["--edition=2024", "-Ctarget-feature=+crt-static", "program.rs"]));
-    succeeded(Command::new("tar").current_dir(&directory).args(["-cf", "image.tar", "program"]));
     let changes = changes.iter().flat_map(|change| ["--change", change]);
-    let tried = attempt(docker().arg("import").args(changes).arg(directory.path().join("image.tar")).arg(name))
+    let tried = attempt(docker().arg("import").args(changes).arg(binary::prepared(image_archive())).arg(name))
         .and_then(|_| attempt(docker().args(["run", "--rm", "--network=none", name, "/program", "0"])));
     if let Err(error) = &tried {
         // The image exists only if its container has failed.

@@ -6,7 +6,7 @@
 
 use std::{
     fs,
-    path::{Path, PathBuf},
+    path::Path,
     process::{Command, Output},
     time::Duration,
 };
@@ -72,8 +72,8 @@ impl Debian {
             return None;
         }
         let nspawn = installed::find("systemd-nspawn", "systemd-container")?;
-        let files = files(&installed::find("debootstrap", "debootstrap")?);
-        let files = files.inspect_err(|error| skip("debian-mirror", &format!("debootstrap failed: {error}"))).ok()?;
+        installed::find("debootstrap", "debootstrap")?;
+        let files = binary::prepared(binary::target().join(FILES));
         let turn = binary::lock(&files).unwrap_or_else(|error| panic!("{error}"));
         let directory = TempDir::new().unwrap_or_else(|error| panic!("a temporary directory: {error}"));
         let mut command = Command::new(nspawn);
@@ -141,20 +141,25 @@ fn inside(init: u32, script: &str) -> Command {
     command
 }
 
-/// The path of the root file system, created if it does not exist yet.
-fn files(debootstrap: &Path) -> Result<PathBuf, String> {
+/// Creates the root file system, unless it exists or [`Debian::started`] would skip.
+///
+/// # Errors
+/// debootstrap fails.
+pub fn install() -> Result<(), String> {
+    let Some(debootstrap) = installed::path("debootstrap").filter(|_| geteuid().is_root()) else { return Ok(()) };
     let target = binary::target();
     let (made, unfinished) = (target.join(FILES), target.join(format!("{FILES}.unfinished")));
     let _lock = binary::lock(&made)?;
     if made.is_dir() {
-        return Ok(made);
+        return Ok(());
     }
-    // Left over from a killed test.
+
+    eprintln!("Installing Debian in {}, once. This takes minutes.", made.display());
+    // Left over from an interrupted installation.
     let _ = fs::remove_dir_all(&unfinished);
     let mut command = Command::new("timeout");
     command.args(["--kill-after=5", MAKING_LIMIT]).arg(debootstrap).args(["--variant=minbase", PACKAGES, SUITE]);
     attempt(command.arg(&unfinished).arg(MIRROR))?;
     fs::remove_file(unfinished.join(NOT_STARTED)).map_err(|error| format!("{NOT_STARTED}: {error}"))?;
-    fs::rename(&unfinished, &made).map_err(|error| error.to_string())?;
-    Ok(made)
+    fs::rename(&unfinished, &made).map_err(|error| error.to_string())
 }

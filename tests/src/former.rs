@@ -17,38 +17,52 @@ const OVERRIDE: &str = "LICTOR_FORMER";
 /// The program's path, or `None` after a skip named `history` if the repository does not have [`COMMIT`].
 ///
 /// # Panics
-/// The build fails, or the skip is not allowed.
+/// The program has not been built, or the skip is not allowed.
 #[must_use]
 pub fn find() -> Option<PathBuf> {
-    match program() {
-        Ok(program) => Some(program),
-        Err(reason) if check_history().is_err() => {
-            skip("history", &reason);
-            None
-        }
-        Err(error) => panic!("the previous release: {error}"),
+    if let Err(reason) = check_available() {
+        skip("history", &reason);
+        return None;
     }
+    Some(binary::prepared(path()))
 }
 
-/// The program's path. The first call builds it, which takes minutes and may need the network, so call it before
-/// entering namespaces. Concurrent callers wait for one build.
+fn directory() -> PathBuf {
+    binary::target().join(format!("tmp/former-{COMMIT}"))
+}
+
+fn path() -> PathBuf {
+    env::var_os(OVERRIDE).map_or_else(|| directory().join("lictor"), PathBuf::from)
+}
+
+/// Checks that the program exists or can be built.
+///
+/// # Errors
+/// The repository does not have [`COMMIT`].
+pub fn check_available() -> Result<(), String> {
+    if env::var_os(OVERRIDE).is_some() || path().is_file() {
+        return Ok(());
+    }
+    let found = attempt(git().args(["cat-file", "-e", COMMIT]));
+    found.map(drop).map_err(|_| format!("Git does not find {COMMIT} (run `git fetch --unshallow`, or set {OVERRIDE})"))
+}
+
+/// Builds the program unless it exists, and returns its path. Concurrent callers wait for one build.
 ///
 /// # Errors
 /// The repository does not have [`COMMIT`], or the build fails.
-pub fn program() -> Result<PathBuf, String> {
-    if let Some(program) = env::var_os(OVERRIDE) {
-        return Ok(program.into());
-    }
-    let directory = binary::target().join(format!("tmp/former-{COMMIT}"));
+pub fn build() -> Result<PathBuf, String> {
+    check_available()?;
+    let directory = directory();
     let _lock = binary::lock(&directory)?;
-    let program = directory.join("lictor");
-    if !program.is_file() {
-        check_history()?;
+    let program = path();
+    if env::var_os(OVERRIDE).is_none() && !program.is_file() {
+        eprintln!("Building the previous release, once. This takes minutes.");
         // Left over from an interrupted build.
         let _ = fs::remove_dir_all(&directory);
         let (source, output) = (directory.join("source"), directory.join("output"));
         extract(&source)?;
-        build(&source, &output)?;
+        compile(&source, &output)?;
         let finished = fs::remove_dir_all(&source).and_then(|()| fs::rename(output.join("debug/lictor"), &program));
         finished.map_err(|error| format!("{}: {error}", directory.display()))?;
     }
@@ -61,11 +75,6 @@ fn git() -> Command {
     git
 }
 
-fn check_history() -> Result<(), String> {
-    let found = attempt(git().args(["cat-file", "-e", COMMIT]));
-    found.map(drop).map_err(|_| format!("Git does not find {COMMIT} (run `git fetch --unshallow`, or set {OVERRIDE})"))
-}
-
 fn extract(source: &Path) -> Result<(), String> {
     fs::create_dir_all(source).map_err(|error| format!("{}: {error}", source.display()))?;
     let archive = source.join("source.tar");
@@ -74,7 +83,7 @@ fn extract(source: &Path) -> Result<(), String> {
 }
 
 /// Compiles only the release's own crates: it shares the intermediate files of the current build.
-fn build(source: &Path, output: &Path) -> Result<(), String> {
+fn compile(source: &Path, output: &Path) -> Result<(), String> {
     let mut cargo = binary::cargo();
     cargo.current_dir(source).args(["build", "--quiet", "--locked", "--bin=lictor", "--target-dir"]).arg(output);
     // The whole workspace selects the features that the current build has given the dependencies.

@@ -3,7 +3,6 @@
 
 use std::{env, path::PathBuf};
 
-pub use crate::skips::COMPLETE;
 use crate::skips::skip;
 
 /// Where Debian installs daemons. Not every user's `PATH` includes them.
@@ -24,23 +23,18 @@ pub fn find(program: &str, package: &str) -> Option<PathBuf> {
 /// As [`find`].
 #[must_use]
 pub fn find_or(program: &str, advice: &str) -> Option<PathBuf> {
-    let path = env::var_os("PATH").unwrap_or_default();
-    let directories = env::split_paths(&path).chain(FOR_DAEMONS.map(PathBuf::from));
-    let found = directories.map(|directory| directory.join(program)).find(|path| path.is_file());
+    let found = path(program);
     if found.is_none() {
         skip(program, &format!("there is no `{program}` here ({advice})"));
     }
     found
 }
 
-/// Whether a scenario that takes minutes runs. If not, this is a skip named `long`.
-#[must_use]
-pub fn runs_long_scenario(name: &str) -> bool {
-    let runs = env::var_os(COMPLETE).is_some();
-    if !runs {
-        skip("long", &format!("{name} takes long (set {COMPLETE}=yes to run it)"));
-    }
-    runs
+/// As [`find`], without a skip.
+pub(crate) fn path(program: &str) -> Option<PathBuf> {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let directories = env::split_paths(&path).chain(FOR_DAEMONS.map(PathBuf::from));
+    directories.map(|directory| directory.join(program)).find(|path| path.is_file())
 }
 
 /// The library that fakes the clock of a process that preloads it.

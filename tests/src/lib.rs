@@ -1,7 +1,8 @@
 //! The harness of the system tests: real processes of the real binaries on loopback.
 //!
-//! - [`binary`] builds the binaries once per test process and returns their paths;
+//! - [`binary`] finds the binaries, and [`source`] the files of the project;
 //! - [`ports`] finds free ports, [`process`] owns one child, [`agent`] one `lictor agent`, [`cluster`] several;
+//! - [`init`] has the files that users run, and [`barrier`] waits until agents have settled;
 //! - [`public_dns`] is the recursive DNS server of an agent, [`web`] a service, [`installed`] finds programs of the
 //!   operating system, and [`debian`] is a container to install packages in;
 //! - [`namespaces`] gives every agent its own host with a network that can be cut, if the kernel allows it;
@@ -22,6 +23,7 @@
 
 pub mod abuse;
 pub mod agent;
+pub mod barrier;
 pub mod binary;
 pub mod bodies;
 pub mod cluster;
@@ -32,6 +34,7 @@ pub mod dns;
 pub mod doctor;
 pub mod former;
 pub mod http;
+pub mod init;
 pub mod installed;
 pub mod large;
 pub mod lock;
@@ -43,7 +46,9 @@ pub mod ports;
 pub mod process;
 pub mod public_dns;
 pub mod python;
-pub mod skips;
+pub mod source;
 pub mod stop;
 pub mod wait;
 pub mod web;
+
+pub use lictor_test_support::{child, skips, tier};

@@ -1,17 +1,12 @@
 //! Two registries with `lictor mirror` between them. A Lictor server plays Consul: both speak the same API, and only that
 //! is used.
 
-use std::{
-    fs,
-    path::PathBuf,
-    process::{Command, Output},
-    time::Duration,
-};
+use std::{fs, path::PathBuf, process::Output, time::Duration};
 
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{agent::Agent, binary, http, process::Process, wait};
+use crate::{agent::Agent, binary, child, http, process::Process, wait};
 
 /// Longest time until a new mirror has copied a small registry, on a busy machine.
 const FIRST_COPY_LIMIT: Duration = Duration::from_secs(30);
@@ -79,7 +74,7 @@ impl Mirrored {
 
     /// Starts the mirror. It uses this cluster's server, unless the flags have `-http-addr`.
     pub fn start_mirror(&mut self, flags: &[&str]) {
-        let mut command = Command::new(binary::path("lictor"));
+        let mut command = child::command(binary::path("lictor"));
         command.arg("mirror").arg(self.from()).arg(format!("-state-dir={}", self.state().display())).args(flags);
         if !flags.iter().any(|flag| flag.starts_with("-http-addr")) {
             command.arg(format!("-http-addr={}", self.lictor.address(self.lictor.ports.http)));

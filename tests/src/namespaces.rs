@@ -22,7 +22,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::binary;
+use crate::{containers::succeeded, skips::skip};
 
 /// Environment variable that marks the program as running inside.
 const INSIDE: &str = "LICTOR_TESTS_INSIDE_NAMESPACES";
@@ -93,27 +93,25 @@ fn unshare(way: &[&str], script: &str) -> Command {
     command
 }
 
-/// Runs a test of this program again inside namespaces, unless it is already there. `module` is the `module_path!()` of
-/// the test, and `name` its function.
+/// Returns true inside namespaces. Outside, it runs the current test again inside, or reports a skip, and returns false.
 ///
 /// # Panics
-/// There is no such test, or the binaries under test cannot be built.
+/// The test fails inside, or this is not the thread of a test.
 #[must_use]
-pub fn enter_test(module: &str, name: &str) -> Entered {
-    let path = match module.split_once("::") {
-        Some((_, module)) => format!("{module}::{name}"),
-        None => name.to_owned(),
-    };
+pub fn enter_test() -> bool {
+    let thread = thread::current();
+    let name = thread.name().unwrap_or_default();
     let this = env::current_exe().unwrap_or_else(|error| panic!("the path of this program: {error}"));
-    let listed = Command::new(this).args(["--list", "--exact", &path]).output();
-    let listed = listed.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
     // A program that finds no test succeeds, too.
-    assert!(listed.is_ok_and(|tests| tests.contains(&path)), "there is no test {path}");
-    if env::var_os(INSIDE).is_none() {
-        // Builds before entering, because cargo may need the network.
-        let _built = binary::path("lictor");
+    let listed = succeeded(Command::new(this).args(["--list", "--exact", name]));
+    assert!(listed.contains(&format!("{name}: test")), "there is no test {name:?}");
+
+    match enter(["--exact", name, "--nocapture"].map(Into::into)) {
+        Entered::Inside => return true,
+        Entered::Ran(status) => assert!(status.success(), "inside namespaces: {status}"),
+        Entered::Impossible(reason) => skip("namespaces", &reason),
     }
-    enter(["--exact", &path, "--nocapture"].map(Into::into))
+    false
 }
 
 fn runs(program: &str) -> bool {

@@ -12,7 +12,7 @@ use std::{
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use tempfile::TempDir;
 
-use crate::{agent::Agent, http::Client, installed, ports, process::Process, wait};
+use crate::{agent::Agent, child, http::Client, installed, ports, process::Process, wait};
 
 const CONFIGURATION: &str = include_str!("../third-party/patroni.yaml");
 /// The name of the PostgreSQL cluster.
@@ -58,8 +58,8 @@ impl Programs {
 
     /// A command that runs as PostgreSQL's user.
     fn command(&self, program: &Path) -> Command {
-        let Some((user, group)) = self.user else { return Command::new(program) };
-        let mut command = Command::new("setpriv");
+        let Some((user, group)) = self.user else { return child::command(program) };
+        let mut command = child::command("setpriv");
         command.args([format!("--reuid={user}"), format!("--regid={group}"), "--clear-groups".into()]).arg(program);
         command
     }

@@ -8,6 +8,8 @@ use std::{
 
 /// Time between two checks of the condition.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// A long wait checks less often, up to this pause: the requests of waiting tests would take the processors from the others.
+const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 
 /// Calls `condition` until it returns `Ok`. Returns the value and the time this took.
 ///
@@ -15,7 +17,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// It still fails after `within`. The message contains `what` and the last error.
 pub fn timed<T, E: Display>(what: &str, within: Duration, condition: impl FnMut() -> Result<T, E>) -> (T, Duration) {
     let start = Instant::now();
-    let value = attempt(within, condition).unwrap_or_else(|error| panic!("{what}: not within {within:?}: {error}"));
+    let value =
+        poll(within, LOOK_EVERY, condition).unwrap_or_else(|error| panic!("{what}: not within {within:?}: {error}"));
     (value, start.elapsed())
 }
 
@@ -23,22 +26,28 @@ pub fn timed<T, E: Display>(what: &str, within: Duration, condition: impl FnMut(
 ///
 /// # Errors
 /// The last error, if `condition` still fails after `within`.
-pub fn attempt<T, E>(within: Duration, mut condition: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+pub fn attempt<T, E>(within: Duration, condition: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+    poll(within, LONGEST_PAUSE, condition)
+}
+
+fn poll<T, E>(within: Duration, longest_pause: Duration, mut condition: impl FnMut() -> Result<T, E>) -> Result<T, E> {
     let start = Instant::now();
     loop {
-        match condition() {
-            Err(_) if start.elapsed() < within => thread::sleep(LOOK_EVERY),
-            done => return done,
+        let result = condition();
+        let elapsed = start.elapsed();
+        if result.is_ok() || elapsed >= within {
+            return result;
         }
+        thread::sleep((elapsed / 8).clamp(LOOK_EVERY, longest_pause).min(within - elapsed));
     }
 }
 
-/// Like [`timed`], without the time.
+/// Like [`timed`], without the time. It may notice the condition an eighth later, so it is not for measurements.
 ///
 /// # Panics
 /// As [`timed`].
 pub fn until<T, E: Display>(what: &str, within: Duration, condition: impl FnMut() -> Result<T, E>) -> T {
-    timed(what, within, condition).0
+    attempt(within, condition).unwrap_or_else(|error| panic!("{what}: not within {within:?}: {error}"))
 }
 
 /// Checks `condition` repeatedly for the duration `during`.

@@ -1,7 +1,7 @@
 //! The whole-system tests: real processes, started and observed as users do.
 //!
 //! All of them are one program, so that independent tests run side by side and the libraries are linked once. They are in
-//! folders by subject. `cargo test -p lictor-tests NAME` runs those whose path contains `NAME`.
+//! folders by subject. A test without `#[tier]` is in `cluster`. `tests/run NAME` runs those whose path contains `NAME`.
 
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests, also where they are not in test functions")]
 
@@ -10,12 +10,25 @@ mod dns;
 mod host;
 mod integrations;
 mod interfaces;
+mod main_job;
 mod manual;
 mod observability;
 mod operating;
 mod packaging;
 mod servers;
 
+use lictor_tests::{source, tier};
+
+#[tier(quick)]
+#[test]
+fn no_child_inherits_the_environment() {
+    for file in source::files(&source::root().join("tests/system"), "rs") {
+        let inherits = std::fs::read_to_string(&file).unwrap().contains(concat!("Command", "::new("));
+        assert!(!inherits, "{}: start processes with `child::command`", file.display());
+    }
+}
+
+#[tier(quick)]
 #[test]
 fn every_file_is_a_module() {
     fn check(directory: &std::path::Path, root: &str) {

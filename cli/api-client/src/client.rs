@@ -415,7 +415,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_agent_that_does_not_listen_is_named() {
-        let closed = lictor_ports::ReservedPort::free();
+        let closed = lictor_test_support::ReservedPort::free();
         let address = closed.address;
         let error = Agent::new(&address.to_string()).unwrap().put("/v1/agent/leave", "").await.unwrap_err();
         let expected =

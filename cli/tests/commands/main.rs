@@ -12,7 +12,7 @@ mod watch;
 
 use std::os::unix::fs::symlink;
 
-use lictor_ports::ReservedPort;
+use lictor_test_support::ReservedPort;
 use mock_agent::{CommandOutput, LICTOR, MockAgent, invoke};
 
 #[test]

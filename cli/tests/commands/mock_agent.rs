@@ -9,6 +9,8 @@ use std::{
     thread,
 };
 
+use lictor_test_support::child;
+
 pub const LICTOR: &str = env!("CARGO_BIN_EXE_lictor");
 
 /// The exit code and output of a run.
@@ -21,10 +23,7 @@ pub struct CommandOutput {
 
 /// A command that uses the agent at `agent` and ignores the tester's own environment.
 pub fn command(program: impl AsRef<Path>, arguments: &[&str], agent: &str) -> Command {
-    let mut command = Command::new(program.as_ref());
-    for variable in ["CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE", "CONSUL_HTTP_SSL", "CONSUL_HTTP_AUTH", "SHELL"] {
-        command.env_remove(variable);
-    }
+    let mut command = child::command(program.as_ref());
     command.args(arguments).env("CONSUL_HTTP_ADDR", agent);
     command
 }

@@ -8,12 +8,12 @@ use std::{
     net::{SocketAddr, TcpStream},
     os::unix::process::CommandExt,
     path::Path,
-    process::{Child, Command, ExitStatus, Stdio},
+    process::{Child, ExitStatus, Stdio},
     thread,
     time::{Duration, Instant},
 };
 
-use lictor_ports::ReservedPort;
+use lictor_test_support::{ReservedPort, child};
 
 const LICTOR: &str = env!("CARGO_BIN_EXE_lictor");
 /// Time limit for every step.
@@ -42,7 +42,7 @@ impl Agent {
         let directory = tempfile::tempdir().unwrap();
         let flags = ["http", "dns", "serf-lan", "serf-wan", "server", "grpc"];
         let ports = flags.map(|_| ReservedPort::free());
-        let mut command = Command::new(LICTOR);
+        let mut command = child::command(LICTOR);
         command.args(["agent", "-dev", "-node=one", "-bind=127.0.0.1"]);
         command.args(flags.iter().zip(&ports).map(|(name, port)| format!("-{name}-port={}", port.address.port())));
         let log = fs::File::create(directory.path().join("agent.log")).unwrap();
@@ -70,11 +70,7 @@ impl Agent {
     }
 
     fn lock(&self, arguments: &[&str]) -> Lock {
-        let mut command = Command::new(LICTOR);
-        for variable in ["CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE", "CONSUL_HTTP_SSL", "CONSUL_HTTP_AUTH", "SHELL"]
-        {
-            command.env_remove(variable);
-        }
+        let mut command = child::command(LICTOR);
         command.arg("lock").args(arguments).env("CONSUL_HTTP_ADDR", self.address.to_string());
         command.current_dir(self.directory.path()).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         Lock(command.spawn().unwrap())
@@ -117,8 +113,7 @@ impl Lock {
     }
 
     fn signal(&self, name: &str) {
-        let signalled = Command::new("kill").args(["-s", name, &self.0.id().to_string()]).status().unwrap();
-        assert!(signalled.success());
+        child::signal(self.0.id(), name);
     }
 }
 
@@ -251,7 +246,7 @@ fn the_exit_code_says_what_happened() {
 fn standard_input_is_passed_on_request_and_an_agent_that_is_gone_is_an_error() {
     let agent = Agent::start();
     for (flag, expected) in [("-pass-stdin", "hello"), ("-pass-stdin=false", "")] {
-        let mut command = Command::new(LICTOR);
+        let mut command = child::command(LICTOR);
         command.args(["lock", flag, "a", "cat > input"]).env("CONSUL_HTTP_ADDR", agent.address.to_string());
         let mut process =
             command.current_dir(agent.directory.path()).stdin(Stdio::piped()).process_group(0).spawn().unwrap();

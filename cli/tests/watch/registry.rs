@@ -19,7 +19,6 @@ use lictor_backend::{
 };
 use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
 use lictor_net::limits::Connections;
-use lictor_ports::ReservedPort;
 use lictor_proto::client::Client;
 use lictor_registry::{
     command::{Command, Outcome, Written},
@@ -37,6 +36,7 @@ use lictor_server::{
     leader::sessions::SessionTimers,
     remote_client::RemoteDatacenterClient,
 };
+use lictor_test_support::ReservedPort;
 use tokio::{net::TcpListener, sync::Semaphore};
 
 /// The log that all servers share.

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use lictor_test_support::child;
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
     net::{TcpListener, TcpStream},
@@ -17,7 +18,7 @@ use tokio::{
 const LIMIT: Duration = Duration::from_secs(20);
 
 fn command(arguments: &[&str]) -> Child {
-    Command::new(env!("CARGO_BIN_EXE_hello"))
+    Command::from(child::command(env!("CARGO_BIN_EXE_hello")))
         .args(arguments)
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -27,14 +28,13 @@ fn command(arguments: &[&str]) -> Child {
 }
 
 async fn signal(child: &mut Child, name: &str) -> ExitStatus {
-    let id = child.id().unwrap().to_string();
-    assert!(Command::new("kill").args([name, &id]).status().await.unwrap().success());
+    child::signal(child.id().unwrap(), name);
     timeout(LIMIT, child.wait()).await.unwrap().unwrap()
 }
 
 #[tokio::test]
 async fn the_command_prints_its_address_and_ends_cleanly_on_a_signal() {
-    for name in ["-INT", "-TERM"] {
+    for name in ["INT", "TERM"] {
         let mut child = command(&["--name", "two"]);
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let address = timeout(LIMIT, lines.next_line()).await.unwrap().unwrap().unwrap();

@@ -11,7 +11,6 @@ use lictor_base::{tasks::Tasks, time::Time};
 use lictor_client::{Agent, Endpoints, Service, State, balanced};
 use lictor_grpc::Applications;
 use lictor_net::limits::Connections;
-use lictor_ports::ReservedPort;
 use lictor_reads::{Reads, Settings};
 use lictor_registry::{
     command::{Command, Deregistration, Registration},
@@ -19,6 +18,7 @@ use lictor_registry::{
     state as catalog,
     view::{self, Contact, Reader, Writer},
 };
+use lictor_test_support::ReservedPort;
 use tokio::{net::TcpListener, sync::watch, time::timeout};
 use tonic::{
     Code,

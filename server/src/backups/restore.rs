@@ -28,6 +28,7 @@ use super::{
     AHEAD, ArchiveService, PIECE_LIMIT, blocking,
     warnings::{self, ArchiveSummary},
 };
+use crate::raft::fail_point::FailPoint;
 
 /// Maximum size of an uploaded archive, in bytes.
 const MAX_ARCHIVE_BYTES: u64 = 8 << 30;
@@ -162,9 +163,12 @@ impl ArchiveService {
         while let Some(records) = parts.recv().await {
             let records = records.map_err(|error| refused(&error))?;
             self.step(Command::Restore(RestoreCommand::Records { id, number, records })).await.map_err(unchanged)?;
+            FailPoint::RestoreStaged.pass();
             number += 1;
         }
-        self.step(Command::Restore(RestoreCommand::Commit { id, parts: number, saved }).by(author)).await
+        let index = self.step(Command::Restore(RestoreCommand::Commit { id, parts: number, saved }).by(author)).await?;
+        FailPoint::RestoreCommitted.pass();
+        Ok(index)
     }
 
     async fn step(&self, step: Command) -> Result<Index, AskError> {

@@ -3,9 +3,9 @@
 //! The variable `LICTOR_FAIL_POINT` names a point and how many passes to skip: `state-written:3` aborts
 //! at the fourth pass. Only builds with debug assertions read it; in other builds a point does nothing.
 
-/// The fail points. `tests/campaign` uses the same names.
+/// The fail points. The campaign and the system tests select them by name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FailPoint {
+pub(crate) enum FailPoint {
     /// Log entries are durable, but the callers have not been notified.
     LogAppended,
     /// The state of a data directory in the former format was written to a new database.
@@ -16,6 +16,10 @@ pub(super) enum FailPoint {
     StateWritten,
     /// The stored state is durable; the log still has its entries.
     StateCommitted,
+    /// A part of an archive is committed; the last step of the restore has not been proposed.
+    RestoreStaged,
+    /// The last step of a restore is committed, but the caller has not been notified.
+    RestoreCommitted,
 }
 
 #[cfg(debug_assertions)]
@@ -41,6 +45,8 @@ mod enabled {
                 Self::FormatChanged => "format-changed",
                 Self::StateWritten => "state-written",
                 Self::StateCommitted => "state-committed",
+                Self::RestoreStaged => "restore-staged",
+                Self::RestoreCommitted => "restore-committed",
             }
         }
 

@@ -32,7 +32,7 @@ mod command_metrics;
 pub mod data_dir;
 mod environment;
 mod epochs;
-mod fail_point;
+pub(crate) mod fail_point;
 mod log;
 mod machine;
 mod migration;

@@ -76,6 +76,7 @@ fn main() -> ExitCode {
         report::complain(&problem);
         return ExitCode::FAILURE;
     }
+    lictor_tests::binary::build();
     let mut report = Report::begin(effort);
     for section in chosen {
         report.section(section);

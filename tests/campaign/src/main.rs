@@ -165,10 +165,13 @@ impl Options {
         if is_used(Feature::FakeClocks) {
             lictor_tests::installed::fake_time_library()?;
         }
+        if self.program.is_none() {
+            binary::build();
+        }
         let tested = self.program.as_deref().map_or_else(|| Ok(binary::path("lictor")), programs::checked)?;
         let previous = match &self.previous {
             Some(program) => Some(programs::checked(program)?),
-            None => is_used(Feature::PreviousRelease).then(former::program).transpose()?,
+            None => is_used(Feature::PreviousRelease).then(former::build).transpose()?,
         };
         let output = fs::create_dir_all(&self.output).and_then(|()| fs::canonicalize(&self.output));
         let output = output.map_err(|error| format!("{}: {error}", self.output.display()))?;

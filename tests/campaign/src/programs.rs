@@ -6,6 +6,7 @@ use std::{
     process::{Command, Stdio},
 };
 
+use lictor_tests::child;
 use serde::{Deserialize, Serialize};
 
 use crate::installation::Node;
@@ -21,14 +22,14 @@ pub struct Programs {
 pub fn checked(path: &Path) -> Result<PathBuf, String> {
     let failed = |error: io::Error| format!("{}: {error}", path.display());
     let program = fs::canonicalize(path).map_err(failed)?;
-    let version = Command::new(&program).arg("version").stdin(Stdio::null()).output().map_err(failed)?.stdout;
+    let version = child::command(&program).arg("version").stdin(Stdio::null()).output().map_err(failed)?.stdout;
     let is_lictor = String::from_utf8_lossy(&version).to_lowercase().contains("lictor");
     is_lictor.then_some(program).ok_or_else(|| format!("{} is not Lictor: give the path of `lictor`", path.display()))
 }
 
 impl Programs {
     pub fn command(&self) -> Command {
-        Command::new(&self.tested)
+        child::command(&self.tested)
     }
 
     /// The start of an agent's command line. Every second sidecar runs `lictor-sidecar`, if it is next to the program.

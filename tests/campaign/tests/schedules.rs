@@ -1,36 +1,44 @@
-//! The kept schedules and a few fixed seeds pass.
+//! Each kept schedule is a test. The tier `release` also tries new seeds.
 
-#![allow(clippy::unwrap_used, reason = "tests, also where they are not in test functions")]
+use std::{fs, path::Path, process::ExitCode};
 
-use std::process::Command;
+use libtest_mimic::{Arguments, Failed, Trial};
+use lictor_tests::{binary, child, containers::attempt, former, installed, namespaces, skips::skip, source};
 
-use lictor_tests::{binary, former, installed, namespaces, skips::skip};
-
-/// The first of the fixed seeds, and their number.
-const SEEDS: [&str; 4] = ["--seed", "7", "--runs", "2"];
-
-fn campaign(arguments: &[&str]) {
-    if let Err(reason) = namespaces::possible() {
-        return skip("namespaces", &reason);
+fn main() -> ExitCode {
+    let mut tests = vec![Trial::test("new_seeds__release", || campaign(&["run", "--runs", "4"], |_| true))];
+    for file in source::files(&source::root().join("tests/campaign/schedules"), "schedule") {
+        let name = format!("{}__cluster", file.file_name().unwrap_or_default().display());
+        tests.push(Trial::test(name, move || replay(&file)));
     }
-    // Without the history, which is reported as a skip, an upgrade is only a restart.
-    let previous = former::find().unwrap_or_else(|| binary::path("lictor"));
-    let mut command = Command::new(env!("CARGO_BIN_EXE_campaign"));
-    command.args(arguments).args(["--shrink", "0", "--jobs", "2", "--previous"]).arg(previous);
-    let output = command.output().unwrap();
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert!(output.status.success(), "{text}");
-    // The line of a run ends with the number of records that its last workload has judged.
-    let has_judged = |line: &str| line.ends_with(|last: char| last.is_ascii_digit());
-    assert!(text.lines().filter(|line| line.starts_with("passed")).all(has_judged), "a run has judged nothing: {text}");
+    libtest_mimic::run(&Arguments::from_args(), tests).exit_code()
 }
 
-/// One test, so that the runs do not compete for processors.
-#[test]
-fn kept_schedules_and_fixed_seeds_pass() {
-    campaign(&["replay", concat!(env!("CARGO_MANIFEST_DIR"), "/schedules")]);
-    if installed::runs_long_scenario("the campaign's fixed seeds") && installed::find("faketime", "faketime").is_some()
-    {
-        campaign(&[&["run"], &SEEDS[..]].concat());
+fn replay(file: &Path) -> Result<(), Failed> {
+    let schedule = fs::read_to_string(file)?;
+    campaign(&["replay", &file.to_string_lossy()], |feature| schedule.contains(feature))
+}
+
+/// Runs the campaign. `may_use` tells whether its schedules may have a feature.
+fn campaign(arguments: &[&str], may_use: impl Fn(&str) -> bool) -> Result<(), Failed> {
+    if let Err(reason) = namespaces::possible() {
+        skip("namespaces", &reason);
+        return Ok(());
     }
+    if may_use("fake-clocks") && installed::find("faketime", "faketime").is_none() {
+        return Ok(());
+    }
+
+    let program = binary::path("lictor");
+    // Without the history, which is reported as a skip, an upgrade is only a restart.
+    let previous = may_use("previous-release").then(former::find).flatten().unwrap_or_else(|| program.clone());
+    let mut command = child::command(env!("CARGO_BIN_EXE_campaign"));
+    command.args(arguments).args(["--shrink", "0", "--jobs", "2"]);
+    let text = attempt(command.arg("--program").arg(program).arg("--previous").arg(previous))?;
+
+    // The line of a run ends with the number of records that its last workload has judged.
+    let runs: Vec<&str> = text.lines().filter(|line| line.starts_with("passed")).collect();
+    let has_judged = |line: &&str| line.ends_with(|last: char| last.is_ascii_digit());
+    assert!(!runs.is_empty() && runs.iter().all(has_judged), "a run has judged nothing: {text}");
+    Ok(())
 }

@@ -26,6 +26,7 @@ struct Arguments {
 
 fn main() -> ExitCode {
     let Arguments { names, median_ms, growth_mib } = Arguments::parse();
+    lictor_tests::binary::build();
     let plan = Plan { names, median: Duration::from_millis(median_ms), growth: growth_mib << 20 };
     let wrong = run(plan, &|line| println!("{line}"));
     wrong.iter().for_each(|line| eprintln!("{line}"));

@@ -26,6 +26,7 @@ struct Arguments {
 
 fn main() -> ExitCode {
     let Arguments { keys, builds, limit_ms } = Arguments::parse();
+    lictor_tests::binary::build();
     match steps::run(Plan { keys, snapshots: None, builds }, &|line| println!("{line}")) {
         Ok(longest) if longest <= Duration::from_millis(limit_ms) => {
             println!("the longest pause with a snapshot: {longest:.1?}");

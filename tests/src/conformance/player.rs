@@ -89,7 +89,7 @@ pub fn start(config: &Value, program: Option<&Path>, is_used: &dyn Fn(&str) -> b
         file[name] = value.clone();
     }
     agent.write_file("scenario.json", &file.to_string());
-    let agent = agent.started();
+    let agent = agent.started_unsettled();
     wait::until("the agent has registered itself", REGISTRATION_LIMIT, || {
         let status = agent.check_status("node-a", "serfHealth")?;
         let servers = texts(&agent.http().json("/v1/catalog/service/consul")?, "/ServiceID");

@@ -160,7 +160,7 @@ impl Run<'_> {
         self.marks += 1;
         let path = format!("/v1/kv/mark/{}", self.marks);
         let client = self.cluster.servers[through].http();
-        wait::until("a write", STEP_LIMIT, || {
+        wait::timed("a write", STEP_LIMIT, || {
             let answer = client.send("PUT", &path, &[], b"here")?;
             wait::ensure(answer.text().trim() == "true", || answer.text())
         });
@@ -169,7 +169,7 @@ impl Run<'_> {
 
     fn wait_for_mark(&self, at: usize, mark: &str) {
         let client = self.cluster.servers[at].http();
-        wait::until("the server has what the others have", STEP_LIMIT, || {
+        wait::timed("the server has what the others have", STEP_LIMIT, || {
             let answer = client.get(&format!("{mark}?raw&stale"))?;
             wait::ensure(answer.status == 200, || format!("{} {}", answer.status, answer.text()))
         });
@@ -188,7 +188,7 @@ impl Run<'_> {
         self.cluster.servers[server].start();
         self.wait_for_mark(server, &mark);
         self.say("a server killed is current after", format!("{:.2?}", begun.elapsed()));
-        self.cluster.wait_until_complete();
+        self.cluster.settle();
         self.footprints();
     }
 
@@ -202,7 +202,7 @@ impl Run<'_> {
         self.say("all killed: a write is done after", format!("{:.2?}", begun.elapsed()));
         (0..SERVERS).for_each(|server| self.wait_for_mark(server, &mark));
         self.say("  all are current after", format!("{:.2?}", begun.elapsed()));
-        self.cluster.wait_until_complete();
+        self.cluster.settle();
         self.footprints();
     }
 
@@ -227,7 +227,7 @@ impl Run<'_> {
         if Footprint::of(&self.cluster.servers[new]).state < (self.plan.keys * keys::VALUE_BYTES) as u64 {
             return Err("the new server has not stored the registry".into());
         }
-        self.cluster.wait_until_complete();
+        self.cluster.settle();
         self.footprints();
         Ok(())
     }

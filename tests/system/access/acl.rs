@@ -55,7 +55,7 @@ fn cluster(sidecars: usize, configure: impl Fn(Agent) -> Agent) -> Cluster {
     for sidecar in &mut cluster.sidecars {
         sidecar.start();
     }
-    cluster.wait_until_complete();
+    cluster.settle();
     cluster
 }
 

@@ -1,12 +1,8 @@
 //! Access control from the command line, against a real agent with the default policy `deny`.
 
-use std::{
-    fs,
-    process::{Command, Output},
-    time::Duration,
-};
+use std::{fs, process::Output, time::Duration};
 
-use lictor_tests::{agent::Agent, binary, wait};
+use lictor_tests::{agent::Agent, binary, child, wait};
 use serde_json::Value;
 
 /// Longest time until a change takes effect, on a busy machine.
@@ -29,10 +25,7 @@ impl<'a> Caller<'a> {
     }
 
     fn output(&self, arguments: &[&str], variables: &[(&str, &str)]) -> Output {
-        let mut command = Command::new(binary::path("lictor"));
-        for variable in ["CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE", "CONSUL_HTTP_ADDR"] {
-            command.env_remove(variable);
-        }
+        let mut command = child::command(binary::path("lictor"));
         command.args(arguments).arg(format!("-http-addr={}", self.agent.address(self.agent.ports.http)));
         command.args((!self.token.is_empty()).then_some(&self.token)).envs(variables.iter().copied());
         command.output().unwrap()
@@ -74,7 +67,7 @@ impl<'a> Caller<'a> {
 fn protected() -> Agent {
     let agent = Agent::dev("host-1").with_config_directory();
     agent.write_file("acl.hcl", "acl { enabled = true default_policy = \"deny\" }\n");
-    agent.started()
+    agent.started_unsettled()
 }
 
 /// The value after a label.

@@ -2,13 +2,12 @@
 //! listed through a sidecar, and nodes without the key are rejected.
 
 use std::{
-    process::Command,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     thread,
     time::Duration,
 };
 
-use lictor_tests::{agent::Agent, binary, cluster::Cluster, ports::Ports, stop::Stop, wait};
+use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, ports::Ports, stop::Stop, wait};
 
 const OLD: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
 /// Longest time to wait for a condition on a busy machine.
@@ -46,7 +45,7 @@ fn keys_are_rotated_on_a_live_cluster_and_strangers_stay_outside() {
     let cluster = Cluster::start_with(3, 2, |agent| agent.argument(format!("-encrypt={OLD}")));
     let ports: Vec<Ports> = cluster.servers.iter().map(|agent| agent.ports).collect();
     let sidecar = &cluster.sidecars[0];
-    let made = Command::new(binary::path("lictor")).arg("keygen").output().unwrap();
+    let made = child::command(binary::path("lictor")).arg("keygen").output().unwrap();
     assert!(made.status.success(), "{made:?}");
     let new = String::from_utf8(made.stdout).unwrap();
     let new = new.trim();

@@ -3,9 +3,10 @@
 
 use std::{process::Command, time::Duration};
 
-use lictor_tests::{agent::Agent, binary, containers::attempt, installed, ports, wait};
+use lictor_tests::{agent::Agent, binary, child, containers::attempt, installed, ports, tier, wait};
 use serde_json::json;
 
+#[tier(programs)]
 #[test]
 fn kdig_and_curl_get_answers_over_tls_and_https() {
     let Some(kdig) = installed::find("kdig", "knot-dnsutils") else { return };
@@ -13,7 +14,7 @@ fn kdig_and_curl_get_answers_over_tls_and_https() {
     let agent = Agent::dev("node-a").with_config_directory();
     let run = |command: &mut Command| attempt(command.current_dir(agent.directory())).unwrap();
     for arguments in ["ca create", "cert create -client"] {
-        run(Command::new(binary::path("lictor")).arg("tls").args(arguments.split(' ')));
+        run(child::command(binary::path("lictor")).arg("tls").args(arguments.split(' ')));
     }
     let file = |name: &str| agent.directory().join(name);
     let (ca, [tls, https]) = (file("consul-agent-ca.pem"), [ports::free(), ports::free()]);
@@ -27,12 +28,12 @@ fn kdig_and_curl_get_answers_over_tls_and_https() {
     });
 
     for (option, port) in [("+tls", tls), ("+https", https)] {
-        let mut command = Command::new(&kdig);
+        let mut command = child::command(&kdig);
         command.args(["@127.0.0.1", "-p", &port.to_string(), option, "+tls-hostname=localhost", "+short"]);
         command.arg(format!("+tls-ca={}", ca.display())).args(["consul.service.consul", "A"]);
         assert_eq!(attempt(&mut command).unwrap(), "127.0.0.1", "{option}");
     }
-    let mut command = Command::new(curl);
+    let mut command = child::command(curl);
     command.args(["-sS", "--doh-url", &format!("https://localhost:{https}/dns-query"), "--cacert"]).arg(ca);
     command.arg(format!("http://consul.service.consul:{}/v1/status/leader", agent.ports.http));
     assert_eq!(attempt(&mut command).unwrap(), format!("\"127.0.0.1:{}\"", agent.ports.server));

@@ -4,7 +4,6 @@
 use std::{
     fmt::Display,
     net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
-    process::Command,
     thread,
     time::{Duration, Instant},
 };
@@ -15,7 +14,7 @@ use hickory_proto::{
 };
 use lictor_tests::{
     agent::Agent,
-    binary,
+    binary, child,
     containers::attempt,
     dns::Transport::{self, Tcp, Udp, UdpPlain},
     ports,
@@ -277,7 +276,7 @@ fn a_recursor_is_asked_by_tls_only_if_its_certificate_fits() {
     let (upstream, port) = (Upstream::start(), ports::free());
     let resolver = Agent::dev("resolver").with_config_directory().argument(format!("-recursor={}", upstream.address));
     for arguments in ["ca create", "cert create -client"] {
-        let mut command = Command::new(binary::path("lictor"));
+        let mut command = child::command(binary::path("lictor"));
         attempt(command.arg("tls").args(arguments.split(' ')).current_dir(resolver.directory())).unwrap();
     }
     let file = |name: &str| resolver.directory().join(name).display().to_string();

@@ -2,62 +2,43 @@
 //! unmodified programs resolve services and external names through it.
 //!
 //! This runs in separate network and mount namespaces, which need root or a kernel that allows unprivileged user
-//! namespaces; elsewhere the test is skipped. The test program starts itself again inside them:
-//! [`inside`] is the part that runs there.
+//! namespaces; elsewhere the test is skipped.
 
-use std::{
-    env, fs,
-    process::{Command, Output},
-    time::Duration,
+use std::{fs, path::Path, process::Output, time::Duration};
+
+use lictor_tests::{
+    agent::Agent, child, containers::succeeded, installed, namespaces::enter_test, public_dns::Upstream, tier, wait,
+    web::Web,
 };
-
-use lictor_tests::{agent::Agent, installed, public_dns::Upstream, skips::skip, wait, web::Web};
 use serde_json::json;
 
-/// Environment variable of the test program inside the namespaces:
-/// a directory with the files that replace the host's own.
-const INSIDE: &str = "LICTOR_TESTS_INSIDE_A_NAMESPACE";
 /// Longest time until an agent's DNS returns services.
 const ANSWER_LIMIT: Duration = Duration::from_secs(20);
 /// Number of instances of a service that does not fit into one UDP response.
 const MANY: usize = 100;
 
-/// The ways to create namespaces: as root, or as a user who is mapped to root inside.
-const WAYS: [&[&str]; 2] = [&["--net", "--mount"], &["--net", "--mount", "--map-root-user"]];
-
-#[test]
-fn programs_find_services_by_the_resolver_of_the_host() {
-    let possible = |way: &&&[&str]| {
-        let script = "ip link set lo up && mount --bind /etc/hostname /etc/resolv.conf";
-        Command::new("unshare").args(**way).args(["sh", "-c", script]).output().is_ok_and(|made| made.status.success())
-    };
-    let programs = [("ip", "iproute2"), ("dig", "bind9-dnsutils"), ("curl", "curl"), ("getent", "libc-bin")];
-    if programs.iter().any(|(program, package)| installed::find(program, package).is_none()) {
-        return;
+/// Replaces the resolver's files in this mount namespace by files in `directory`.
+fn configure_resolver(directory: &Path) {
+    for (name, text) in
+        [("resolv.conf", "nameserver 127.0.0.1\nsearch service.consul\n"), ("nsswitch.conf", "hosts: files dns\n")]
+    {
+        fs::write(directory.join(name), text).unwrap();
+        succeeded(child::command("mount").arg("--bind").arg(directory.join(name)).arg(format!("/etc/{name}")));
     }
-    let Some(way) = WAYS.iter().find(possible) else {
-        return skip("namespaces", "no network namespace can be made here (as root: `unshare --net --mount`)");
-    };
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().display();
-    fs::write(directory.path().join("resolv.conf"), "nameserver 127.0.0.1\nsearch service.consul\n").unwrap();
-    fs::write(directory.path().join("nsswitch.conf"), "hosts: files dns\n").unwrap();
     // glibc requests IPv4 addresses only if the host has an address other than loopback.
-    let script = format!(
-        "set -e; ip link set lo up; ip address add 198.18.0.1/32 dev lo; for file in resolv nsswitch; do mount --bind {path}/$file.conf /etc/$file.conf; done; \
-         exec \"$0\" --exact dns::resolver::inside --ignored --nocapture"
-    );
-    let test = env::current_exe().unwrap();
-    let ran = Command::new("unshare").args(*way).args(["sh", "-c", &script]).arg(test).env(INSIDE, "yes").output();
-    let ran = ran.unwrap();
-    let printed = format!("{}{}", String::from_utf8_lossy(&ran.stdout), String::from_utf8_lossy(&ran.stderr));
-    assert!(ran.status.success() && printed.contains("1 passed"), "{printed}");
+    succeeded(child::command("ip").args(["address", "add", "198.18.0.1/32", "dev", "lo"]));
 }
 
+#[tier(programs)]
 #[test]
-#[ignore = "programs_find_services_by_the_resolver_of_the_host runs it, inside namespaces"]
-fn inside() {
-    assert!(env::var_os(INSIDE).is_some(), "this test runs inside namespaces only");
+fn programs_find_services_by_the_resolver_of_the_host() {
+    let programs = [("dig", "bind9-dnsutils"), ("curl", "curl"), ("getent", "libc-bin")];
+    if programs.iter().any(|(program, package)| installed::find(program, package).is_none()) || !enter_test() {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    configure_resolver(directory.path());
+
     let upstream = Upstream::start();
     let agent = Agent::dev("node-a").with_dns_port(53).argument(format!("-recursor={}", upstream.address));
     let agent = agent.with_config_directory();
@@ -103,7 +84,7 @@ fn inside() {
 }
 
 fn output(program: &str, arguments: &[&str]) -> Output {
-    Command::new(program).args(arguments).output().unwrap_or_else(|error| panic!("{program}: {error}"))
+    child::command(program).args(arguments).output().unwrap_or_else(|error| panic!("{program}: {error}"))
 }
 
 /// The output lines of a program.

@@ -10,7 +10,7 @@ use std::{
 use lictor_tests::{
     abuse::{Plan, run, source::connect_from},
     agent::Agent,
-    installed, wait,
+    wait,
 };
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
@@ -20,9 +20,6 @@ const FEW: u64 = 256;
 
 #[test]
 fn abuse_does_not_affect_other_clients() {
-    if !installed::runs_long_scenario("abuse by many clients") {
-        return;
-    }
     let plan = Plan { names: 40_000, median: Duration::from_millis(100), growth: 50 << 20 };
     let wrong = run(plan, &|line| eprintln!("{line}"));
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -2,11 +2,10 @@
 
 use std::{
     net::TcpListener,
-    process::Command,
     time::{Duration, Instant},
 };
 
-use lictor_tests::{agent::Agent, binary, cluster::Cluster, ports, process::Process, wait, web::Web};
+use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, ports, process::Process, wait, web::Web};
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -117,7 +116,7 @@ fn a_tcp_check_follows_its_service() {
     let agent = Agent::dev("node-a").started();
     let port = ports::free();
     let start = || {
-        let mut command = Command::new(binary::path("hello"));
+        let mut command = child::command(binary::path("hello"));
         Process::start("hello", agent.directory(), command.arg(format!("--listen=127.0.0.1:{port}")))
     };
     let check = json!({"TCP": format!("127.0.0.1:{port}"), "Interval": "200ms", "Timeout": "1s"});

@@ -6,11 +6,11 @@ use std::{
     fs,
     net::TcpListener,
     path::{Path, PathBuf},
-    process::{Command, Output},
+    process::Output,
     time::Duration,
 };
 
-use lictor_tests::{agent::Agent, binary, ports::Ports, process::Process};
+use lictor_tests::{agent::Agent, binary, child, ports::Ports, process::Process};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -20,7 +20,7 @@ const REFUSAL_LIMIT: Duration = Duration::from_secs(20);
 /// Runs `lictor agent` with these arguments on free ports until it exits.
 fn run(arguments: &[String]) -> Output {
     let directory = TempDir::new().unwrap();
-    let mut command = Command::new(binary::path("lictor"));
+    let mut command = child::command(binary::path("lictor"));
     command.arg("agent").args(arguments);
     let defaults = Ports::free().flags().into_iter().chain(["-bind=127.0.0.1".to_owned()]);
     let is_given = |flag: &str| arguments.iter().any(|argument| argument.split('=').next() == flag.split('=').next());

@@ -83,7 +83,7 @@ fn answers(agent: &Agent, name: &str, kind: RecordType) -> Vec<(RData, u32)> {
 
 #[test]
 fn agents_behave_as_their_files_say() {
-    let server = Agent::of_files("registry");
+    let server = Agent::of_files("registry-1");
     files_of_a_server(&server);
     let mut server = server.started();
     let web = Web::start("hello");

@@ -8,34 +8,12 @@ use std::{process, time::Duration};
 use lictor_tests::{
     agent::Agent,
     containers::{attempt, docker, program_image, succeeded},
-    wait,
+    tier, wait,
 };
 use serde_json::{Value, json};
 
 /// Longest time until a check that runs every 200 ms reports its result, with an engine on a busy machine.
 const CHECK_LIMIT: Duration = Duration::from_secs(30);
-
-/// The program in the container. Its first argument selects whether
-/// it waits forever, or prints something and exits with a code.
-const PROGRAM: &str = r#"
-fn main() {
-    let arguments: Vec<String> = std::env::args().collect();
-    match arguments[1].as_str() {
-        "wait" => loop { std::thread::sleep(std::time::Duration::from_secs(3600)) },
-        "child" => {
-            // The child keeps the output open.
-            std::process::Command::new("/program").arg("wait").spawn().unwrap();
-            println!("a child waits");
-        }
-        "much" => print!("{}the end", "many words\n".repeat(20_000)),
-        code => {
-            println!("out {code}");
-            eprintln!("err {code}");
-            std::process::exit(code.parse().unwrap())
-        }
-    }
-}
-"#;
 
 /// An image with the program, and its containers.
 struct Docker {
@@ -46,7 +24,7 @@ impl Docker {
     /// Builds the image. Returns `None` if no engine can start a container.
     fn prepared() -> Option<Self> {
         let name = format!("lictor-test-{}", process::id());
-        program_image(&name, PROGRAM, &[]).then(|| Self { name })
+        program_image(&name, &[]).then(|| Self { name })
     }
 
     fn run(&self, arguments: &[&str]) -> String {
@@ -84,6 +62,7 @@ fn wait_for(agent: &Agent, check: &str, status: &str, words: &[&str]) -> String 
     })
 }
 
+#[tier(programs)]
 #[test]
 fn checks_inside_a_container() {
     let Some(docker) = Docker::prepared() else { return };

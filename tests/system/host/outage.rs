@@ -10,15 +10,15 @@ use lictor_tests::{
     agent::Agent,
     cluster::Cluster,
     dns::{self, Transport},
-    http, installed, wait,
+    http, tier, wait,
 };
 use serde_json::{Value, json};
 
 /// Duration of the lookups while no server runs.
 const OUTAGE: Duration = Duration::from_secs(60);
-/// Number of lookups in total, and of those over HTTP. The others use DNS.
-const QUESTIONS: u32 = 100_000;
-const HTTP_QUESTIONS: u32 = 10_000;
+/// Number of lookups beside other tests, and on an idle machine. A tenth of them use HTTP, the others DNS.
+const QUESTIONS: u32 = 10_000;
+const MANY_QUESTIONS: u32 = 100_000;
 /// Threads for each protocol.
 const ASKERS: u32 = 2;
 /// Longest time until the host's agent shows a local change.
@@ -108,18 +108,23 @@ fn ttl(id: &str, name: &str, port: u16) -> Value {
 
 #[test]
 fn lookups_checks_and_registrations_survive_the_loss_of_every_server() {
-    survive("all");
+    survive("all", QUESTIONS);
 }
 
 #[test]
 fn they_survive_where_only_used_services_are_copied() {
-    if installed::runs_long_scenario("a minute without servers, with copies of used services only") {
-        survive("used");
-    }
+    survive("used", QUESTIONS);
+}
+
+#[tier(release)]
+#[test]
+fn they_survive_a_minute_of_many_lookups() {
+    survive("all", MANY_QUESTIONS);
+    survive("used", MANY_QUESTIONS);
 }
 
 /// Loses every server, with this `catalog_copy.mode`.
-fn survive(mode: &str) {
+fn survive(mode: &str, questions: u32) {
     let copies = format!(r#"-hcl=catalog_copy {{ mode = "{mode}" }}"#);
     let mut cluster = Cluster::start_with(3, 2, |agent| agent.argument(&copies));
     register(&cluster.sidecars[0], &ttl("web-1", "web", 80));
@@ -138,8 +143,8 @@ fn survive(mode: &str) {
     let errors: Vec<String> = thread::scope(|scope| {
         let askers: Vec<_> = (0..ASKERS)
             .flat_map(|_| {
-                let by_dns = move || ask((QUESTIONS - HTTP_QUESTIONS) / ASKERS, || db_by_dns(dns));
-                let by_http = move || ask(HTTP_QUESTIONS / ASKERS, || db_by_http(http));
+                let by_dns = move || ask(questions / 10 * 9 / ASKERS, || db_by_dns(dns));
+                let by_http = move || ask(questions / 10 / ASKERS, || db_by_http(http));
                 [scope.spawn(by_dns), scope.spawn(by_http)]
             })
             .collect();
@@ -149,7 +154,7 @@ fn survive(mode: &str) {
     wait::until("it is said", LIMIT, || says(host, "no leader is known"));
     assert!(
         errors.is_empty(),
-        "{} of {QUESTIONS} questions failed: {:?}",
+        "{} of {questions} questions failed: {:?}",
         errors.len(),
         &errors[..errors.len().min(5)]
     );
@@ -208,7 +213,7 @@ fn sidecar_answers_from_stored_state_without_servers() {
     });
 
     cluster.servers[0].start();
-    cluster.wait_until_complete();
+    cluster.settle();
     wait::until("its services are back", LIMIT, || {
         let services = cluster.sidecars[0].http().json("/v1/agent/services")?;
         wait::ensure(services["web-1"]["Port"] == 80, || services.to_string())
@@ -259,9 +264,6 @@ fn used_and_prefetched_services_survive_a_restart_without_servers() {
 
 #[test]
 fn instances_whose_nodes_vanish_together_are_served_where_that_is_wanted() {
-    if !installed::runs_long_scenario("many hosts that vanish together") {
-        return;
-    }
     let protect = |agent: Agent| agent.argument(r#"-hcl=discovery_protection { threshold = 0.5 window = "1m" }"#);
     let mut cluster = Cluster::start_with(1, 3, protect);
     for sidecar in &cluster.sidecars {

@@ -1,10 +1,10 @@
 //! The services of a host whose sidecar is killed, renamed, replaced, restarted, or leaves.
 
-use std::{process::Command, time::Duration};
+use std::time::Duration;
 
 use lictor_tests::{
     agent::{Agent, texts},
-    binary,
+    binary, child,
     cluster::Cluster,
     ports,
     process::Process,
@@ -27,7 +27,7 @@ fn the_services_of_a_killed_sidecar_leave_and_come_back_with_it() {
     let mut hello = Process::start(
         "hello",
         cluster.sidecars[0].directory(),
-        Command::new(binary::path("hello")).arg(format!("--listen=127.0.0.1:{port}")),
+        child::command(binary::path("hello")).arg(format!("--listen=127.0.0.1:{port}")),
     );
     let check = json!({"TCP": format!("127.0.0.1:{port}"), "Interval": "1s", "Timeout": "1s"});
     let service = json!({"ID": "hello-1", "Name": "hello", "Port": port, "Check": check});
@@ -43,7 +43,7 @@ fn the_services_of_a_killed_sidecar_leave_and_come_back_with_it() {
     wait_for_instances(&cluster, &[]);
 
     cluster.sidecars[0].start();
-    cluster.wait_until_complete();
+    cluster.settle();
     wait_for_instances(&cluster, &["hello-1"]);
     let services = cluster.sidecars[0].http().json("/v1/agent/services").unwrap();
     assert_eq!(services["hello-1"]["Port"], port, "{services}");
@@ -127,7 +127,7 @@ fn a_sidecar_that_is_told_to_end_leaves() {
     });
 
     cluster.sidecars[1].start();
-    cluster.wait_until_complete();
+    cluster.settle();
 }
 
 #[test]

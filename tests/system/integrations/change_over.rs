@@ -9,11 +9,10 @@ use std::{
 };
 
 use lictor_tests::{
-    installed,
     mirror::Mirrored,
     patroni::{Database, FAIL_OVER_LIMIT, Member, Programs, SCOPE, START_LIMIT},
     stop::Stop,
-    wait,
+    tier, wait,
 };
 
 /// Time between two orders.
@@ -48,11 +47,9 @@ fn orders(database: &Database<'_>) -> Result<BTreeSet<String>, String> {
     Ok(database.sql("SELECT name FROM orders")?.lines().map(str::to_owned).collect())
 }
 
+#[tier(programs)]
 #[test]
 fn patroni_never_has_two_primaries() {
-    if !installed::runs_long_scenario("the move of a database cluster with Patroni") {
-        return;
-    }
     let Some(programs) = Programs::find() else { return };
     let mut mirrored = Mirrored::start();
     let mut hosts = [mirrored.host("host-1"), mirrored.host("host-2")];

@@ -1,9 +1,11 @@
 //! HAProxy finds its servers through a sidecar's SRV records, configured as in `third-party/haproxy.cfg`, and balances
 //! over them. It follows instances that are added, removed or failing, and can start while no Lictor server runs.
 
-use std::{collections::BTreeSet, fs, path::Path, process::Command, time::Duration};
+use std::{collections::BTreeSet, fs, path::Path, time::Duration};
 
-use lictor_tests::{agent::Agent, cluster::Cluster, http::Client, installed, ports, process::Process, wait, web::Web};
+use lictor_tests::{
+    agent::Agent, child, cluster::Cluster, http::Client, installed, ports, process::Process, tier, wait, web::Web,
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -30,7 +32,7 @@ impl HaProxy {
         assert!(configuration.contains(&asked) && configuration.contains(&entry), "{configuration}");
         let file = directory.join("haproxy.cfg");
         fs::write(&file, configuration).unwrap();
-        let mut command = Command::new(program);
+        let mut command = child::command(program);
         command.arg("-db").arg("-f").arg(&file);
         let process = Process::start("haproxy", directory, &mut command);
         Self { _process: process, entry: Client::new(port) }
@@ -65,6 +67,7 @@ fn register(sidecar: &Agent, id: &str, address: &str, web: &Web) {
     sidecar.http().put("/v1/agent/service/register", &service).unwrap();
 }
 
+#[tier(programs)]
 #[test]
 fn haproxy_follows_the_services_of_a_sidecar() {
     let Some(program) = installed::find("haproxy", "haproxy") else { return };

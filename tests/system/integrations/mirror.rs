@@ -1,7 +1,6 @@
 //! `lictor mirror` between two registries. The first plays Consul.
 
 use std::{
-    env,
     sync::{
         Mutex,
         atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
@@ -10,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lictor_tests::{agent::Agent, http::Client, installed, lock::Lock, mirror::Mirrored, stop::Stop, wait, web::Web};
+use lictor_tests::{agent::Agent, http::Client, lock::Lock, mirror::Mirrored, stop::Stop, tier, wait, web::Web};
 use serde_json::{Value, json};
 
 /// Longest time until a change is copied, on a busy machine.
@@ -79,8 +78,16 @@ fn change(client: &Client, side: &str, stop: &AtomicBool) -> u32 {
 
 #[test]
 fn constant_changes_on_both_sides_while_the_mirror_is_killed() {
-    let is_complete = env::var_os(installed::COMPLETE).is_some();
-    let seconds = if is_complete { 60 } else { 8 };
+    change_both_sides_and_kill_the_mirror(8);
+}
+
+#[tier(release)]
+#[test]
+fn a_minute_of_changes_on_both_sides_while_the_mirror_is_killed() {
+    change_both_sides_and_kill_the_mirror(60);
+}
+
+fn change_both_sides_and_kill_the_mirror(seconds: u64) {
     let mut mirrored = Mirrored::start();
     mirrored.mirror(&["-both"]);
     let (stop, clients) = (AtomicBool::new(false), mirrored.clients());

@@ -1,8 +1,8 @@
 //! `lictor mirror` when this cluster goes back to an earlier state, and what `mirror status` knows then.
 
-use std::{fs, path::Path, process::Command, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
-use lictor_tests::{agent::Agent, http::Client, lock::Lock, mirror::Mirrored, wait};
+use lictor_tests::{agent::Agent, child, http::Client, lock::Lock, mirror::Mirrored, wait};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -180,7 +180,7 @@ fn a_restore_of_a_backup_changes_nothing_in_consul() {
 }
 
 fn copy(from: &Path, to: &Path) {
-    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+    assert!(child::command("cp").arg("-a").args([from, to]).status().unwrap().success());
 }
 
 fn save_disk(server: &mut Agent) {

@@ -7,9 +7,8 @@ use std::time::Duration;
 use lictor_tests::{
     agent::Agent,
     cluster::Cluster,
-    installed,
     patroni::{FAIL_OVER_LIMIT, Member, Programs, SCOPE, START_LIMIT},
-    wait,
+    tier, wait,
 };
 
 /// Waits until the sidecar's DNS returns the leader's port. Patroni registers its members with their roles as tags.
@@ -20,11 +19,9 @@ fn wait_for_primary(agent: &Agent, member: &Member<'_>) {
     });
 }
 
+#[tier(programs)]
 #[test]
 fn patroni_elects_fails_over_and_comes_back() {
-    if !installed::runs_long_scenario("a database cluster with Patroni") {
-        return;
-    }
     let Some(programs) = Programs::find() else { return };
     let mut cluster = Cluster::start(3, 2);
     let mut first = Member::new(&programs, "pg-1", &cluster.sidecars[0]);

@@ -4,14 +4,13 @@
 use std::{
     fs,
     path::Path,
-    process::Command,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     thread,
     time::{Duration, Instant},
 };
 
 use lictor_tests::{
-    agent::Agent, http::Client, installed, mirror::Mirrored, ports, process::Process, stop::Stop, wait,
+    agent::Agent, child, http::Client, installed, mirror::Mirrored, ports, process::Process, stop::Stop, tier, wait,
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -46,7 +45,7 @@ impl Vault {
         });
         let file = host.directory().join("vault.json");
         fs::write(&file, configuration.to_string()).unwrap();
-        let mut command = Command::new(program);
+        let mut command = child::command(program);
         command.arg("server").arg(format!("-config={}", file.display()));
         let vault = Self { http: Client::new(http), process: Process::start(name, host.directory(), &mut command) };
         wait::until(&format!("{name} responds"), LIMIT, || vault.http.json("/v1/sys/seal-status"));
@@ -79,11 +78,9 @@ fn watch(servers: [Client; 2], stop: &AtomicBool) {
     }
 }
 
+#[tier(programs)]
 #[test]
 fn vault_never_has_two_active_servers() {
-    if !installed::runs_long_scenario("the move of Vault's storage") {
-        return;
-    }
     let Some(program) = installed::find_or("vault", ADVICE) else { return };
     let mut mirrored = Mirrored::start();
     let mut hosts = [mirrored.host("host-1"), mirrored.host("host-2")];

@@ -2,9 +2,11 @@
 //! sidecar, as in `third-party/victoria-metrics.yaml`. It follows instances that
 //! are added, removed or failing, and can start while no Lictor server runs.
 
-use std::{collections::BTreeMap, fs, path::Path, process::Command, time::Duration};
+use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 
-use lictor_tests::{agent::Agent, cluster::Cluster, http::Client, installed, ports, process::Process, wait, web::Web};
+use lictor_tests::{
+    agent::Agent, child, cluster::Cluster, http::Client, installed, ports, process::Process, tier, wait, web::Web,
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -27,7 +29,7 @@ impl VictoriaMetrics {
         let file = directory.join("scrape.yaml");
         fs::write(&file, configuration).unwrap();
         let port = ports::free();
-        let mut command = Command::new(program);
+        let mut command = child::command(program);
         command
             .arg(format!("-httpListenAddr=127.0.0.1:{port}"))
             .arg(format!("-storageDataPath={}", directory.join("data").display()))
@@ -65,6 +67,7 @@ fn register(sidecar: &Agent, id: &str, web: &Web) {
     sidecar.http().put("/v1/agent/service/register", &service).unwrap();
 }
 
+#[tier(programs)]
 #[test]
 fn victoria_metrics_follows_the_services_of_a_sidecar() {
     let Some(program) = installed::find("victoria-metrics", "victoria-metrics") else { return };

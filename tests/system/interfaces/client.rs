@@ -1,8 +1,8 @@
 //! The application `hello-client` calls every passing `hello` instance throughout failures.
 
-use std::{process::Command, time::Duration};
+use std::time::Duration;
 
-use lictor_tests::{agent::Agent, binary, cluster::Cluster, ports, process::Process, wait};
+use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, ports, process::Process, wait};
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -16,7 +16,7 @@ fn a_client_survives_the_loss_of_the_leader_and_of_sidecars() {
     let mut client = Client(Process::start(
         "hello-client",
         cluster.sidecars[1].directory(),
-        Command::new(binary::path("hello-client"))
+        child::command(binary::path("hello-client"))
             .arg(format!("--agent=127.0.0.1:{}", cluster.sidecars[1].ports.http))
             .args(["--service=hello", "--interval=20ms", "--verbose"]),
     ));
@@ -35,7 +35,7 @@ fn a_client_survives_the_loss_of_the_leader_and_of_sidecars() {
     client.wait_for_calls(50);
     assert_eq!(client.changes(), before, "the loss of the leader changed the hosts");
     cluster.servers[leader].start();
-    cluster.wait_until_complete();
+    cluster.settle();
 
     // Killing the sidecar of the first instance removes the host, whose health is then unknown.
     cluster.sidecars[0].kill();
@@ -48,7 +48,7 @@ fn a_client_survives_the_loss_of_the_leader_and_of_sidecars() {
     cluster.sidecars[1].kill();
     client.wait_for_calls(50);
     cluster.sidecars[1].start();
-    cluster.wait_until_complete();
+    cluster.settle();
     client.wait_for_hosts(&instances, &[true, true]);
     instances[0].process.kill();
     client.wait_for_hosts(&instances, &[false, true]);
@@ -79,7 +79,7 @@ impl Instance {
 
     fn run(agent: &Agent, number: usize, port: u16) -> Self {
         let name = format!("hello-{number}");
-        let mut command = Command::new(binary::path("hello"));
+        let mut command = child::command(binary::path("hello"));
         command.arg(format!("--listen=127.0.0.1:{port}")).arg(format!("--name={name}"));
         Self { process: Process::start(&name, agent.directory(), &mut command), port }
     }

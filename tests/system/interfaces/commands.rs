@@ -1,8 +1,8 @@
 //! The `lictor` commands against a real agent, as users run them in a terminal.
 
-use std::{fs, process::Command, time::Duration};
+use std::{fs, time::Duration};
 
-use lictor_tests::{agent::Agent, binary, wait};
+use lictor_tests::{agent::Agent, binary, child, wait};
 
 /// Longest time until a change is visible, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -61,7 +61,7 @@ fn scripts_find_what_consul_prints(agent: &Agent) {
     ] {
         // The address is not an argument: `lock` would pass arguments at the end to its child program.
         let address = agent.address(agent.ports.http).to_string();
-        let mut command = Command::new(binary::path("lictor"));
+        let mut command = child::command(binary::path("lictor"));
         let output = command.args(line.split(' ')).env("CONSUL_HTTP_ADDR", address).output().unwrap();
         let printed = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
         assert_eq!(output.status.code(), Some(code), "{line}: {printed:?}");
@@ -115,7 +115,7 @@ fn services_come_are_maintained_and_go(agent: &Agent) {
 
 fn a_watch_runs_a_program_at_a_change(agent: &Agent) {
     let log = agent.directory().join("watched");
-    let mut command = Command::new(binary::path("lictor"));
+    let mut command = child::command(binary::path("lictor"));
     command
         .arg("watch")
         .arg(format!("-http-addr=127.0.0.1:{}", agent.ports.http))

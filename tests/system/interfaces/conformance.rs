@@ -3,7 +3,10 @@
 
 use std::{env, panic, sync::Mutex, thread, time::Instant};
 
-use lictor_tests::conformance::{accepted::Accepted, replay, scenarios};
+use lictor_tests::{
+    conformance::{accepted::Accepted, replay, scenarios},
+    tier,
+};
 
 /// The number of scenarios that run concurrently. Each has its own agent and mostly waits.
 const AT_ONCE: usize = 3;
@@ -39,6 +42,7 @@ fn recorded_conversations() {
     assert!(problems.is_empty(), "{} of {} requests:\n{}", problems.len(), found.len(), problems.join("\n"));
 }
 
+#[tier(quick)]
 #[test]
 fn accepted_differences_are_of_known_scenarios() {
     let all = scenarios();

@@ -12,7 +12,7 @@ use std::{
 };
 
 use flate2::read::GzDecoder;
-use lictor_tests::{agent::Agent, binary, containers::succeeded, process::Process, wait};
+use lictor_tests::{agent::Agent, binary, child, containers::succeeded, process::Process, wait};
 use prost::Message;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -62,8 +62,8 @@ impl Profile {
 
 /// Runs `lictor debug` for this agent in `directory`, with the output `capture`.
 fn debug(agent: &Agent, directory: &Path, flags: &[&str]) -> Command {
-    let mut command = Command::new(binary::path("lictor"));
-    command.current_dir(directory).env_remove("CONSUL_HTTP_TOKEN").args(["debug", "-output=capture"]).args(flags);
+    let mut command = child::command(binary::path("lictor"));
+    command.current_dir(directory).args(["debug", "-output=capture"]).args(flags);
     command.arg(format!("-http-addr={}", agent.address(agent.ports.http)));
     command
 }
@@ -78,7 +78,7 @@ fn unpacked(directory: &Path) -> (PathBuf, Value) {
     let archive = directory.join("capture.tar.gz");
     assert_eq!(fs::metadata(&archive).unwrap().permissions().mode() & 0o777, 0o600);
     assert!(!directory.join("capture").exists(), "the directory is the archive now");
-    succeeded(Command::new("tar").current_dir(directory).args(["-xzf", "capture.tar.gz"]));
+    succeeded(child::command("tar").current_dir(directory).args(["-xzf", "capture.tar.gz"]));
     let bundle = directory.join("capture");
     let index = serde_json::from_slice(&fs::read(bundle.join("index.json")).unwrap()).unwrap();
     (bundle, index)
@@ -142,7 +142,7 @@ fn hidden_rows_are_omitted_and_reported() {
     let rule =
         format!("acl {{ enabled = true default_policy = \"deny\" tokens {{ initial_management = \"{SECRET}\" }} }}");
     agent.write_file("acl.hcl", &rule);
-    let agent = agent.started().shown(SECRET);
+    let agent = agent.shown(SECRET).started();
     let rules = json!({"Name": "sees-agents", "Rules": "agent_prefix \"\" { policy = \"read\" }"});
     wait::until("the first token counts", LIMIT, || agent.http().put("/v1/acl/policy", &rules));
     let token = json!({"Policies": [{"Name": "sees-agents"}]});

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lictor_tests::{agent::Agent, cluster::Cluster, installed, stop::Stop, wait};
+use lictor_tests::{agent::Agent, cluster::Cluster, stop::Stop, wait};
 use serde_json::{Value, json};
 
 /// The minimum session TTL.
@@ -88,9 +88,6 @@ fn keys_of_more_than_a_message_are_read_at_a_sidecar() {
 
 #[test]
 fn a_session_outlives_its_leader_while_it_is_renewed_and_ends_when_it_is_not() {
-    if !installed::runs_long_scenario("a session whose leader is gone") {
-        return;
-    }
     let mut cluster = Cluster::start(3, 1);
     let session = create_session(&cluster.sidecars[0], &json!({"TTL": "10s", "LockDelay": "0s"}));
     let acquire = format!("/v1/kv/lock?acquire={session}");
@@ -221,9 +218,6 @@ impl<'a> LockClient<'a> {
 
 #[test]
 fn two_contenders_never_hold_one_lock_while_leaders_are_killed() {
-    if !installed::runs_long_scenario("two contenders for a lock while leaders are killed") {
-        return;
-    }
     let mut cluster = Cluster::start(3, 2);
     let turns: [AtomicUsize; 2] = Default::default();
     let contenders: Vec<LockClient<'_>> =
@@ -259,9 +253,6 @@ fn two_contenders_never_hold_one_lock_while_leaders_are_killed() {
 
 #[test]
 fn a_lock_is_free_in_time_when_its_holder_and_the_leader_are_gone() {
-    if !installed::runs_long_scenario("a lock whose holder and leader are gone") {
-        return;
-    }
     const LOCK_DELAY: Duration = Duration::from_secs(2);
     let mut cluster = Cluster::start(3, 1);
     let session = create_session(&cluster.sidecars[0], &json!({"TTL": "10s", "LockDelay": "2s", "Checks": []}));

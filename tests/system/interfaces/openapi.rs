@@ -6,11 +6,10 @@
 
 use std::{
     path::{Path, PathBuf},
-    process::Command,
     time::{Duration, Instant},
 };
 
-use lictor_tests::{agent::Agent, installed, python, wait};
+use lictor_tests::{agent::Agent, child, python, tier, wait};
 use serde_json::{Value, json};
 
 /// Longest time until the agent's registrations are in the catalog.
@@ -26,27 +25,18 @@ const MANAGEMENT: &str = "00000000-0000-0000-0000-0000000000f1";
 /// The ACL endpoints.
 const ACCESS: &str = "^/v1/acl/";
 
-/// The directory of the installed Schemathesis.
-fn packages() -> PathBuf {
-    python::packages(&given().join("requirements.txt"), Path::new(env!("CARGO_TARGET_TMPDIR")).join("openapi"))
-}
-
+#[tier(programs)]
 #[test]
 fn an_agent_does_what_its_description_says() {
-    if !installed::runs_long_scenario("a generated test of every endpoint") {
-        return;
-    }
     let agent = Agent::dev("described").started();
     let known = fill(&agent);
     // With access control disabled, all ACL endpoints return the same error.
     ask(agent, &known, &["--exclude-path-regex", ACCESS]);
 }
 
+#[tier(programs)]
 #[test]
 fn access_control_does_what_its_description_says() {
-    if !installed::runs_long_scenario("a generated test of every endpoint with access control") {
-        return;
-    }
     let acl =
         format!(r#"acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{MANAGEMENT}" }} }}"#);
     let agent = Agent::dev("guarded").argument(format!("-hcl={acl}")).shown(MANAGEMENT).started();
@@ -57,10 +47,13 @@ fn access_control_does_what_its_description_says() {
 
 /// Runs Schemathesis against the agent. `known` contains the IDs and names of existing objects.
 fn ask(agent: Agent, known: &Value, arguments: &[&str]) {
-    let mut command = Command::new("python3");
+    let mut command = child::command("python3");
     command.args(["-m", "schemathesis.cli", "--no-color", "--config-file"]).arg(given().join("schemathesis.toml"));
     command.arg("run").arg(format!("http://127.0.0.1:{}/v1/openapi.json", agent.ports.http)).args(arguments);
-    command.current_dir(agent.directory()).env("PYTHONPATH", packages()).env("PYTHONDONTWRITEBYTECODE", "1");
+    command
+        .current_dir(agent.directory())
+        .env("PYTHONPATH", python::packages("tests/openapi"))
+        .env("PYTHONDONTWRITEBYTECODE", "1");
     command.env("SCHEMATHESIS_HOOKS", given().join("hooks.py")).env("LICTOR_KNOWN", known.to_string());
     let start = Instant::now();
     let output = command.output().unwrap();

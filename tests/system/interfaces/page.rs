@@ -1,17 +1,15 @@
 //! The web UI in a real browser: Chromium, driven by Selenium, opens it at a server and at a sidecar.
 //!
-//! The browser tests are in `tests/page/everything.py`. Their PyPI packages are installed into the build directory,
-//! once, with the host's `python3 -m pip`. The script prints the result and measurements of each step. A test here
-//! starts the agents and fails if the script fails.
+//! The browser tests are in `tests/page/everything.py`. The script prints the result and measurements of each step.
+//! A test here starts the agents and fails if the script fails.
 
 use std::{
     env,
     path::{Path, PathBuf},
-    process::Command,
     time::Duration,
 };
 
-use lictor_tests::{agent::Agent, cluster::Cluster, installed, process::Process, python, wait};
+use lictor_tests::{agent::Agent, child, cluster::Cluster, installed, process::Process, python, tier, wait};
 use serde_json::json;
 
 /// The secret of the management token.
@@ -22,11 +20,6 @@ const LIMIT: Duration = Duration::from_secs(900);
 /// The directory of the scripts.
 fn scripts() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("page")
-}
-
-/// The directory of the installed packages.
-fn packages() -> PathBuf {
-    python::packages(&scripts().join("requirements.txt"), Path::new(env!("CARGO_TARGET_TMPDIR")).join("page"))
 }
 
 /// Whether a browser is installed. Prints the missing programs.
@@ -58,15 +51,17 @@ fn look_at(part: &str, path: &str, configure: impl Fn(Agent) -> Agent) {
 
 /// Runs one part of the scripts against these agents.
 fn run(part: &str, server: &Agent, sidecar: &Agent, more: &[(&str, String)]) {
-    let mut command = Command::new("python3");
+    let mut command = child::command("python3");
     command.arg(scripts().join("everything.py")).arg(part);
-    command.env("PYTHONPATH", packages()).env("PYTHONDONTWRITEBYTECODE", "1").env("PYTHONUNBUFFERED", "1");
+    command
+        .env("PYTHONPATH", python::packages("tests/page"))
+        .env("PYTHONDONTWRITEBYTECODE", "1")
+        .env("PYTHONUNBUFFERED", "1");
     command.env("LICTOR_SERVER", server.address(server.ports.http).to_string());
     command.env("LICTOR_SIDECAR", sidecar.address(sidecar.ports.http).to_string());
     command.env("LICTOR_NODE", &sidecar.name).env("LICTOR_TOKEN", MANAGEMENT);
     command.envs(more.iter().map(|(name, value)| (name, value)));
-    // The browser driver and the agents are reached without a proxy.
-    command.env("NO_PROXY", "127.0.0.1,localhost").env("no_proxy", "127.0.0.1,localhost");
+    command.envs(env::vars_os().filter(|(name, _)| name == "LICTOR_PAGE_PICTURES"));
     let mut scripts = Process::start("page", sidecar.directory(), &mut command);
     let status = scripts.wait(LIMIT);
     let output = scripts.output();
@@ -77,6 +72,7 @@ fn run(part: &str, server: &Agent, sidecar: &Agent, more: &[(&str, String)]) {
     assert!(status.success(), "{status}\n{}\n{}", failed.join("\n"), scripts.log());
 }
 
+#[tier(programs)]
 #[test]
 fn every_view_shows_and_changes_what_there_is() {
     let dashboards = r#"ui_config { dashboard_url_templates {
@@ -84,32 +80,27 @@ fn every_view_shows_and_changes_what_there_is() {
     look_at("open", "/ui/", |agent| agent.argument(format!("-hcl={dashboards}")));
 }
 
+#[tier(programs)]
 #[test]
 fn every_view_does_so_with_access_control_and_tells_nothing_else() {
-    if !installed::runs_long_scenario("the web page with access control") {
-        return;
-    }
     look_at("guarded", "/ui/", with_access_control);
 }
 
+#[tier(programs)]
 #[test]
 fn instances_are_drained_and_the_lookups_of_a_thousand_services_are_mapped() {
     look_at("traffic", "/ui/", with_access_control);
 }
 
+#[tier(programs)]
 #[test]
 fn ten_thousand_instances_are_no_burden() {
-    if !installed::runs_long_scenario("the web page with 10,000 instances") {
-        return;
-    }
     look_at("large", "/registry/ui/", |agent| agent);
 }
 
+#[tier(programs)]
 #[test]
 fn another_datacenter_is_shown_as_it_changes_and_when_it_is_lost() {
-    if !installed::runs_long_scenario("the web page of another datacenter") {
-        return;
-    }
     if !is_possible() {
         return;
     }
@@ -124,11 +115,9 @@ fn another_datacenter_is_shown_as_it_changes_and_when_it_is_lost() {
     run("far", &remote, &sidecar, &[("LICTOR_FAR", remote.pid().to_string())]);
 }
 
+#[tier(programs)]
 #[test]
 fn another_leader_is_shown_at_once() {
-    if !installed::runs_long_scenario("the web page while another server leads") {
-        return;
-    }
     if !is_possible() {
         return;
     }

@@ -1,15 +1,12 @@
 //! The Python example watches a real sidecar through all changes of a service and through the loss of the sidecar.
-//!
-//! Its packages are installed from PyPI into the build directory, once, with the host's `python3 -m pip`.
 
 use std::{
     env,
     path::{Path, PathBuf},
-    process::Command,
     time::Duration,
 };
 
-use lictor_tests::{agent::Agent, cluster::Cluster, installed, process::Process, python, wait};
+use lictor_tests::{agent::Agent, child, cluster::Cluster, process::Process, python, tier, wait};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -21,21 +18,14 @@ fn example() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/watch-python")
 }
 
-/// The directory of the installed packages.
-fn packages() -> PathBuf {
-    python::packages(&example().join("requirements.txt"), Path::new(env!("CARGO_TARGET_TMPDIR")).join("watch-python"))
-}
-
+#[tier(programs)]
 #[test]
 fn the_python_example_prints_what_comes_goes_and_fails() {
-    if !installed::runs_long_scenario("the example in Python") {
-        return;
-    }
-    let packages = packages();
+    let packages = python::packages("examples/watch-python");
     let mut cluster = Cluster::start(1, 2);
     // The example uses one sidecar, the slim one, and the services change at the other.
     let (watched, asked) = (&cluster.sidecars[0], &cluster.sidecars[1]);
-    let mut command = Command::new("python3");
+    let mut command = child::command("python3");
     command.arg(example().join("watch.py")).arg("hello").arg(format!("--agent=127.0.0.1:{}", asked.ports.grpc));
     command.env("PYTHONPATH", packages).env("PYTHONDONTWRITEBYTECODE", "1");
     let mut watch = Watch { process: Process::start("watch", asked.directory(), &mut command), seen: 0 };
@@ -68,7 +58,7 @@ fn the_python_example_prints_what_comes_goes_and_fails() {
     watch.expect("! UNAVAILABLE");
     cluster.servers[0].start();
     cluster.sidecars[1].start();
-    cluster.wait_until_complete();
+    cluster.settle();
     register(&cluster.sidecars[0], "hello-4", 84);
     watch.expect("+ sidecar-1/hello-4 127.0.0.1:84");
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use hickory_proto::{op::ResponseCode, rr::RecordType};
-use lictor_tests::{agent::Agent, cluster::Cluster, dns::Transport, wait};
+use lictor_tests::{agent::Agent, cluster::Cluster, dns::Transport, tier, wait};
 use serde_json::{Value, json};
 
 /// Longest time to wait for a condition between the parts of a test.
@@ -91,7 +91,7 @@ fn a_query_written_at_one_host_is_answered_at_every_other_with_and_without_serve
     for server in &mut cluster.servers {
         server.start();
     }
-    cluster.wait_until_complete();
+    cluster.settle();
     for agent in cluster.agents() {
         wait::until("it is answered again", LIMIT, || answers(agent, true));
     }
@@ -101,6 +101,7 @@ fn a_query_written_at_one_host_is_answered_at_every_other_with_and_without_serve
     }
 }
 
+#[tier(quick)]
 #[test]
 fn only_acl_write_reads_the_token_of_a_query_and_can_write_it_back() {
     const MANAGEMENT: &str = "9e1d1e4f-0000-4000-8000-000000000001";

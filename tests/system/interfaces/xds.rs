@@ -8,14 +8,13 @@ use std::{
     collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
-    process::Command,
     time::Duration,
 };
 
 use lictor_proto::discovery::{
     ClusterLoadAssignment, DeltaDiscoveryRequest, aggregated_discovery_service_client::AggregatedDiscoveryServiceClient,
 };
-use lictor_tests::{agent::Agent, binary, cluster::Cluster, installed, ports, process::Process, python, wait};
+use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, ports, process::Process, python, tier, wait};
 use prost::Message;
 use serde_json::json;
 use tokio_stream::StreamExt;
@@ -28,13 +27,9 @@ fn given() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("xds")
 }
 
-fn packages() -> PathBuf {
-    python::packages(&given().join("requirements.txt"), Path::new(env!("CARGO_TARGET_TMPDIR")).join("xds"))
-}
-
 /// Writes a client's bootstrap configuration, as users do.
 fn bootstrap(agent: &Agent, kind: &str, flags: &[String]) -> PathBuf {
-    let mut command = Command::new(binary::path("lictor"));
+    let mut command = child::command(binary::path("lictor"));
     command.args([kind, "bootstrap"]).arg(format!("-grpc-addr=127.0.0.1:{}", agent.ports.grpc)).args(flags);
     let output = command.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -45,10 +40,13 @@ fn bootstrap(agent: &Agent, kind: &str, flags: &[String]) -> PathBuf {
 
 /// Runs the scenario at an agent, for at least one round of changes.
 fn play(agent: &Agent, seconds: u32, kind: &str, bootstrap: &Path, port: u16) {
-    let mut command = Command::new("python3");
+    let mut command = child::command("python3");
     command.arg(given().join("scenario.py")).arg(format!("127.0.0.1:{}", agent.ports.http));
     command.args([&seconds.to_string(), kind, &port.to_string()]);
-    command.env("PYTHONPATH", packages()).env("PYTHONDONTWRITEBYTECODE", "1").env("GRPC_XDS_BOOTSTRAP", bootstrap);
+    command
+        .env("PYTHONPATH", python::packages("tests/xds"))
+        .env("PYTHONDONTWRITEBYTECODE", "1")
+        .env("GRPC_XDS_BOOTSTRAP", bootstrap);
     let output = command.output().unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
     eprintln!("{kind}: {printed}");
@@ -115,15 +113,13 @@ async fn a_named_service_is_copied_if_necessary() {
     assert_eq!(next().await, [81, 82].into());
 }
 
+#[tier(programs)]
 #[test]
 fn no_request_through_envoy_fails_while_instances_change() {
-    if !installed::runs_long_scenario("Envoy") {
-        return;
-    }
     let mut cluster = Cluster::start(1, 1);
     let port = ports::free();
     let file = bootstrap(&cluster.sidecars[0], "envoy", &[format!("-port={port}")]);
-    let mut command = Command::new(packages().join("envoy/_bin/envoy"));
+    let mut command = child::command(python::packages("tests/xds").join("envoy/_bin/envoy"));
     command.arg("-c").arg(&file).args(["--disable-hot-restart", "--concurrency", "1", "-l", "warning"]);
     let mut envoy = Process::start("envoy", cluster.sidecars[0].directory(), &mut command);
     wait::until("the proxy listens", LIMIT, || {
@@ -133,11 +129,9 @@ fn no_request_through_envoy_fails_while_instances_change() {
     assert_eq!(envoy.exit_status(), None);
 }
 
+#[tier(programs)]
 #[test]
 fn no_call_of_a_grpc_client_fails_while_instances_change() {
-    if !installed::runs_long_scenario("a gRPC client that resolves xds:///NAME") {
-        return;
-    }
     let mut cluster = Cluster::start(1, 1);
     let file = bootstrap(&cluster.sidecars[0], "grpc", &[]);
     play_with_and_without_servers("grpc", &file, 0, &mut cluster);

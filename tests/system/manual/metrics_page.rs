@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lictor_tests::agent::Agent;
+use lictor_tests::{agent::Agent, tier};
 use regex::Regex;
 use serde_json::json;
 
@@ -78,6 +78,7 @@ fn shown(text: &str) -> BTreeMap<String, Shown> {
     all
 }
 
+#[tier(quick)]
 #[test]
 fn the_page_has_a_row_for_each_name_and_for_no_other() {
     let (rows, names) = (rows(), names());
@@ -91,6 +92,7 @@ fn the_page_has_a_row_for_each_name_and_for_no_other() {
     );
 }
 
+#[tier(quick)]
 #[test]
 fn a_row_says_what_an_agent_shows() {
     let agent = Agent::dev("metrics").started();
@@ -115,6 +117,7 @@ fn a_row_says_what_an_agent_shows() {
     }
 }
 
+#[tier(quick)]
 #[test]
 fn documents_name_only_existing_metrics() {
     let names = names();

@@ -1,13 +1,8 @@
 //! Causes each finding of `lictor doctor`. Those about certificates and failing backups are with the tests of these features.
 
-use std::{fs, process::Command};
+use std::fs;
 
-use lictor_tests::{
-    cluster::Cluster,
-    doctor, former, installed,
-    namespaces::{Entered, enter_test},
-    skips::skip,
-};
+use lictor_tests::{child, cluster::Cluster, doctor, former, installed, namespaces::enter_test, tier};
 
 use super::*;
 use crate::access::rules::{bare_sidecar, start_alone};
@@ -33,6 +28,7 @@ fn a_healthy_cluster_has_no_finding_until_it_loses_servers() {
     );
 }
 
+#[tier(programs)]
 #[test]
 fn faults_of_sidecars_reach_the_leader() {
     let (Some(former), Some(_)) = (former::find(), installed::find("faketime", "faketime")) else { return };
@@ -91,10 +87,8 @@ fn recursors_that_ask_each_other_form_a_loop() {
 
 #[test]
 fn faults_of_a_host_are_found() {
-    match enter_test(module_path!(), "faults_of_a_host_are_found") {
-        Entered::Inside => {}
-        Entered::Ran(status) => return assert!(status.success(), "inside namespaces: {status}"),
-        Entered::Impossible(reason) => return skip("namespaces", &reason),
+    if !enter_test() {
+        return;
     }
     let everywhere = r#"-hcl=serf_lan = "0.0.0.0" acl { enabled = true } backup { interval = "1s" retain = 1 }"#;
     let flags = ["-client=0.0.0.0", "-bind=0.0.0.0", "-advertise=127.0.0.1", everywhere];
@@ -103,9 +97,14 @@ fn faults_of_a_host_are_found() {
     fs::create_dir_all(&data).unwrap();
     fs::write(&resolver, "nameserver 127.0.0.1\n").unwrap();
     assert!(
-        Command::new("mount").args(["-t", "tmpfs", "-o", "size=100m", "tmpfs"]).arg(&data).status().unwrap().success()
+        child::command("mount")
+            .args(["-t", "tmpfs", "-o", "size=100m", "tmpfs"])
+            .arg(&data)
+            .status()
+            .unwrap()
+            .success()
     );
-    assert!(Command::new("mount").arg("--bind").arg(&resolver).arg("/etc/resolv.conf").status().unwrap().success());
+    assert!(child::command("mount").arg("--bind").arg(&resolver).arg("/etc/resolv.conf").status().unwrap().success());
     let server = server.started();
     let ports =
         ["Tokens can cross", "without a certificate", "gossip port"].map(|text| ("warning open-port open", text));

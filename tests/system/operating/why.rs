@@ -76,12 +76,13 @@ fn each_way_to_be_absent_has_its_reason() {
     let for_dns = own_token("dns", token(&server, "dns", DNS_RULES));
     let host = sidecar("host", &server).argument(for_dns).argument("-hcl=dns_config { only_passing = true }");
     // The agent's token may write its node, but no service.
-    let host = host.argument(r#"-hcl=service { name = "refused" port = 83 }"#).argument(USED_MODE).started();
+    let host = host.argument(r#"-hcl=service { name = "refused" port = 83 }"#).argument(USED_MODE).started_unsettled();
     let mut gone = sidecar("gone", &server).started();
     put(&gone, "/v1/agent/service/register", &json!({"Name": "on-dead-node", "Port": 84}));
     gone.kill();
-    let tokenless =
-        bare_sidecar("tokenless", &server).argument(own_token("dns", "5ec2e700-0000-4000-8000-00000000dead")).started();
+    let tokenless = bare_sidecar("tokenless", &server)
+        .argument(own_token("dns", "5ec2e700-0000-4000-8000-00000000dead"))
+        .started_unsettled();
     fill(&server, &host);
     for (name, has_answer, kinds) in [
         ("healthy", true, ""),

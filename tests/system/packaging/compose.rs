@@ -8,7 +8,7 @@ use std::{
     process::{self, Command},
 };
 
-use lictor_tests::{containers, installed, skips::skip};
+use lictor_tests::{child, containers, skips::skip, tier};
 use tempfile::TempDir;
 
 /// Time limit for the whole tour, in seconds. It only ends a hanging command: each condition has a shorter limit. Beside other tests,
@@ -60,7 +60,7 @@ impl Project {
     }
 
     fn limited(&self, seconds: &str, program: &str) -> Command {
-        let mut command = Command::new("timeout");
+        let mut command = child::command("timeout");
         command.args(["--kill-after=5", seconds, program]).current_dir(&self.root);
         command
             .env("COMPOSE_PROJECT_NAME", &self.image)
@@ -83,11 +83,9 @@ impl Drop for Project {
     }
 }
 
+#[tier(programs)]
 #[test]
 fn the_tour_through_two_datacenters() {
-    if !installed::runs_long_scenario("the tour through two datacenters in containers") {
-        return;
-    }
     let directory = TempDir::new().unwrap();
     let Some(project) = Project::prepared(directory.path()) else { return };
     containers::attempt(project.compose().args(["up", "-d", "--no-build"])).unwrap();

@@ -3,13 +3,13 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     env,
-    process::Command,
 };
 
+use lictor_tests::{binary, source, tier};
 use serde_json::{Value, json};
 
 fn cargo(arguments: &[&str]) -> String {
-    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let mut cargo = binary::cargo();
     let output = cargo.current_dir(env!("CARGO_MANIFEST_DIR")).args(arguments).output().unwrap();
     assert!(output.status.success(), "cargo {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
@@ -26,7 +26,7 @@ fn tree(package: &str) -> BTreeSet<String> {
 
 /// The layers, by the folders of their crates: a crate and its tests may use those of its own layer and of earlier ones.
 const LAYERS: [&[&str]; 11] = [
-    &["tests/linear", "tests/ports", "examples/hello"],
+    &["tests/features", "tests/linear", "tests/support", "tests/tier", "examples/hello"],
     &["shared/foundation/*"],
     &["shared/model/*"],
     &["shared/cluster/*"],
@@ -41,11 +41,13 @@ const LAYERS: [&[&str]; 11] = [
 /// The most links in a chain of this workspace's crates that a program is built from. They compile one after the other.
 const LONGEST_CHAIN: usize = 9;
 
+#[tier(quick)]
 #[test]
 fn crates_that_are_never_linked() {
     for (package, unwanted) in [
+        ("lictor", vec!["lictor-features", "lictor-test-support"]),
         ("lictor-sidecar", vec!["openraft", "redb", "lictor-server", "opentelemetry-proto", "pprof", "backtrace"]),
-        ("lictor-server", vec!["lictor-sidecar", "lictor-linear", "lictor-ports", "turmoil"]),
+        ("lictor-server", vec!["lictor-sidecar", "lictor-linear", "lictor-test-support", "turmoil"]),
         ("lictor-proto", vec!["openraft", "redb"]),
         ("lictor-client", vec!["lictor-base", "lictor-registry", "lictor-grpc", "openraft"]),
         ("lictor-http", vec!["lictor-dns", "lictor-grpc", "lictor-ui", "lictor-proto"]),
@@ -82,6 +84,7 @@ fn workspace() -> BTreeMap<String, Value> {
     metadata["packages"].as_array().unwrap().iter().map(named).collect()
 }
 
+#[tier(quick)]
 #[test]
 fn crates_depend_on_lower_layers_only() {
     let workspace = workspace();
@@ -103,6 +106,7 @@ fn crates_depend_on_lower_layers_only() {
     }
 }
 
+#[tier(quick)]
 #[test]
 fn no_chain_of_crates_is_too_long() {
     fn chain(workspace: &BTreeMap<String, Value>, name: &str) -> Vec<String> {
@@ -116,10 +120,37 @@ fn no_chain_of_crates_is_too_long() {
     assert!(longest.len() - 1 <= LONGEST_CHAIN, "{longest:?}");
 }
 
+/// The crates that Cargo compiles for these arguments, each with its features.
+fn compiled(arguments: &[&str]) -> BTreeSet<String> {
+    let text = cargo(
+        &[&["tree", "--locked", "--manifest-path=../Cargo.toml", "--prefix=none", "--format={p} {f}"], arguments]
+            .concat(),
+    );
+    text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+}
+
+#[test]
+fn the_demo_and_the_tests_of_each_crate_share_the_build_of_the_workspace() {
+    let all = compiled(&["--workspace"]);
+    let tests = workspace().into_keys().map(|name| format!("--package={name}"));
+    for selection in tests.chain(["--edges=no-dev".into()]) {
+        let again = &compiled(&[&selection]) - &all;
+        assert!(
+            again.is_empty(),
+            "`cargo tree {selection}` has fewer features than the workspace: {again:#?}\n\
+             The crate needs `lictor-features` in its dev-dependencies. Add missing features to \
+             tests/features/Cargo.toml, or to these dev-dependencies if they belong to a crate of Lictor."
+        );
+    }
+}
+
+#[tier(quick)]
 #[test]
 fn aws_lc_is_nowhere() {
-    let all = cargo(&["tree", "--locked", "--workspace", "--target=all", "--prefix=none", "--format={p}"]);
-    let found: Vec<&str> = all.lines().filter(|line| line.starts_with("aws-lc")).collect();
+    // The file has the crates of all platforms, also those that were never downloaded.
+    let lock = std::fs::read_to_string(source::root().join("Cargo.lock")).unwrap();
+    assert!(lock.contains("name = \"ring\""));
+    let found: Vec<&str> = lock.lines().filter(|line| line.starts_with("name = \"aws-lc")).collect();
     assert!(found.is_empty(), "two TLS providers panic at the first handshake; use ring alone: {found:?}");
 }
 
@@ -152,6 +183,7 @@ fn is_allowed(expression: &str, allowed: &BTreeSet<&str>) -> bool {
     parts.iter().any(|alternative| alternative.iter().all(holds))
 }
 
+#[tier(quick)]
 #[test]
 fn licences_and_sources_are_those_of_deny_toml() {
     let deny = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/deny.toml")).unwrap();

@@ -10,7 +10,7 @@ use lictor_tests::{
     containers::{attempt, docker, image_context, succeeded},
     dns, http,
     skips::skip,
-    wait,
+    tier, wait,
 };
 use tempfile::TempDir;
 
@@ -85,6 +85,7 @@ fn wait_for_members(container: &str, count: usize) {
     });
 }
 
+#[tier(programs)]
 #[test]
 fn tutorial_with_three_servers_and_a_client() {
     let directory = TempDir::new().unwrap();
@@ -128,6 +129,7 @@ fn tutorial_with_three_servers_and_a_client() {
     assert_eq!(users, ["UID", "65532"], "the agent runs unprivileged");
 }
 
+#[tier(programs)]
 #[test]
 fn image_runs_as_any_user() {
     let directory = TempDir::new().unwrap();

@@ -3,6 +3,7 @@
 mod compose;
 mod dependencies;
 mod image;
+mod optimized;
 mod package;
 mod restart;
 mod systemd;

@@ -3,13 +3,13 @@
 //!
 //! The test skips itself, with a message, if cargo-deb is missing or no container can be started.
 
-use std::{env, fs, path::Path, process::Command, time::Duration};
+use std::{env, fs, path::Path, time::Duration};
 
 use lictor_tests::{
-    binary,
+    binary, child,
     containers::succeeded,
     debian::{Debian, SHARED},
-    installed, wait,
+    installed, tier, wait,
 };
 use tempfile::TempDir;
 
@@ -20,12 +20,9 @@ const LIMIT: Duration = Duration::from_secs(20);
 fn make(directory: &Path) {
     let program = directory.join("lictor");
     // Debug information would make the package large.
-    succeeded(Command::new("strip").arg("-o").arg(&program).arg(binary::path("lictor")));
+    succeeded(child::command("strip").arg("-o").arg(&program).arg(binary::path("lictor")));
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/deploy/deb.sh");
-    let mut command = Command::new(script);
-    for (variable, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CARGO_PKG_")) {
-        command.env_remove(variable);
-    }
+    let mut command = child::command(script);
     succeeded(command.arg("-o").arg(directory.join("lictor.deb")).arg(&program).arg("--fast"));
     fs::remove_file(&program).unwrap();
 }
@@ -45,11 +42,10 @@ fn process(debian: &Debian) -> (String, String) {
     (pid, status)
 }
 
+#[tier(release)]
 #[test]
 fn the_package_is_installed_replaced_removed_and_purged() {
-    if !installed::runs_long_scenario("the Debian package")
-        || installed::find_or("cargo-deb", "cargo install cargo-deb --locked").is_none()
-    {
+    if installed::find_or("cargo-deb", "cargo install cargo-deb --locked").is_none() {
         return;
     }
     let directory = TempDir::new().unwrap();

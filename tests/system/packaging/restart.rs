@@ -14,7 +14,7 @@ use lictor_tests::{
     debian::{Debian, SHARED},
     dns, http,
     ports::{self, Ports},
-    wait,
+    tier, wait,
 };
 use serde_json::{Value, json};
 
@@ -34,9 +34,9 @@ struct Host {
     ports: Ports,
 }
 
+#[tier(release)]
 #[test]
 fn restarts_are_invisible_and_a_stop_leaves() {
-    drop(binary::path("lictor"));
     let Some(debian) = Debian::started_in_this_network(&binary::directory()) else { return };
     let cluster = Cluster::start(1, 1);
     let (mut host, watcher) = (Host::install(debian, &cluster.servers[0]), &cluster.sidecars[0]);

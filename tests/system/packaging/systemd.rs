@@ -1,12 +1,13 @@
 //! The unit in `examples/deploy`: systemd accepts every setting and rates its sandbox well.
 
-use std::{fs, process::Command};
+use std::fs;
 
-use lictor_tests::{binary, installed};
+use lictor_tests::{binary, child, installed, tier};
 
 /// The maximum exposure level, on systemd's scale to 10. The rest is due to network access.
 const MOST_EXPOSURE: f64 = 2.0;
 
+#[tier(programs)]
 #[test]
 fn systemd_accepts_and_rates_the_unit() {
     let Some(analyzer) = installed::find("systemd-analyze", "systemd") else { return };
@@ -16,7 +17,7 @@ fn systemd_accepts_and_rates_the_unit() {
     // The binary need not be installed on the test machine.
     let program = binary::path("lictor").display().to_string();
     fs::write(&path, unit.replace("/usr/bin/lictor", &program)).unwrap();
-    let analyze = |arguments: &[&str]| Command::new(&analyzer).args(arguments).arg(&path).output();
+    let analyze = |arguments: &[&str]| child::command(&analyzer).args(arguments).arg(&path).output();
     let verified = analyze(&["verify", "--man=no"]).unwrap();
     let printed = String::from_utf8_lossy(&verified.stderr);
     let about_it: Vec<&str> = printed.lines().filter(|line| line.contains("lictor.service")).collect();

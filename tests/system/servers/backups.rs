@@ -1,8 +1,10 @@
 //! The leader's backups, in a directory and in a real S3 server.
 
-use std::{fs, path::Path, process::Command, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
-use lictor_tests::{agent::Agent, cluster::Cluster, doctor, http, installed, ports, process::Process, wait};
+use lictor_tests::{
+    agent::Agent, child, cluster::Cluster, doctor, http, installed, ports, process::Process, tier, wait,
+};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -72,7 +74,7 @@ fn start_s3(weed: &Path, home: &Path) -> (Process, u16, u16) {
     let key = json!({"accessKey": "lictor", "secretKey": "right"});
     let identities = json!({"identities": [{"name": "lictor", "credentials": [key], "actions": ["Admin"]}]});
     fs::write(home.join("s3.json"), identities.to_string()).unwrap();
-    let (s3, files, mut command) = (ports::free(), ports::free(), Command::new(weed));
+    let (s3, files, mut command) = (ports::free(), ports::free(), child::command(weed));
     command.current_dir(home).args([
         "server",
         "-ip=127.0.0.1",
@@ -99,6 +101,7 @@ fn start_s3(weed: &Path, home: &Path) -> (Process, u16, u16) {
     (process, s3, files)
 }
 
+#[tier(programs)]
 #[test]
 fn a_bucket_gets_backups_in_parts_and_only_with_the_right_key() {
     let Some(weed) = installed::find_or("weed", "conda-forge: seaweedfs") else { return };

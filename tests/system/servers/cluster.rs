@@ -15,14 +15,15 @@ use std::{
 use lictor_tests::{
     agent::{Agent, texts},
     cluster::Cluster,
-    dns, http, wait,
+    dns, http, tier, wait,
 };
 use serde_json::json;
 
 /// Longest time until other agents see an acknowledged write.
 const SPREAD_LIMIT: Duration = Duration::from_secs(5);
-/// Longest time from the kill of the leader until writes succeed. The documented limit is 2 s; the rest is slack for a
-/// busy machine. The test prints the measured time.
+/// Longest time from the kill of the leader until writes succeed, as documented.
+const PROMISED_FAIL_OVER_LIMIT: Duration = Duration::from_secs(2);
+/// That limit with slack for a busy machine.
 const FAIL_OVER_LIMIT: Duration = Duration::from_secs(5);
 /// Longest time until an agent has registered a service that it accepted while there was no leader.
 const RETRY_LIMIT: Duration = Duration::from_secs(15);
@@ -91,6 +92,16 @@ fn wiped_server_replaces_its_former_identity() {
 
 #[test]
 fn nothing_acknowledged_is_lost_and_lookups_never_fail() {
+    kill_servers_under_load(FAIL_OVER_LIMIT);
+}
+
+#[tier(release)]
+#[test]
+fn writes_resume_in_the_promised_time() {
+    kill_servers_under_load(PROMISED_FAIL_OVER_LIMIT);
+}
+
+fn kill_servers_under_load(fail_over_limit: Duration) {
     let mut cluster = Cluster::start(3, 2);
     let steady = json!({"ID": "steady-1", "Name": "steady", "Port": 7000});
     cluster.sidecars[0].http().put("/v1/agent/service/register", &steady).unwrap();
@@ -121,7 +132,7 @@ fn nothing_acknowledged_is_lost_and_lookups_never_fail() {
         });
         let returned: Vec<Duration> = returned.iter().map(|&instant| instant - killed).collect();
         eprintln!("leader killed: writes worked again after {returned:?} (one figure for each writer)");
-        assert!(returned.iter().all(|&time| time < FAIL_OVER_LIMIT), "{returned:?}");
+        assert!(returned.iter().all(|&time| time < fail_over_limit), "{returned:?}");
         wait_for_rounds(&writers, 50);
     });
     lookers.iter().for_each(LookupClient::verify);
@@ -131,7 +142,7 @@ fn nothing_acknowledged_is_lost_and_lookups_never_fail() {
 
     // The old leader restarts and catches up. Then all servers are killed at the same time.
     cluster.servers[leader].start();
-    cluster.wait_until_complete();
+    cluster.settle();
     writers.iter().for_each(|writer| writer.verify(&cluster.servers[leader]));
     let stop = Stop::default();
     thread::scope(|scope| {
@@ -144,7 +155,7 @@ fn nothing_acknowledged_is_lost_and_lookups_never_fail() {
             rounds.min().filter(|&least| least >= 100).ok_or("fewer than 100 rounds")
         });
         cluster.servers.iter_mut().for_each(Agent::start);
-        cluster.wait_until_complete();
+        cluster.settle();
     });
     lookers.iter().for_each(LookupClient::verify);
     for agent in cluster.agents() {

@@ -14,7 +14,7 @@ use hickory_proto::{op::ResponseCode, rr::RecordType};
 use lictor_tests::{
     agent::{Agent, texts},
     dns::Transport,
-    http, wait,
+    http, tier, wait,
 };
 use rustix::process::Signal;
 use serde_json::json;
@@ -116,6 +116,7 @@ fn ask_by_dns(world: &World) {
     assert_eq!((&answer["Datacenter"], &answer["Failovers"]), (&json!("two"), &json!(1)));
 }
 
+#[tier(quick)]
 #[test]
 fn one_joined_server_brings_in_all_and_each_datacenter_answers_for_the_other() {
     let mut world = World::start();

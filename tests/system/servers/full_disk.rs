@@ -7,17 +7,10 @@
 use std::{
     fs,
     path::Path,
-    process::Command,
     time::{Duration, Instant},
 };
 
-use lictor_tests::{
-    agent::Agent,
-    cluster::Cluster,
-    namespaces::{Entered, enter_test},
-    skips::skip,
-    wait,
-};
+use lictor_tests::{agent::Agent, child, cluster::Cluster, namespaces::enter_test, wait};
 
 /// Size of the file system, in bytes: much more than an empty log needs.
 const DISK_BYTES: usize = 24 << 20;
@@ -26,25 +19,10 @@ const VALUE_BYTES: usize = 64 << 10;
 /// Longest time until a server notices that its disk is full.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Returns true inside namespaces. Outside, runs the test again inside and returns false.
-fn inside(test: &str) -> bool {
-    match enter_test(module_path!(), test) {
-        Entered::Inside => true,
-        Entered::Ran(status) => {
-            assert!(status.success(), "inside namespaces: {status}");
-            false
-        }
-        Entered::Impossible(reason) => {
-            skip("namespaces", &reason);
-            false
-        }
-    }
-}
-
 fn mount(directory: &Path) {
     fs::create_dir_all(directory).unwrap();
     let size = format!("size={DISK_BYTES}");
-    let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(directory).status().unwrap();
+    let mounted = child::command("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(directory).status().unwrap();
     assert!(mounted.success(), "a small file system at {}: {mounted}", directory.display());
 }
 
@@ -91,7 +69,7 @@ fn has_all(agent: &Agent, keys: &[String]) {
 
 #[test]
 fn a_server_whose_disk_is_full_ends_loudly_and_loses_nothing() {
-    if !inside("a_server_whose_disk_is_full_ends_loudly_and_loses_nothing") {
+    if !enter_test() {
         return;
     }
     let mut agent = Agent::server("server-1", 1);
@@ -119,7 +97,7 @@ fn a_server_whose_disk_is_full_ends_loudly_and_loses_nothing() {
 
 #[test]
 fn two_servers_go_on_when_the_disk_of_the_third_is_full() {
-    if !inside("two_servers_go_on_when_the_disk_of_the_third_is_full") {
+    if !enter_test() {
         return;
     }
     let mut cluster = Cluster::start_with(3, 0, |agent| {
@@ -143,10 +121,10 @@ fn two_servers_go_on_when_the_disk_of_the_third_is_full() {
 
     fs::remove_file(&ballast).unwrap();
     let size = format!("remount,size={}", 4 * DISK_BYTES);
-    let larger = Command::new("mount").args(["-o", &size]).arg(first.data_directory()).status().unwrap();
+    let larger = child::command("mount").args(["-o", &size]).arg(first.data_directory()).status().unwrap();
     assert!(larger.success());
     cluster.servers[0].start();
-    cluster.wait_until_complete();
+    cluster.settle();
     wait::until("it has caught up", LIMIT, || {
         let last = acknowledged.last().unwrap();
         let answer = cluster.servers[0].http().get(&format!("/v1/kv/{last}?stale"))?;

@@ -6,6 +6,7 @@ mod cluster;
 mod datacenters;
 mod full_disk;
 mod histories;
+mod interrupted_restore;
 mod large;
 mod leader_changes;
 mod operator;

@@ -1,13 +1,11 @@
 //! A server starts with the data of a released version, converts it, and can be killed at any moment of that.
 
 use std::{
-    fs,
-    process::Command,
-    thread,
+    fs, thread,
     time::{Duration, Instant},
 };
 
-use lictor_tests::{agent::Agent, containers::succeeded};
+use lictor_tests::{agent::Agent, child, containers::succeeded};
 
 /// The data directory of a server of commit 978a024, with access control and 303 keys.
 const FORMER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/released/format-2.tar.gz");
@@ -25,7 +23,7 @@ fn server() -> Agent {
     let agent = Agent::server(NAME, 1).argument(acl).shown(TOKEN);
     let data = agent.data_directory();
     fs::create_dir_all(&data).unwrap();
-    succeeded(Command::new("tar").args(["-xzf", FORMER, "--strip-components=1", "-C"]).arg(&data));
+    succeeded(child::command("tar").args(["-xzf", FORMER, "--strip-components=1", "-C"]).arg(&data));
     agent
 }
 

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lictor_tests::{agent::Agent, cluster::Cluster, http::Answer, wait};
+use lictor_tests::{agent::Agent, child, cluster::Cluster, http::Answer, wait};
 use serde_json::{Value, json};
 
 /// Time limit for saving or restoring a small snapshot.
@@ -137,7 +137,7 @@ fn a_restore_replaces_everything_everywhere_and_no_index_goes_back() {
     assert_eq!(put(one, &format!("/v1/session/renew/{session}"), "")[0]["ID"], session);
     // The members of this cluster are registered again.
     let mut cluster = cluster;
-    cluster.wait_until_complete();
+    cluster.settle();
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn a_fresh_cluster_gives_the_same_answers_and_goes_on_from_the_saved_index() {
     for server in &mut new.servers {
         server.start();
     }
-    new.wait_until_complete();
+    new.settle();
     new.agents().for_each(check);
     let at = index(&new.sidecars[0], "/v1/kv/?recurse");
     put(&new.sidecars[0], "/v1/kv/k/000", "new");
@@ -195,7 +195,7 @@ fn the_command_saves_inspects_and_restores_and_what_is_no_snapshot_changes_nothi
     let (code, out, err) = invoke(&["snapshot", "save", path]);
     assert!(code == Some(0) && out.starts_with("Saved and verified snapshot to index "), "{out}{err}");
     let inspect = |arguments: &[&str]| {
-        let output = std::process::Command::new(lictor_tests::binary::path("lictor"));
+        let output = child::command(lictor_tests::binary::path("lictor"));
         let mut command = output;
         let output = command.args(["snapshot", "inspect"]).args(arguments).output().unwrap();
         (
@@ -266,7 +266,7 @@ fn a_lock_in_an_archive_of_consul_is_held_on_a_host_that_has_another_id_here() {
     assert!(present["Node"] == former["Node"] && present["ID"] != former["ID"], "{present} {former}");
     let answer = restore(&cluster.sidecars[0], &archive);
     assert_eq!(answer.status, 200, "{}", answer.text());
-    cluster.wait_until_complete();
+    cluster.settle();
     // The leader has compared the catalog with its members, and the agent with its own.
     let server = &cluster.servers[0];
     wait::until("the server is there again", SPREAD_LIMIT, || {
@@ -278,42 +278,4 @@ fn a_lock_in_an_archive_of_consul_is_held_on_a_host_that_has_another_id_here() {
     let lock = agent.http().json("/v1/kv/lock").unwrap()[0].clone();
     assert_eq!((&lock["Session"], &lock["Flags"]), (&json!(session), &json!(42)));
     assert_eq!(put(agent, &format!("/v1/session/renew/{session}"), "")[0]["ID"], session);
-}
-
-#[test]
-fn leader_crash_during_restore_is_atomic() {
-    let mut cluster = Cluster::start(3, 1);
-    for number in 0..200 {
-        put(&cluster.sidecars[0], &format!("/v1/kv/old/{number:03}"), &"x".repeat(20_000));
-    }
-    let archive = save(&cluster.sidecars[0]).body;
-    let before = index(&cluster.sidecars[0], "/v1/kv/?recurse");
-    put(&cluster.sidecars[0], "/v1/kv/mark", "here");
-    let leader = cluster.leader();
-    let answer = thread::scope(|scope| {
-        let sidecar = &cluster.sidecars[0];
-        let restoring =
-            scope.spawn(|| sidecar.http().with_time_out(TRANSFER_LIMIT).send("PUT", "/v1/snapshot", &[], &archive));
-        thread::sleep(Duration::from_millis(150));
-        cluster.servers[leader].kill();
-        restoring.join().unwrap()
-    });
-    let mark = wait::until("the others answer", SPREAD_LIMIT, || {
-        let answer = cluster.sidecars[0].http().get("/v1/kv/mark?consistent")?;
-        wait::ensure(matches!(answer.status, 200 | 404), || answer.text())?;
-        Ok::<u16, String>(answer.status)
-    });
-    eprintln!("the response was {:?}, and the mark is {mark}", answer.map(|answer| (answer.status, answer.text())));
-    cluster.servers[leader].start();
-    cluster.wait_until_complete();
-    for agent in cluster.agents() {
-        assert_eq!(agent.http().get("/v1/kv/mark").unwrap().status, mark, "{}", agent.name);
-        let keys = agent.http().json("/v1/kv/old/?keys").unwrap();
-        assert_eq!(keys.as_array().unwrap().len(), 200, "{}", agent.name);
-        assert!(index(agent, "/v1/kv/?recurse") >= before, "{}", agent.name);
-    }
-    // The restore can be repeated.
-    let answer = restore(&cluster.sidecars[0], &archive);
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    assert_eq!(cluster.sidecars[0].http().get("/v1/kv/mark").unwrap().status, 404);
 }

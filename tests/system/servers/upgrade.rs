@@ -1,12 +1,12 @@
 //! A cluster is upgraded node by node, and all nodes give the right answers after every step.
 //!
 //! The cluster starts with the previous release, built from the Git history. To start with another program:
-//! `LICTOR_FORMER=/usr/bin/lictor cargo test -p lictor-tests upgrade`.
+//! `LICTOR_FORMER=/usr/bin/lictor tests/run upgrade`.
 
-use std::{process::Command, thread, time::Duration};
+use std::{thread, time::Duration};
 
 use hickory_proto::rr::RecordType;
-use lictor_tests::{agent::Agent, cluster::Cluster, dns::Transport, former, wait};
+use lictor_tests::{agent::Agent, child, cluster::Cluster, dns::Transport, former, wait};
 use serde_json::json;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -58,7 +58,7 @@ fn former_and_current_nodes_work_together() {
         if is_current {
             return agent;
         }
-        let validated = Command::new(&former).arg("validate").arg(agent.config_directory()).output().unwrap();
+        let validated = child::command(&former).arg("validate").arg(agent.config_directory()).output().unwrap();
         // A program from before partial copies does not know the setting.
         if String::from_utf8_lossy(&validated.stderr).contains("catalog_copy") {
             agent.remove_file("copy.hcl");
@@ -69,7 +69,7 @@ fn former_and_current_nodes_work_together() {
     let waiting = cluster.agents().map(|agent| agent.name.clone()).filter(|name| name != EARLY_SIDECAR);
     for (step, name) in (2..).zip(waiting.collect::<Vec<_>>()) {
         upgrade(cluster.agents_mut().find(|agent| agent.name == name).unwrap());
-        cluster.wait_until_complete();
+        cluster.settle();
         change_and_ask(&cluster, step);
     }
     for agent in cluster.agents() {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::{Request, Response, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
-use lictor_ports::ReservedPort;
+use lictor_test_support::ReservedPort;
 use tokio::{
     net::TcpListener,
     sync::watch,

@@ -9,7 +9,7 @@ use std::{net::SocketAddr, process::Stdio, time::Duration};
 
 use agent::{Agent, Answer};
 use hello_client::{Counts, Event, Options, run};
-use lictor_ports::ReservedPort;
+use lictor_test_support::{ReservedPort, child};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     net::TcpListener,
@@ -267,8 +267,8 @@ async fn an_agent_that_answers_nonsense_is_not_asked_in_a_busy_loop() {
 async fn the_command_prints_hosts_answers_and_counts() {
     let one = Instance::start("one", None).await;
     let agent = Agent::start(Answer::hosts(5, &[one.address])).await;
-    for (name, verbose) in [("-INT", true), ("-TERM", false)] {
-        let mut child = Command::new(env!("CARGO_BIN_EXE_hello-client"))
+    for (name, verbose) in [("INT", true), ("TERM", false)] {
+        let mut child = Command::from(child::command(env!("CARGO_BIN_EXE_hello-client")))
             .args(["--agent", &agent.address.to_string(), "--interval", "5ms"])
             .args(verbose.then_some("--verbose"))
             .stdout(Stdio::piped())
@@ -281,8 +281,7 @@ async fn the_command_prints_hosts_answers_and_counts() {
         if verbose {
             assert_eq!(line().await.unwrap(), format!("{} hello from one: call 1", one.address));
         }
-        let id = child.id().unwrap().to_string();
-        assert!(Command::new("kill").args([name, &id]).status().await.unwrap().success());
+        child::signal(child.id().unwrap(), name);
         let mut last = String::new();
         while let Some(line) = line().await {
             last = line;
@@ -295,7 +294,7 @@ async fn the_command_prints_hosts_answers_and_counts() {
 #[tokio::test]
 async fn a_bad_flag_is_named_with_exit_code_1() {
     for (flag, value) in [("--agent", "nowhere"), ("--interval", "10"), ("--service", "")] {
-        let output = Command::new(env!("CARGO_BIN_EXE_hello-client")).args([flag, value]).output();
+        let output = Command::from(child::command(env!("CARGO_BIN_EXE_hello-client"))).args([flag, value]).output();
         let output = timeout(LIMIT, output).await.unwrap().unwrap();
         let text = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(1), "{text}");

@@ -16,12 +16,12 @@ use std::{
 use futures_util::FutureExt;
 use lictor_backend::{ServerName, ServersChange, forward::AskError};
 use lictor_base::tasks::Tasks;
-use lictor_ports::ReservedPort;
 use lictor_registry::{
     command::Outcome,
     model::Index,
     view::{self, Reader},
 };
+use lictor_test_support::ReservedPort;
 use tempfile::TempDir;
 use tokio::{net::TcpListener, runtime::Runtime, time::timeout};
 use tokio_stream::wrappers::TcpListenerStream;

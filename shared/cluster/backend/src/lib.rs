@@ -9,7 +9,6 @@ pub mod coalesce;
 mod copy;
 mod counted_backend;
 pub mod datacenters;
-#[cfg(any(test, feature = "fake"))]
 pub mod fake;
 pub mod forward;
 mod interface;

@@ -18,7 +18,6 @@ pub mod control;
 mod counting;
 mod endpoints;
 mod error;
-#[cfg(any(test, feature = "fixture"))]
 pub mod fixture;
 mod handlers;
 pub mod json;

@@ -18,7 +18,6 @@
 mod command;
 mod identity;
 pub mod invitation;
-#[cfg(any(test, feature = "issuer"))]
 pub mod issuer;
 pub mod login;
 pub mod own_tokens;

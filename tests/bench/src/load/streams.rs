@@ -93,7 +93,7 @@ impl Streams {
             runtime.spawn(follow(number, seen.clone()));
         }
         let streams = Self { count, seen, _runtime: runtime };
-        wait::until("every stream has the state", LIMIT, || {
+        wait::timed("every stream has the state", LIMIT, || {
             let complete = streams.seen.complete.load(Ordering::Relaxed);
             wait::ensure(complete == count, || format!("{complete} of {count} have"))
         });
@@ -111,7 +111,7 @@ impl Streams {
     /// # Panics
     /// This takes too long.
     pub fn wait_for_changes(&self, count: usize) {
-        wait::until("every stream has the changes", LIMIT, || {
+        wait::timed("every stream has the changes", LIMIT, || {
             wait::ensure(self.changes() >= count, || format!("{} of {count} have arrived", self.changes()))
         });
     }

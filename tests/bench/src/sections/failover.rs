@@ -41,6 +41,6 @@ fn fail_over(cluster: &mut Cluster, round: usize) -> f64 {
     }
     let time = start.elapsed().as_secs_f64();
     cluster.servers[leader].start();
-    cluster.wait_until_complete();
+    cluster.settle();
     time
 }

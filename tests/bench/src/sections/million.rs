@@ -84,7 +84,7 @@ pub(super) fn restart(server: &mut Agent, count: usize) -> Duration {
     server.kill();
     let start = Instant::now();
     server.start();
-    wait::until("the last key", LIMIT, || has_key(server, count - 1));
+    wait::timed("the last key", LIMIT, || has_key(server, count - 1));
     start.elapsed()
 }
 

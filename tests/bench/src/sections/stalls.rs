@@ -66,7 +66,7 @@ fn freeze(cluster: &mut Cluster, leader: usize) -> f64 {
     let sidecar = cluster.sidecars[0].http();
     let stall = longest_stall(sidecar, || cluster.servers[leader].freeze());
     cluster.servers[leader].signal(Signal::CONT);
-    cluster.wait_until_complete();
+    cluster.settle();
     stall
 }
 

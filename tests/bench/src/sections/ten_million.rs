@@ -32,7 +32,7 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let (longest, time) = write_until(&cluster.servers[leader], || {
         let began = Instant::now();
         joining.start();
-        wait::until("the new server has the last key", LIMIT, || has_key(&joining, count - 1));
+        wait::timed("the new server has the last key", LIMIT, || has_key(&joining, count - 1));
         began.elapsed()
     });
     give(

@@ -4,11 +4,13 @@ use std::{
     fs,
     net::Ipv4Addr,
     path::{Path, PathBuf},
-    process::{Command, ExitStatus},
+    process::ExitStatus,
     sync::Arc,
 };
 
-use lictor_tests::{containers::attempt, dns, http, mock_engine::MockEngine, namespaces::Host, process::Process};
+use lictor_tests::{
+    child, containers::attempt, dns, http, mock_engine::MockEngine, namespaces::Host, process::Process,
+};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -88,7 +90,7 @@ impl Node {
     pub fn mount_disk(&self) -> Result<(), String> {
         fs::create_dir_all(self.data_directory()).map_err(|error| format!("{}: {error}", self.directory.display()))?;
         let options = format!("size={DISK_BYTES},mode=700");
-        attempt(Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(self.data_directory()))
+        attempt(child::command("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(self.data_directory()))
             .map(drop)
     }
 
@@ -101,13 +103,13 @@ impl Node {
     pub fn set_disk_full(&self, is_full: bool) -> Result<(), String> {
         // The size 0 would mean "no limit".
         let size = if is_full { self.used_disk_bytes()?.max(1) } else { DISK_BYTES };
-        attempt(Command::new("mount").args(["-o", &format!("remount,size={size}")]).arg(self.data_directory()))
+        attempt(child::command("mount").args(["-o", &format!("remount,size={size}")]).arg(self.data_directory()))
             .map(drop)
     }
 
     /// Empties the data directory, and fills it with a copy of `source`, if any.
     pub fn replace_disk(&self, source: Option<&Path>) -> Result<(), String> {
-        attempt(Command::new("find").arg(self.data_directory()).args(["-mindepth", "1", "-delete"]))?;
+        attempt(child::command("find").arg(self.data_directory()).args(["-mindepth", "1", "-delete"]))?;
         source.map_or(Ok(()), |source| copy_directory(source, &self.data_directory()))
     }
 
@@ -125,7 +127,7 @@ impl Node {
 
     /// Starts `command`, which is the program and its first arguments, with the settings that were written last.
     pub fn start(&mut self, command: &[PathBuf], environment: &[(&str, String)]) {
-        let mut inside = Command::new("nsenter");
+        let mut inside = child::command("nsenter");
         inside.arg(format!("--net={}", self.host.namespace)).args(["--", "env"]);
         inside.args(environment.iter().map(|(name, value)| format!("{name}={value}")));
         inside.args(command).arg("-config-file").arg(self.directory.join("settings.json"));
@@ -150,5 +152,5 @@ pub fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<(), String> {
 
 /// Copies the content of a directory.
 pub fn copy_directory(from: &Path, to: &Path) -> Result<(), String> {
-    attempt(Command::new("cp").args(["--archive", "--no-target-directory"]).arg(from).arg(to)).map(drop)
+    attempt(child::command("cp").args(["--archive", "--no-target-directory"]).arg(from).arg(to)).map(drop)
 }

@@ -34,9 +34,7 @@ fn unstarted_server(name: &str) -> Agent {
 }
 
 pub fn server() -> Agent {
-    let server = unstarted_server("server").started();
-    wait::until("the management token works", LIMIT, || server.http().json("/v1/acl/token/self"));
-    server
+    unstarted_server("server").started()
 }
 
 /// A sidecar of `server` without any setting of access control. It stays in the catalog when it stops.

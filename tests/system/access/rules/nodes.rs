@@ -17,9 +17,9 @@ fn an_agent_without_a_token_takes_no_node() {
     register(&server, "db", "postgres");
     let vault = json!({"Node": "vault", "ID": ID, "Address": "192.0.2.2", "Service": {"Service": "vault"}});
     put(&server, "/v1/catalog/register", &vault);
-    let by_name = bare_sidecar("db", &server).started();
+    let by_name = bare_sidecar("db", &server).started_unsettled();
     // A token for its own name is not enough.
-    let _by_id = sidecar("other", &server).argument(format!("-node-id={ID}")).started();
+    let _by_id = sidecar("other", &server).argument(format!("-node-id={ID}")).started_unsettled();
     wait_for_answer(&server, Some(MANAGEMENT), "/v1/agent/members", (200, "\"other\""));
     wait::hold("the services stay", WATCH, || {
         has_node(&server, "postgres", "db 192.0.2.1").and(has_node(&server, "vault", "vault 192.0.2.2"))

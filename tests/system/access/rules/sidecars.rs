@@ -45,7 +45,7 @@ fn a_sidecar_without_a_token_lets_the_servers_answer_until_it_gets_one() {
     register(&server, "vault", "payments");
     let reader =
         token(&server, "reader", r#"service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#);
-    let sidecar = bare_sidecar("host", &server).argument(own_token("dns", reader)).started();
+    let sidecar = bare_sidecar("host", &server).argument(own_token("dns", reader)).started_unsettled();
     wait_for_answer(&sidecar, Some(reader), PAYMENTS, (200, "vault"));
     answers(&sidecar, None, PAYMENTS, (200, "[]")).unwrap();
     answers(&sidecar, None, "/v1/agent/self", (403, "Permission denied")).unwrap();
@@ -142,7 +142,7 @@ fn an_acknowledged_registration_reaches_the_catalog_or_is_counted() {
     let server = server();
     put(&server, "/v1/acl/policy", &json!({"Name": "open", "Rules": r#"service "open" { policy = "write" }"#}));
     put(&server, "/v1/acl/token/00000000-0000-0000-0000-000000000002", &json!({"Policies": [{"Name": "open"}]}));
-    let sidecar = sidecar("host", &server).argument(r#"-hcl=services { name = "closed" }"#).started();
+    let sidecar = sidecar("host", &server).argument(r#"-hcl=services { name = "closed" }"#).started_unsettled();
     sidecar.http().showing(None).put("/v1/agent/service/register", &json!({"Name": "open"})).unwrap();
     wait_for_answer(&server, Some(MANAGEMENT), "/v1/catalog/service/open", (200, "host"));
     wait_for_metric(&sidecar, "lictor_unsent_services 1");

@@ -3,10 +3,9 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
-use lictor_tests::binary;
+use lictor_tests::{binary, child};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use tempfile::TempDir;
 
@@ -29,7 +28,7 @@ impl Authority {
     }
 
     fn lictor(&self, arguments: &[&str]) -> String {
-        let mut command = Command::new(binary::path("lictor"));
+        let mut command = child::command(binary::path("lictor"));
         let output = command.current_dir(self.directory.path()).arg("tls").args(arguments).output().unwrap();
         assert!(output.status.success(), "{arguments:?}: {output:?}");
         String::from_utf8(output.stdout).unwrap()

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::{LIMIT, authority::Authority, call::Caller};
 use crate::access::jwt::{jwt, key, pem};
 
-/// A server that verifies its clients, with `settings`.
+/// A server that verifies its clients, with `settings`. If they enable access control, its first token must be `root`.
 pub(super) fn server(authority: &Authority, settings: &Value) -> Agent {
     let server = Agent::server("server-1", 1).with_config_directory();
     authority.issue(&["-server"]).put_into(server.directory());
@@ -25,7 +25,7 @@ pub(super) fn server(authority: &Authority, settings: &Value) -> Agent {
     }});
     server.write_file("tls.json", &tls.to_string());
     server.write_file("settings.json", &settings.to_string());
-    server.started()
+    server.shown("root").started()
 }
 
 /// A sidecar without a certificate of its own, with gRPC over TLS on the returned port.
@@ -131,7 +131,7 @@ fn only_an_introduced_sidecar_gets_the_keys_of_the_cluster() {
         }})
     };
     let (known, _) = sidecar("sidecar-1", &server, &introduced("sidecar-1"));
-    let known = known.started();
+    let known = known.started_unsettled();
     wait::until("sidecar-1 is passing", LIMIT, || {
         let nodes = server.http().showing(Some("root")).json("/v1/health/node/sidecar-1")?;
         wait::ensure(nodes[0]["Status"] == "passing", || nodes.to_string())

@@ -1,22 +1,17 @@
 //! `lictor init` and invitations: who may join, and what a host needs afterwards.
 
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt,
-    path::Path,
-    process::{Command, Output},
-};
+use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Output};
 
 use lictor_tests::{
     agent::{Agent, texts},
-    binary, ports, wait,
+    binary, child, ports, wait,
 };
 use serde_json::Value;
 
 use super::{LIMIT, enrollment::wait_until_passing};
 
 fn init(directory: &Path) -> Output {
-    let mut command = Command::new(binary::path("lictor"));
+    let mut command = child::command(binary::path("lictor"));
     command.args(["init", "-servers=127.0.0.1", "-datacenter=Home", "-out"]).arg(directory).output().unwrap()
 }
 
@@ -40,7 +35,7 @@ impl Server {
             assert_eq!(entry.metadata().unwrap().permissions().mode() & 0o077, 0, "{entry:?}");
         }
         let script = r#". "$0" && test -f "$CONSUL_CACERT" && printf %s "$CONSUL_HTTP_TOKEN""#;
-        let read = Command::new("sh").args(["-c", script]).arg(written.join("admin.env")).output().unwrap();
+        let read = child::command("sh").args(["-c", script]).arg(written.join("admin.env")).output().unwrap();
         let token: &'static str = String::from_utf8(read.stdout).unwrap().leak();
         fs::rename(written.join("127.0.0.1"), &moved).unwrap();
         // The test's server must not look for members at the usual port.
@@ -100,7 +95,7 @@ fn wait_for_dns(agent: &Agent, node: &str) {
 fn only_a_valid_invitation_admits_a_host() {
     let (server, other) = (Server::start(), Server::start());
     let ((id, open), (_, brief)) = (server.invite(""), server.invite("-ttl=1s"));
-    let hosts = ["host-1", "host-2"].map(|name| invited(name, &open).started());
+    let hosts = ["host-1", "host-2"].map(|name| invited(name, &open).started_unsettled());
     for host in &hosts {
         wait_until_passing(&server.agent, &host.name);
         wait_for_dns(host, "server-1");
@@ -152,7 +147,7 @@ fn a_host_needs_its_invitation_only_once() {
     let mut server = Server::start();
     let (id, invitation) = server.invite("");
     let before_the_host = server.agent.http().get("/v1/snapshot").unwrap().body;
-    let mut host = invited("host", &invitation).started();
+    let mut host = invited("host", &invitation).started_unsettled();
     wait_for_dns(&host, "host");
     server.run(&format!("invite -revoke={id}")).unwrap();
     let (id, unused) = server.invite("-node=host");
@@ -190,7 +185,7 @@ fn a_host_needs_its_invitation_only_once() {
 #[test]
 fn a_host_finds_the_servers_that_have_replaced_those_of_its_invitation() {
     let mut first = Server::start();
-    let mut host = invited("host", &first.invite("").1).started();
+    let mut host = invited("host", &first.invite("").1).started_unsettled();
     let second = Agent::server("server-2", 0).joining([&first.agent.ports]);
     let second = with_files_of(second, &first.agent.directory().join("moved"), first.token).started();
     wait::until("both servers vote", LIMIT, || {

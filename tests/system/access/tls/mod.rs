@@ -11,13 +11,13 @@ use std::{
     cell::RefCell,
     collections::BTreeMap,
     fs,
-    process::{Command, Output},
+    process::Output,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     thread,
     time::Duration,
 };
 
-use lictor_tests::{agent::Agent, binary, cluster::Cluster, installed, ports, stop::Stop, wait};
+use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, installed, ports, stop::Stop, tier, wait};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -98,6 +98,7 @@ fn put(agent: &Agent, key: &str) -> Result<(), String> {
     wait::ensure(answer.text() == "true", || answer.text())
 }
 
+#[tier(programs)]
 #[test]
 fn cluster_with_tls_rejects_foreign_certificates() {
     let (authority, stranger) = (Authority::new(), Authority::new());
@@ -159,7 +160,7 @@ fn clients_by_tls(secured: &Secured, authority: &Authority, own: &Pair, caller: 
     let url = format!("https://127.0.0.1:{}", secured.https["sidecar-1"]);
     if let Some(curl) = installed::find("curl", "curl") {
         let curl = |own: Option<&Pair>| {
-            let mut command = Command::new(&curl);
+            let mut command = child::command(&curl);
             command.args(["--silent", "--show-error", "--max-time", "10", "--cacert"]).arg(authority.ca());
             if let Some(Pair { certificate, key }) = own {
                 command.arg("--cert").arg(certificate).arg("--key").arg(key);
@@ -171,7 +172,7 @@ fn clients_by_tls(secured: &Secured, authority: &Authority, own: &Pair, caller: 
         assert!(!without.status.success(), "{without:?}");
     }
     let members = |variables: &[(&str, &str)], flags: &[String]| {
-        let mut command = Command::new(binary::path("lictor"));
+        let mut command = child::command(binary::path("lictor"));
         command.arg("members").args(flags).envs(variables.iter().copied()).output().unwrap()
     };
     let path = |path: &std::path::Path| path.display().to_string();
@@ -293,7 +294,7 @@ fn certificates_are_renewed_under_load() {
     renew(&authority, &secured.cluster.servers[0]);
     secured.cluster.servers[follower].kill();
     secured.cluster.servers[follower].start();
-    secured.cluster.wait_until_complete();
+    secured.cluster.settle();
 }
 
 fn renew(authority: &Authority, agent: &Agent) {

@@ -68,7 +68,7 @@ fn agent_tokens(server: &Agent) -> Vec<Value> {
 fn a_host_without_its_token_gets_neither_certificates_nor_changes() {
     let (authority, issuer) = (Authority::new(), key());
     let settings = json!({"acl": access_control(), "auto_config": accepts_introductions(&issuer)});
-    let server = server(&authority, &settings).shown(ROOT);
+    let server = server(&authority, &settings);
     introduced(&server, &authority, &issuer).terminate();
     let mut host = introduced(&server, &authority, &issuer);
     let [token] = &agent_tokens(&server)[..] else { panic!("each introduction creates a token") };
@@ -99,7 +99,7 @@ fn a_host_without_its_token_gets_neither_certificates_nor_changes() {
 fn a_host_that_has_missed_a_new_ca_returns_with_its_token() {
     let (authority, issuer) = (Authority::new(), key());
     let settings = json!({"acl": access_control(), "auto_config": accepts_introductions(&issuer)});
-    let mut server = server(&authority, &settings).shown(ROOT);
+    let mut server = server(&authority, &settings);
     let mut host = introduced(&server, &authority, &issuer);
     host.kill();
     assert_eq!(server.http().send("POST", "/v1/operator/rotate-secret", &[], b"").unwrap().status, 200);

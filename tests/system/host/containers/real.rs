@@ -6,28 +6,11 @@ use lictor_tests::{
     agent::Agent,
     containers::{attempt, docker, program_image, succeeded},
     skips::skip,
-    wait,
+    tier, wait,
 };
 
 use super::{LIMIT, wait_for_count, wait_for_passing};
 
-/// The program in the containers: an HTTP server, a health check, and a command that makes the check pass.
-const PROGRAM: &str = r#"
-use std::io::{Read, Write};
-
-fn main() {
-    match std::env::args().nth(1).unwrap().as_str() {
-        "serve" => for mut stream in std::net::TcpListener::bind("0.0.0.0:80").unwrap().incoming().flatten() {
-            let _ = stream.read(&mut [0; 4096]);
-            let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
-        },
-        "wait" => std::thread::sleep(std::time::Duration::from_secs(600)),
-        "health" => std::process::exit(std::fs::metadata("/healthy").is_err().into()),
-        "heal" => std::fs::write("/healthy", "").unwrap(),
-        _ => {}
-    }
-}
-"#;
 const HEALTHCHECK: &str = r#"HEALTHCHECK --interval=500ms CMD ["/program", "health"]"#;
 
 /// An image, a network and a label with the same name, and their containers. All are removed when it is dropped.
@@ -39,7 +22,7 @@ impl Project {
     /// Returns `None` if this machine cannot run the test.
     fn prepared() -> Option<Self> {
         let name = format!("lictor-labels-{}", process::id());
-        let project = program_image(&name, PROGRAM, &[HEALTHCHECK]).then(|| Self { name })?;
+        let project = program_image(&name, &[HEALTHCHECK]).then(|| Self { name })?;
         let name = project.name.as_str();
         let probe = ["run", "--rm", "--network", name, "-p=127.0.0.1::80", name, "/program", "0"];
         let tried = attempt(docker().args(["network", "create", name])).and_then(|_| attempt(docker().args(probe)));
@@ -78,6 +61,7 @@ fn wait_for_dns(agent: &Agent, service: &str, address: IpAddr, port: u16) {
     });
 }
 
+#[tier(programs)]
 #[test]
 fn labelled_containers_are_in_dns_while_they_are_healthy() {
     let Some(project) = Project::prepared() else { return };

@@ -1,9 +1,9 @@
 //! HTTP/2 on the HTTPS port, with real clients.
 
-use std::{fs, net::TcpStream, path::Path, process::Command, time::Duration};
+use std::{fs, net::TcpStream, path::Path, time::Duration};
 
 use lictor_tests::{
-    agent::Agent, binary, containers::succeeded, http::Client, installed, ports, process::Process, wait,
+    agent::Agent, binary, child, containers::succeeded, http::Client, installed, ports, process::Process, tier, wait,
 };
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ use super::LIMIT;
 fn with_https(port: u16, settings: &str) -> (Agent, String) {
     let agent = Agent::dev("server");
     for words in [["tls", "ca", "create"].as_slice(), &["tls", "cert", "create", "-server"]] {
-        succeeded(Command::new(binary::path("lictor")).args(words).current_dir(agent.directory()));
+        succeeded(child::command(binary::path("lictor")).args(words).current_dir(agent.directory()));
     }
     let file = |name: &str| agent.directory().join(name).display().to_string();
     let (certificate, key, ca) =
@@ -22,6 +22,7 @@ fn with_https(port: u16, settings: &str) -> (Agent, String) {
     (agent.argument(format!("-hcl=ports {{ https = {port} }} {tls} {settings}")).started(), ca)
 }
 
+#[tier(programs)]
 #[test]
 fn both_protocols_carry_large_bodies_and_tell_a_client_over_the_limit() {
     let Some(curl) = installed::find("curl", "curl") else { return };
@@ -30,7 +31,7 @@ fn both_protocols_carry_large_bodies_and_tell_a_client_over_the_limit() {
     let (file, value) = (agent.directory().join("value"), "x".repeat(400_000));
     fs::write(&file, &value).unwrap();
     let ask = |protocol: &str, more: &[&str]| {
-        let mut command = Command::new(&curl);
+        let mut command = child::command(&curl);
         command.args(["-sS", "--cacert", &ca, protocol, "-w", " %{http_version} %{http_code}"]).args(more);
         String::from_utf8(command.arg(format!("https://127.0.0.1:{port}/v1/kv/a?raw")).output().unwrap().stdout)
             .unwrap()
@@ -57,12 +58,10 @@ fn both_protocols_carry_large_bodies_and_tell_a_client_over_the_limit() {
     assert!(agent.log().contains("HTTP: refusing a client: too many connections"), "{}", agent.log());
 }
 
+#[tier(programs)]
 #[test]
 fn prometheus_watches_a_thousand_services_with_a_few_connections() {
     const SERVICES: usize = 1000;
-    if !installed::runs_long_scenario("a thousand services in Prometheus") {
-        return;
-    }
     let advice = "a link to a Prometheus that can discover services in Consul, which Debian's cannot";
     let Some(program) = installed::find_or("prometheus-upstream", advice) else { return };
     let port = ports::free();
@@ -100,7 +99,7 @@ fn prometheus(program: &Path, directory: &Path, https: u16, ca: &str) -> (Proces
     let job = json!({"job_name": "all", "consul_sd_configs": [discovery], "relabel_configs": [drop_all]});
     let (file, port) = (directory.join("prometheus.yml"), ports::free());
     fs::write(&file, json!({"scrape_configs": [job]}).to_string()).unwrap();
-    let mut command = Command::new(program);
+    let mut command = child::command(program);
     command.arg(format!("--config.file={}", file.display())).arg(format!("--web.listen-address=127.0.0.1:{port}"));
     command.arg(format!("--storage.tsdb.path={}", directory.join("prometheus").display()));
     (Process::start("prometheus", directory, &mut command), Client::new(port))

@@ -5,9 +5,9 @@ mod http2;
 mod kubernetes;
 mod versions;
 
-use std::{process::Command, time::Duration};
+use std::time::Duration;
 
-use lictor_tests::{agent::Agent, binary, cluster::Cluster, containers::succeeded, former, wait};
+use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, containers::succeeded, former, wait};
 use serde_json::json;
 
 /// Longest time to wait for a condition on a busy machine.
@@ -65,7 +65,7 @@ fn ports_and_localities_reach_every_agent_and_survive_both_kinds_of_snapshot() {
         server.http().put("/v1/catalog/deregister", &json!({"Node": "n"})).unwrap();
         assert!(server.command(&["snapshot", "restore", &file]).status.success());
         wait::until("the ports are restored", LIMIT, is_complete);
-        let decoded = succeeded(Command::new(binary::path("lictor")).args(["snapshot", "decode", &file]));
+        let decoded = succeeded(child::command(binary::path("lictor")).args(["snapshot", "decode", &file]));
         assert!(
             decoded.lines().any(|line| line.contains(r#""Service":"db""#) && line.contains(r#""Port":90"#)),
             "{decoded}"

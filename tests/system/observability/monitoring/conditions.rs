@@ -1,8 +1,8 @@
 //! Faults at agents that have servers, and the alerts for them.
 
-use std::{net::UdpSocket, path::Path, process::Command, time::Duration};
+use std::{net::UdpSocket, path::Path, time::Duration};
 
-use lictor_tests::{agent::Agent, binary, containers::succeeded, installed, ports, wait};
+use lictor_tests::{agent::Agent, binary, child, containers::succeeded, installed, ports, tier, wait};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -24,7 +24,7 @@ fn send_nonsense(port: u16, packets: usize) {
 /// Creates a certificate for HTTPS that expires tomorrow. Returns the files of the certificate and its key.
 fn certificate(directory: &Path) -> [String; 2] {
     for arguments in [&["tls", "ca", "create"][..], &["tls", "cert", "create", "-server", "-days=1"]] {
-        succeeded(Command::new(binary::path("lictor")).current_dir(directory).args(arguments));
+        succeeded(child::command(binary::path("lictor")).current_dir(directory).args(arguments));
     }
     ["", "-key"].map(|kind| directory.join(format!("dc1-server-consul-0{kind}.pem")).display().to_string())
 }
@@ -96,7 +96,7 @@ impl World {
         send_nonsense(self.troubled.ports.serf_lan, 100);
         // curl does not trust the certificate's CA.
         let refused =
-            Command::new("curl").arg("-sS").arg(format!("https://127.0.0.1:{}/", self.https)).output().unwrap();
+            child::command("curl").arg("-sS").arg(format!("https://127.0.0.1:{}/", self.https)).output().unwrap();
         assert!(!refused.status.success(), "{refused:?}");
     }
 }
@@ -106,6 +106,7 @@ fn broken() -> serde_json::Value {
     json!({"Name": "broken", "Check": {"TCP": format!("127.0.0.1:{}", ports::free()), "Interval": "1s", "Timeout": "1s"}})
 }
 
+#[tier(programs)]
 #[test]
 fn failures_fire_their_alerts() {
     let Some(program) = installed::find("prometheus", "prometheus") else { return };

@@ -9,10 +9,9 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     path::Path,
-    process::Command,
 };
 
-use lictor_tests::{cluster::Cluster, http::Client, installed, ports, process::Process, wait};
+use lictor_tests::{child, cluster::Cluster, http::Client, installed, ports, process::Process, tier, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -66,11 +65,9 @@ fn use_it(cluster: &Cluster) -> Result<(), String> {
     Ok(())
 }
 
+#[tier(programs)]
 #[test]
 fn prometheus_follows_a_cluster() {
-    if !installed::runs_long_scenario("a cluster observed by Prometheus") {
-        return;
-    }
     let Some(program) = installed::find("prometheus", "prometheus") else { return };
     let mut cluster = Cluster::start(3, 1);
     let directory = TempDir::new().unwrap();
@@ -124,13 +121,14 @@ fn prometheus_follows_a_cluster() {
     for server in &mut cluster.servers {
         server.start();
     }
-    cluster.wait_until_complete();
+    cluster.settle();
     // Alerts over the last minutes continue to fire for a while.
     prometheus.wait_until_quiet(|alert| {
         ["LictorWrites", "LictorReads", "LictorHttp"].iter().any(|begin| alert.starts_with(begin))
     });
 }
 
+#[tier(programs)]
 #[test]
 fn the_registry_says_which_agents_there_are() {
     let Some(program) = installed::find("victoria-metrics", "victoria-metrics") else { return };
@@ -148,7 +146,7 @@ fn the_registry_says_which_agents_there_are() {
     let file = directory.path().join("prometheus-consul.yml");
     fs::write(&file, configuration).unwrap();
     let port = ports::free();
-    let mut command = Command::new(program);
+    let mut command = child::command(program);
     command
         .arg(format!("-httpListenAddr=127.0.0.1:{port}"))
         .arg(format!("-storageDataPath={}", directory.path().join("data").display()))
@@ -172,6 +170,7 @@ fn the_registry_says_which_agents_there_are() {
     });
 }
 
+#[tier(programs)]
 #[test]
 fn the_rules_pass_their_tests() {
     let Some(promtool) = installed::find("promtool", "prometheus") else { return };
@@ -179,12 +178,13 @@ fn the_rules_pass_their_tests() {
     for arguments in
         [["check", "config", "prometheus.yml"], ["check", "rules", "alerts.yml"], ["test", "rules", "alerts_test.yml"]]
     {
-        let output = Command::new(&promtool).current_dir(&examples).args(arguments).output().unwrap();
+        let output = child::command(&promtool).current_dir(&examples).args(arguments).output().unwrap();
         let printed = [output.stdout, output.stderr].concat();
         assert!(output.status.success(), "promtool {}: {}", arguments.join(" "), String::from_utf8_lossy(&printed));
     }
 }
 
+#[tier(quick)]
 #[test]
 fn every_alert_has_a_test_and_a_section() {
     let alerts = alerts();
@@ -199,6 +199,7 @@ fn every_alert_has_a_test_and_a_section() {
     assert_eq!(sections, alerts, "the sections of docs/src/monitoring.md, and the alerts, in order");
 }
 
+#[tier(quick)]
 #[test]
 fn the_panels_of_the_dashboard_have_places_of_their_own() {
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();

@@ -4,11 +4,10 @@ use std::{
     collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
-    process::Command,
     time::Duration,
 };
 
-use lictor_tests::{agent::Agent, http::Client, ports, process::Process, wait};
+use lictor_tests::{agent::Agent, child, http::Client, ports, process::Process, wait};
 use serde_json::{Value, json};
 
 const CONFIGURATION: &str = include_str!("../../../../examples/monitoring/prometheus.yml");
@@ -31,7 +30,7 @@ impl Prometheus {
         write("prometheus.yml", &every_second(CONFIGURATION));
         write("alerts.yml", &at_once(RULES));
         let port = ports::free();
-        let mut command = Command::new(program);
+        let mut command = child::command(program);
         command
             .arg(format!("--config.file={}", directory.join("prometheus.yml").display()))
             .arg(format!("--storage.tsdb.path={}", directory.join("data").display()))

@@ -5,11 +5,11 @@ mod other_clusters;
 mod recovery;
 mod servers;
 
-use std::{fs, path::PathBuf, process::Command, time::Duration};
+use std::{fs, path::PathBuf, time::Duration};
 
 use lictor_tests::{
     agent::{Agent, texts},
-    wait,
+    child, wait,
 };
 use serde_json::json;
 
@@ -95,7 +95,7 @@ fn image(agent: &Agent) -> PathBuf {
 
 fn copy_directory(from: PathBuf, to: PathBuf) {
     drop(fs::remove_dir_all(&to));
-    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+    assert!(child::command("cp").arg("-a").args([from, to]).status().unwrap().success());
 }
 
 /// Kills a server, copies its data directory, and starts it again.

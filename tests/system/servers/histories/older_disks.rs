@@ -23,7 +23,7 @@ fn cluster_with_images() -> Cluster {
     for number in 0..2 {
         wait::until("it has the first keys", LIMIT, || has_folders(&cluster.servers[number], &["early/"]));
         take_image(&mut cluster.servers[number]);
-        cluster.wait_until_complete();
+        cluster.settle();
     }
     fill(&cluster.servers[2], "later", 50);
     register(&cluster.servers[2], "later");

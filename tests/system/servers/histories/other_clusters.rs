@@ -159,7 +159,7 @@ fn sidecars_follow_servers_that_were_rebuilt_at_the_same_addresses() {
     }
     register(&cluster.servers[0], "new");
     wait_for_web(cluster.agents(), &["new", "sidecar-1", "sidecar-2"]);
-    cluster.wait_until_complete();
+    cluster.settle();
     assert_ne!(cluster_id(&cluster.sidecars[0]), former);
     assert!(cluster.sidecars.iter().all(|sidecar| sidecar.log().contains("newly formed cluster")));
 }

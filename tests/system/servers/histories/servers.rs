@@ -84,7 +84,7 @@ fn a_server_keeps_its_data_and_its_id_under_another_name() {
         server.kill();
         server.rename("renamed");
         server.start();
-        cluster.wait_until_complete();
+        cluster.settle();
         let (server, names) = (&cluster.servers[0], &["renamed", "server-2", "server-3"][..servers]);
         wait::until("everything has the new name", LIMIT, || {
             let nodes = texts(&server.http().json("/v1/catalog/nodes")?, "/Node");

@@ -12,7 +12,7 @@ const HAND_OVER_LIMIT: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_leader_that_nobody_can_connect_to_hands_over() {
-    on_separate_hosts(module_path!(), "a_leader_that_nobody_can_connect_to_hands_over", |cluster, network| {
+    on_separate_hosts(|cluster, network| {
         for packets in [Packets::Rejected, Packets::Dropped] {
             let host = settled_leader(cluster);
             let leader = &cluster.servers[host];

@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use lictor_tests::{
     cluster::Cluster,
-    namespaces::{Entered, Network, enter_test},
-    skips::skip,
+    namespaces::{Network, enter_test},
     wait,
 };
 
@@ -23,27 +22,18 @@ const SIDECAR_HOST: usize = SERVERS;
 /// Longest time to recover after a fault has ended.
 const HEAL_LIMIT: Duration = Duration::from_secs(60);
 
-/// Runs `test` with three servers and a sidecar, each on its own host. `module` and `name` are as for [`enter_test`].
-fn on_separate_hosts(module: &str, name: &str, test: impl FnOnce(&mut Cluster, &Network)) {
-    match enter_test(module, name) {
-        Entered::Inside => {
-            let network = Network::of(u8::try_from(SERVERS + 1).unwrap());
-            let mut cluster = Cluster::start_on(&network.hosts, SERVERS, 1, |agent| agent);
-            // Writes have IDs from then on.
-            let file = cluster.sidecars[0].data_directory().join("cluster-id");
-            wait::until("the sidecar knows the cluster's ID", HEAL_LIMIT, || {
-                std::fs::metadata(&file).map_err(|error| error.to_string())
-            });
-            test(&mut cluster, &network);
-        }
-        Entered::Ran(status) => assert!(status.success(), "inside namespaces: {status}"),
-        Entered::Impossible(reason) => skip("namespaces", &reason),
+/// Runs `test` with three servers and a sidecar, each on its own host.
+fn on_separate_hosts(test: impl FnOnce(&mut Cluster, &Network)) {
+    if !enter_test() {
+        return;
     }
+    let network = Network::of(u8::try_from(SERVERS + 1).unwrap());
+    test(&mut Cluster::start_on(&network.hosts, SERVERS, 1, |agent| agent), &network);
 }
 
 /// Waits until every agent can write, all servers are up to date, and all agree on the leader. Returns its number.
 fn settled_leader(cluster: &mut Cluster) -> usize {
-    cluster.wait_until_complete();
+    cluster.settle();
     let marker = rand::random::<u32>();
     for agent in cluster.agents() {
         wait::until(&format!("a write at {}", agent.name), HEAL_LIMIT, || {

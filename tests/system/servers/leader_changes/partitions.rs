@@ -1,16 +1,13 @@
 //! Every partition of three servers and a sidecar in which the sidecar reaches a member of a working majority. Writes
-//! and fresh lookups at the sidecar succeed within 5 s if `LICTOR_STRICT` is set, and otherwise within 20 s.
+//! and fresh lookups at the sidecar succeed within 5 s on an idle machine, and within 20 s beside other tests.
 
-use std::{
-    env,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use lictor_tests::{
     agent::texts,
     cluster::Cluster,
     namespaces::{Network, Packets},
-    wait,
+    tier, wait,
 };
 use serde_json::json;
 
@@ -125,8 +122,7 @@ fn write_and_look_up(cluster: &Cluster, member: usize, service: &str, limit: Dur
     if found <= limit { Ok(times) } else { Err(times) }
 }
 
-fn run_rows(cluster: &mut Cluster, network: &Network) {
-    let limit = if env::var_os("LICTOR_STRICT").is_some() { STRICT_LIMIT } else { GENEROUS_LIMIT };
+fn run_rows(cluster: &mut Cluster, network: &Network, limit: Duration) {
     let mut failures = Vec::new();
     for (number, partition) in partitions().iter().enumerate() {
         for packets in [Packets::Dropped, Packets::Rejected] {
@@ -152,5 +148,11 @@ fn run_rows(cluster: &mut Cluster, network: &Network) {
 #[test]
 fn a_sidecar_that_reaches_a_majority_writes_and_sees_changes() {
     assert_eq!(partitions().len(), 25);
-    on_separate_hosts(module_path!(), "a_sidecar_that_reaches_a_majority_writes_and_sees_changes", run_rows);
+    on_separate_hosts(|cluster, network| run_rows(cluster, network, GENEROUS_LIMIT));
+}
+
+#[tier(release)]
+#[test]
+fn a_sidecar_recovers_from_every_partition_in_the_promised_time() {
+    on_separate_hosts(|cluster, network| run_rows(cluster, network, STRICT_LIMIT));
 }

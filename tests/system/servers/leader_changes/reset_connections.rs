@@ -51,7 +51,7 @@ fn run_round(cluster: &mut Cluster, network: &Network) {
 
 #[test]
 fn a_replaced_leader_that_still_runs_answers_no_stale_read() {
-    on_separate_hosts(module_path!(), "a_replaced_leader_that_still_runs_answers_no_stale_read", |cluster, network| {
+    on_separate_hosts(|cluster, network| {
         for _ in 0..ROUNDS {
             run_round(cluster, network);
         }

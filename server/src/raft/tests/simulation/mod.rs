@@ -4,7 +4,7 @@
 //! on a disk, how long election timeouts are, and what clients request. A failing seed therefore fails again:
 //!
 //! ```text
-//! LICTOR_SEED=N cargo test -p lictor-server --lib simulation -- --nocapture
+//! LICTOR_SEED=N cargo test -p lictor-server --lib simulation -- --nocapture --skip __
 //! ```
 //!
 //! Most seeds mix all kinds of faults. Two tests repeat kinds that are rare in the mix.
@@ -37,7 +37,8 @@
 //!
 //! The counts change slightly with every change to the simulation.
 //!
-//! Not simulated: the clock of a frozen server continues to run.
+//! Not simulated: TLS, the limits of the RPC port, and the kernel's timeout for unacknowledged data. The clock of a frozen
+//! server continues to run.
 
 pub(crate) mod disk;
 pub(crate) mod runtime;
@@ -53,15 +54,17 @@ mod oracles;
 mod server;
 
 use std::{
-    env, iter,
+    env,
+    ops::Range,
     process::Command,
     sync::{
         Mutex,
         atomic::{AtomicUsize, Ordering},
     },
     thread,
-    time::{SystemTime, UNIX_EPOCH},
 };
+
+use lictor_test_support::tier;
 
 use self::faults::Rare;
 
@@ -75,32 +78,31 @@ const QUICK_RESTARTS: &str = "LICTOR_QUICK_RESTARTS";
 const BROKEN_CONNECTIONS: &str = "LICTOR_BROKEN_CONNECTIONS";
 /// Prints the trace.
 const TRACE: &str = "LICTOR_TRACE";
-/// Runs the longest scenarios of all tests.
-const COMPLETE: &str = "LICTOR_TESTS_COMPLETE";
-/// The number of fixed seeds in a complete run.
-const FIXED: u64 = 6;
-/// The number of fixed seeds in other runs.
-const FEW: u64 = 1;
-/// The number of additional seeds, taken from the clock.
-const NEW: u64 = 2;
+/// Marks the process of one seed.
+const CHILD: &str = "LICTOR_SIMULATION_CHILD";
+/// The fixed seeds of the tier `quick`, and those of `cluster`.
+const FIRST: Range<u64> = 0..1;
+const FURTHER: Range<u64> = 1..6;
+/// The number of new seeds in the tier `release`.
+const NEW: u64 = 8;
 /// The number of simulations that run in parallel.
 const PROCESSES: usize = 2;
-/// The test that runs one seed in a separate process.
-const ONE: &str = "raft::tests::simulation::one_seed_keeps_all_promises";
+/// The test that a separate process enters to run its seed.
+const ONE: &str = "raft::tests::simulation::every_seed_keeps_all_promises";
 
 /// Runs one seed in a separate process with these variables set. Returns whether it passed, and its output.
 fn run(seed: u64, variables: &[&str]) -> (bool, String) {
     let mut process = Command::new(env::current_exe().unwrap());
-    process.args(["--exact", ONE, "--ignored", "--nocapture", "--test-threads=1"]).env(SEED, seed.to_string());
-    process.envs(variables.iter().map(|name| (name, "1")));
+    process.args(["--exact", ONE, "--nocapture", "--test-threads=1"]).env(SEED, seed.to_string());
+    process.env(CHILD, "1").envs(variables.iter().map(|name| (name, "1")));
     let output = process.output().unwrap();
-    (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+    // A program that finds no test succeeds, too.
+    (output.status.success() && printed.contains(&format!("seed {seed}: ")), printed)
 }
 
-#[test]
-#[ignore = "every_seed_keeps_all_promises runs it, in a process for each seed"]
 #[allow(clippy::print_stderr, reason = "the process that asked reads it")]
-fn one_seed_keeps_all_promises() {
+fn run_in_this_process() {
     let seed = env::var(SEED).expect("a seed").parse().expect("a number");
     let rare = [(QUICK_RESTARTS, Rare::QuickRestarts), (BROKEN_CONNECTIONS, Rare::BrokenConnections)];
     let only = rare.into_iter().find(|(name, _)| env::var_os(name).is_some()).map(|(_, only)| only);
@@ -118,35 +120,50 @@ fn one_seed_keeps_all_promises() {
     assert_eq!(report.undecided, 0, "seed {seed}: keys that could not be decided on");
 }
 
-/// The seeds selected by the environment, or the fixed ones and `others`.
-fn seeds(others: impl Iterator<Item = u64>) -> Vec<u64> {
+/// The seeds selected by the environment, or else `usual`.
+fn seeds(usual: Range<u64>) -> Vec<u64> {
     let number = |name: &str| env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     match (number(SEED), number(SEEDS)) {
         (Some(seed), _) => vec![seed],
         (None, Some(count)) => (0..count).collect(),
-        (None, None) => {
-            let fixed = if env::var_os(COMPLETE).is_some() { FIXED } else { FEW };
-            (0..fixed).chain(others).collect()
-        }
+        (None, None) => usual.collect(),
     }
 }
 
 #[test]
 fn every_seed_keeps_all_promises() {
-    let clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros() as u64;
-    run_all(&seeds((0..NEW).map(|number| clock + number)), &[]);
+    if env::var_os(CHILD).is_some() {
+        return run_in_this_process();
+    }
+    run_all(&seeds(FIRST), &[]);
+}
+
+#[tier(cluster)]
+#[test]
+fn further_seeds_keep_all_promises() {
+    for variables in [&[][..], &[QUICK_RESTARTS], &[BROKEN_CONNECTIONS]] {
+        run_all(&Vec::from_iter(FURTHER), variables);
+    }
+}
+
+#[tier(release)]
+#[test]
+fn new_seeds_keep_all_promises() {
+    // The seed of the property tests, which `tests/run release` chooses.
+    let first = env::var("PROPTEST_RNG_SEED").unwrap().parse::<u64>().unwrap() * NEW;
+    run_all(&Vec::from_iter(first..first + NEW), &[]);
 }
 
 /// A follower that restarts may help to elect another leader while the former one still serves.
 #[test]
 fn a_quick_restart_causes_no_stale_read() {
-    run_all(&seeds(iter::empty()), &[QUICK_RESTARTS]);
+    run_all(&seeds(FIRST), &[QUICK_RESTARTS]);
 }
 
 /// The same if all connections between the servers break.
 #[test]
 fn a_broken_connection_causes_no_stale_read() {
-    run_all(&seeds(iter::empty()), &[BROKEN_CONNECTIONS]);
+    run_all(&seeds(FIRST), &[BROKEN_CONNECTIONS]);
 }
 
 #[allow(clippy::print_stderr, reason = "what ran is to be seen with the result")]
@@ -168,7 +185,7 @@ fn run_all(seeds: &[u64], variables: &[&str]) {
     let failed = failed.into_inner().unwrap();
     assert!(
         failed.is_empty(),
-        "{} of {} seeds failed:\n{}\nto run seed N alone: {SEED}=N cargo test -p lictor-server --lib simulation",
+        "{} of {} seeds failed:\n{}\nto run seed N alone: {SEED}=N cargo test -p lictor-server --lib simulation -- --skip __",
         failed.len(),
         seeds.len(),
         failed.join("\n")

@@ -1,13 +1,10 @@
 //! Tests with real sockets on the loopback interface.
 
-#[path = "../../../../../tests/src/skips.rs"]
-mod skips;
-
-use lictor_ports::ReservedPort;
 use lictor_telemetry::metrics::{
     Reading,
     consul::{GOSSIP_TCP_ACCEPT, GOSSIP_TCP_SENT, GOSSIP_UDP_RECEIVED, GOSSIP_UDP_SENT, MEMBER_UPDATE},
 };
+use lictor_test_support::{ReservedPort, skips, tier};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream, UdpSocket},
@@ -201,6 +198,7 @@ async fn a_node_id_belongs_to_one_member() {
     until_status(&third, "copied", MemberStatus::Alive).await;
 }
 
+#[tier(cluster)]
 #[tokio::test]
 async fn a_pool_of_ipv6_addresses() {
     let loopback = SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, 0));

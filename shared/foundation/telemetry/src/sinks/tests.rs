@@ -53,7 +53,7 @@ async fn every_kind_of_sink_receives_the_metrics() {
 async fn a_lost_sink_is_retried_and_does_not_affect_the_others() {
     let works = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     // The port is closed until it is bound below.
-    let reserved = lictor_ports::ReservedPort::free();
+    let reserved = lictor_test_support::ReservedPort::free();
     let port = reserved.address;
     let lost = |expected| matches!(UNREACHABLE_SINKS.read().reading, Reading::Gauge(count) if count == expected);
     let reporting =

@@ -1,8 +1,5 @@
 //! Tests with real sockets on the loopback interface.
 
-#[path = "../../../../../tests/src/skips.rs"]
-mod skips;
-
 use std::sync::Arc;
 
 use hickory_proto::op::ResponseCode;
@@ -12,6 +9,7 @@ use lictor_base::tasks::Tasks;
 use lictor_net::listeners::{Listeners, Owner};
 use lictor_reads::Reads;
 use lictor_registry::view;
+use lictor_test_support::{skips, tier};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::{TcpStream, UdpSocket},
@@ -136,6 +134,7 @@ fn outside() -> Option<std::net::IpAddr> {
     interfaces.into_iter().map(|interface| interface.ip()).find(|address| address.is_ipv4() && !address.is_loopback())
 }
 
+#[tier(cluster)]
 #[tokio::test]
 async fn foreign_network_is_rate_limited_and_gets_no_recursion() {
     let Some(outside) = outside() else {
@@ -244,7 +243,7 @@ async fn at_a_wildcard_each_is_answered_from_the_address_asked() {
 
 #[tokio::test]
 async fn a_port_that_another_shares_is_not_shared() {
-    let (port, other) = lictor_ports::ReservedPort::with_udp_socket();
+    let (port, other) = lictor_test_support::ReservedPort::with_udp_socket();
     rustix::net::sockopt::set_socket_reuseport(&other, true).unwrap();
     let error = bind(port.address).await.unwrap_err().to_string();
     assert!(error.contains("(UDP)"), "{error}");

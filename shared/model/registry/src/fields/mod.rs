@@ -7,9 +7,7 @@
 pub mod mesh;
 pub mod placement;
 
-#[cfg(feature = "recorder")]
-use std::cell::RefCell;
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{cell::RefCell, collections::BTreeMap, fmt, time::Duration};
 
 use lictor_base::{
     boolean,
@@ -23,7 +21,6 @@ use crate::model::SentEmpty;
 
 /// Records the names of the fields that are decoded on this thread, while it is set.
 /// The tests of the settings use it to find out which keys a file may have.
-#[cfg(feature = "recorder")]
 #[derive(Default)]
 pub struct DecodedKeys {
     /// The fields that were taken.
@@ -32,7 +29,6 @@ pub struct DecodedKeys {
     pub ignored: Vec<String>,
 }
 
-#[cfg(feature = "recorder")]
 thread_local! {
     /// The record of this thread, if it is wanted.
     pub static ASKED: RefCell<Option<DecodedKeys>> = const { RefCell::new(None) };
@@ -185,7 +181,6 @@ impl<'a> Fields<'a> {
 
     /// Takes a field's value and its key as written. Null counts as absent.
     pub fn take(&mut self, name: &str) -> Option<(&'a str, &'a Value)> {
-        #[cfg(feature = "recorder")]
         ASKED.with_borrow_mut(|asked| asked.iter_mut().for_each(|asked| asked.taken.push(name.into())));
         if !self.left.is_empty() {
             self.known.push(name.into());
@@ -375,9 +370,7 @@ impl<'a> Fields<'a> {
 
     /// Drops the fields with these names and returns the keys of those present, as written.
     pub fn ignore(&mut self, names: &[&str]) -> Vec<&'a str> {
-        #[cfg(feature = "recorder")]
         let ignored = || names.iter().map(|name| String::from(*name));
-        #[cfg(feature = "recorder")]
         ASKED.with_borrow_mut(|asked| asked.iter_mut().for_each(|asked| asked.ignored.extend(ignored())));
         names.iter().filter_map(|name| self.left.remove(*name)).map(|(key, _)| key).collect()
     }

@@ -457,75 +457,101 @@ fn woken(topics: &[Topic], touched: &ChangedTopics) -> ChangedTopics {
     woken
 }
 
+/// The registry behaves like the model. Replaying the log, or loading a snapshot taken in the middle, gives the
+/// same state. Indexes never decrease, and grow with every change.
+fn follows_the_model(steps: &[Step], cut: usize, is_identified: bool) -> Result<(), TestCaseError> {
+    let (mut log, mut model, mut database) = (Log::new(), Model::default(), Database::default());
+    let mut restored = None;
+    if is_identified {
+        log.apply(&identify());
+    }
+    let texts = ["", "a", "a/", "a/b", "a/b1", "a0", "é", "x"].map(SmolStr::new);
+    let topics = [texts.clone().map(Topic::Key), texts.map(Topic::Prefix)].concat();
+    for (number, step) in steps.iter().enumerate() {
+        if number == cut.min(steps.len() - 1) {
+            restored = Some(Log { state: loaded(&log.state), ..log });
+            log = Log { state: loaded(&restored.as_ref().unwrap().state), index: log.index, now: log.now };
+        }
+        if let Step::Wait(seconds) = step {
+            log.now.0 += seconds * 1000;
+        }
+        if matches!(step, Step::Create(..)) {
+            log.apply(&health(Status::Passing));
+        }
+        let before: Vec<_> = topics.iter().map(|topic| observe(&log.state, topic)).collect();
+        let (command, done) = model.step(step, log.index + 1, log.now.0 + 1000);
+        let applied = log.apply(&command);
+        prop_assert_eq!(applied.outcome.is_done(), done, "{:?}", step);
+        let rows: Vec<_> =
+            log.state.keys_below("").map(|row| (row.key.to_string(), row.value.clone(), row.session)).collect();
+        let wanted: Vec<_> = model
+            .keys
+            .iter()
+            .map(|(key, row)| (key.clone(), Bytes::from(row.0.clone()), row.1.map(Uuid::from_u128)))
+            .collect();
+        prop_assert_eq!(rows, wanted, "{:?}", step);
+        prop_assert!(log.state.sessions().map(|session| session.id.as_u128()).eq(model.sessions.keys().copied()));
+        let held = model.keys.iter().filter_map(|(key, row)| Some((id(row.1?), SmolStr::new(key))));
+        prop_assert_eq!(&log.state.keys.held, &held.collect::<imbl::OrdSet<HeldLock>>(), "{:?}", step);
+        let woken = woken(&topics, &applied.touched);
+        for (topic, before) in topics.iter().zip(before) {
+            let (rows, index) = observe(&log.state, topic);
+            let is_noticed = index == Index(log.index) && woken.contains(topic);
+            prop_assert!(if rows == before.0 { index >= before.1 } else { is_noticed }, "{:?} {:?}", step, topic);
+            if let Topic::Key(key) = topic {
+                prop_assert_eq!(!rows.is_empty(), model.keys.contains_key(key.as_str()), "{:?} {}", step, key);
+            }
+        }
+        // The model needs the indexes for its conditions. Copy them where the same value was written again.
+        for row in log.state.keys_below("") {
+            model.keys.get_mut(row.key.as_str()).unwrap().2 = row.modify_index.0;
+        }
+        if number % 3 == 0 {
+            database.follow(&log.state);
+            prop_assert!(database.load().records().eq(log.state.records()), "{:?}", step);
+        }
+        if number % 4 == 0 {
+            let before: Vec<_> = log.state.records().collect();
+            database.store_keys(&mut log.state);
+            prop_assert!(log.state.records().eq(before), "{:?}", step);
+        }
+        if let Some(restored) = &mut restored {
+            restored.index = log.index - 1;
+            restored.now.0 = log.now.0 - 1000;
+            if matches!(step, Step::Create(..)) {
+                restored.state.apply(Index(restored.index), restored.now, &health(Status::Passing));
+            }
+            restored.apply(&command);
+            prop_assert!(restored.state.records().eq(log.state.records()), "{:?}", step);
+            prop_assert_eq!(&restored.state.keys.held, &log.state.keys.held, "{:?}", step);
+            let same = |topic| observe(&restored.state, topic) == observe(&log.state, topic);
+            prop_assert!(topics.iter().all(same), "{:?}", step);
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_snapshot_between_deletions_of_trees_follows_the_model() {
+    use Step::{Acquire, DeleteTree, Destroy, Release, Set, Wait};
+
+    let mut steps = vec![Set("a".into(), 0); 46];
+    steps[22] = Destroy(1);
+    steps[28] = Set("é".into(), 0);
+    steps[34] = Acquire("a".into(), 1);
+    steps[40] = Acquire("a".into(), 1);
+    steps[41] = DeleteTree("a".into());
+    steps.extend([Acquire("a/b".into(), 1), Destroy(1), Destroy(2), Set("a/".into(), 1)]);
+    steps.extend([Release("a".into(), 3), Wait(14), DeleteTree("é".into())]);
+    for is_identified in [false, true] {
+        follows_the_model(&steps, steps.len() - 1, is_identified).unwrap();
+    }
+}
+
 proptest! {
-    /// The registry behaves like the model. Replaying the log, or loading a snapshot taken in the middle, gives the
-    /// same state. Indexes never decrease, and grow with every change.
     #[test]
     fn random_steps_do_what_the_model_does(steps in prop::collection::vec(any_step(), 1..80), cut in 0..80_usize, is_identified in prop::bool::weighted(0.8)) {
-        let (mut log, mut model, mut database) = (Log::new(), Model::default(), Database::default());
-        let mut restored = None;
-        if is_identified {
-            log.apply(&identify());
-        }
-        let texts = ["", "a", "a/", "a/b", "a/b1", "a0", "é", "x"].map(SmolStr::new);
-        let topics = [texts.clone().map(Topic::Key), texts.map(Topic::Prefix)].concat();
-        for (number, step) in steps.iter().enumerate() {
-            if number == cut.min(steps.len() - 1) {
-                restored = Some(Log { state: loaded(&log.state), ..log });
-                log = Log { state: loaded(&restored.as_ref().unwrap().state), index: log.index, now: log.now };
-            }
-            if let Step::Wait(seconds) = step {
-                log.now.0 += seconds * 1000;
-            }
-            if matches!(step, Step::Create(..)) {
-                log.apply(&health(Status::Passing));
-            }
-            let before: Vec<_> = topics.iter().map(|topic| observe(&log.state, topic)).collect();
-            let (command, done) = model.step(step, log.index + 1, log.now.0 + 1000);
-            let applied = log.apply(&command);
-            prop_assert_eq!(applied.outcome.is_done(), done, "{:?}", step);
-            let rows: Vec<_> = log.state.keys_below("").map(|row| (row.key.to_string(), row.value.clone(), row.session)).collect();
-            let wanted: Vec<_> = model.keys.iter()
-                .map(|(key, row)| (key.clone(), Bytes::from(row.0.clone()), row.1.map(Uuid::from_u128))).collect();
-            prop_assert_eq!(rows, wanted, "{:?}", step);
-            prop_assert!(log.state.sessions().map(|session| session.id.as_u128()).eq(model.sessions.keys().copied()));
-            let held = model.keys.iter().filter_map(|(key, row)| Some((id(row.1?), SmolStr::new(key))));
-            prop_assert_eq!(&log.state.keys.held, &held.collect::<imbl::OrdSet<HeldLock>>(), "{:?}", step);
-            let woken = woken(&topics, &applied.touched);
-            for (topic, before) in topics.iter().zip(before) {
-                let (rows, index) = observe(&log.state, topic);
-                let is_noticed = index == Index(log.index) && woken.contains(topic);
-                prop_assert!(if rows == before.0 { index >= before.1 } else { is_noticed }, "{:?} {:?}", step, topic);
-                if let Topic::Key(key) = topic {
-                    prop_assert_eq!(!rows.is_empty(), model.keys.contains_key(key.as_str()), "{:?} {}", step, key);
-                }
-            }
-            // The model needs the indexes for its conditions. Copy them where the same value was written again.
-            for row in log.state.keys_below("") {
-                model.keys.get_mut(row.key.as_str()).unwrap().2 = row.modify_index.0;
-            }
-            if number % 3 == 0 {
-                database.follow(&log.state);
-                prop_assert!(database.load().records().eq(log.state.records()), "{:?}", step);
-            }
-            if number % 4 == 0 {
-                let before: Vec<_> = log.state.records().collect();
-                database.store_keys(&mut log.state);
-                prop_assert!(log.state.records().eq(before), "{:?}", step);
-            }
-            if let Some(restored) = &mut restored {
-                restored.index = log.index - 1;
-                restored.now.0 = log.now.0 - 1000;
-                if matches!(step, Step::Create(..)) {
-                    restored.state.apply(Index(restored.index), restored.now, &health(Status::Passing));
-                }
-                restored.apply(&command);
-                prop_assert!(restored.state.records().eq(log.state.records()), "{:?}", step);
-                prop_assert_eq!(&restored.state.keys.held, &log.state.keys.held, "{:?}", step);
-                let same = |topic| observe(&restored.state, topic) == observe(&log.state, topic);
-                prop_assert!(topics.iter().all(same), "{:?}", step);
-            }
-        }
+        follows_the_model(&steps, cut, is_identified)?;
     }
 
     /// A deleted tree wakes exactly the readers whose keys it may contain, each once.

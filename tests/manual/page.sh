@@ -68,6 +68,14 @@ knows() {
     [ "$wanted" = "$found" ] || { echo "$found" && return 1; }
 }
 
+# The barrier of tests/src/barrier.rs: `settled ADDRESS NAME` succeeds if that agent is registered, and has a current view of its own.
+settled() {
+    local get=(curl -sf -H "X-Consul-Token: ${CONSUL_HTTP_TOKEN:-}") metrics
+    "${get[@]}" "http://$1:8500/v1/health/node/$2?consistent" | grep passing || return
+    metrics=$("${get[@]}" "http://$1:8500/v1/agent/metrics?format=prometheus") || return
+    grep '^lictor_view_index [1-9]' <<<"$metrics" && grep -x 'lictor_unsent_services 0' <<<"$metrics"
+}
+
 # `start NAME FLAGS...` starts an agent of the book's cluster, hidden from the page's job list. `stop NAME` and
 # `kill_at_once NAME` stop it. On the host with this name (`hostname NAME`), `systemctl` uses it as the unit `lictor`.
 start() {
@@ -171,9 +179,9 @@ secured)
         secrets+=("$(jq .SecretID "$logs/eventually")")
     done
     start_sidecar "$secured" "-hcl=acl { tokens { agent = ${secrets[0]} dns = ${secrets[1]} } }"
-    eventually sh -c 'lictor catalog nodes | grep host-a'
     ;;
 esac
+case $kind in agent | cluster | secured) eventually settled 127.0.0.1 host-a ;; esac
 for step in "$given"/steps/*.sh; do
     [ -e "$step" ] || break
     number=${step##*/}

@@ -1,19 +1,19 @@
-//! A documentation page: parses its test markup (described in `mod.rs`) and runs it.
+//! A documentation page: parses its test markup (described in `main.rs`) and runs it.
 
 use std::{
     collections::BTreeMap,
     fs,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
-    process::Command,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use lictor_tests::{
-    binary,
+    binary, child,
     debian::{Debian, SHARED},
     installed,
     process::Process,
+    source::root,
     wait,
 };
 
@@ -21,17 +21,17 @@ use lictor_tests::{
 const RUNNER: &str = include_str!("page.sh");
 /// Replacements for programs, put first in the page's `PATH`.
 const TOOLS: [(&str, &str); 4] = [
-    ("cargo", include_str!("../../documents/bin/cargo")),
-    ("manifests", include_str!("../../documents/bin/manifests")),
-    ("sudo", include_str!("../../documents/bin/sudo")),
-    ("systemctl", include_str!("../../documents/bin/systemctl")),
+    ("cargo", include_str!("bin/cargo")),
+    ("manifests", include_str!("bin/manifests")),
+    ("sudo", include_str!("bin/sudo")),
+    ("systemctl", include_str!("bin/systemctl")),
 ];
 /// Time limit for a page.
 const LIMIT: Duration = Duration::from_secs(90);
 /// The namespaces to create. All processes inside end with the one that created them.
 pub const NAMESPACES: [&str; 7] = ["--net", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc"];
 /// The kind of page that runs in a container with systemd.
-pub const DEBIAN: &str = "debian";
+const DEBIAN: &str = "debian";
 /// Printed before each step's number, to separate the outputs.
 const MARK: char = '\u{1e}';
 /// Languages of blocks that are not shell input.
@@ -54,7 +54,7 @@ struct Step {
 #[derive(Default)]
 pub struct Page {
     pub name: String,
-    pub kind: String,
+    kind: String,
     /// Programs that the page needs, and their Debian packages.
     needs: Vec<(String, String)>,
     steps: Vec<Step>,
@@ -166,6 +166,15 @@ impl Page {
         }
     }
 
+    /// The tier of the page's test.
+    pub fn tier(&self) -> &'static str {
+        match self.kind.as_str() {
+            DEBIAN => "release",
+            _ if self.needs.is_empty() => "cluster",
+            _ => "programs",
+        }
+    }
+
     /// Whether the page has nothing to run.
     pub fn is_for_reading(&self) -> bool {
         self.steps.is_empty()
@@ -185,7 +194,6 @@ impl Page {
         let Some(programs) = self.needs.iter().map(find).collect::<Option<Vec<_>>>() else { return Ok(()) };
         let directory = tempfile::tempdir().unwrap();
         self.write(directory.path(), &programs);
-        let started = Instant::now();
         let (ended, printed, log) = match self.kind.as_str() {
             DEBIAN => match Debian::started(directory.path()) {
                 Some(debian) => in_debian(&debian),
@@ -193,9 +201,6 @@ impl Page {
             },
             kind => in_namespaces(directory.path(), kind),
         };
-        if !self.is_for_reading() {
-            eprintln!("{}: {:.1} s", self.name, started.elapsed().as_secs_f32());
-        }
         let outputs = outputs(&printed);
         let Err(failed) = ended else { return self.compare(&outputs) };
         let (number, last) =
@@ -277,7 +282,7 @@ type RunResult = (Result<(), String>, String, String);
 
 /// Runs the prepared directory as the first process of new namespaces.
 fn in_namespaces(directory: &Path, kind: &str) -> RunResult {
-    let mut command = Command::new("unshare");
+    let mut command = child::command("unshare");
     command.args(NAMESPACES).arg("bash").arg(directory.join("page.sh")).arg(kind).arg(directory).arg(root());
     let mut process = Process::start("page", directory, &mut command);
     let ended = wait::attempt(LIMIT, || process.exit_status().ok_or("still running"));
@@ -297,11 +302,6 @@ fn in_debian(debian: &Debian) -> RunResult {
     let ended = if output.status.success() { Ok(()) } else { Err(output.status.to_string()) };
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (ended, text(&output.stdout), text(&output.stderr))
-}
-
-/// The root of the source tree.
-pub fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize().unwrap()
 }
 
 /// Splits a `console` block into the commands after its prompts and the

@@ -1,72 +1,18 @@
-//! Checks the documentation: the commands that readers type work, links
-//! in the book (`docs/`) resolve, and every log message is explained.
-//!
-//! A page runs from top to bottom in one shell, in separate namespaces (prepared by `documents/page.sh`). This needs
-//! root; elsewhere the test is skipped. Markup in a page:
-//!
-//! - `<!-- test: KIND -->` selects what runs before the first block: `none`, `agent`
-//!   (a `lictor agent -dev`), `cluster` (three servers, and the sidecar `host-a` at
-//!   the default ports), `secured` (one server and that sidecar, with access control and `consul_version = "1.21"`;
-//!   `CONSUL_HTTP_TOKEN` has full access), `debian` (the agent in a Debian container with systemd);
-//! - `<!-- needs: PROGRAM PACKAGE -->` names a program that the page needs, and its Debian package or `conda-forge`;
-//! - a block of the language `sh` is run, and so is hidden text between a line `<!-- sh` and a line `-->`;
-//! - in a block of the language `console`, text after a prompt (`$ `,
-//!   `# `) is run, and the other lines are its expected output;
-//! - a block after `<!-- by: FUNCTION -->` is passed to that function of the page's shell, as its last argument;
-//! - a block after `<!-- not run: WHY -->` is not run; it must be listed in [`NOT_RUN`];
-//! - a block after `<!-- file: PATH -->` is written to that file;
-//! - a block after `<!-- expect -->` is compared with the output of the last command:
-//!   it must contain each line of the block, in order, with other lines allowed
-//!   between them. Differences in whitespace are ignored, and `...` matches anything;
-//! - blocks of other languages (`text`, `hcl`, ...) are ignored.
-//!
-//! Other programs are the real ones, started and reloaded as their systemd
-//! units define. Only `systemctl`, `sudo` and `cargo` are replaced, by the scripts in
-//! `documents/bin`. `LICTOR_PAGE=nginx` runs only the pages with that name.
-
-#[path = "page.rs"]
-mod page;
+//! Links in the book (`docs/`) resolve, and every log message is explained. `tests/manual/` runs the commands.
 
 use std::{
     collections::BTreeSet,
-    env,
     ffi::OsStr,
     fs,
     path::{Component, Path, PathBuf},
 };
 
-use lictor_tests::{installed, skips::skip};
-use page::{NAMESPACES, Page, root};
+use lictor_tests::{
+    source::{files, root},
+    tier,
+};
 use regex::Regex;
 
-/// Programs that every page needs, and their Debian packages.
-const PROGRAMS: [(&str, &str); 8] = [
-    ("bash", "bash"),
-    ("curl", "curl"),
-    ("dig", "bind9-dnsutils"),
-    ("hostname", "hostname"),
-    ("ip", "iproute2"),
-    ("jq", "jq"),
-    ("python3", "python3"),
-    ("unshare", "util-linux"),
-];
-/// The first lines of the blocks that are not run. The page gives the reason.
-const NOT_RUN: [(&str, &str); 9] = [
-    ("CONTRIBUTING.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 30 --jobs 4"),
-    ("docs/src/guarantees.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 60"),
-    ("README.md", "tests/run                                  # all tests except the longest scenarios"),
-    ("docs/src/cookbooks/kubernetes.md", "kubectl apply -f servers.yaml -f sidecar.yaml -f dns.yaml"),
-    ("docs/src/first-five-minutes.md", "docker compose up -d && examples/multi-dc/tour.sh"),
-    (
-        "docs/src/interfaces.md",
-        r#"grpcurl -plaintext -d '{"service": "web"}' 127.0.0.1:8502 lictor.v1.Registry/WatchService"#,
-    ),
-    ("docs/src/proxies.md", "envoy -c envoy.yaml &"),
-    ("docs/src/operations/profiles.md", "go tool pprof -top cpu.prof"),
-    ("examples/deploy/README.md", "examples/deploy/deb.sh && sha256sum target/dist/lictor target/debian/*.deb"),
-];
-/// Environment variable: run only pages whose name contains this.
-const ONLY: &str = "LICTOR_PAGE";
 /// The page that explains log messages.
 const LOGS: &str = "operations/logs.md";
 /// The sources whose log messages must be explained.
@@ -74,53 +20,6 @@ const LOGGING: [&str; 5] = ["shared", "server/src", "sidecar/src", "proto/src", 
 
 fn book() -> PathBuf {
     root().join("docs/src")
-}
-
-/// The files below a directory with this extension, sorted. Build output and hidden files are skipped.
-fn files(directory: &Path, ending: &str) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if path.is_dir() && name != "target" && !name.starts_with('.') {
-            found.extend(files(&path, ending));
-        } else if path.is_file() && path.extension().is_some_and(|extension| extension == ending) {
-            found.push(path);
-        }
-    }
-    found.sort();
-    found
-}
-
-/// All Markdown documents of the project.
-fn documents() -> impl Iterator<Item = Page> {
-    files(&root(), "md").into_iter().map(|path| Page::read(&root(), &path))
-}
-
-#[test]
-fn documented_commands_work() {
-    if !installed::runs_long_scenario("running the commands of every page") {
-        return;
-    }
-    if PROGRAMS.iter().any(|(program, package)| installed::find(program, package).is_none()) {
-        return;
-    }
-    if let Err(error) = Page::default().run() {
-        let flags = NAMESPACES.join(" ");
-        return skip("namespaces", &format!("no namespaces can be made here (as root: `unshare {flags}`): {error}"));
-    }
-    let only = env::var(ONLY).unwrap_or_default();
-    let mut pages: Vec<_> = documents().filter(|page| page.name.contains(&only) && !page.is_for_reading()).collect();
-    // These wait while another test creates the Debian system.
-    pages.sort_by_key(|page| page.kind == page::DEBIAN);
-    let failed: Vec<String> = pages.iter().filter_map(|page| page.run().err()).collect();
-    assert!(failed.is_empty(), "{} pages do not hold:\n\n{}", failed.len(), failed.join("\n\n"));
-}
-
-#[test]
-fn unexecuted_commands_are_listed() {
-    let listed: BTreeSet<(String, String)> = NOT_RUN.map(|(page, line)| (page.into(), line.into())).into();
-    let not_run = documents().flat_map(|page| page.not_run.into_iter().map(move |line| (page.name.clone(), line)));
-    assert_eq!(not_run.collect::<BTreeSet<_>>(), listed);
 }
 
 /// The text of a page without blocks, comments and code, which contain no links or headings.
@@ -179,6 +78,7 @@ fn links(path: &Path) -> Vec<(PathBuf, Option<String>)> {
     lead.collect()
 }
 
+#[tier(quick)]
 #[test]
 fn links_lead_somewhere_and_no_page_is_missing() {
     let (book, mut wrong) = (book(), Vec::new());
@@ -252,6 +152,7 @@ fn messages(source: &str) -> Vec<(String, String)> {
     written.captures_iter(source).filter_map(message).filter(|(_, text)| !text.starts_with('{')).collect()
 }
 
+#[tier(quick)]
 #[test]
 fn every_line_of_the_log_is_explained() {
     let row = Regex::new(r"(?m)^\| `([^`]+)` \| (info|warn|error) \|").unwrap();

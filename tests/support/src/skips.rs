@@ -1,6 +1,4 @@
 //! The only way for a test to end without running. `tests/run` lists the skips of its run at the end.
-//!
-//! This file uses only the standard library, so that the unit tests of other crates can include it with `#[path]`.
 
 use std::{
     env,
@@ -9,9 +7,7 @@ use std::{
     thread,
 };
 
-/// Environment variable that enables long scenarios, and turns a skip into a failure.
-pub const COMPLETE: &str = "LICTOR_TESTS_COMPLETE";
-/// Environment variable with the names of the skips that a complete run allows, separated by spaces.
+/// Environment variable with the names of the allowed skips, separated by white space. Without it, all are allowed.
 const ALLOWED: &str = "LICTOR_TESTS_MAY_SKIP";
 /// Environment variable with the absolute path of a file that gets one line for each skip.
 const LIST: &str = "LICTOR_TESTS_SKIPPED";
@@ -21,15 +17,15 @@ const LIST: &str = "LICTOR_TESTS_SKIPPED";
 /// `name` is one word for what is missing, such as `namespaces`, `docker` or the name of a program.
 ///
 /// # Panics
-/// [`COMPLETE`] is set and `LICTOR_TESTS_MAY_SKIP` does not contain `name`, or the list cannot be written.
+/// `LICTOR_TESTS_MAY_SKIP` is set and does not contain `name`, or the list cannot be written.
 pub fn skip(name: &str, reason: &str) {
     let reason = reason.split_whitespace().collect::<Vec<_>>().join(" ");
-    let is_allowed = env::var(ALLOWED).is_ok_and(|names| names.split_whitespace().any(|allowed| allowed == name));
-    assert!(
-        is_allowed || env::var_os(COMPLETE).is_none(),
-        "this test cannot run: {reason}. {COMPLETE} is set; to allow the skip, add `{name}` to {ALLOWED}"
-    );
-    let line = format!("[{name}] {}: {reason}\n", thread::current().name().unwrap_or("a test"));
+    let is_allowed = env::var(ALLOWED).ok().is_none_or(|names| names.split_whitespace().any(|allowed| allowed == name));
+    assert!(is_allowed, "this test cannot run: {reason}. To allow the skip, add `{name}` to {ALLOWED}");
+
+    // The tests of pages and schedules run on threads without their names.
+    let test = env::var("NEXTEST_TEST_NAME").unwrap_or_else(|_| thread::current().name().unwrap_or("a test").into());
+    let line = format!("[{name}] {test}: {reason}\n");
     // The test runner would hide what `eprintln!` prints in a test that passes.
     let mut written = io::stderr().write_all(format!("skipped {line}").as_bytes());
     if let Some(path) = env::var_os(LIST) {

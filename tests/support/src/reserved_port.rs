@@ -1,4 +1,4 @@
-//! Ports on loopback for tests that run in parallel.
+//! Ports on loopback for servers in the test's own process.
 //!
 //! A port that a test has bound and released is not its own: the kernel may give it to the next socket of any test. A
 //! [`ReservedPort`] is for a server that starts later or restarts, and for an address where nothing listens.

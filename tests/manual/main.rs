@@ -1,0 +1,97 @@
+//! The commands that readers of the documentation type work. Each page with commands is a test.
+//!
+//! A page runs from top to bottom in one shell, in separate namespaces (prepared by `page.sh`). This needs
+//! root; elsewhere the test is skipped. Markup in a page:
+//!
+//! - `<!-- test: KIND -->` selects what runs before the first block: `none`, `agent`
+//!   (a `lictor agent -dev`), `cluster` (three servers, and the sidecar `host-a` at
+//!   the default ports), `secured` (one server and that sidecar, with access control and `consul_version = "1.21"`;
+//!   `CONSUL_HTTP_TOKEN` has full access), `debian` (the agent in a Debian container with systemd);
+//! - `<!-- needs: PROGRAM PACKAGE -->` names a program that the page needs, and its Debian package or `conda-forge`;
+//! - a block of the language `sh` is run, and so is hidden text between a line `<!-- sh` and a line `-->`;
+//! - in a block of the language `console`, text after a prompt (`$ `,
+//!   `# `) is run, and the other lines are its expected output;
+//! - a block after `<!-- by: FUNCTION -->` is passed to that function of the page's shell, as its last argument;
+//! - a block after `<!-- not run: WHY -->` is not run; it must be listed in [`NOT_RUN`];
+//! - a block after `<!-- file: PATH -->` is written to that file;
+//! - a block after `<!-- expect -->` is compared with the output of the last command:
+//!   it must contain each line of the block, in order, with other lines allowed
+//!   between them. Differences in whitespace are ignored, and `...` matches anything;
+//! - blocks of other languages (`text`, `hcl`, ...) are ignored.
+//!
+//! Other programs are the real ones, started and reloaded as their systemd
+//! units define. Only `systemctl`, `sudo` and `cargo` are replaced, by the scripts in
+//! `bin/`.
+
+#![allow(clippy::unwrap_used, reason = "tests, also where they are not in test functions")]
+
+mod page;
+
+use std::{collections::BTreeSet, process::ExitCode};
+
+use libtest_mimic::{Arguments, Failed, Trial};
+use lictor_tests::{
+    installed,
+    skips::skip,
+    source::{files, root},
+};
+use page::{NAMESPACES, Page};
+
+/// Programs that every page needs, and their Debian packages.
+const PROGRAMS: [(&str, &str); 8] = [
+    ("bash", "bash"),
+    ("curl", "curl"),
+    ("dig", "bind9-dnsutils"),
+    ("hostname", "hostname"),
+    ("ip", "iproute2"),
+    ("jq", "jq"),
+    ("python3", "python3"),
+    ("unshare", "util-linux"),
+];
+/// The first lines of the blocks that are not run. The page gives the reason.
+const NOT_RUN: [(&str, &str); 9] = [
+    ("CONTRIBUTING.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 30 --jobs 4"),
+    ("docs/src/guarantees.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 60"),
+    ("README.md", "tests/run"),
+    ("docs/src/cookbooks/kubernetes.md", "kubectl apply -f servers.yaml -f sidecar.yaml -f dns.yaml"),
+    ("docs/src/first-five-minutes.md", "docker compose up -d && examples/multi-dc/tour.sh"),
+    (
+        "docs/src/interfaces.md",
+        r#"grpcurl -plaintext -d '{"service": "web"}' 127.0.0.1:8502 lictor.v1.Registry/WatchService"#,
+    ),
+    ("docs/src/proxies.md", "envoy -c envoy.yaml &"),
+    ("docs/src/operations/profiles.md", "go tool pprof -top cpu.prof"),
+    ("examples/deploy/README.md", "examples/deploy/deb.sh && sha256sum target/dist/lictor target/debian/*.deb"),
+];
+
+fn main() -> ExitCode {
+    let mut tests = vec![Trial::test("unexecuted_commands_are_listed__quick", unexecuted_commands_are_listed)];
+    for page in documents().filter(|page| !page.is_for_reading()) {
+        tests.push(Trial::test(format!("{}__{}", page.name, page.tier()), move || documented_commands_work(&page)));
+    }
+    libtest_mimic::run(&Arguments::from_args(), tests).exit_code()
+}
+
+/// All Markdown documents of the project.
+fn documents() -> impl Iterator<Item = Page> {
+    files(&root(), "md").into_iter().map(|path| Page::read(&root(), &path))
+}
+
+fn documented_commands_work(page: &Page) -> Result<(), Failed> {
+    if PROGRAMS.iter().any(|(program, package)| installed::find(program, package).is_none()) {
+        return Ok(());
+    }
+    if let Err(error) = Page::default().run() {
+        let flags = NAMESPACES.join(" ");
+        skip("namespaces", &format!("no namespaces can be made here (as root: `unshare {flags}`): {error}"));
+        return Ok(());
+    }
+    Ok(page.run()?)
+}
+
+fn unexecuted_commands_are_listed() -> Result<(), Failed> {
+    let listed: BTreeSet<(String, String)> = NOT_RUN.map(|(page, line)| (page.into(), line.into())).into();
+    let not_run = documents().flat_map(|page| page.not_run.into_iter().map(move |line| (page.name.clone(), line)));
+    assert_eq!(not_run.collect::<BTreeSet<_>>(), listed);
+    Ok(())
+}

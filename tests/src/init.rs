@@ -1,0 +1,98 @@
+//! The cluster that users run: servers with the unchanged files of `lictor init`, and hosts that join by invitation.
+//!
+//! Each agent has a loopback address of its own, and the default ports. So no other program on the machine may listen at
+//! these ports on all addresses.
+
+use std::{
+    net::{Ipv4Addr, TcpListener},
+    path::PathBuf,
+    process::Command,
+};
+
+use tempfile::TempDir;
+
+use crate::{
+    agent::Agent,
+    binary, child,
+    containers::succeeded,
+    ports::{self, Ports},
+};
+
+/// The output of `lictor init`.
+#[derive(Debug)]
+pub struct InitFiles {
+    directory: TempDir,
+    servers: Vec<Ipv4Addr>,
+    /// The token in `admin.env`.
+    token: &'static str,
+}
+
+impl InitFiles {
+    /// Runs `lictor init` for this many servers.
+    pub(crate) fn write(servers: usize) -> Self {
+        require_default_ports();
+        let directory = TempDir::new().unwrap_or_else(|error| panic!("a temporary directory: {error}"));
+        let servers: Vec<Ipv4Addr> = (0..servers).map(|_| ports::free_address()).collect();
+        let list = servers.iter().map(Ipv4Addr::to_string).collect::<Vec<_>>().join(",");
+        succeeded(
+            child::command(binary::path("lictor")).args(["init", "-servers", &list, "-out"]).arg(directory.path()),
+        );
+
+        let token = succeeded(admin_shell(&directory).args(["printenv", "CONSUL_HTTP_TOKEN"])).leak();
+        Self { directory, servers, token }
+    }
+
+    /// The servers, with the command lines that `init` prints. They have not been started.
+    pub(crate) fn servers(&self) -> Vec<Agent> {
+        let server = |(number, address): (usize, &Ipv4Addr)| {
+            Agent::with_default_ports(&format!("server-{number}"), *address)
+                .argument(format!("-config-dir={}", self.path(&address.to_string()).display()))
+                .shown(self.token)
+        };
+        (1..).zip(&self.servers).map(server).collect()
+    }
+
+    /// A sidecar with a new invitation. It has not been started. Flags give it the name and the address that a real host has.
+    ///
+    /// # Panics
+    /// `lictor invite` fails.
+    #[must_use]
+    pub fn invite(&self, name: &str) -> Agent {
+        let invitation = succeeded(&mut self.admin(&["invite"]));
+        let address = ports::free_address();
+        Agent::with_default_ports(name, address)
+            .argument(format!("-invitation={invitation}"))
+            .argument(format!("-node={name}"))
+            .argument(format!("-bind={address}"))
+            .argument(format!("-client={address}"))
+            .shown(self.token)
+    }
+
+    /// The command `lictor` in a shell that has read `admin.env`. It talks to the first server.
+    #[must_use]
+    pub fn admin(&self, arguments: &[&str]) -> Command {
+        let mut shell = admin_shell(&self.directory);
+        shell.arg(binary::path("lictor")).args(arguments);
+        shell
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+}
+
+fn require_default_ports() {
+    let address = ports::free_address();
+    for (_, port) in Ports::DEFAULT.named() {
+        if let Err(error) = TcpListener::bind((address, port)) {
+            panic!("{address}:{port}: {error} (stop any agent of Lictor or Consul that listens on all addresses)");
+        }
+    }
+}
+
+/// A shell that reads `admin.env`, and then executes its arguments.
+fn admin_shell(directory: &TempDir) -> Command {
+    let mut shell = child::command("sh");
+    shell.args(["-c", r#". "$0" && exec "$@""#]).arg(directory.path().join("admin.env"));
+    shell
+}
