@@ -101,51 +101,53 @@ use crate::{
     model::{Autopilot, Check, ConsulRecord, Index, Key, Node, NodeCoordinate, NodeName, Service, ServiceName, Status},
 };
 
-/// The whole registry at one index.
-#[derive(Clone, Debug, Default)]
-pub struct State {
-    index: Index,
-    nodes: OrdMap<Key, NodeEntry>,
-    ids: OrdMap<Uuid, Key>,
-    services: RowSet<Service, ByNode>,
-    checks: RowSet<Check, ByNode>,
-    bound: RowSet<Check, BySubject>,
-    critical: RowSet<Check, ByNode>,
-    names: OrdMap<Key, ServiceEntry>,
-    instances: OrdMap<(Key, Key, Key), Arc<Instance>>,
-    addressed: RowSet<Service, ByAddress>,
-    proxies: OrdMap<(Key, Key), usize>,
-    coordinates: OrdMap<Key, Arc<NodeCoordinate>>,
-    autopilot: Option<Arc<Autopilot>>,
-    queries: Queries,
-    access: AccessTables,
-    keys: Keys,
-    sessions: Sessions,
-    /// Empty on sidecars.
-    drains: drains::Drains,
-    /// Empty on sidecars.
-    writers: writers::Writers,
-    /// Empty on sidecars.
-    timeline: timeline::Timeline,
-    /// What a restored archive of Consul had and nothing here uses; empty on sidecars.
-    consul: Vector<Arc<ConsulRecord>>,
-    indexes: Indexes,
-    /// The cluster and the epochs. Its indexes are not kept up to date: see [`State::history`].
-    history: History,
-    /// Difference between the registry's index and the log's (see `restore`); 0 on sidecars.
-    ahead: u64,
-    /// A restore in progress.
-    staged: Option<Arc<Staged>>,
-    /// The minimum indexes shown; usually `None`.
-    floors: Option<Arc<Floors>>,
-    /// The services and nodes that a partial state has; `None`: the state is whole (see `copies`).
-    copied: Option<CopiedTopics>,
-    /// Records the use of a whole state, on sidecars that may copy less later.
-    use_marks: Option<Arc<UseMarks>>,
-    /// Whether a partial state is used without servers.
-    is_alone: bool,
-    /// See [`State::replacements`].
-    pub(crate) replacements: u64,
+lictor_sys::thread_safe! {
+    /// The whole registry at one index.
+    #[derive(Clone, Debug, Default)]
+    pub struct State {
+        index: Index,
+        nodes: OrdMap<Key, NodeEntry>,
+        ids: OrdMap<Uuid, Key>,
+        services: RowSet<Service, ByNode>,
+        checks: RowSet<Check, ByNode>,
+        bound: RowSet<Check, BySubject>,
+        critical: RowSet<Check, ByNode>,
+        names: OrdMap<Key, ServiceEntry>,
+        instances: OrdMap<(Key, Key, Key), Arc<Instance>>,
+        addressed: RowSet<Service, ByAddress>,
+        proxies: OrdMap<(Key, Key), usize>,
+        coordinates: OrdMap<Key, Arc<NodeCoordinate>>,
+        autopilot: Option<Arc<Autopilot>>,
+        queries: Queries,
+        access: AccessTables,
+        keys: Keys,
+        sessions: Sessions,
+        /// Empty on sidecars.
+        drains: drains::Drains,
+        /// Empty on sidecars.
+        writers: writers::Writers,
+        /// Empty on sidecars.
+        timeline: timeline::Timeline,
+        /// What a restored archive of Consul had and nothing here uses; empty on sidecars.
+        consul: Vector<Arc<ConsulRecord>>,
+        indexes: Indexes,
+        /// The cluster and the epochs. Its indexes are not kept up to date: see [`State::history`].
+        history: History,
+        /// Difference between the registry's index and the log's (see `restore`); 0 on sidecars.
+        ahead: u64,
+        /// A restore in progress.
+        staged: Option<Arc<Staged>>,
+        /// The minimum indexes shown; usually `None`.
+        floors: Option<Arc<Floors>>,
+        /// The services and nodes that a partial state has; `None`: the state is whole (see `copies`).
+        copied: Option<CopiedTopics>,
+        /// Records the use of a whole state, on sidecars that may copy less later.
+        use_marks: Option<Arc<UseMarks>>,
+        /// Whether a partial state is used without servers.
+        is_alone: bool,
+        /// See [`State::replacements`].
+        pub(crate) replacements: u64,
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
