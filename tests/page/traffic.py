@@ -4,12 +4,11 @@ import concurrent.futures
 import json
 import time
 
-from selenium.webdriver.common.keys import Keys
-
 from agent import Agent, escaped
 from history import is_readable
 from hostile import SCRIPTS, is_text
 from large import MOST
+from selenium.webdriver.common.keys import Keys
 from steps import step
 
 SERVICES = [f"service-{number:04}" for number in range(1000)]

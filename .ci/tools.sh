@@ -1,0 +1,83 @@
+# Installs the programs that the checks need, on Debian with Rust. `.ci/run` reads this file.
+
+# Everything that is kept between runs. Each program from conda-forge has a directory of its own there.
+CACHE=${XDG_CACHE_HOME:-$HOME/.cache}/lictor-ci
+export PATH=$CACHE/cargo-nextest/bin:$CACHE/mdbook/bin:$PATH:$CACHE/vault/bin:$CACHE/nomad/bin:$CACHE/traefik/bin:$CACHE/seaweedfs/bin:$CACHE/links
+# Programs that use Consul and that Debian lacks.
+INTEGRATIONS=(vault=2.0.1 nomad=1.11.3 traefik=3.7.1)
+# A Prometheus with service discovery for Consul, which Debian's lacks. Tests find it as `prometheus-upstream`.
+PROMETHEUS=2.34.0
+# A server of S3, for the tests of backups. Its program is `weed`.
+SEAWEEDFS=4.18
+MDBOOK=0.5.2
+NEXTEST=0.9.132
+
+# Installs Debian packages without starting their daemons: tests start what they need.
+debian_packages() {
+    local root=() policy=/usr/sbin/policy-rc.d made= status=0
+    [ "$(id -u)" = 0 ] || root=(sudo)
+    if [ ! -e $policy ]; then
+        made=yes
+        printf '#!/bin/sh\nexit 101\n' | "${root[@]}" /usr/bin/install -m 755 /dev/stdin $policy
+    fi
+    # A list that cannot be updated matters only if the installation fails.
+    "${root[@]}" apt-get update -q || true
+    "${root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends "$@" || status=$?
+    [ -z "$made" ] || "${root[@]}" rm $policy
+    return $status
+}
+
+# conda_package NAME[=VERSION]: fails where conda-forge is not available.
+conda_package() {
+    command -v micromamba >/dev/null && micromamba create -y -q -p "$CACHE/${1%=*}" -c conda-forge "$1"
+}
+
+# Compiles a program without optimization: optimizing would take longer than all its uses here.
+cargo_package() {
+    CARGO_PROFILE_DEV_DEBUG=false cargo install --debug --locked --quiet "$@"
+}
+
+build_tools() {
+    { cc --version && make --version; } >/dev/null 2>&1 || debian_packages gcc libc6-dev make
+    cargo fmt --version >/dev/null 2>&1 || rustup component add rustfmt
+    cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
+    command -v rsync >/dev/null || debian_packages rsync
+    cargo nextest show-config version >/dev/null 2>&1 || conda_package cargo-nextest=$NEXTEST ||
+        cargo_package cargo-nextest --version $NEXTEST
+    cargo --version
+}
+
+test_tools() {
+    local missing=() program
+    # Tools that tests use. Outside CI, a test is skipped if its tool is missing.
+    { ip -V && dig -v && curl -V && jq -V; } >/dev/null 2>&1 || missing+=(iproute2 bind9-dnsutils curl jq)
+    command -v systemd-analyze >/dev/null || missing+=(systemd)
+    command -v faketime >/dev/null || missing+=(faketime)
+    command -v kdig >/dev/null || missing+=(knot-dnsutils)
+    # Debian installs daemons in a directory that is not in every user's `PATH`.
+    PATH=$PATH:/usr/sbin command -v haproxy >/dev/null || missing+=(haproxy)
+    command -v victoria-metrics >/dev/null || missing+=(victoria-metrics)
+    command -v promtool >/dev/null || missing+=(prometheus)
+    # Programs that the book's pages describe or use. The Kubernetes client validates the manifests.
+    { ssh -V && PATH=$PATH:/usr/sbin command -v dropbear; } >/dev/null 2>&1 || missing+=(openssh-client dropbear-bin)
+    PATH=$PATH:/usr/sbin command -v nginx >/dev/null || missing+=(nginx-light)
+    PATH=$PATH:/usr/sbin command -v dnsmasq >/dev/null || missing+=(dnsmasq-base)
+    /usr/bin/python3 -c 'import kubernetes' >/dev/null 2>&1 || missing+=(python3-kubernetes)
+    # The tests of the web UI drive a real browser.
+    { chromium --version && chromedriver --version; } >/dev/null 2>&1 || missing+=(chromium chromium-driver)
+    command -v patroni >/dev/null || missing+=(patroni postgresql python3-consul)
+    # Docker Compose runs two datacenters, if containers can be started.
+    ! docker version >/dev/null 2>&1 || docker-compose version >/dev/null 2>&1 || missing+=(docker-compose)
+    # `tests/run programs` installs PyPI packages with pip.
+    python3 -m pip --version >/dev/null 2>&1 || missing+=(python3 python3-pip python3-venv)
+    [ ${#missing[@]} = 0 ] || debian_packages "${missing[@]}"
+    for program in "${INTEGRATIONS[@]}"; do
+        command -v "${program%=*}" >/dev/null || conda_package "$program" || echo "$program is not available"
+    done
+    command -v weed >/dev/null || conda_package seaweedfs=$SEAWEEDFS || echo "seaweedfs is not available"
+    if [ -x "$CACHE/prometheus/bin/prometheus" ] || conda_package prometheus=$PROMETHEUS; then
+        mkdir -p "$CACHE/links" && ln -sf ../prometheus/bin/prometheus "$CACHE/links/prometheus-upstream"
+    fi
+    [ "$(mdbook --version 2>/dev/null)" = "mdbook v$MDBOOK" ] || conda_package mdbook=$MDBOOK ||
+        cargo_package mdbook --no-default-features --version $MDBOOK
+}
