@@ -4,7 +4,7 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use lictor_acl::Authority;
-use lictor_backend::{Backend, datacenters::Datacenters};
+use lictor_backend::{Backend, datacenters::Datacenters, tokens::ServerTokens};
 use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
 use lictor_config::{Config, RoleConfig};
 use lictor_net::tls::Tls;
@@ -141,6 +141,8 @@ impl Role for ServerRole {
         };
         let registry = RegistryService::new(parts, &config.datacenter, &tasks);
         let stream_monitor = WatchStreamMonitor::new(registry.watchers(), own_client());
+        // Before the port opens: until then, a token that the view still lacks would be called unknown.
+        authority.connect(Arc::new(ServerTokens { backend: backend.clone(), reader: reader.clone() }));
         serve(prepared.listener, &config, registry, &raft, &tls, &tasks);
         last_seen::start(config.data_dir.clone(), config.rejoin_age_max, &tasks);
         reachability::start(raft.clone(), own_client().relayed(), &tasks);
