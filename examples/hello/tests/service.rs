@@ -7,6 +7,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use hello::{CONNECTIONS_MAX, LINE_MAX_BYTES, serve};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::{TcpListener, TcpStream},
@@ -77,6 +78,10 @@ async fn the_port_is_free_and_connections_are_closed_after_stop() {
 
 #[tokio::test]
 async fn a_connection_above_the_limit_is_served_when_another_ends() {
+    // Both ends of all connections exceed the usual limit of 1,024 descriptors.
+    let limit = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap();
+
     let service = service().await;
     let mut held = Vec::new();
     for _ in 0..CONNECTIONS_MAX {
