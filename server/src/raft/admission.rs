@@ -29,7 +29,7 @@ use lictor_registry::{
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::{LogId, StoredMembership, Vote, environment, log::LogReader, recovery::Recovered};
+use super::{LogId, StoredMembership, Vote, environment, format, log::LogReader, recovery::Recovered};
 
 /// The file in `raft/` with the cluster's ID. The gossip pool needs the ID before the log is replayed.
 pub(super) const CLUSTER_FILE: &str = "cluster-id";
@@ -40,7 +40,7 @@ pub(super) struct Sender {
     /// Its RPC address, for messages.
     pub address: String,
     /// The last entry that it knows to be committed.
-    pub committed: Option<LogId>,
+    pub committed: Option<format::LogId>,
     /// The history of its state, with the cluster ID that it has stored.
     #[serde(with = "as_protobuf")]
     pub history: History,
@@ -120,7 +120,7 @@ impl Admission {
     /// Describes this server.
     pub fn sender(&self) -> Sender {
         let history = History { cluster: self.cluster.get(), ..self.reader.load().history() };
-        Sender { address: self.address.clone(), committed: self.committed(), history }
+        Sender { address: self.address.clone(), committed: self.committed().map(Into::into), history }
     }
 
     /// The last entry of this server's log that it knows to be committed.
@@ -158,7 +158,7 @@ impl Admission {
             return Err(AdmissionError::Excluded(self.address.clone()));
         }
         if is_member {
-            self.note_committed(sender.and_then(|sender| sender.committed));
+            self.note_committed(sender.and_then(|sender| sender.committed).map(Into::into));
         }
         Ok(())
     }

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `node` | [`RaftNode`], the handle: proposals, read barriers, membership, leadership |
 //! | `proposal` | the payload of a log entry |
+//! | `format` | the bytes of stored records and of messages |
 //! | `log` | the durable log: segments of frames, group commit from one writer thread, reads from an in-memory tail |
 //! | `command_metrics` | Consul's metrics for the durations of commands |
 //! | `machine` | applies committed entries to the state, one view swap for each batch |
@@ -33,6 +34,7 @@ pub mod data_dir;
 mod environment;
 mod epochs;
 pub(crate) mod fail_point;
+mod format;
 mod log;
 mod machine;
 mod migration;
@@ -72,12 +74,14 @@ openraft::declare_raft_types!(
 );
 
 type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
+type LeaderId = openraft::type_config::alias::LeaderIdOf<TypeConfig>;
+type Membership = openraft::Membership<u64, ServerAddress>;
 type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
 type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
 type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
 type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
 
-/// A server's address and identity. Stored in the log as part of the membership.
+/// A server's address and identity. Stored in the log as part of the membership, so its fields must not change (see `format`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerAddress {
     /// The RPC address, `ip:port`.

@@ -18,19 +18,16 @@ use std::{
 };
 
 use lictor_base::durable_files;
-use openraft::{Membership, entry::RaftEntry, vote::RaftLeaderIdExt};
+use openraft::{entry::RaftEntry, vote::RaftLeaderIdExt};
 use serde::Deserialize;
 use uuid::Uuid;
 
-use super::{Entry, LogId, ServerAddress, SnapshotMeta, StoredMembership, TypeConfig, Vote, log::LogStore};
+use super::{Entry, LeaderId, LogId, Membership, ServerAddress, SnapshotMeta, StoredMembership, Vote, log::LogStore};
 
 const FILE: &str = "peers.json";
 const DONE: &str = "peers.json.done";
 /// The largest accepted file, in bytes.
 const MAX_BYTES: u64 = 1 << 20;
-
-type Members = Membership<u64, ServerAddress>;
-type LeaderId = openraft::type_config::alias::LeaderIdOf<TypeConfig>;
 
 /// Why a requested recovery failed. Nothing has changed in that case.
 #[derive(Debug, thiserror::Error)]
@@ -131,7 +128,7 @@ fn parse(text: &[u8]) -> Result<Vec<Peer>, String> {
 }
 
 /// The end of the log and the effective membership: the last one in the log, otherwise the one of the stored state.
-async fn known(log: &LogStore, stored: &SnapshotMeta) -> io::Result<(Option<LogId>, Option<Members>)> {
+async fn known(log: &LogStore, stored: &SnapshotMeta) -> io::Result<(Option<LogId>, Option<Membership>)> {
     let (last, in_log) = log.last_membership().await?;
     let membership = in_log.unwrap_or_else(|| stored.last_membership.membership().clone());
     let membership = Some(membership).filter(|members| members.voter_ids().next().is_some());
@@ -139,7 +136,7 @@ async fn known(log: &LogStore, stored: &SnapshotMeta) -> io::Result<(Option<LogI
 }
 
 /// The membership that the file describes.
-fn members(peers: &[Peer], raft_id: u64, present: &Members) -> Result<Members, String> {
+fn members(peers: &[Peer], raft_id: u64, present: &Membership) -> Result<Membership, String> {
     let mut nodes: BTreeMap<u64, ServerAddress> = BTreeMap::new();
     let mut voters = BTreeSet::new();
     for peer in peers {
@@ -168,7 +165,7 @@ mod tests {
 
     use super::*;
 
-    fn present() -> Members {
+    fn present() -> Membership {
         let server = |id: u64| {
             let (rpc, name) = (format!("127.0.0.1:{}", 8000 + id), format!("s{id}").as_str().into());
             (id, ServerAddress { rpc, node_id: Uuid::from_u128(id.into()), name })

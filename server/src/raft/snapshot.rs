@@ -11,7 +11,7 @@ use lictor_proto::frames::{Format, FrameDecoder, FrameError, FrameWriter};
 use lictor_registry::state::{Loader, Record};
 
 use super::{
-    SnapshotMeta, TypeConfig,
+    SnapshotMeta, TypeConfig, format,
     store::{IncomingKeys, Stored, StoredSnapshot},
 };
 
@@ -75,7 +75,7 @@ impl From<FrameError> for SnapshotError {
 
 /// Writes the beginning of a snapshot. The records follow.
 pub(super) fn begin<W: Write>(output: W, meta: &SnapshotMeta) -> io::Result<FrameWriter<W>> {
-    let header = postcard::to_stdvec(meta).map_err(io::Error::other)?;
+    let header = postcard::to_stdvec(&format::SnapshotMeta::from(meta)).map_err(io::Error::other)?;
     FrameWriter::begin(output, FORMAT, &header)
 }
 
@@ -130,8 +130,9 @@ impl SnapshotReceiver {
             return Err(FrameError::Truncated.into());
         }
         let header = self.decoder.header()?.unwrap_or_default();
-        let meta: SnapshotMeta =
+        let header: format::SnapshotMeta =
             postcard::from_bytes(header).map_err(|error| SnapshotError::Damaged(format!("invalid header: {error}")))?;
+        let meta = SnapshotMeta::from(header);
         let state = self.loader.finish_at(meta.last_log_id.map_or(0, |id| id.index));
         Ok(Received { stored: Stored { meta, state }, keys: self.keys })
     }

@@ -23,7 +23,7 @@ use super::{
     disk::{Disk, Segment, locked},
     frame::{self, Frames, Kind},
 };
-use crate::raft::Entry;
+use crate::raft::{Entry, format};
 
 /// A segment of at least this many bytes is followed by a new one.
 pub(super) const SEGMENT_BYTES: u64 = 8 << 20;
@@ -170,7 +170,7 @@ impl Journal {
         }
         if committed.is_some() {
             self.marks.committed = committed;
-            encode(&mut self.buffer, Kind::Committed, &committed)?;
+            encode(&mut self.buffer, Kind::Committed, &committed.map(format::LogId::from))?;
         }
         frame::close(&mut self.buffer, start, self.newest.salt, self.sequence);
         self.sequence += 1;
@@ -186,14 +186,14 @@ impl Journal {
                     let index = entry.index();
                     let offset = frame::record(buffer, Kind::Entry, |buffer| {
                         buffer.extend_from_slice(&index.to_le_bytes());
-                        serialize(buffer, entry)
+                        serialize(buffer, &format::Entry::from(entry.clone()))
                     })?;
                     effects.push(Effect::Entry { index, offset, length: buffer.len() - offset });
                 }
             }
             LogOperation::Vote(vote) => {
                 self.marks.vote = Some(*vote);
-                encode(buffer, Kind::Vote, &self.marks.vote)?;
+                encode(buffer, Kind::Vote, &self.marks.vote.map(format::Vote::from))?;
             }
             LogOperation::Truncate(from) => {
                 frame::record(buffer, Kind::Truncated, |buffer| {
@@ -204,7 +204,7 @@ impl Journal {
             }
             LogOperation::Purge(upto) => {
                 self.marks.purged = self.marks.purged.max(Some(*upto));
-                encode(buffer, Kind::Purged, &self.marks.purged)?;
+                encode(buffer, Kind::Purged, &self.marks.purged.map(format::LogId::from))?;
                 effects.push(Effect::Purged(upto.index()));
             }
         }
@@ -219,9 +219,9 @@ impl Journal {
         locked(&self.places).segments.push_back(SegmentInfo { number, segment, highest: None });
         self.buffer.extend_from_slice(&frame::segment_head(salt));
         let start = frame::open(&mut self.buffer);
-        encode(&mut self.buffer, Kind::Vote, &self.marks.vote)?;
-        encode(&mut self.buffer, Kind::Committed, &self.marks.committed)?;
-        encode(&mut self.buffer, Kind::Purged, &self.marks.purged)?;
+        encode(&mut self.buffer, Kind::Vote, &self.marks.vote.map(format::Vote::from))?;
+        encode(&mut self.buffer, Kind::Committed, &self.marks.committed.map(format::LogId::from))?;
+        encode(&mut self.buffer, Kind::Purged, &self.marks.purged.map(format::LogId::from))?;
         frame::close(&mut self.buffer, start, salt, self.sequence);
         self.sequence += 1;
         Ok(())
@@ -316,11 +316,11 @@ impl Recovery {
     fn take(&mut self, kind: Kind, offset: usize, content: &[u8], effects: &mut Vec<Effect>) -> io::Result<()> {
         match kind {
             Kind::Entry => effects.push(Effect::Entry { index: number(content)?, offset, length: content.len() }),
-            Kind::Vote => self.marks.vote = decode(content)?,
-            Kind::Committed => self.marks.committed = decode(content)?,
+            Kind::Vote => self.marks.vote = decode::<Option<format::Vote>>(content)?.map(Into::into),
+            Kind::Committed => self.marks.committed = decode::<Option<format::LogId>>(content)?.map(Into::into),
             Kind::Truncated => effects.push(Effect::Truncated(number(content)?)),
             Kind::Purged => {
-                self.marks.purged = decode(content)?;
+                self.marks.purged = decode::<Option<format::LogId>>(content)?.map(Into::into);
                 effects.extend(self.marks.purged.map(|id| Effect::Purged(id.index())));
             }
         }
@@ -415,7 +415,7 @@ impl Lookup {
 fn read(segment: &dyn Segment, place: EntryPosition) -> io::Result<Entry> {
     let mut bytes = vec![0; place.length as usize];
     segment.read_at(u64::from(place.offset), &mut bytes)?;
-    decode(bytes.get(size_of::<u64>()..).unwrap_or_default())
+    decode::<format::Entry>(bytes.get(size_of::<u64>()..).unwrap_or_default()).map(Into::into)
 }
 
 fn encode<T: Serialize>(buffer: &mut Vec<u8>, kind: Kind, value: &T) -> io::Result<()> {

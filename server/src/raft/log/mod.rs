@@ -36,7 +36,7 @@ use std::{
 };
 
 use openraft::{
-    EntryPayload, LogState, Membership, OptionalSend, RaftLogReader,
+    EntryPayload, LogState, OptionalSend, RaftLogReader,
     entry::RaftEntry,
     storage::{IOFlushed, RaftLogStorage},
 };
@@ -49,7 +49,7 @@ use self::{
     journal::{Journal, Lookup},
     recent_entries::Tail,
 };
-use super::{Entry, LogId, ServerAddress, TypeConfig, Vote, environment};
+use super::{Entry, LogId, Membership, TypeConfig, Vote, environment};
 
 /// The most bytes of entries in one replication request. A single larger entry is still sent.
 const REQUEST_BYTES: usize = 1 << 20;
@@ -161,7 +161,7 @@ impl LogStore {
     ///
     /// # Errors
     /// If the log cannot be read.
-    pub async fn last_membership(&self) -> io::Result<(Option<LogId>, Option<Membership<u64, ServerAddress>>)> {
+    pub async fn last_membership(&self) -> io::Result<(Option<LogId>, Option<Membership>)> {
         let (last, purged) = {
             let log = self.shared.lock();
             (log.last, log.purged)

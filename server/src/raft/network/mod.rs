@@ -1,6 +1,6 @@
 //! Raft's RPCs on the servers' shared port.
 //!
-//! The bodies are openraft's own messages, encoded with postcard. With gRPC, they are in raw frames (`frame`). This is a
+//! The bodies are the messages of `format`. With gRPC, they are in raw frames (`frame`). This is a
 //! private protocol between servers with the same format version, which is part of the service name, so there is no
 //! .proto file. Every request contains the Raft ID of its target, and a server rejects requests for another ID: a server
 //! restarted with an empty directory has a new ID and must not answer for the old one.
@@ -26,10 +26,9 @@ pub(super) use self::{
 };
 
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, VoteRequest};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{LogId, SnapshotMeta, TypeConfig, Vote, admission::Sender};
+use super::{LogId, admission::Sender, format};
 
 /// The gRPC service name.
 const SERVICE: &str = "lictor.raft.v1.Raft";
@@ -73,15 +72,6 @@ struct Addressed<T> {
     body: T,
 }
 
-/// The first message of a snapshot stream. The chunks of the file follow.
-#[derive(Serialize, Deserialize)]
-struct SnapshotOpening {
-    vote: Vote,
-    meta: SnapshotMeta,
-}
-
-type SnapshotAnswer = SnapshotResponse<TypeConfig>;
-
 fn encode<T: Serialize>(value: &T) -> Result<Bytes, postcard::Error> {
     postcard::to_stdvec(value).map(Bytes::from)
 }
@@ -98,7 +88,8 @@ fn decode_request<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, Option<Sender
 
 /// Decodes a response, and the committed entry that it reports.
 fn decode_response<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, Option<LogId>), postcard::Error> {
-    decode(bytes).map(|(response, committed)| (response, Option::flatten(committed)))
+    decode(bytes)
+        .map(|(response, committed)| (response, Option::<Option<format::LogId>>::flatten(committed).map(Into::into)))
 }
 
 /// Decodes bytes as a server does with a received message. For the fuzzer.
@@ -106,10 +97,10 @@ fn decode_response<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, Option<LogId
 #[must_use]
 pub fn is_readable(kind: u8, bytes: &[u8]) -> bool {
     match kind % 4 {
-        0 => decode_request::<AppendEntriesRequest<TypeConfig>>(bytes)
-            .is_ok_and(|(request, _)| service::consecutive(&request)),
-        1 => decode_request::<VoteRequest<TypeConfig>>(bytes).is_ok(),
-        2 => decode_request::<TransferLeaderRequest<TypeConfig>>(bytes).is_ok(),
-        _ => decode_request::<SnapshotOpening>(bytes).is_ok(),
+        0 => decode_request::<format::AppendRequest>(bytes)
+            .is_ok_and(|(request, _)| service::consecutive(&request.into())),
+        1 => decode_request::<format::VoteRequest>(bytes).is_ok(),
+        2 => decode_request::<format::TransferRequest>(bytes).is_ok(),
+        _ => decode_request::<format::SnapshotOpening>(bytes).is_ok(),
     }
 }

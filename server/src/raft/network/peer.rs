@@ -29,8 +29,8 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
-        VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
 };
 use parking_lot::Mutex;
@@ -45,8 +45,7 @@ use tonic::{
 };
 
 use super::{
-    Addressed, MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT, SnapshotAnswer, SnapshotOpening,
-    decode_response,
+    Addressed, MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT, decode_response,
     direct::{self, ConnectError, DirectConnection},
     encode,
     frame::Frames,
@@ -55,7 +54,7 @@ use super::{
 use crate::raft::{
     RaftSettings, ServerAddress, TypeConfig, Vote,
     admission::Admission,
-    environment,
+    environment, format,
     snapshot::{Snapshot, SnapshotData},
 };
 
@@ -247,6 +246,14 @@ impl Peer {
         Ok(response)
     }
 
+    async fn append(&self, rpc: AppendEntriesRequest<TypeConfig>) -> Result<AppendResult<TypeConfig>, CallError> {
+        let previous = rpc.prev_log_id;
+        let last = rpc.last_log_id();
+        let request = format::AppendRequest::from(rpc);
+        let response: format::AppendResponse = self.call(Method::Append, request, self.peers.append).await?;
+        response.into_result(previous, last).ok_or_else(|| internal("the response does not match the request"))
+    }
+
     /// Requests a vote or a pre-vote. A vote does not count while this server lacks committed entries.
     async fn request_vote(
         &self,
@@ -256,8 +263,9 @@ impl Peer {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let (admission, last) = (&self.peers.admission, rpc.last_log_id);
         let is_first = matches!(method, Method::PreVote) && !admission.has_report();
-        let answer = self.call(method, rpc, option.hard_ttl()).await;
-        let answer: VoteResponse<TypeConfig> = answer.map_err(|error| self.rpc_error(RPCTypes::Vote, error))?;
+        let answer = self.call(method, format::VoteRequest::from(rpc), option.hard_ttl()).await;
+        let answer: format::VoteResponse = answer.map_err(|error| self.rpc_error(RPCTypes::Vote, error))?;
+        let answer = VoteResponse::from(answer);
         if answer.vote_granted && is_first {
             // Both servers may have returned from older disks. Give the others time to say what is committed.
             tokio::time::sleep(self.peers.heartbeat).await;
@@ -282,8 +290,8 @@ impl Peer {
         last_found.clone().unwrap_or_else(|| self.member.clone())
     }
 
-    async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot) -> Result<SnapshotAnswer, CallError> {
-        let body = SnapshotOpening { vote, meta: snapshot.meta };
+    async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot) -> Result<format::Vote, CallError> {
+        let body = format::SnapshotOpening { leader: vote.into(), meta: (&snapshot.meta).into() };
         let opening = self.request(body)?;
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
         // A separate connection, so that heartbeats do not queue behind megabytes of snapshot.
@@ -345,22 +353,18 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let limit = option.hard_ttl().max(self.peers.append);
-        let (from_the_start, entries, began) = (rpc.prev_log_id.is_none(), rpc.entries.len(), Instant::now());
-        let (leader, previous) = (rpc.vote, rpc.prev_log_id);
-        let answer: Result<AppendEntriesResponse<TypeConfig>, _> = self.call(Method::Append, rpc, limit).await;
-        let answer = answer.map_err(|error| self.rpc_error(RPCTypes::AppendEntries, error));
+        _option: RPCOption,
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        let began = Instant::now();
+        let entries = rpc.entries.len();
+        let leader = rpc.vote;
+        let previous = rpc.prev_log_id;
+        let answer = self.append(rpc).await.map_err(|error| self.rpc_error(RPCTypes::AppendEntries, error));
         self.peers.log.appended((self.target, &self.member), (leader, previous), &answer);
         let answer = answer?;
         let histogram = if entries == 0 { &RAFT_HEARTBEAT } else { &RAFT_APPEND_ENTRIES };
         histogram.observe(began.elapsed());
         RAFT_APPENDED_ENTRIES.add(0, entries as u64);
-        if from_the_start && answer.is_conflict() {
-            // openraft would panic, because no log can conflict with an empty prefix.
-            return Err(Unreachable::from_string("conflict with the start of the log").into());
-        }
         Ok(answer)
     }
 
@@ -386,12 +390,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
-    ) -> Result<SnapshotAnswer, StreamingError<TypeConfig>> {
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let (id, target) = (self.peers.id, self.target);
         let sent = tokio::select! {
             closed = cancel => return Err(closed.into()),
             sent = tokio::time::timeout(SNAPSHOT_LIMIT, self.send_snapshot(vote, snapshot)) => match sent {
-                Ok(Ok(answer)) => Ok(answer),
+                Ok(Ok(vote)) => Ok(SnapshotResponse::new(vote.into())),
                 Ok(Err(CallError::Failed(status))) => Err(Unreachable::new(&status).into()),
                 Ok(Err(CallError::TimedOut(timeout))) => {
                     Err(Timeout { action: RPCTypes::InstallSnapshot, id, target, timeout }.into())
@@ -408,8 +412,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.call(Method::Transfer, rpc, option.hard_ttl())
-            .await
-            .map_err(|error| self.rpc_error(RPCTypes::TransferLeader, error))
+        let answer = self.call(Method::Transfer, format::TransferRequest::from(rpc), option.hard_ttl()).await;
+        answer.map(format::TransferResponse::into).map_err(|error| self.rpc_error(RPCTypes::TransferLeader, error))
     }
 }

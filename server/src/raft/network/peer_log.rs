@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use openraft::{
     errors::{RPCError, StreamingError},
-    raft::AppendEntriesResponse,
+    raft::{AppendError, AppendResult},
 };
 use parking_lot::Mutex;
 
@@ -38,7 +38,7 @@ impl PeerLog {
         &self,
         (id, server): (u64, &str),
         (leader, previous): (Vote, Option<LogId>),
-        result: &Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>>,
+        result: &Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>,
     ) {
         let mut log = self.0.lock();
         let (leadership, peers) = &mut *log;
@@ -52,8 +52,8 @@ impl PeerLog {
             _ => {}
         }
         match result {
-            Ok(AppendEntriesResponse::Success) => peer.confirmed = peer.confirmed.max(previous),
-            Ok(AppendEntriesResponse::Conflict) if previous <= peer.confirmed && peer.confirmed.take().is_some() => {
+            Ok(Ok(_)) => peer.confirmed = peer.confirmed.max(previous),
+            Ok(Err(AppendError::Conflict { .. })) if previous <= peer.confirmed && peer.confirmed.take().is_some() => {
                 tracing::warn!(server, "server has lost log entries that it had confirmed; sending them again");
             }
             _ => {}

@@ -18,7 +18,7 @@ use lictor_telemetry::refusals::{self, Protocol};
 use openraft::{
     Raft, RaftState,
     async_runtime::WatchReceiver,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse},
+    raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteResponse},
 };
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
@@ -33,13 +33,13 @@ use tonic::{
 };
 
 use super::{
-    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, SERVICE, SNAPSHOT, SnapshotOpening, decode_request, direct::DirectService,
-    encode, frame::Frames,
+    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, SERVICE, SNAPSHOT, decode_request, direct::DirectService, encode,
+    frame::Frames,
 };
 use crate::raft::{
     LogId, SnapshotMeta, TypeConfig, Vote,
     admission::{Admission, Sender},
-    environment,
+    environment, format,
     machine::Machine,
     node::LatestConnection,
     snapshot::{Snapshot, SnapshotData, SnapshotError, SnapshotReceiver},
@@ -120,22 +120,9 @@ impl Server {
         peer: Option<&ConnectInfo>,
     ) -> Result<Bytes, Status> {
         match method {
-            Method::Append => self.append(self.read(request)?, peer).await,
-            Method::Vote | Method::PreVote => {
-                let (request, sender): (VoteRequest<TypeConfig>, _) = self.read(request)?;
-                self.admit(&request.vote, sender, []).await?;
-                if self.admission.lacks_committed(request.last_log_id) {
-                    return self.refuse_vote().await;
-                }
-                let is_vote = matches!(method, Method::Vote);
-                let answer = if is_vote { self.raft.vote(request).await } else { self.raft.pre_vote(request).await };
-                self.reply(&answer.map_err(refused)?)
-            }
-            Method::Transfer => {
-                let (request, sender): (TransferLeaderRequest<TypeConfig>, _) = self.read(request)?;
-                self.admit(request.from_leader(), sender, []).await?;
-                self.reply(&self.raft.handle_transfer_leader(request).await.map_err(refused)?)
-            }
+            Method::Append => self.append(request, peer).await,
+            Method::Vote | Method::PreVote => self.vote(method, request).await,
+            Method::Transfer => self.transfer(request).await,
         }
     }
 
@@ -161,22 +148,43 @@ impl Server {
     }
 
     fn reply<T: Serialize>(&self, answer: &T) -> Result<Bytes, Status> {
-        encode(&(answer, self.admission.committed())).map_err(internal)
+        encode(&(answer, self.admission.committed().map(format::LogId::from))).map_err(internal)
     }
 
-    /// Rejects a vote as openraft does while a leader's lease is valid.
-    async fn refuse_vote(&self) -> Result<Bytes, Status> {
-        let answer = |state: &RaftState<TypeConfig>| {
-            VoteResponse::<TypeConfig>::new(state.vote_ref(), state.log_ids.last().copied(), false)
+    async fn vote(&self, method: Method, request: &[u8]) -> Result<Bytes, Status> {
+        let (request, sender) = self.read::<format::VoteRequest>(request)?;
+        let denial = self.denial().await?;
+        let request = request.at_voter(denial.vote);
+        self.admit(&request.vote, sender, []).await?;
+
+        let answer = if self.admission.lacks_committed(request.last_log_id) {
+            denial
+        } else if method == Method::Vote {
+            self.raft.vote(request).await.map_err(refused)?
+        } else {
+            self.raft.pre_vote(request).await.map_err(refused)?
         };
-        self.reply(&self.raft.with_raft_state(answer).await.map_err(refused)?)
+        self.reply(&format::VoteResponse::from(answer))
     }
 
-    async fn append(
-        &self,
-        (request, sender): (AppendEntriesRequest<TypeConfig>, Option<Sender>),
-        peer: Option<&ConnectInfo>,
-    ) -> Result<Bytes, Status> {
+    /// The response with which openraft denies a vote while a leader's lease is valid.
+    async fn denial(&self) -> Result<VoteResponse<TypeConfig>, Status> {
+        let denial =
+            |state: &RaftState<TypeConfig>| VoteResponse::new(state.vote_ref(), state.log_ids.last().copied(), false);
+        self.raft.with_raft_state(denial).await.map_err(refused)
+    }
+
+    async fn transfer(&self, request: &[u8]) -> Result<Bytes, Status> {
+        let (request, sender) = self.read::<format::TransferRequest>(request)?;
+        let request = TransferLeaderRequest::from(request);
+        self.admit(request.from_leader(), sender, []).await?;
+        let answer = self.raft.handle_transfer_leader(request).await.map_err(refused)?;
+        self.reply(&format::TransferResponse::from(answer))
+    }
+
+    async fn append(&self, request: &[u8], peer: Option<&ConnectInfo>) -> Result<Bytes, Status> {
+        let (request, sender) = self.read::<format::AppendRequest>(request)?;
+        let request = AppendEntriesRequest::from(request);
         if !consecutive(&request) {
             return Err(Status::invalid_argument("the entries are not consecutive"));
         }
@@ -185,21 +193,23 @@ impl Server {
         self.admit(&leader, sender, entries.collect::<Vec<_>>()).await?;
         let committed = request.leader_commit;
         let answer = self.raft.append_entries(request).await.map_err(refused)?;
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(answer, Err(AppendError::HigherVote(_))) {
             self.contact.now();
             self.admission.note_committed(committed);
             if let Some(peer) = peer {
                 self.leader_connection.used(&leader, &peer.closed);
             }
         }
-        self.reply(&answer)
+        self.reply(&format::AppendResponse::from(answer))
     }
 
     async fn take_snapshot(&self, mut pieces: Streaming<Bytes>) -> Result<Bytes, Status> {
         let busy = || Status::resource_exhausted("another snapshot is being received");
         let _one_at_a_time = self.receiving.try_acquire().map_err(|_| busy())?;
         let opening = pieces.message().await?.ok_or_else(|| Status::invalid_argument("an empty stream"))?;
-        let (SnapshotOpening { vote, meta }, sender) = self.read(&opening)?;
+        let (opening, sender) = self.read::<format::SnapshotOpening>(&opening)?;
+        let vote = Vote::from(opening.leader);
+        let meta = SnapshotMeta::from(opening.meta);
         self.admit(&vote, sender, meta.last_log_id).await?;
         let store = self.store.clone();
         let mut receiving = blocking(move || {
@@ -214,7 +224,8 @@ impl Server {
         }
         let expected = meta.clone();
         let snapshot = blocking(move || checked(receiving, &expected)).await?;
-        self.reply(&self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await.map_err(refused)?)
+        let answer = self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await.map_err(refused)?;
+        self.reply(&format::Vote::from(answer.vote))
     }
 
     fn read<T: DeserializeOwned>(&self, request: &[u8]) -> Result<(T, Option<Sender>), Status> {

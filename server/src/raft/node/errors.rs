@@ -181,7 +181,7 @@ impl From<RaftError<TypeConfig, InitializeError<TypeConfig>>> for BootstrapError
         match error {
             RaftError::APIError(InitializeError::NotAllowed(_)) => Self::AlreadyInitialized,
             RaftError::APIError(InitializeError::NotInMembers(_)) => Self::NotAMember,
-            RaftError::Fatal(error) => Self::Stopped(stopped(error)),
+            error => Self::Stopped(stopped(error)),
         }
     }
 }

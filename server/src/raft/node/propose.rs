@@ -11,7 +11,7 @@ use lictor_telemetry::{
 };
 use openraft::{
     errors::RaftError,
-    raft::{WriteResponse, WriteResult},
+    raft::{WriteOption, WriteResponse, WriteResult},
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -104,7 +104,7 @@ impl RaftNode {
             Ok(places) => places,
             Err(error) => return outcomes.resize(count, stopped(&error)),
         };
-        let mut writes = match self.inner.raft.client_write_many(proposals).await {
+        let mut writes = match self.inner.raft.client_write_many(proposals, WriteOption::default()).await {
             Ok(writes) => writes,
             Err(error) => return outcomes.resize(count, stopped(&error)),
         };

@@ -99,9 +99,7 @@ impl RaftSettings {
             election_timeout_min: self.times(ELECTION_MS),
             election_timeout_max: self.times(LEASE_MS),
             enable_pre_vote: Some(true),
-            // A restarted leader must win an election. If it resumed its term directly, its
-            // commit index could be behind what it had acknowledged, so its reads would miss
-            // writes, and it could lack entries that only the other servers have on disk.
+            // Otherwise a restarted leader campaigns without a pre-vote, and deposes its successor.
             enable_leader_restore: Some(false),
             // A follower may return from an older disk. It then counts for nothing until it has the entries again.
             allow_log_reversion: Some(true),
@@ -109,9 +107,8 @@ impl RaftSettings {
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
             max_in_snapshot_log_to_keep: self.kept_entries,
             purge_batch_size: (self.kept_entries / 4).max(1),
-            replication_lag_threshold: self.snapshot_entries + self.kept_entries,
             install_snapshot_timeout: self.times(LEASE_MS),
-            backoff: BACKOFF.into(),
+            backoff: Some(BACKOFF.into()),
             ..Config::default()
         }
         .validate()

@@ -27,7 +27,7 @@ use super::{
     Failure, OpenDatabase, RAFT, ReaderGuard, StoreError, begin, catch_damage, definition, encoded, record,
     timeline::{self, LogTable},
 };
-use crate::raft::SnapshotMeta;
+use crate::raft::{SnapshotMeta, format};
 
 const LOCKS: TableDefinition<'static, &'static [u8], ()> = TableDefinition::new("locks");
 const LOCKS_KEY: &str = "locks";
@@ -154,7 +154,7 @@ pub(super) fn write_locks(
             locks.remove(&*lock)?;
         }
     }
-    transaction.open_table(RAFT)?.insert(LOCKS_KEY, &*encoded(&meta.last_log_id)?)?;
+    transaction.open_table(RAFT)?.insert(LOCKS_KEY, &*encoded(&meta.last_log_id.map(format::LogId::from))?)?;
     Ok(())
 }
 
@@ -228,7 +228,7 @@ pub(super) fn read_locks(
     keys: &KeyTable,
 ) -> Result<Vec<HeldLock>, Failure> {
     let written = transaction.open_table(RAFT)?.get_owned(LOCKS_KEY)?;
-    let current = encoded(&meta.last_log_id)?;
+    let current = encoded(&meta.last_log_id.map(format::LogId::from))?;
     if written.is_none_or(|written| written.value() != current) {
         let held = keys.from("").filter_map(|row| row.session.map(|session| (session, row.key.clone())));
         return Ok(held.collect());

@@ -64,6 +64,7 @@ pub(super) use self::{keys::IncomingKeys, transfer::StoredSnapshot};
 use super::{
     SnapshotMeta,
     fail_point::FailPoint,
+    format,
     log::disk::Segment,
     snapshot::{Received, Snapshot, SnapshotData},
 };
@@ -437,7 +438,7 @@ fn write(transaction: &WriteTransaction, new: &Stored, old: &State) -> Result<()
     write_locks(transaction, &new.state, old, &new.meta)?;
     let mut raft = transaction.open_table(RAFT)?;
     raft.insert(FORMAT_KEY, &FORMAT.to_le_bytes()[..])?;
-    raft.insert(SNAPSHOT_KEY, &*encoded(&new.meta)?)?;
+    raft.insert(SNAPSHOT_KEY, &*encoded(&format::SnapshotMeta::from(&new.meta))?)?;
     Ok(())
 }
 
@@ -458,7 +459,8 @@ fn read_meta(transaction: &ReadTransaction) -> Result<Option<SnapshotMeta>, Fail
         other => return Err(Failure::Format(other)),
     }
     let meta = raft.get(SNAPSHOT_KEY)?.ok_or_else(|| missing(SNAPSHOT_KEY))?;
-    postcard::from_bytes(meta.value()).map(Some).map_err(|error| Failure::Damaged(format!("{SNAPSHOT_KEY}: {error}")))
+    let meta = postcard::from_bytes::<format::SnapshotMeta>(meta.value());
+    meta.map(|meta| Some(meta.into())).map_err(|error| Failure::Damaged(format!("{SNAPSHOT_KEY}: {error}")))
 }
 
 /// Loads the state, which reads its keys from the database.

@@ -90,8 +90,10 @@ async fn open_socket(address: &str, tls: &Tls, datacenter: &str) -> io::Result<S
 impl DirectConnection {
     fn new(stream: Stream) -> Self {
         let (reader, writer) = tokio::io::split(stream);
-        let (waiting, closed) = (Waiting::new(Mutex::new(Some(BTreeMap::new()))), CancellationToken::new());
-        let (answered, ended) = (waiting.clone(), closed.clone());
+        let waiting = Waiting::new(Mutex::new(Some(BTreeMap::new())));
+        let closed = CancellationToken::new();
+        let answered = waiting.clone();
+        let ended = closed.clone();
         tokio::spawn(async move {
             ended.run_until_cancelled(receive(reader, &answered)).await;
             ended.cancel();

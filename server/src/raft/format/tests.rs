@@ -1,0 +1,147 @@
+//! Compares every record and message with the bytes that release 0.2.0 makes of the same value.
+
+use std::{collections::BTreeMap, fmt::Debug};
+
+use lictor_base::time::Time;
+use lictor_registry::command::{Command, KeyCommand};
+use openraft::{
+    EntryPayload,
+    raft::{
+        self as rpc, AppendEntriesRequest, AppendError, TransferLeaderError, TransferLeaderRequest,
+        TransferLeaderResponse,
+    },
+};
+use serde::{Serialize, de::DeserializeOwned};
+use uuid::Uuid;
+
+use super::*;
+use crate::raft::{self, LeaderId, Membership, ServerAddress, StoredMembership, TypeConfig, proposal::Proposal};
+
+/// A name and hexadecimal digits in each line.
+const RECORDED: &str = include_str!("recorded-0.2.0.txt");
+const LEADER: u64 = (1 << 63) + 5;
+
+fn log_id(index: u64) -> raft::LogId {
+    raft::LogId::new(LeaderId { term: 300, node_id: LEADER }, index)
+}
+
+fn vote(term: u64, committed: bool) -> raft::Vote {
+    raft::Vote { leader_id: LeaderId { term, node_id: LEADER }, committed }
+}
+
+/// A change of the voters, with a non-voter.
+fn membership() -> Membership {
+    let server = |id: u64| {
+        let rpc = format!("10.0.0.{id}:8300");
+        (id, ServerAddress { rpc, node_id: Uuid::from_u128(id.into()), name: format!("s{id}").into() })
+    };
+    Membership::new(vec![[1].into(), [1, 2].into()], BTreeMap::from([1, 2, 3].map(server))).unwrap()
+}
+
+fn entries() -> Vec<raft::Entry> {
+    let command = Proposal::new(Time(1_700_000_000_000), Command::Key(KeyCommand::Delete("a".into())));
+    let payloads = [EntryPayload::Blank, EntryPayload::Normal(command), EntryPayload::Membership(membership())];
+    (201..).zip(payloads).map(|(index, payload)| raft::Entry { log_id: log_id(index), payload }).collect()
+}
+
+fn meta() -> raft::SnapshotMeta {
+    let last_membership = StoredMembership::new(Some(log_id(203)), membership());
+    raft::SnapshotMeta { last_log_id: Some(log_id(210)), last_membership }
+}
+
+fn append_request() -> AppendEntriesRequest<TypeConfig> {
+    AppendEntriesRequest {
+        vote: vote(300, true),
+        prev_log_id: Some(log_id(200)),
+        entries: entries(),
+        leader_commit: Some(log_id(199)),
+    }
+}
+
+fn transfer_responses() -> [(&'static str, TransferLeaderResponse<TypeConfig>); 3] {
+    [
+        ("transfer-accepted", Ok(())),
+        (
+            "transfer-other-vote",
+            Err(TransferLeaderError::VoteChanged { expected: vote(300, true), actual: vote(301, false) }),
+        ),
+        ("transfer-log-behind", Err(TransferLeaderError::LogNotFlushed { expected: Some(log_id(203)), actual: None })),
+    ]
+}
+
+fn recorded(name: &str) -> Vec<u8> {
+    let digits = RECORDED.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')).unwrap();
+    (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap()).collect()
+}
+
+/// Checks that the value has the recorded bytes, and returns them decoded.
+fn decoded<T: Serialize + DeserializeOwned>(name: &str, value: &T) -> T {
+    assert_eq!(postcard::to_stdvec(value).unwrap(), recorded(name), "{name}");
+    postcard::from_bytes(&recorded(name)).unwrap()
+}
+
+/// Checks both directions for a value of openraft with the format `F`.
+fn check<F, T>(name: &str, value: &T)
+where
+    F: Serialize + DeserializeOwned + From<T> + Into<T>,
+    T: Clone + Debug + PartialEq,
+{
+    assert_eq!(decoded(name, &F::from(value.clone())).into(), *value, "{name}");
+}
+
+#[test]
+fn stored_records_keep_their_bytes() {
+    check::<LogId, _>("log-id", &log_id(200));
+    check::<Vote, _>("vote", &vote(300, true));
+    for (name, entry) in ["blank-entry", "command-entry", "membership-entry"].into_iter().zip(entries()) {
+        check::<Entry, _>(name, &entry);
+    }
+    for (name, meta) in [("snapshot-meta", meta()), ("empty-snapshot-meta", raft::SnapshotMeta::default())] {
+        assert_eq!(raft::SnapshotMeta::from(decoded(name, &SnapshotMeta::from(&meta))), meta);
+    }
+}
+
+#[test]
+fn messages_of_replication_keep_their_bytes() {
+    let sent = append_request();
+    let received = AppendEntriesRequest::from(decoded("append-request", &AppendRequest::from(sent.clone())));
+    assert_eq!(format!("{received:?}"), format!("{sent:?}"));
+    for (name, result) in [
+        ("append-success", Ok(Some(log_id(203)))),
+        ("append-conflict", Err(AppendError::Conflict { log_id: log_id(200), hint: None })),
+        ("append-higher-vote", Err(AppendError::HigherVote(vote(301, false)))),
+    ] {
+        let response = decoded(name, &AppendResponse::from(result.clone()));
+        assert_eq!(response.into_result(sent.prev_log_id, sent.last_log_id()), Some(result));
+    }
+
+    let opening = SnapshotOpening { leader: vote(300, true).into(), meta: (&meta()).into() };
+    assert_eq!(decoded("snapshot-opening", &opening), opening);
+    check::<Vote, _>("snapshot-response", &vote(301, false));
+}
+
+#[test]
+fn messages_of_elections_keep_their_bytes() {
+    let leader = vote(300, true);
+    for (name, leadership_transfer_from) in [("vote-request", None), ("vote-request-of-transfer", Some(leader))] {
+        let request =
+            rpc::VoteRequest { vote: vote(301, false), last_log_id: Some(log_id(203)), leadership_transfer_from };
+        assert_eq!(decoded(name, &VoteRequest::from(request.clone())).at_voter(leader), request);
+    }
+    check::<VoteResponse, _>("vote-response", &rpc::VoteResponse::new(vote(301, false), Some(log_id(200)), true));
+    check::<TransferRequest, _>("transfer-request", &TransferLeaderRequest::new(leader, 2, Some(log_id(203))));
+    for (name, response) in transfer_responses() {
+        check::<TransferResponse, _>(name, &response);
+    }
+}
+
+#[test]
+fn a_delayed_transfer_is_an_ordinary_election() {
+    let request: VoteRequest = postcard::from_bytes(&recorded("vote-request-of-transfer")).unwrap();
+    assert_eq!(request.at_voter(vote(301, true)).leadership_transfer_from, None);
+}
+
+#[test]
+fn no_log_conflicts_with_the_start() {
+    assert_eq!(AppendResponse::Conflict.into_result(None, Some(log_id(0))), None);
+}
