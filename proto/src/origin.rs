@@ -1,5 +1,5 @@
 //! The origin of a request to a server: the cluster of the calling node and the position of its view, in the metadata.
-//! Earlier versions neither send nor read them.
+//! Release 0.1.0 neither sends nor reads them.
 
 use std::{
     sync::Arc,

@@ -15,7 +15,10 @@ use lictor_backend::{
 };
 use lictor_base::tasks::Tasks;
 use lictor_proto::client::Client;
-use lictor_registry::view::{Contact, Reader};
+use lictor_registry::{
+    level::Feature,
+    view::{Contact, Reader},
+};
 use tokio::time::Instant;
 
 use crate::execute::Executor;
@@ -81,7 +84,7 @@ impl Servers for ClusterServers {
     }
 
     fn applies_once(&self) -> bool {
-        self.reader.load().cluster().is_some()
+        self.reader.load().level().has(Feature::WriteIds)
     }
 
     /// Only this server: no other one knows more about the leader than Raft reports here.

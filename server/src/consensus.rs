@@ -9,11 +9,12 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use lictor_backend::{ServersChange, ServersReport, forward::AskError};
 use lictor_registry::{
     command::{Command, Written},
+    level::LevelRise,
     model::Index,
 };
 use tokio_stream::wrappers::WatchStream;
 
-use crate::raft::{ProposeError, RaftNode, ReadError, ServerAddress};
+use crate::raft::{Initiator, MembershipError, ProposeError, RaftNode, RaiseError, ReadError, ServerAddress};
 
 /// A member of the Raft cluster.
 #[async_trait]
@@ -78,6 +79,14 @@ pub trait Consensus: Send + Sync + 'static {
     async fn change_servers(&self, _: &ServersChange) -> Result<(), AskError> {
         Err(AskError::Rejected("the set of servers cannot be changed here".into()))
     }
+
+    /// Raises the cluster's level.
+    ///
+    /// # Errors
+    /// [`RaiseError`].
+    async fn raise_level(&self, _: LevelRise, _: Initiator) -> Result<(), RaiseError> {
+        Err(MembershipError::Refused("the level cannot be changed here".into()).into())
+    }
 }
 
 #[async_trait]
@@ -130,17 +139,30 @@ impl Consensus for RaftNode {
     async fn change_servers(&self, change: &ServersChange) -> Result<(), AskError> {
         crate::leader::servers::change(self, change).await
     }
+
+    async fn raise_level(&self, rise: LevelRise, initiator: Initiator) -> Result<(), RaiseError> {
+        RaftNode::raise_level(self, rise, initiator).await
+    }
 }
 
 fn rpc(leader: Option<ServerAddress>) -> Option<String> {
     leader.map(|address| address.rpc)
 }
 
+impl From<RaiseError> for AskError {
+    fn from(error: RaiseError) -> Self {
+        match error {
+            RaiseError::Propose(error) => error.into(),
+            error => Self::Rejected(error.to_string()),
+        }
+    }
+}
+
 impl From<ProposeError> for AskError {
     fn from(error: ProposeError) -> Self {
         match error {
             ProposeError::NotLeader { leader } => Self::NotLeader { leader: rpc(leader) },
-            ProposeError::TooLarge(_) | ProposeError::NotUpgraded => Self::Rejected(error.to_string()),
+            ProposeError::TooLarge(_) | ProposeError::NotUpgraded { .. } => Self::Rejected(error.to_string()),
             ProposeError::TimedOut(_) | ProposeError::LeadershipLost { .. } | ProposeError::Stopped(_) => {
                 Self::Unknown(error.to_string())
             }

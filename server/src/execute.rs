@@ -19,7 +19,11 @@ use lictor_registry::{
 };
 
 use crate::{
-    backups::ArchiveService, consensus::Consensus, leader::sessions::SessionTimers, request_limits::RequestLimiter,
+    backups::ArchiveService,
+    consensus::Consensus,
+    leader::{sessions::SessionTimers, upgrade::Upgrades},
+    raft::Initiator,
+    request_limits::RequestLimiter,
 };
 
 /// The parts of a server that execute requests.
@@ -36,6 +40,8 @@ pub struct Executor {
     pub sessions: Arc<SessionTimers>,
     /// Saves and restores the registry.
     pub archives: Arc<ArchiveService>,
+    /// Raises the cluster's level.
+    pub upgrades: Arc<Upgrades>,
     /// Checks tokens and permissions.
     pub authority: Arc<Authority>,
 }
@@ -91,7 +97,8 @@ impl Executor {
         let writes = WriteBatches::new(Proposals(consensus.clone()));
         let confirmations = Coalesce::new(Confirmation(consensus.clone()), tasks.clone());
         let limiter = RequestLimiter::default();
-        Arc::new(Self { consensus, writes, confirmations, limiter, sessions, archives, authority })
+        let upgrades = Upgrades::new(consensus.clone(), archives.clone());
+        Arc::new(Self { consensus, writes, confirmations, limiter, sessions, archives, upgrades, authority })
     }
 
     /// Executes a request on this server, if the credential `by` has the permission. An upload is taken out of the
@@ -120,6 +127,7 @@ impl Executor {
                 self.archives.restore(mem::take(archive), author).await.map(Response::Restored)
             }
             Request::ChangeServers(change) => self.consensus.change_servers(change).await.map(Response::Changed),
+            Request::FinishUpgrade => self.upgrades.finish(Initiator::Operator).await.map(Response::Changed),
         }
     }
 
@@ -153,7 +161,7 @@ impl Executor {
             Request::Barrier | Request::Fetch(_) => return Ok(()),
             Request::Servers { .. } => (Resource::Operator, Level::Read),
             Request::SaveArchive(_) | Request::RestoreArchive(_) => (Resource::Acl, Level::Write),
-            Request::ChangeServers(_) => (Resource::Operator, Level::Write),
+            Request::ChangeServers(_) | Request::FinishUpgrade => (Resource::Operator, Level::Write),
         };
         Ok(self.authority.require(by, resource, level, "").await?)
     }

@@ -14,7 +14,7 @@ use lictor_net::tls::Tls;
 use lictor_proto::{client::Client, origin::Origin};
 use parking_lot::Mutex;
 
-/// A datacenter's name in lower case, and its cluster. Earlier versions have no cluster ID.
+/// A datacenter's name in lower case, and its cluster. Release 0.1.0 has no cluster ID.
 type Destination = (String, Option<ClusterId>);
 
 /// A client for servers of other datacenters, with separate connections.

@@ -17,8 +17,15 @@ use lictor_registry::{
 use lictor_telemetry::metrics::ExceededLimit;
 
 /// The reads that are never shed.
-const VITAL_READS: [&str; 6] =
-    ["/v1/lictor/doctor", "/v1/acl/", "/v1/operator/", "/v1/status/", "/v1/lictor/drains/", "/v1/lictor/usage/top"];
+const VITAL_READS: [&str; 7] = [
+    "/v1/lictor/doctor",
+    "/v1/lictor/upgrade",
+    "/v1/acl/",
+    "/v1/operator/",
+    "/v1/status/",
+    "/v1/lictor/drains/",
+    "/v1/lictor/usage/top",
+];
 
 /// The limits in effect.
 #[derive(Default)]
@@ -86,6 +93,7 @@ fn may_shed(command: &Command) -> bool {
         | Command::Access(_)
         | Command::Timeline(_)
         | Command::Drain(_)
-        | Command::Identify(_) => false,
+        | Command::Identify(_)
+        | Command::RaiseLevel(_) => false,
     }
 }

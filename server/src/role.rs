@@ -7,6 +7,7 @@ use lictor_acl::Authority;
 use lictor_backend::{Backend, datacenters::Datacenters, tokens::ServerTokens};
 use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
 use lictor_config::{Config, RoleConfig};
+use lictor_doctor::Notices;
 use lictor_net::tls::Tls;
 use lictor_node::{NodeContext, Role, RoleError};
 use lictor_proto::{client::Client, origin::Origin, trace_spans::TracedService};
@@ -105,8 +106,11 @@ impl Role for ServerRole {
             return Err("not a server configuration".into());
         };
         let address = own_address(&config, prepared.node_id);
-        let defaults =
-            RaftSettings { cluster: cluster.clone(), ..RaftSettings::new(prepared.raft_id, address.clone()) };
+        let defaults = RaftSettings {
+            cluster: cluster.clone(),
+            level_file: self.data_dir.as_ref().map(DataDir::level_file),
+            ..RaftSettings::new(prepared.raft_id, address.clone())
+        };
         let settings = raft_settings(&config, defaults, &tls);
         let fanout = Arc::new(Fanout::new());
         let raft = RaftNode::start(settings, writer, fanout.clone(), &tasks).await?;
@@ -115,13 +119,8 @@ impl Role for ServerRole {
         let (node_id, client, rpc) = (prepared.node_id, own_client(), address.rpc.clone());
         self.running = Some(Running { raft: raft.clone(), node_id, client, authority: authority.clone() });
 
-        let consensus: Arc<dyn Consensus> = Arc::new(raft.clone());
         let timers = SessionTimers::new(reader.clone());
-        let (name, dir) = (config.node_name.as_str(), config.data_dir.clone());
-        let archives = ArchiveService::new(consensus.clone(), reader.clone(), name, &config.datacenter, dir);
-        scheduled::start(&config, archives.clone(), raft.clone(), notices, &tasks)?;
-        let executor = Executor::new(consensus, timers.clone(), archives, authority.clone(), &tasks);
-        executor.limiter.set(config.request_limits);
+        let executor = start_executor(&config, timers.clone(), &raft, &reader, &authority, notices, &tasks)?;
         self.executor = Some(executor.clone());
         let enrollment = EnrollmentService::new(&config, &pool, &reader, &tls, &authority, &executor.consensus);
         enrollment.iter().for_each(|enrollment| enrollment.start(&tasks));
@@ -202,6 +201,28 @@ impl Role for ServerRole {
     }
 }
 
+/// Starts the execution of requests, with the scheduled backups and the upgrades that share its archives.
+fn start_executor(
+    config: &Config,
+    timers: Arc<SessionTimers>,
+    raft: &RaftNode,
+    reader: &Reader,
+    authority: &Arc<Authority>,
+    notices: Notices,
+    tasks: &Tasks,
+) -> Result<Arc<Executor>, RoleError> {
+    let consensus: Arc<dyn Consensus> = Arc::new(raft.clone());
+    let name = config.node_name.as_str();
+    let archives =
+        ArchiveService::new(consensus.clone(), reader.clone(), name, &config.datacenter, config.data_dir.clone());
+    scheduled::start(config, archives.clone(), raft.clone(), notices.clone(), tasks)?;
+
+    let executor = Executor::new(consensus, timers, archives, authority.clone(), tasks);
+    executor.limiter.set(config.request_limits);
+    executor.upgrades.clone().start(reader.clone(), notices, tasks);
+    Ok(executor)
+}
+
 /// Starts the leader's tasks that remove what has expired.
 fn start_expiry(config: &Config, timers: Arc<SessionTimers>, raft: &RaftNode, reader: &Reader, tasks: &Tasks) {
     timeline::start(config, raft.clone(), reader.clone(), tasks);
@@ -242,6 +263,7 @@ fn raft_settings(config: &Config, defaults: RaftSettings, tls: &Arc<Tls>) -> Raf
     };
     RaftSettings {
         data_dir: config.data_dir.clone(),
+        holds_level: config.values.upgrade_hold,
         raft_multiplier,
         snapshot_entries: snapshot_entries.unwrap_or(defaults.snapshot_entries),
         kept_entries: kept_entries.unwrap_or(defaults.kept_entries),

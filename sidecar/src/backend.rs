@@ -13,7 +13,7 @@ use lictor_backend::{
     forward::{AskError, Servers},
 };
 use lictor_proto::client::Client;
-use lictor_registry::view::Contact;
+use lictor_registry::{level::Feature, view::Contact};
 use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
 
@@ -48,7 +48,7 @@ impl Servers for KnownServers {
 
     async fn leader_of(&self, server: &str) -> Result<Option<String>, AskError> {
         match self.client.describe(server).await {
-            // An earlier version has no such request.
+            // Release 0.1.0 has no such request.
             Err(AskError::Unsent(_)) => match self.client.barrier(server).await {
                 Err(AskError::NotLeader { leader }) => Ok(leader),
                 confirmed => confirmed.map(|_| Some(server.to_owned())),
@@ -62,7 +62,7 @@ impl Servers for KnownServers {
     }
 
     fn applies_once(&self) -> bool {
-        self.contact.has_cluster()
+        self.contact.level().has(Feature::WriteIds)
     }
 
     fn followed(&self) -> Option<String> {

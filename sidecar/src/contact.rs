@@ -4,7 +4,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
 use lictor_proto::internal::Heartbeat;
-use lictor_registry::view::Contact;
+use lictor_registry::{level::ClusterLevel, view::Contact};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::watch, time::Instant};
 
@@ -29,8 +29,7 @@ struct HeartbeatState {
     /// The server of the current stream, once it has everything that the view has.
     server: Option<SocketAddr>,
     known_leader: bool,
-    /// Whether the cluster has an ID.
-    has_cluster: bool,
+    level: ClusterLevel,
     peers: Vec<String>,
 }
 
@@ -43,8 +42,15 @@ impl ServerContact {
     pub fn new(silence_limit: Duration) -> Self {
         let leader_at = Instant::now();
         let (at, earlier, peers) = (None, Duration::ZERO, Vec::new());
-        let heard =
-            HeartbeatState { leader_at, earlier, at, server: None, known_leader: false, has_cluster: false, peers };
+        let heard = HeartbeatState {
+            leader_at,
+            earlier,
+            at,
+            server: None,
+            known_leader: false,
+            level: ClusterLevel::V1,
+            peers,
+        };
         Self {
             heard: Mutex::new(heard),
             silence_limit,
@@ -88,7 +94,7 @@ impl ServerContact {
         let mut heard = self.heard();
         heard.at = Some(now);
         heard.known_leader = heartbeat.known_leader;
-        heard.has_cluster = !heartbeat.cluster.is_empty();
+        heard.level = heartbeat.cluster_level();
         let leader = Some(heartbeat.leader).filter(|leader| !leader.is_empty());
         self.leader.send_if_modified(|known| std::mem::replace(known, leader.clone()) != leader);
         heard.peers = heartbeat.servers;
@@ -129,10 +135,10 @@ impl ServerContact {
         self.leader.subscribe()
     }
 
-    /// Whether the cluster had an ID at the last heartbeat.
+    /// The cluster's level at the last heartbeat.
     #[must_use]
-    pub fn has_cluster(&self) -> bool {
-        self.heard().has_cluster
+    pub fn level(&self) -> ClusterLevel {
+        self.heard().level
     }
 
     /// The RPC addresses of the voters from the last heartbeat.

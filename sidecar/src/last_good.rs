@@ -3,7 +3,7 @@
 //! One file in the data directory, [`FILE_NAME`]. It is replaced atomically, so a crash leaves either the old or the
 //! new version. The format is that of `lictor_proto::frames` with the magic `LICTLAST` and the [`Header`] in JSON.
 //!
-//! A state with only some services and nodes has its own file, [`USED_FILE_NAME`], which earlier versions ignore. It contains
+//! A state with only some services and nodes has its own file, [`USED_FILE_NAME`], which the first release ignores. It contains
 //! parts instead of records. Writing one file removes the other, which may have revoked tokens. If both exist, the later one
 //! counts.
 //!
@@ -104,7 +104,7 @@ impl From<FrameError> for LoadError {
     }
 }
 
-/// Writes the file, without what servers of an earlier version have sent about other hosts. Durable on return.
+/// Writes the file, without what servers of 0.1.0 have sent about other hosts. Durable on return.
 ///
 /// # Errors
 /// If the file cannot be written. An earlier file is then unchanged.
@@ -248,7 +248,7 @@ mod tests {
             if let Some(time) = whole_at {
                 save(directory, &at(time), &state()).unwrap();
                 assert!(!directory.join(USED_FILE_NAME).exists());
-                // An earlier version keeps both files.
+                // The first release keeps both files.
                 fs::write(directory.join(USED_FILE_NAME), &used).unwrap();
             }
             let (read, loaded) = load(directory, "dc1").unwrap();

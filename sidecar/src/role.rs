@@ -114,7 +114,7 @@ fn follow_servers(pool: Pool, datacenter: String, tasks: &Tasks) -> watch::Recei
             let (alive, others): (Vec<_>, Vec<_>) = servers.partition(|(m, _)| m.status == MemberStatus::Alive);
             let failed = others.into_iter().filter(|(m, _)| m.status == MemberStatus::Failed);
             let failed = failed.map(|(m, _)| m.address).choose(&mut rand::rng());
-            // A server of an earlier version cannot refuse this node, and may belong to another cluster.
+            // A server of 0.1.0 cannot refuse this node, and may belong to another cluster.
             let has_ids = alive.iter().any(|(member, _)| tags::cluster(member).is_some());
             let alive = alive.into_iter().filter(|(member, _)| !has_ids || member.tags.contains_key(tags::CLUSTER));
             let alive: Vec<SocketAddr> = alive.map(|(_, address)| address).collect();

@@ -22,6 +22,7 @@ use lictor_proto::{
     internal::{Heartbeat, Resumption, WatchEvent, WatchRequest},
 };
 use lictor_registry::{
+    level::ClusterLevel,
     model::{Index, Key},
     state::{State, Topic},
 };
@@ -323,16 +324,13 @@ impl Follow {
         }
     }
 
-    /// Puts the cluster's ID into the view, and wakes the agent: from now on, the servers store all fields of its registrations.
-    fn show_cluster(&mut self, cluster: Option<ClusterId>) {
+    /// Puts the cluster's ID and level into the view, and wakes the agent: the servers may now store more fields of its registrations.
+    fn show_cluster(&mut self, cluster: Option<ClusterId>, level: ClusterLevel) {
         let base = self.decoder.writer.state();
-        if cluster.is_some()
-            && base.cluster().is_none()
-            && base.index() > Index(0)
-            && self.decoder.replacement.is_none()
-        {
+        if cluster.is_some() && base.level() != level && base.index() > Index(0) && self.decoder.replacement.is_none() {
             let mut state = State::clone(&base);
             state.set_cluster(cluster);
+            state.set_level(level);
             self.decoder.writer.publish(state, &[Topic::Node(Key::new(&self.settings.node))].into_iter().collect());
         }
     }
@@ -365,7 +363,7 @@ impl Follow {
         self.last_refusal = None;
         self.remember_servers(server);
         cluster.into_iter().filter(|_| own.is_none()).for_each(|cluster| self.settings.cluster.set(cluster));
-        self.show_cluster(cluster);
+        self.show_cluster(cluster, heartbeat.cluster_level());
         let (theirs, ours) = (Index(heartbeat.index), self.decoder.index());
         // Servers that do not say how many there are only send everything.
         let wants_everything = self.decoder.writer.is_whole_required()

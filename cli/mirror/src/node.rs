@@ -42,7 +42,7 @@ pub enum Comparison {
     /// Not yet, or not since a restore. Nothing is known about what Consul has.
     #[default]
     Unknown,
-    /// Its loops have compared them from these positions of Lictor on. There are none for earlier versions.
+    /// Its loops have compared them from these positions of Lictor on. There are none for 0.1.0.
     Since(Vec<Position>),
 }
 

@@ -143,7 +143,7 @@ impl Registry {
         self.decode("/v1/txn", &answer)
     }
 
-    /// Its current history; `None` for Consul and for earlier versions of Lictor.
+    /// Its current history; `None` for Consul and for Lictor 0.1.0.
     pub async fn history(&self) -> anyhow::Result<Option<History>> {
         self.read(Query::new("/v1/status/cluster")).await
     }

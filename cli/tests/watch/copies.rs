@@ -216,7 +216,7 @@ async fn subscribe_to_node(
 async fn only_changed_rows_of_a_node_are_sent() {
     let server = Server::start(&Log::new(&[1]), RING).await;
     (0..100).for_each(|n| _ = server.write(register("n", &format!("s{n}"), Status::Passing)));
-    // A sidecar of an earlier version replaces its copy by each part.
+    // A sidecar of 0.1.0 replaces its copy by each part.
     for (incremental_nodes, name, services) in [(true, "a", 1), (false, "b", 102)] {
         let events = subscribe_to_node(&server, "n", incremental_nodes).await;
         let mut parts = events.flat_map(|event| stream::iter(event.unwrap().parts));

@@ -10,7 +10,11 @@ use super::consul::kinds;
 pub fn of(record: &Record) -> Cow<'static, str> {
     Cow::Borrowed(match record {
         Record::Node(..) | Record::Service(_) | Record::Check(_) => "Register",
-        Record::ServiceIndex(..) | Record::Indexes(_) | Record::CoordinationIndexes(_) | Record::History(_) => "Index",
+        Record::ServiceIndex(..)
+        | Record::Indexes(_)
+        | Record::CoordinationIndexes(_)
+        | Record::History(_)
+        | Record::Level(_) => "Index",
         Record::Coordinate(_) => "CoordinateBatchUpdate",
         Record::Autopilot(_) => "Autopilot",
         Record::Key(_) => "KVS",

@@ -115,7 +115,7 @@ impl Client {
         Self { origin: self.origin.map(|origin| Origin { view: None, ..origin }), ..self }
     }
 
-    /// Lets followers pass requests on to the leader, instead of naming it. Earlier versions still name it.
+    /// Lets followers pass requests on to the leader, instead of naming it. Release 0.1.0 still names it.
     #[must_use]
     pub fn relayed(self) -> Self {
         Self { wants_relay: true, ..self }

@@ -28,9 +28,9 @@ use super::{
     fetch,
 };
 use crate::internal::{
-    self, BarrierRequest, ChangeServersRequest, FetchRequest, RenewRequest, RestoreArchivePiece, SaveArchiveRequest,
-    ServersRequest, barrier_reply, change_servers_reply, renew_reply, restore_archive_reply, save_archive_piece::Piece,
-    servers_reply,
+    self, BarrierRequest, ChangeServersReply, ChangeServersRequest, FetchRequest, FinishUpgradeRequest, RenewRequest,
+    RestoreArchivePiece, SaveArchiveRequest, ServersRequest, barrier_reply, change_servers_reply, renew_reply,
+    restore_archive_reply, save_archive_piece::Piece, servers_reply,
 };
 
 impl Client {
@@ -50,6 +50,7 @@ impl Client {
                 self.restore_archive(server, mem::take(archive), by).await.map(Response::Restored)
             }
             Request::ChangeServers(change) => self.change_servers(server, change, by).await.map(Response::Changed),
+            Request::FinishUpgrade => self.finish_upgrade(server, by).await.map(Response::Changed),
         }
     }
 
@@ -171,13 +172,22 @@ impl Client {
     ) -> Result<(), AskError> {
         let request = by(ChangeServersRequest::from(change), asks);
         let reply = self.registry(server)?.change_servers(request).await.map_err(refused)?;
-        match reply.into_inner().reply {
-            Some(change_servers_reply::Reply::Done(_)) => Ok(()),
-            Some(change_servers_reply::Reply::NotLeader(hint)) => Err(hint.into()),
-            Some(change_servers_reply::Reply::Unknown(unknown)) => Err(unknown.into()),
-            Some(change_servers_reply::Reply::Rejected(rejected)) => Err(rejected.into()),
-            None => Err(missing("ChangeServersReply.reply")),
-        }
+        changed(reply.into_inner())
+    }
+
+    async fn finish_upgrade(&self, server: &str, asks: &Credential) -> Result<(), AskError> {
+        let reply = self.registry(server)?.finish_upgrade(by(FinishUpgradeRequest {}, asks)).await.map_err(refused)?;
+        changed(reply.into_inner())
+    }
+}
+
+fn changed(reply: ChangeServersReply) -> Result<(), AskError> {
+    match reply.reply {
+        Some(change_servers_reply::Reply::Done(_)) => Ok(()),
+        Some(change_servers_reply::Reply::NotLeader(hint)) => Err(hint.into()),
+        Some(change_servers_reply::Reply::Unknown(unknown)) => Err(unknown.into()),
+        Some(change_servers_reply::Reply::Rejected(rejected)) => Err(rejected.into()),
+        None => Err(missing("ChangeServersReply.reply")),
     }
 }
 

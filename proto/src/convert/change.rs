@@ -13,6 +13,7 @@ use super::{
     DecodeError,
     command::on_node,
     coordination::{self, id, id_bytes},
+    level::supported_rise,
     required,
     restore::{part, records},
     timeline,
@@ -127,6 +128,7 @@ impl From<&Record> for internal::Record {
             Record::Purge(scope, at) => {
                 record::Record::Purge(internal::Purge { scope: Some(scope.into()), at: timeline::encode_mark(*at) })
             }
+            Record::Level(rise) => record::Record::Level((&**rise).into()),
             Record::Drain(drain) => record::Record::Drain((&**drain).into()),
             Record::Series(check, series, end) => record::Record::Series(internal::OpenSeries {
                 check: check.to_string(),
@@ -176,6 +178,7 @@ impl TryFrom<internal::Record> for Record {
             record::Record::Purge(purge) => {
                 Self::Purge(required(purge.scope, "Purge.scope")?.into(), timeline::decode_mark(purge.at))
             }
+            record::Record::Level(rise) => Self::Level(supported_rise(rise)?),
             record::Record::Drain(drain) => Self::Drain(Arc::new(drain.try_into()?)),
             record::Record::Series(open) => {
                 Self::Series(open.check.into(), required(open.series, "OpenSeries.series")?.into(), Time(open.end_ms))

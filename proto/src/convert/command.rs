@@ -11,7 +11,9 @@ use lictor_registry::{
 use super::{
     DecodeError,
     coordination::{id, id_bytes},
-    decode_cluster, encode_cluster, required,
+    decode_cluster, encode_cluster,
+    level::supported_rise,
+    required,
 };
 use crate::internal::{self, command, deregistration, outcome, refusal};
 
@@ -26,6 +28,7 @@ impl From<&Command> for internal::Command {
             Command::By(author, command) => return Self { author: Some(author.into()), ..Self::from(&**command) },
             Command::Timeline(what) => command::Command::Timeline(what.into()),
             Command::Drain(what) => command::Command::Drain(what.into()),
+            Command::RaiseLevel(rise) => command::Command::RaiseLevel((&**rise).into()),
             Command::Identify(cluster) => {
                 identify = Some(*cluster);
                 command::Command::UpdateCoordinates(internal::UpdateCoordinates::default())
@@ -70,6 +73,7 @@ impl TryFrom<internal::Command> for Command {
         }
         Ok(match required(command.command, "Command.command")? {
             command::Command::Timeline(what) => Self::Timeline(what.try_into()?),
+            command::Command::RaiseLevel(rise) => Self::RaiseLevel(supported_rise(rise)?),
             command::Command::Drain(what) => Self::Drain(what.try_into()?),
             command::Command::Register(registration) => Self::Register(Box::new(registration.try_into()?)),
             command::Command::Deregister(what) => Self::Deregister(what.try_into()?),

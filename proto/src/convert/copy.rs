@@ -17,7 +17,7 @@ use crate::{
 
 /// Size limit of the rows in one message, in bytes. A larger row gets a message of its own.
 const PIECE_BYTES: usize = 256 << 10;
-/// The limit for nodes. It is close to the maximum, because earlier versions need a whole node in one message.
+/// The limit for nodes. It is close to the maximum, because 0.1.0 needs a whole node in one message.
 const NODE_PIECE_BYTES: usize = MAX_FRAME_BYTES as usize - PIECE_BYTES;
 /// Upper bound on the size of a row's tag and length.
 const ROW_HEADER_BYTES: usize = 5;

@@ -16,6 +16,7 @@ mod copy;
 mod drain;
 mod fetch;
 mod history;
+mod level;
 mod model;
 mod public;
 mod query;
@@ -30,6 +31,7 @@ use bytes::Bytes;
 use lictor_registry::{
     command::Command,
     history::History,
+    level::ClusterLevel,
     state::{Change, Record},
 };
 use prost::Message;
@@ -64,6 +66,9 @@ pub enum DecodeError {
         field: &'static str,
         value: i64,
     },
+    /// The cluster has a higher level than this program.
+    #[error("the cluster has {0}, which needs a later release of Lictor")]
+    Level(ClusterLevel),
     /// An ID does not have 16 bytes.
     #[error("{field}: {length} bytes, an ID has 16")]
     IdLength {

@@ -13,7 +13,11 @@ use crate::internal::{self, change_servers_request::Change};
 
 impl From<&ServersReport> for internal::ServersReport {
     fn from(report: &ServersReport) -> Self {
-        Self { servers: report.servers.iter().map(Into::into).collect(), last_index: report.last_index.0 }
+        Self {
+            servers: report.servers.iter().map(Into::into).collect(),
+            last_index: report.last_index.0,
+            level: report.level.as_ref().map(Into::into),
+        }
     }
 }
 
@@ -22,7 +26,7 @@ impl TryFrom<internal::ServersReport> for ServersReport {
 
     fn try_from(report: internal::ServersReport) -> Result<Self, DecodeError> {
         let servers = report.servers.into_iter().map(ServerReport::try_from).collect::<Result<_, DecodeError>>()?;
-        Ok(Self { servers, last_index: Index(report.last_index) })
+        Ok(Self { servers, last_index: Index(report.last_index), level: report.level.map(Into::into) })
     }
 }
 
@@ -39,6 +43,7 @@ impl From<&ServerReport> for internal::ServerReport {
             last_term: server.last_term,
             last_index: server.last_index.0,
             stable_since_ms: server.stable_since.0,
+            support: server.support.map(Into::into),
         }
     }
 }
@@ -59,6 +64,7 @@ impl TryFrom<internal::ServerReport> for ServerReport {
             last_term: server.last_term,
             last_index: Index(server.last_index),
             stable_since: Time(server.stable_since_ms),
+            support: server.support.map(Into::into),
         })
     }
 }

@@ -1359,16 +1359,19 @@ pub mod query_command {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Command {
     /// If not empty, the command gives the cluster this ID (16 bytes). `command` is then an empty `update_coordinates`, which
-    /// has no effect on earlier versions.
+    /// has no effect on 0.1.0.
     #[prost(bytes = "bytes", tag = "11")]
     pub identify: ::prost::bytes::Bytes,
-    /// If present, the command is applied at most once. Sent only in a cluster with an ID.
+    /// If present, the command is applied at most once.
     #[prost(message, optional, tag = "12")]
     pub id: ::core::option::Option<WriteId>,
-    /// If absent, the author is the leader. Earlier versions ignore it.
+    /// If absent, the author is the leader. Release 0.1.0 ignores it.
     #[prost(message, optional, tag = "13")]
     pub author: ::core::option::Option<Author>,
-    #[prost(oneof = "command::Command", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 14, 15")]
+    #[prost(
+        oneof = "command::Command",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 14, 15, 16"
+    )]
     pub command: ::core::option::Option<command::Command>,
 }
 /// Nested message and enum types in `Command`.
@@ -1395,13 +1398,24 @@ pub mod command {
         Restore(super::Restore),
         #[prost(message, tag = "10")]
         Access(super::AccessCommand),
-        /// Sent only in a cluster with an ID.
         #[prost(message, tag = "14")]
         Timeline(super::TimelineCommand),
-        /// Likewise.
         #[prost(message, tag = "15")]
         Drain(super::DrainCommand),
+        #[prost(message, tag = "16")]
+        RaiseLevel(super::LevelRise),
     }
+}
+/// A cluster's rise to a level. `levels.txt` has the level of every field of commands and records.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LevelRise {
+    #[prost(uint32, tag = "1")]
+    pub level: u32,
+    /// The server with the archive of the state before the rise, and its path there. Empty if there is none.
+    #[prost(string, tag = "2")]
+    pub server: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub archive: ::prost::alloc::string::String,
 }
 /// Identifies a write in all of its attempts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1754,12 +1768,12 @@ pub mod row {
 /// A part of a whole state. A node precedes its services, and a service precedes its checks.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Record {
-    /// If present, it is the record. `record` is then an empty `service_index`, which has no effect on earlier versions.
+    /// If present, it is the record. `record` is then an empty `service_index`, which has no effect on 0.1.0.
     #[prost(message, optional, tag = "18")]
     pub history: ::core::option::Option<History>,
     #[prost(
         oneof = "record::Record",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 40, 41, 42, 43, 44, 45, 46"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 40, 41, 42, 43, 44, 45, 46, 47"
     )]
     pub record: ::core::option::Option<record::Record>,
 }
@@ -1821,6 +1835,8 @@ pub mod record {
         Series(super::OpenSeries),
         #[prost(message, tag = "46")]
         Drain(super::Drain),
+        #[prost(message, tag = "47")]
+        Level(super::LevelRise),
     }
 }
 /// The last write of a writer (see WriteId).
@@ -2225,6 +2241,9 @@ pub struct ServersReport {
     /// The index of the last entry in the leader's log.
     #[prost(uint64, tag = "2")]
     pub last_index: u64,
+    /// The cluster's level. Absent before 0.3.0.
+    #[prost(message, optional, tag = "3")]
+    pub level: ::core::option::Option<LevelRise>,
 }
 /// A server.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2252,6 +2271,22 @@ pub struct ServerReport {
     /// Since when the server has been responding, or not responding, without interruption.
     #[prost(uint64, tag = "9")]
     pub stable_since_ms: u64,
+    /// Absent if the server does not respond, and before 0.3.0.
+    #[prost(message, optional, tag = "10")]
+    pub support: ::core::option::Option<LevelSupport>,
+}
+/// What a server has told the leader about its levels.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LevelSupport {
+    /// The highest level of its program.
+    #[prost(uint32, tag = "1")]
+    pub program: u32,
+    /// The level that its data directory requires.
+    #[prost(uint32, tag = "2")]
+    pub data: u32,
+    /// The setting `upgrade.hold`.
+    #[prost(bool, tag = "3")]
+    pub holds: bool,
 }
 /// A request to the HTTP API.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2392,7 +2427,7 @@ pub struct RestoreArchiveReply {
     /// With `index`: sentences for the operator.
     #[prost(string, repeated, tag = "5")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// With `index`, unless the server has no data directory or an earlier version.
+    /// With `index`, unless the server has no data directory or runs 0.1.0.
     #[prost(message, optional, tag = "6")]
     pub previous: ::core::option::Option<PreviousArchive>,
     #[prost(oneof = "restore_archive_reply::Reply", tags = "1, 2, 3, 4")]
@@ -2442,6 +2477,9 @@ pub mod change_servers_request {
         Remove(super::ServerName),
     }
 }
+/// Finishes an upgrade.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinishUpgradeRequest {}
 /// A server, by its node ID (as text) or its RPC address. Both are empty if no server is named.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerName {
@@ -2491,7 +2529,7 @@ pub struct WatchRequest {
     /// no epochs: if none of them belong to the server's cluster, the watcher receives the whole state.
     #[prost(fixed64, repeated, tag = "5")]
     pub server_ids: ::prost::alloc::vec::Vec<u64>,
-    /// The position of the watcher's state, even if it requests the whole state. Absent from earlier versions.
+    /// The position of the watcher's state, even if it requests the whole state. Absent before 0.2.0.
     #[prost(message, optional, tag = "6")]
     pub position: ::core::option::Option<Position>,
     /// The node's ID, 16 bytes. If the catalog has it under another name, the server renames that node first.
@@ -2578,12 +2616,15 @@ pub struct Heartbeat {
     /// How the stream has begun.
     #[prost(enumeration = "Resumption", tag = "9")]
     pub resumption: i32,
-    /// The server's settings, in the first heartbeat of a stream. Absent from earlier versions.
+    /// The server's settings, in the first heartbeat of a stream. Absent before 0.2.0.
     #[prost(message, optional, tag = "10")]
     pub access: ::core::option::Option<AccessSettings>,
     /// The fingerprint of the CA of sidecars. A sidecar with a certificate of another one renews it. Empty if there is none.
     #[prost(bytes = "bytes", tag = "11")]
     pub sidecar_authority: ::prost::bytes::Bytes,
+    /// The cluster's level. 0 before 0.3.0.
+    #[prost(uint32, tag = "12")]
+    pub level: u32,
 }
 /// The settings of access control that also hold at sidecars.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2668,7 +2709,7 @@ pub struct SubscribeRequest {
     /// The subscriber needs everything up to this index. The server answers as soon as it has that.
     #[prost(uint64, tag = "6")]
     pub reach_index: u64,
-    /// In the first message only: the subscriber supports `NodePart.incremental`. Earlier versions get whole nodes.
+    /// In the first message only: the subscriber supports `NodePart.incremental`. Release 0.1.0 gets whole nodes.
     #[prost(bool, tag = "7")]
     pub incremental_nodes: bool,
 }
@@ -2715,7 +2756,7 @@ pub struct SubscribeEvent {
     #[prost(fixed64, tag = "6")]
     pub epoch: u64,
 }
-/// The consistency of a read. Only earlier versions make a difference: later ones always ask a quorum.
+/// The consistency of a read. Only 0.1.0 makes a difference: later releases always ask a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Consistency {
@@ -2751,7 +2792,7 @@ impl Consistency {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Resumption {
-    /// The server has an earlier version, which compares only `server_ids`.
+    /// The server runs 0.1.0, which compares only `server_ids`.
     Unspecified = 0,
     /// The server's state follows from the watcher's, by changes or by a restore.
     Continued = 1,
@@ -3090,6 +3131,31 @@ pub mod registry_client {
                 .insert(GrpcMethod::new("lictor.internal.v1.Registry", "ChangeServers"));
             self.inner.unary(req, path, codec).await
         }
+        /// Raises the cluster's level although servers hold it.
+        pub async fn finish_upgrade(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FinishUpgradeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeServersReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lictor.internal.v1.Registry/FinishUpgrade",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lictor.internal.v1.Registry", "FinishUpgrade"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Sends the whole state or the changes since an index, then every further change. The stream has no regular end.
         pub async fn watch(
             &mut self,
@@ -3262,6 +3328,14 @@ pub mod registry_server {
         async fn change_servers(
             &self,
             request: tonic::Request<super::ChangeServersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeServersReply>,
+            tonic::Status,
+        >;
+        /// Raises the cluster's level although servers hold it.
+        async fn finish_upgrade(
+            &self,
+            request: tonic::Request<super::FinishUpgradeRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ChangeServersReply>,
             tonic::Status,
@@ -3761,6 +3835,51 @@ pub mod registry_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ChangeServersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lictor.internal.v1.Registry/FinishUpgrade" => {
+                    #[allow(non_camel_case_types)]
+                    struct FinishUpgradeSvc<T: Registry>(pub Arc<T>);
+                    impl<
+                        T: Registry,
+                    > tonic::server::UnaryService<super::FinishUpgradeRequest>
+                    for FinishUpgradeSvc<T> {
+                        type Response = super::ChangeServersReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FinishUpgradeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Registry>::finish_upgrade(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FinishUpgradeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

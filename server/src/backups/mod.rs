@@ -7,10 +7,10 @@ mod save;
 pub mod scheduled;
 mod warnings;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use lictor_archive::{Configuration, Manifest, Server};
-use lictor_backend::forward::AskError;
+use lictor_backend::{PreviousArchive, forward::AskError};
 use lictor_registry::view::Reader;
 use tokio::sync::Semaphore;
 
@@ -32,8 +32,9 @@ pub struct ArchiveService {
     datacenter: String,
     /// Directory for files that are being verified. `None`: the system's directory for temporary files.
     dir: Option<PathBuf>,
-    /// `None` without a data directory.
-    previous: Option<Arc<PreviousArchives>>,
+    /// Both are `None` without a data directory.
+    before_restore: Option<Arc<PreviousArchives>>,
+    before_upgrade: Option<Arc<PreviousArchives>>,
     saves: Arc<Semaphore>,
     restores: Semaphore,
 }
@@ -48,10 +49,34 @@ impl ArchiveService {
         datacenter: &str,
         dir: Option<PathBuf>,
     ) -> Arc<Self> {
-        let (saves, restores) = (Arc::new(Semaphore::new(MAX_SAVES)), Semaphore::new(1));
-        let previous = dir.as_deref().map(|dir| Arc::new(PreviousArchives::new(dir)));
-        let (node_name, datacenter) = (node_name.to_owned(), datacenter.to_owned());
-        Arc::new(Self { consensus, reader, node_name, datacenter, dir, previous, saves, restores })
+        let archives = |name| dir.as_ref().map(|dir| Arc::new(PreviousArchives::new(dir.join(name))));
+        Arc::new(Self {
+            consensus,
+            reader,
+            node_name: node_name.into(),
+            datacenter: datacenter.into(),
+            before_restore: archives("before-restore"),
+            before_upgrade: archives("before-upgrade"),
+            dir,
+            saves: Arc::new(Semaphore::new(MAX_SAVES)),
+            restores: Semaphore::new(1),
+        })
+    }
+
+    /// Keeps the current state before the cluster's level rises. Returns `None` without a data directory.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub async fn keep_before_upgrade(&self) -> Result<Option<PreviousArchive>, AskError> {
+        let Some(archives) = self.before_upgrade.clone() else { return Ok(None) };
+        let state = self.reader.base_with_keys();
+        let manifest = self.manifest();
+        let server = self.node_name.clone();
+        blocking(move || match archives.add(manifest, &state) {
+            Ok(path) => Ok(Some(PreviousArchive { server, path: path.display().to_string() })),
+            Err(error) => Err(not_kept(&archives, &server, &error)),
+        })
+        .await
     }
 
     fn manifest(&self) -> Manifest {
@@ -68,6 +93,14 @@ impl ArchiveService {
             ..Manifest::default()
         }
     }
+}
+
+fn not_kept(archives: &PreviousArchives, server: &str, error: &io::Error) -> AskError {
+    let directory = archives.directory().display();
+    AskError::Rejected(format!(
+        "cannot save the current state in {directory} on the server {server}: {error}; nothing was changed. Check the \
+         free space and the permissions there"
+    ))
 }
 
 async fn blocking<T: Send + 'static>(

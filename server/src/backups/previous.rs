@@ -1,6 +1,7 @@
-//! The archives of the states that restores have replaced: `before-restore/NUMBER.snap` in a server's data directory.
+//! The archives that a leader keeps before a step without a way back: `before-restore/NUMBER.snap` and `before-upgrade/NUMBER.snap`
+//! in its data directory.
 //!
-//! The numbers increase with each restore, so that the order does not depend on a clock. These functions block.
+//! The numbers increase with each archive, so that the order does not depend on a clock. These functions block.
 
 use std::{
     fs,
@@ -15,7 +16,6 @@ use parking_lot::Mutex;
 
 /// The number of archives that a server keeps.
 const MAX_KEPT: usize = 3;
-const DIRECTORY: &str = "before-restore";
 const SUFFIX: &str = ".snap";
 
 /// The directory of these archives.
@@ -27,9 +27,8 @@ pub struct PreviousArchives {
 
 impl PreviousArchives {
     /// Creates nothing on the disk yet.
-    pub fn new(data_dir: &Path) -> Self {
+    pub fn new(directory: PathBuf) -> Self {
         // Operators read the path on other hosts, and do not know this process's working directory.
-        let directory = data_dir.join(DIRECTORY);
         Self { directory: path::absolute(&directory).unwrap_or(directory), in_use: Mutex::default() }
     }
 
@@ -94,7 +93,7 @@ mod tests {
     #[test]
     fn the_newest_archives_and_the_operators_files_stay() {
         let data_dir = tempfile::tempdir().unwrap();
-        let archives = PreviousArchives::new(data_dir.path());
+        let archives = PreviousArchives::new(data_dir.path().join("archives"));
         let add = || drop(archives.add(Manifest::default(), &State::default()).unwrap());
         assert_eq!(recorder::unsynced(&recorder::operations(add)), [].into());
         for name in ["01.snap", "2.snap.new", "mine.snap"] {

@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::{
-    AHEAD, ArchiveService, PIECE_LIMIT, blocking,
+    AHEAD, ArchiveService, PIECE_LIMIT, blocking, not_kept,
     warnings::{self, ArchiveSummary},
 };
 use crate::raft::fail_point::FailPoint;
@@ -75,16 +75,13 @@ impl ArchiveService {
 
     /// Returns the path of the archive, or `None` without a data directory.
     async fn keep_current_state(&self) -> Result<Option<PathBuf>, AskError> {
-        let Some(archives) = self.previous.clone() else { return Ok(None) };
+        let Some(archives) = self.before_restore.clone() else { return Ok(None) };
         let (state, manifest, server) = (self.reader.base_with_keys(), self.manifest(), self.node_name.clone());
         blocking(move || {
             archives.add(manifest, &state).map(Some).map_err(|error| {
                 let directory = archives.directory().display();
                 tracing::error!(%directory, %error, "restore refused: cannot save the current state");
-                AskError::Rejected(format!(
-                    "cannot save the current state in {directory} on the server {server}: {error}; nothing was \
-                     changed. Check the free space and the permissions there"
-                ))
+                not_kept(&archives, &server, &error)
             })
         })
         .await
@@ -124,7 +121,7 @@ impl ArchiveService {
 
     /// Removes the oldest archive of a previous state, or the new one if the restore has certainly failed.
     async fn tidy(&self, new: PathBuf, is_needed: bool) {
-        let Some(archives) = self.previous.clone() else { return };
+        let Some(archives) = self.before_restore.clone() else { return };
         let tidy = move || {
             if let Err(error) = if is_needed { archives.prune() } else { durable_files::remove(&new) } {
                 let directory = archives.directory().display();

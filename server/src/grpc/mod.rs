@@ -46,9 +46,9 @@ use lictor_proto::{
     connection, encode_cluster,
     internal::{
         self, BarrierReply, BarrierRequest, ChangeServersReply, ChangeServersRequest, DescribeRequest, EnrollReply,
-        EnrollRequest, FetchRequest, Heartbeat, NotLeader, Rejected, RenewReply, RenewRequest, RestoreArchivePiece,
-        RestoreArchiveReply, SaveArchiveRequest, ServersReply, ServersRequest, SubscribeRequest, Unknown, WatchRequest,
-        WatchingReply, WatchingRequest, WriteReply, WriteRequest, barrier_reply,
+        EnrollRequest, FetchRequest, FinishUpgradeRequest, Heartbeat, NotLeader, Rejected, RenewReply, RenewRequest,
+        RestoreArchivePiece, RestoreArchiveReply, SaveArchiveRequest, ServersReply, ServersRequest, SubscribeRequest,
+        Unknown, WatchRequest, WatchingReply, WatchingRequest, WriteReply, WriteRequest, barrier_reply,
         registry_server::{Registry, RegistryServer},
         renew_reply, servers_reply,
     },
@@ -328,6 +328,13 @@ impl Registry for RegistryService {
         self.inner.change_servers(request.into_inner(), &by).await.map(Response::new)
     }
 
+    async fn finish_upgrade(
+        &self,
+        request: Request<FinishUpgradeRequest>,
+    ) -> Result<Response<ChangeServersReply>, Status> {
+        self.inner.finish_upgrade(&self.inner.caller(&request)).await.map(Response::new)
+    }
+
     async fn enroll(&self, request: Request<EnrollRequest>) -> Result<Response<EnrollReply>, Status> {
         self.inner.enroll(request).await.map(Response::new)
     }
@@ -394,6 +401,7 @@ impl Inner {
             leader_contact_ms: u64::try_from(contact.as_millis()).unwrap_or(u64::MAX),
             instances: Some(self.reader.load().instance_count() as u64),
             cluster: encode_cluster(self.cluster.get()),
+            level: self.reader.load().level().0,
             resumption: resumption.into(),
             sidecar_authority: self.enrollment.as_ref().map(|service| service.fingerprint()).unwrap_or_default(),
         }

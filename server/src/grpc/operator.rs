@@ -1,4 +1,4 @@
-//! Operator requests over gRPC: streaming of archives, and changes to the set of servers.
+//! Operator requests over gRPC: streaming of archives, and changes to the set of servers and to their level.
 
 use futures_util::{StreamExt, stream, stream::BoxStream};
 use lictor_backend::{
@@ -57,9 +57,17 @@ impl Inner {
         request: ChangeServersRequest,
         by: &Caller,
     ) -> Result<ChangeServersReply, Status> {
-        use change_servers_reply::Reply;
         let change = ServersChange::try_from(request).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let reply = match self.execute(Request::ChangeServers(change), by).await {
+        self.change(Request::ChangeServers(change), by).await
+    }
+
+    pub(super) async fn finish_upgrade(&self, by: &Caller) -> Result<ChangeServersReply, Status> {
+        self.change(Request::FinishUpgrade, by).await
+    }
+
+    async fn change(&self, request: Request, by: &Caller) -> Result<ChangeServersReply, Status> {
+        use change_servers_reply::Reply;
+        let reply = match self.execute(request, by).await {
             Ok(Response::Changed(())) => Reply::Done(ServersChanged {}),
             Err(AskError::NotLeader { leader }) => Reply::NotLeader(not_leader(leader)),
             Err(AskError::Unknown(reason)) => Reply::Unknown(Unknown { reason }),

@@ -40,7 +40,7 @@ enum Callers {
 }
 
 /// The methods that are not restricted to servers of this datacenter.
-const OPEN: [(&str, Callers); 12] = [
+const OPEN: [(&str, Callers); 13] = [
     ("/lictor.internal.v1.Registry/Write", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Barrier", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Describe", Callers::Nodes),
@@ -50,6 +50,7 @@ const OPEN: [(&str, Callers); 12] = [
     ("/lictor.internal.v1.Registry/SaveArchive", Callers::Nodes),
     ("/lictor.internal.v1.Registry/RestoreArchive", Callers::Nodes),
     ("/lictor.internal.v1.Registry/ChangeServers", Callers::Nodes),
+    ("/lictor.internal.v1.Registry/FinishUpgrade", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Watch", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Subscribe", Callers::Nodes),
     // A sidecar requests its certificate with this method.

@@ -78,6 +78,7 @@ fn decode(command: internal::Command) -> Result<Command, AskError> {
     let command = decoded.map_err(|error| AskError::Rejected(format!("WriteRequest.commands: {error}")))?;
     match command.plain() {
         Command::Identify(_) => Err(AskError::Rejected("only a leader creates the cluster's ID".into())),
+        Command::RaiseLevel(_) => Err(AskError::Rejected("only a leader raises the cluster's level".into())),
         Command::Timeline(TimelineCommand::Lead { .. } | TimelineCommand::Expire(..)) => {
             Err(AskError::Rejected("only a leader configures the history".into()))
         }

@@ -133,7 +133,7 @@ struct Subscriber {
     /// The index of the subscriber's copy of the common tables, from an earlier stream.
     common_index: Index,
     prefixes: Vec<String>,
-    /// Whether the subscriber can apply changes of a node. Earlier versions need the whole node each time.
+    /// Whether the subscriber can apply changes of a node. Release 0.1.0 needs the whole node each time.
     incremental_nodes: bool,
     beginning: Beginning,
     /// The state from which the subscriber has all subscribed topics.

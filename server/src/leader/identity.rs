@@ -1,32 +1,30 @@
 //! The leader's duties for the identity of the cluster: it creates the ID, and adds no server of another cluster.
 
-use std::collections::HashSet;
-
 use lictor_acl::Credential;
-use lictor_backend::forward::AskError;
+use lictor_backend::{ServerReport, ServersReport, forward::AskError};
 use lictor_base::cluster::{ClusterId, OtherCluster};
 use lictor_gossip::{Member, tags};
 use lictor_proto::client::Client;
-use lictor_registry::{command::Command, state::State};
+use lictor_registry::{command::Command, level::ClusterLevel, state::State};
 use lictor_telemetry::refusals::{self, Protocol};
 
-use super::formation;
 use crate::raft::ServerInfo;
 
-/// The command that gives the cluster its ID, if `state` has none. It waits until all servers have a version that applies
-/// it: one that had skipped it could later lead and create a second ID.
-pub fn command(state: &State, own: Option<ClusterId>, servers: &[ServerInfo], members: &[Member]) -> Option<Command> {
-    if state.history().cluster.is_some() {
-        return None;
-    }
-    let capable = members.iter().filter(|member| member.tags.contains_key(tags::CLUSTER));
-    let capable: HashSet<u64> = capable.filter_map(formation::raft_id).collect();
-    let is_ready = servers.iter().all(|server| capable.contains(&server.raft_id));
-    is_ready.then(|| Command::Identify(own.unwrap_or_else(ClusterId::random)))
+/// The command that gives the cluster its ID, and with it level 2, once all servers support that. For a silent server, its tag
+/// in the pool counts, so that a new cluster works although a server has failed right after the formation.
+pub fn command(state: &State, own: Option<ClusterId>, report: &ServersReport, members: &[Member]) -> Option<Command> {
+    let is_ready = |server: &ServerReport| match server.support {
+        Some(support) => support.program >= ClusterLevel::V2,
+        None => members
+            .iter()
+            .any(|member| tags::id(member) == Some(server.node_id) && member.tags.contains_key(tags::CLUSTER)),
+    };
+    let is_due = state.cluster().is_none() && report.servers.iter().all(is_ready);
+    is_due.then(|| Command::Identify(own.unwrap_or_else(ClusterId::random)))
 }
 
 /// Whether a server at `rpc` may be added to these `servers`: it is in no cluster yet, or in this one. Then one of them
-/// must be among its voters: the IDs do not tell an earlier version apart, or a copy recovered by `peers.json`. Reports a
+/// must be among its voters: the IDs do not tell a server of 0.1.0 apart, or a copy recovered by `peers.json`. Reports a
 /// refusal.
 pub async fn may_add(
     (member, rpc): (&Member, &str),
@@ -42,7 +40,7 @@ pub async fn may_add(
     if let Err(other) = OtherCluster::check(own, theirs) {
         return refuse(&other);
     }
-    // It would ignore commands that the log may have since the cluster has its ID.
+    // Release 0.1.0 would be added to a cluster of level 2, and show its level only with its first response.
     if own.is_some() && !member.tags.contains_key(tags::CLUSTER) {
         return refuse(&format_args!("server {} runs an earlier version than all others; upgrade it", member.name));
     }

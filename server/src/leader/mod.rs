@@ -16,9 +16,11 @@ pub mod reconcile;
 pub mod replication;
 pub mod servers;
 pub mod sessions;
+mod setup;
 #[cfg(test)]
 mod test_members;
 pub mod timeline;
+pub mod upgrade;
 pub mod watch_streams;
 
 use std::{
@@ -39,7 +41,7 @@ use lictor_proto::client::Client;
 use lictor_registry::{
     command::{Command, Outcome},
     model::{
-        Autopilot, Index, Key, NodeName,
+        Index, Key, NodeName,
         timeline::{Cause, Exclusions},
     },
     state::Topic,
@@ -295,6 +297,7 @@ impl Run {
         let _measured = RECONCILE.time();
         // Includes members that the pool has pruned: they must leave the catalog, too.
         let members = self.duties.pool.known();
+        self.duties.set_up(&members).await;
         let lost = self.unmet.look(&members, &self.duties.reader.base(), Instant::now());
         let may_fail = self.may_fail(&members, &lost).await;
         let may_fail = |node: &str| may_fail.contains(&Key::new(node));
@@ -302,24 +305,12 @@ impl Run {
         // The first pass may make further commands possible, for example by freeing a name for another node.
         for _ in 0..2 {
             let state = duties.reader.base();
-            // Before the configuration of autopilot, by which `RaftNode::fit_to_servers` knows that the ID was not possible.
-            if let Some(identify) = identity::command(&state, duties.cluster.get(), &duties.raft.servers(), &members) {
-                propose(&duties.raft, identify).await;
-            }
-            let (name, term) = (&duties.address.name, duties.raft.term());
-            if let Some(lead) = timeline::command(&duties.reader.base(), name, term, duties.exclusions.clone()) {
-                propose(&duties.raft, lead).await;
-            }
             let gossip = reconcile::commands(&members, &state, &duties.datacenter, &lost, &may_fail, &self.trust());
             let mut commands: Vec<_> = gossip.into_iter().map(|command| command.by(Cause::Gossip)).collect();
             let forgotten = reconcile::forget(&lost, &state, Time::now(), duties.forget_after);
             commands.extend(forgotten.into_iter().map(|command| command.by(Cause::ReconnectTimeout)));
             commands.extend(reaper::commands(&state, Time::now()));
             commands.extend(access::commands(&state, &duties.acl, duties.issues_certificates, Time::now()));
-            if state.autopilot().is_none() {
-                let autopilot = Box::new(Autopilot::default());
-                commands.push(Command::SetAutopilot { autopilot, expected: Some(Index(0)) });
-            }
             if commands.is_empty() {
                 break;
             }
@@ -418,6 +409,11 @@ impl Run {
             (MemberStatus::Alive, None) => {
                 let (ours, by) = ((duties.cluster.get(), &present[..]), duties.authority.own_credential());
                 if !identity::may_add((member, &address.rpc), ours, &duties.client, &by).await {
+                    return Ok(false);
+                }
+                // A refusal is reported with a rate limit.
+                if let Err(error) = duties.raft.check_level_of(id, &address.rpc).await {
+                    tracing::debug!(server = %member.name, %error, "server not added");
                     return Ok(false);
                 }
                 for former in previous_identities(&present, &address, id) {

@@ -39,7 +39,7 @@ async fn is_reachable(raft: &RaftNode, client: &Client) -> bool {
     let mut others = raft.servers();
     others.retain(|server| server.voter && server.raft_id != raft.id());
     for other in &others {
-        // A server of an earlier version does not relay, and names the leader.
+        // A server of 0.1.0 does not relay, and names the leader.
         if let Ok(Ok(_) | Err(AskError::NotLeader { leader: Some(_) } | AskError::Denied(_))) =
             timeout(LIMIT, client.barrier(&other.address.rpc)).await
         {

@@ -6,6 +6,7 @@ use lictor_base::{tasks::Tasks, time::Time};
 use lictor_config::Config;
 use lictor_registry::{
     command::{Command, TimelineCommand},
+    level::Feature,
     model::{NodeName, timeline::Exclusions},
     state::{Retention, State},
     view::Reader,
@@ -25,8 +26,7 @@ pub fn exclusions(config: &Config) -> Option<Arc<Exclusions>> {
     values.history_enabled.then(|| Arc::new(Exclusions { prefixes, locked }))
 }
 
-/// The command with which a leader begins its term, unless `state` has it. It waits for the cluster's ID, because a server of the
-/// previous release could not apply it.
+/// The command with which a leader begins its term, unless `state` has it.
 pub(super) fn command(
     state: &State,
     leader: &NodeName,
@@ -36,7 +36,7 @@ pub(super) fn command(
     let head = state.timeline();
     let is_applied = head.exclusions == exclusions && (head.term == term || exclusions.is_none());
     let lead = TimelineCommand::Lead { leader: leader.clone(), term, exclusions };
-    (state.cluster().is_some() && !is_applied).then_some(Command::Timeline(lead))
+    (state.level().has(Feature::Timeline) && !is_applied).then_some(Command::Timeline(lead))
 }
 
 /// Starts the task that proposes expiries while this server leads.

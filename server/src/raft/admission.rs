@@ -6,7 +6,7 @@
 //! | evidence | cause |
 //! |---|---|
 //! | another cluster ID | a foreign data directory, a reused address, a join of two clusters |
-//! | one side has no cluster ID, and the sender is no known voter | the same, with an earlier version |
+//! | one side has no cluster ID, and the sender is no known voter | the same, with 0.1.0 |
 //! | the epochs have diverged | the others were recovered without this server, or returned from older disks |
 //! | the leader's entries contradict a committed one | the same, before the leader has applied anything |
 //! | `peers.json` has just left the sender out | an excluded server still runs |
@@ -27,38 +27,11 @@ use lictor_registry::{
     view::Reader,
 };
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 
-use super::{LogId, StoredMembership, Vote, environment, format, log::LogReader, recovery::Recovered};
+use super::{LogId, StoredMembership, Vote, environment, format::Sender, log::LogReader, recovery::Recovered};
 
 /// The file in `raft/` with the cluster's ID. The gossip pool needs the ID before the log is replayed.
 pub(super) const CLUSTER_FILE: &str = "cluster-id";
-
-/// What a server says about itself. Earlier versions neither send nor read it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Sender {
-    /// Its RPC address, for messages.
-    pub address: String,
-    /// The last entry that it knows to be committed.
-    pub committed: Option<format::LogId>,
-    /// The history of its state, with the cluster ID that it has stored.
-    #[serde(with = "as_protobuf")]
-    pub history: History,
-}
-
-/// Postcard cannot skip fields that a later version adds to a history.
-mod as_protobuf {
-    use lictor_registry::history::History;
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
-
-    pub fn serialize<S: Serializer>(history: &History, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(&lictor_proto::encode_history(history))
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<History, D::Error> {
-        lictor_proto::decode_history(<&[u8]>::deserialize(deserializer)?).map_err(D::Error::custom)
-    }
-}
 
 /// Why a message is refused. The texts read the same at both servers.
 #[derive(Debug, thiserror::Error)]
@@ -161,6 +134,11 @@ impl Admission {
             self.note_committed(sender.and_then(|sender| sender.committed).map(Into::into));
         }
         Ok(())
+    }
+
+    /// Whether this server has voted for a later leader.
+    pub fn is_deposed(&self, leader: &Vote) -> bool {
+        self.log.vote_and_committed().0.is_some_and(|own| leader.leader_id < own.leader_id)
     }
 
     /// Records what a member has reported as committed.

@@ -5,6 +5,9 @@
 //! so a server whose directory was wiped rejoins as a new member and cannot vote twice under its old ID.
 //! The identity is in `server.json`, and the node's ID also in `node-id`; the log and the state are in `raft/` (see `log` and `store`). A directory in the
 //! former format is converted when it is opened (see `migration`).
+//!
+//! `server.json` also has the cluster level that a program must support (see `levels`). Release 0.2.0 knows no levels, so a directory
+//! changes from format 3 to format 4 when it gets one.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -14,7 +17,7 @@ use std::{
 
 use lictor_base::{cluster::ClusterId, durable_files};
 use lictor_node::node_id::{self, NodeIdError};
-use lictor_registry::model::NodeName;
+use lictor_registry::{level::ClusterLevel, model::NodeName};
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use uuid::Uuid;
@@ -25,8 +28,9 @@ use super::{
     migration::{self, FORMER_FORMAT, MigrationError},
 };
 
-/// The format version that this build writes.
-pub const FORMAT: u32 = 3;
+/// The format version of a directory without a level, and with one.
+const FORMAT: u32 = 3;
+const FORMAT_WITH_LEVEL: u32 = 4;
 
 const IDENTITY: &str = "server.json";
 const RAFT: &str = "raft";
@@ -52,6 +56,9 @@ const HARMLESS: [&str; 10] = [
 pub struct Identity {
     /// The format version of everything in the directory.
     pub format: u32,
+    /// The level that a program must support, from level 3 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level: Option<ClusterLevel>,
     pub node_id: Uuid,
     /// The node's name.
     pub name: NodeName,
@@ -90,7 +97,7 @@ pub enum DataDirError {
     InUse(PathBuf),
     /// The directory has a format that this version does not read.
     #[error(
-        "{path}: format is \"{found}\", but this server's is \"{FORMAT}\"; use the version of Lictor that wrote it, or set \
+        "{path}: format is \"{found}\", but this server's is \"{FORMAT_WITH_LEVEL}\"; use the version of Lictor that wrote it, or set \
          another -data-dir",
         path = path.display()
     )]
@@ -99,6 +106,17 @@ pub enum DataDirError {
         path: PathBuf,
         /// Its format.
         found: u64,
+    },
+    /// The cluster was upgraded beyond this program.
+    #[error(
+        "{path}: the data needs {level}, but this program supports only {supported}; start the later release of Lictor again",
+        path = path.display(),
+        supported = ClusterLevel::SUPPORTED
+    )]
+    Level {
+        /// The identity file.
+        path: PathBuf,
+        level: ClusterLevel,
     },
     /// The file `node-id` cannot be used.
     #[error(transparent)]
@@ -228,6 +246,31 @@ impl DataDir {
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
+
+    /// The file that stores the directory's level.
+    #[must_use]
+    pub fn level_file(&self) -> LevelFile {
+        LevelFile { path: self.path.join(IDENTITY), identity: self.identity.clone() }
+    }
+}
+
+/// Stores the level of an open data directory.
+#[derive(Clone, Debug)]
+pub struct LevelFile {
+    path: PathBuf,
+    identity: Identity,
+}
+
+impl LevelFile {
+    /// The level at the time when the directory was opened.
+    pub(super) fn initial(&self) -> Option<ClusterLevel> {
+        self.identity.level
+    }
+
+    /// Durable on return. From then on, programs below this level refuse the directory.
+    pub(super) fn store(self, level: ClusterLevel) -> Result<(), DataDirError> {
+        write(&self.path, &Identity { format: FORMAT_WITH_LEVEL, level: Some(level), ..self.identity })
+    }
 }
 
 /// A random Raft ID, for a new directory or a server without one. Never 0.
@@ -265,6 +308,7 @@ fn create(path: &Path, file: &Path, owner: &Owner) -> Result<Identity, DataDirEr
     let node_id = if owner.node_id.is_some() { owner.node_id } else { node_id::load(path)? };
     let identity = Identity {
         format: FORMAT,
+        level: None,
         node_id: node_id.unwrap_or_else(Uuid::new_v4),
         name: owner.name.clone(),
         datacenter: owner.datacenter.clone(),
@@ -287,10 +331,15 @@ fn check(file: &Path, bytes: &[u8], owner: &Owner) -> Result<Identity, DataDirEr
     // Check the format number first: another format may have other fields.
     let json: serde_json::Value = serde_json::from_slice(bytes).map_err(unreadable)?;
     let format = json.get("format").and_then(serde_json::Value::as_u64);
-    if let Some(format) = format.filter(|format| ![FORMER_FORMAT, FORMAT].map(u64::from).contains(format)) {
+    if let Some(format) =
+        format.filter(|format| ![FORMER_FORMAT, FORMAT, FORMAT_WITH_LEVEL].map(u64::from).contains(format))
+    {
         return Err(DataDirError::Format { path: file.into(), found: format });
     }
     let found: Identity = serde_json::from_value(json).map_err(unreadable)?;
+    if let Some(level) = found.level.filter(|level| *level > ClusterLevel::SUPPORTED) {
+        return Err(DataDirError::Level { path: file.into(), level });
+    }
     if found.datacenter != owner.datacenter {
         return Err(differs("datacenter", found.datacenter.into(), owner.datacenter.clone().into()));
     }
@@ -384,7 +433,7 @@ mod tests {
     #[test]
     fn another_version_and_damage_are_refused() {
         let cases = [
-            (r#"{"format":1,"anything":[]}"#, r#"format is "1", but this server's is "3""#),
+            (r#"{"format":1,"anything":[]}"#, r#"format is "1", but this server's is "4""#),
             (r#"{"format":2}"#, "not a valid server identity"),
             ("nonsense", "not a valid server identity"),
         ];
@@ -395,6 +444,21 @@ mod tests {
             assert!(error.contains(expected), "{error}");
             assert_eq!(fs::read_to_string(dir.path().join(IDENTITY)).unwrap(), content);
         }
+    }
+
+    #[test]
+    fn a_directory_of_a_later_level_is_refused_and_left_alone() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || DataDir::open(dir.path(), &owner());
+        open().unwrap().level_file().store(ClusterLevel::SUPPORTED).unwrap();
+        assert_eq!(open().unwrap().level_file().initial(), Some(ClusterLevel::SUPPORTED));
+
+        open().unwrap().level_file().store(ClusterLevel(99)).unwrap();
+        let operations = recorder::operations(|| {
+            let error = open().unwrap_err().to_string();
+            assert!(error.contains("server.json: the data needs level 99"), "{error}");
+        });
+        assert_eq!(operations, [Operation::SyncDirectory(dir.path().into())]);
     }
 
     #[test]

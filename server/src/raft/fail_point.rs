@@ -20,6 +20,8 @@ pub(crate) enum FailPoint {
     RestoreStaged,
     /// The last step of a restore is committed, but the caller has not been notified.
     RestoreCommitted,
+    /// All data directories have the new level; the leader has not proposed it.
+    LevelStored,
 }
 
 #[cfg(debug_assertions)]
@@ -47,6 +49,7 @@ mod enabled {
                 Self::StateCommitted => "state-committed",
                 Self::RestoreStaged => "restore-staged",
                 Self::RestoreCommitted => "restore-committed",
+                Self::LevelStored => "level-stored",
             }
         }
 

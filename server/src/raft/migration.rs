@@ -8,7 +8,7 @@
 //! 3. [`clean`] deletes the snapshots.
 //!
 //! While `server.json` has format 2, only the snapshots count. A start after a crash therefore repeats the first step
-//! from the beginning, and the earlier version of the program can still use the directory.
+//! from the beginning, and the first release can still use the directory.
 
 use std::{
     fs::{self, File},

@@ -19,6 +19,7 @@
 //! | `snapshot` | the state as it is sent to another server |
 //! | `network` | client and server side of Raft's RPCs, on the port that sidecars use, too |
 //! | `admission` | refuses servers of another cluster or history, and candidates that lack committed entries |
+//! | `levels` | the cluster levels that this server and its peers support |
 //! | `data_dir` | identity, format and lock of the data directory |
 //! | `migration` | moves the data of the former format over |
 //! | `fail_point` | places where a test can abort the process (debug builds only) |
@@ -35,6 +36,7 @@ mod environment;
 mod epochs;
 pub(crate) mod fail_point;
 mod format;
+mod levels;
 mod log;
 mod machine;
 mod migration;
@@ -56,8 +58,8 @@ pub use self::{
     migration::MigrationError,
     network::{DirectService, RaftService, is_direct, is_readable},
     node::{
-        BootstrapError, MembershipError, MembershipLock, ProposeError, RaftNode, RaftSettings, ReadError, ServerInfo,
-        StartError, TransferError,
+        BootstrapError, Initiator, MembershipError, MembershipLock, ProposeError, RaftNode, RaftSettings, RaiseError,
+        ReadError, ServerInfo, StartError, TransferError,
     },
     proposal::MAX_PROPOSAL_BYTES,
     recovery::RecoveryError,

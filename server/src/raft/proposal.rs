@@ -9,7 +9,7 @@ use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
 use lictor_base::time::Time;
-use lictor_registry::command::Command;
+use lictor_registry::{command::Command, level::ClusterLevel};
 use parking_lot::Mutex;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
@@ -76,6 +76,12 @@ impl Proposal {
     pub fn take_command(&self) -> Result<Command, ProposalError> {
         let held = self.command.lock().take();
         held.map_or_else(|| Ok(parts(&self.encoded)?.1), Ok)
+    }
+
+    /// The level that a server needs in order to read all fields of the command.
+    #[must_use]
+    pub fn level(&self) -> ClusterLevel {
+        lictor_proto::levels::of_command(&self.encoded[size_of::<u64>()..])
     }
 
     /// The encoded bytes, as stored in the log.

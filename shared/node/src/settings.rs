@@ -22,6 +22,7 @@ pub(super) fn own_tags(config: &Config, id: Uuid) -> BTreeMap<String, String> {
     if config.is_server() {
         let ports = tags::GRPC_PORTS.into_iter().zip([&config.listen.grpc, &config.listen.grpc_tls]);
         tags.extend(ports.filter_map(|(tag, addresses)| Some((tag.into(), addresses.first()?.port().to_string()))));
+        tags.insert(tags::HOLD.into(), config.values.upgrade_hold.to_string());
     }
     if config.acl.settings.enabled {
         tags.insert(tags::ACCESS_CONTROL.into(), "1".into());

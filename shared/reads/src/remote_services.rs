@@ -318,7 +318,7 @@ impl Updater {
         let Followed { mut headers, body, index, .. } = follower.next().await?;
         let token = follower.token().clone();
         let rows = Some(rows(&if self.translates_wan { translate(body) } else { body })?);
-        // An earlier version does not say. Its settings are probably like this node's.
+        // Release 0.1.0 does not say. Its settings are probably like this node's.
         let (sees_all, allows) = CopyTerms::take(&mut headers).map_or_else(
             || (self.authority.recall(&token).is_some_and(|caller| caller.rights.sees_all_instances()), true),
             |terms| (terms.sees_all, terms.allows),

@@ -113,6 +113,8 @@ fn accept(config: &Config, key: Vec<u8>, enrolled: internal::Enrolled, invitatio
 }
 
 /// The settings as in a configuration file. Only these keys are accepted from a server.
+///
+/// Release 0.2.0 refuses to start with a stored key that it does not know. Store such a setting in another field of `Enrolled`.
 fn settings_file(settings: NodeSettings) -> Value {
     let mut file = json!({
         "datacenter": settings.datacenter,

@@ -34,7 +34,7 @@ pub struct Origins {
     /// The servers when they were last seen; empty before the first copy.
     #[serde(flatten)]
     pub servers: Pair<Servers>,
-    /// Journals of earlier versions have none.
+    /// Journals of 0.1.0 have none.
     #[serde(default)]
     pub positions: Positions,
 }

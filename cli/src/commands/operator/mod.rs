@@ -3,6 +3,7 @@
 mod autopilot;
 mod raft;
 mod rotate_secret;
+mod upgrade;
 mod usage;
 
 use std::{io, process::ExitCode};
@@ -23,6 +24,9 @@ pub enum OperatorCommand {
     /// Do this when a server's disk, or a copy of it, has left your control. The cluster keeps working, and sidecars renew
     /// their certificates. Requires acl:write.
     RotateSecret(rotate_secret::RotateFlags),
+    /// The progress of an upgrade, and its end
+    #[command(subcommand)]
+    Upgrade(upgrade::UpgradeCommand),
     /// The number of registered objects
     #[command(subcommand)]
     Usage(usage::UsageCommand),
@@ -37,6 +41,7 @@ pub async fn run(command: OperatorCommand, out: &mut impl io::Write) -> anyhow::
         OperatorCommand::Autopilot(command) => autopilot::run(command, out).await,
         OperatorCommand::Raft(command) => raft::run(command, out).await,
         OperatorCommand::RotateSecret(flags) => rotate_secret::run(&flags, out).await,
+        OperatorCommand::Upgrade(command) => upgrade::run(command, out).await,
         OperatorCommand::Usage(command) => usage::run(command, out).await,
     }
 }

@@ -5,7 +5,7 @@ mod timeline;
 
 use std::{sync::Arc, time::Duration};
 
-use lictor_backend::{ServerName, ServerReport, ServersChange, ServersReport};
+use lictor_backend::{ServerName, ServerReport, ServersChange, ServersReport, upgrade::LevelSupport};
 use lictor_base::{cluster::ClusterId, coordinate::Coordinate, time::Time};
 use lictor_registry::{
     command::{
@@ -13,6 +13,7 @@ use lictor_registry::{
         QueryCommand, Refusal, Registration, RestoreCommand, SessionCommand, Written,
     },
     history::{Epoch, EpochCause, EpochId, Position},
+    level::{ClusterLevel, LevelRise},
     model::{
         Autopilot, Behavior, Check, CheckDefinition, CheckId, ConsulRecord, Failover, FailoverTarget, Index, KeyValue,
         Locality, Mesh, MeshFields, NamedPort, Node, NodeCoordinate, Origin, PreparedQuery, SentEmpty, Service,
@@ -578,6 +579,7 @@ fn an_outcome_comes_back() {
 #[test]
 fn a_report_of_the_servers_comes_back() {
     let server = ServerReport {
+        support: Some(LevelSupport { program: ClusterLevel::V3, data: ClusterLevel::V2, holds: true }),
         name: "n1".into(),
         node_id: Uuid::from_u128(7),
         address: "10.0.0.1:8300".into(),
@@ -589,7 +591,11 @@ fn a_report_of_the_servers_comes_back() {
         stable_since: Time(5),
     };
     let silent = ServerReport { last_contact: None, leader: true, ..server.clone() };
-    let report = ServersReport { servers: vec![server, silent], last_index: Index(41) };
+    let report = ServersReport {
+        servers: vec![server, silent],
+        last_index: Index(41),
+        level: Some(LevelRise::without_archive(ClusterLevel::V2)),
+    };
     assert_eq!(ServersReport::try_from(internal::ServersReport::from(&report)), Ok(report));
 }
 

@@ -84,7 +84,7 @@ mod tests {
             ("lost entries", Some(history(&[(1, 1), (2, 15)], 30, 0)), 0, false),
             ("a younger cluster", Some(history(&[(3, 1)], 12, 0)), 0, false),
             ("no epochs", Some(history(&[], 30, 0)), 0, false),
-            ("an earlier version", None, 0, false),
+            ("release 0.1.0", None, 0, false),
         ] {
             let mut memory = Memory::default();
             memory.advance(Some(&history(&[(1, 1)], 20, 0)), Index(0));

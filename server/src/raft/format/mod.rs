@@ -3,12 +3,16 @@
 //! Postcard has no tags, so the order of fields and variants is the format, and must never change. `tests` has recorded bytes.
 //! A message can grow only at its end, because a reader ignores trailing bytes.
 
+mod envelope;
 mod messages;
 mod records;
 #[cfg(test)]
 mod tests;
 
 pub(super) use self::{
+    envelope::{
+        LevelClaim, Sender, Trailer, decode_request, decode_response, decode_target, encode_request, encode_response,
+    },
     messages::{
         AppendRequest, AppendResponse, SnapshotOpening, TransferRequest, TransferResponse, VoteRequest, VoteResponse,
     },

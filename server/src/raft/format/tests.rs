@@ -2,8 +2,12 @@
 
 use std::{collections::BTreeMap, fmt::Debug};
 
-use lictor_base::time::Time;
-use lictor_registry::command::{Command, KeyCommand};
+use lictor_base::{cluster::ClusterId, time::Time};
+use lictor_registry::{
+    command::{Command, KeyCommand},
+    history::History,
+    level::ClusterLevel,
+};
 use openraft::{
     EntryPayload,
     raft::{
@@ -144,4 +148,31 @@ fn a_delayed_transfer_is_an_ordinary_election() {
 #[test]
 fn no_log_conflicts_with_the_start() {
     assert_eq!(AppendResponse::Conflict.into_result(None, Some(log_id(0))), None);
+}
+
+#[test]
+fn the_levels_follow_the_bytes_of_0_2_0() {
+    let history = History { cluster: Some(ClusterId(Uuid::from_u128(7))), ..History::default() };
+    let committed = Some(log_id(199).into());
+    let sender = Sender { address: "10.0.0.1:8300".into(), committed, history };
+    let claim = LevelClaim { program: ClusterLevel(4), data: ClusterLevel(3), cluster: ClusterLevel(2), holds: true };
+    let followed = |name, rest: &[u8]| [&recorded(name), rest].concat();
+    let body = || AppendRequest::from(append_request());
+    assert_eq!(encode_request(2, &body(), &sender, claim).unwrap(), followed("whole-request", &[4, 3, 2, 1]));
+    assert_eq!(
+        encode_response(&AppendResponse::Success, committed, claim).unwrap(),
+        followed("whole-response", &[4, 3, 2, 1])
+    );
+
+    // From 0.2.0, from 0.3.0, and from a release that has added more.
+    for (rest, levels) in
+        [(&[][..], LevelClaim::implied(ClusterLevel::V2)), (&[4, 3, 2, 1], claim), (&[4, 3, 2, 1, 9], claim)]
+    {
+        let request = decode_request(&followed("whole-request", rest));
+        assert_eq!(request, Ok((body(), Trailer { log: Some(sender.clone()), levels })));
+        let response = decode_response(&followed("whole-response", rest));
+        assert_eq!(response, Ok((AppendResponse::Success, Trailer { log: Some(committed), levels })));
+    }
+    let (_, oldest) = decode_response::<AppendResponse>(&recorded("append-success")).unwrap();
+    assert_eq!(oldest.levels.program, ClusterLevel::V1);
 }

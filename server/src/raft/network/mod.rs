@@ -5,9 +5,6 @@
 //! .proto file. Every request contains the Raft ID of its target, and a server rejects requests for another ID: a server
 //! restarted with an empty directory has a new ID and must not answer for the old one.
 //!
-//! A request is followed by the description of its sender, and a response by the last entry that its sender knows to be
-//! committed (`admission`). Earlier versions ignore these bytes, and do not send them.
-//!
 //! `peer` is the client, which logs with `peer_log`, and `service` is the server. Most requests use `direct` connections without gRPC.
 
 mod direct;
@@ -25,10 +22,7 @@ pub(super) use self::{
     service::{Contact, Server},
 };
 
-use bytes::Bytes;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-
-use super::{LogId, admission::Sender, format};
+use super::format::{self, decode_request};
 
 /// The gRPC service name.
 const SERVICE: &str = "lictor.raft.v1.Raft";
@@ -39,7 +33,7 @@ const MAX_MESSAGE_BYTES: usize = super::MAX_PROPOSAL_BYTES + (4 << 20);
 /// The chunk size of a snapshot stream, in bytes.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// The status with which a server refuses a sender of another cluster or history.
+/// The status with which a server refuses a sender of another cluster, history or level.
 const NOT_ADMITTED: tonic::Code = tonic::Code::Aborted;
 
 /// A method with one request and one response.
@@ -49,10 +43,12 @@ enum Method {
     Vote = 2,
     PreVote = 3,
     Transfer = 4,
+    /// Asks for the server's levels, and changes nothing. Both bodies are empty. Since 0.3.0.
+    Describe = 5,
 }
 
 impl Method {
-    const ALL: [Self; 4] = [Self::Append, Self::Vote, Self::PreVote, Self::Transfer];
+    const ALL: [Self; 5] = [Self::Append, Self::Vote, Self::PreVote, Self::Transfer, Self::Describe];
 
     /// The path with gRPC.
     fn path(self) -> &'static str {
@@ -61,35 +57,9 @@ impl Method {
             Self::Vote => "/lictor.raft.v1.Raft/Vote",
             Self::PreVote => "/lictor.raft.v1.Raft/PreVote",
             Self::Transfer => "/lictor.raft.v1.Raft/Transfer",
+            Self::Describe => "/lictor.raft.v1.Raft/Describe",
         }
     }
-}
-
-/// A request with the Raft ID of its target.
-#[derive(Serialize, Deserialize)]
-struct Addressed<T> {
-    target: u64,
-    body: T,
-}
-
-fn encode<T: Serialize>(value: &T) -> Result<Bytes, postcard::Error> {
-    postcard::to_stdvec(value).map(Bytes::from)
-}
-
-/// Decodes a message, and what follows it unless its sender has an earlier version.
-fn decode<T: DeserializeOwned, Rest: DeserializeOwned>(bytes: &[u8]) -> Result<(T, Option<Rest>), postcard::Error> {
-    let (message, rest) = postcard::take_from_bytes(bytes)?;
-    Ok((message, (!rest.is_empty()).then(|| postcard::from_bytes(rest)).transpose()?))
-}
-
-fn decode_request<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, Option<Sender>), postcard::Error> {
-    decode(bytes).map(|(Addressed { body, .. }, sender)| (body, sender))
-}
-
-/// Decodes a response, and the committed entry that it reports.
-fn decode_response<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, Option<LogId>), postcard::Error> {
-    decode(bytes)
-        .map(|(response, committed)| (response, Option::<Option<format::LogId>>::flatten(committed).map(Into::into)))
 }
 
 /// Decodes bytes as a server does with a received message. For the fuzzer.

@@ -1,5 +1,5 @@
 //! The client of Raft's RPCs. Each peer has one connection for votes, heartbeats and replication, without gRPC unless the
-//! peer has an earlier version; a snapshot uses a separate one, with gRPC.
+//! peer runs the first release; a snapshot uses a separate one, with gRPC.
 //!
 //! A connection is established on first use and again after it broke. While a peer is unreachable, calls fail
 //! within the connect timeout and openraft backs off. Replication has a longer timeout than openraft's default
@@ -7,8 +7,7 @@
 //!
 //! The address of a peer is the one last discovered in the LAN gossip pool ([`Peers::found`]),
 //! otherwise the one in the membership. A server that restarted with a new address is therefore
-//! reachable immediately, even while no leader can write that address to the log. openraft
-//! keeps its replication streams when an address changes and does not need to know.
+//! reachable immediately, even while no leader can write that address to the log.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -21,6 +20,7 @@ use std::{
 use bytes::Bytes;
 use lictor_net::tls::Tls;
 use lictor_proto::client::Secured;
+use lictor_registry::level::ClusterLevel;
 use lictor_telemetry::{
     metrics::consul::{RAFT_APPEND_ENTRIES, RAFT_APPENDED_ENTRIES, RAFT_HEARTBEAT},
     refusals::{self, Protocol},
@@ -38,16 +38,15 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
-    Request, Status,
+    Code, Request, Status,
     client::Grpc,
     codegen::http::uri::PathAndQuery,
     transport::{Channel, Endpoint},
 };
 
 use super::{
-    Addressed, MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT, decode_response,
+    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT,
     direct::{self, ConnectError, DirectConnection},
-    encode,
     frame::Frames,
     peer_log::PeerLog,
 };
@@ -55,6 +54,7 @@ use crate::raft::{
     RaftSettings, ServerAddress, TypeConfig, Vote,
     admission::Admission,
     environment, format,
+    levels::{Levels, TooOld},
     snapshot::{Snapshot, SnapshotData},
 };
 
@@ -79,6 +79,7 @@ pub(in crate::raft) struct Peers {
     append: Duration,
     heartbeat: Duration,
     admission: Arc<Admission>,
+    levels: Arc<Levels>,
     log: Arc<PeerLog>,
     channels: Arc<Mutex<HashMap<String, Channel>>>,
     direct: Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<Direct>>>>>,
@@ -100,12 +101,13 @@ enum Direct {
 
 impl Peers {
     /// Creates the clients of the server with these settings.
-    pub fn new(settings: &RaftSettings, admission: Arc<Admission>) -> Self {
+    pub fn new(settings: &RaftSettings, admission: Arc<Admission>, levels: Arc<Levels>) -> Self {
         Self {
             id: settings.raft_id,
             append: settings.append_limit(),
             heartbeat: settings.heartbeat(),
             admission,
+            levels,
             log: Arc::default(),
             channels: Arc::default(),
             direct: Arc::default(),
@@ -123,6 +125,11 @@ impl Peers {
     /// The last discovered address of a server.
     pub fn address(&self, target: u64) -> Option<String> {
         self.found.lock().get(&target).cloned()
+    }
+
+    /// The client for a server, which need not be a member.
+    pub fn client(&self, target: u64, address: &str) -> Peer {
+        Peer { peers: self.clone(), target, member: address.into(), last_found: Mutex::default() }
     }
 
     /// The direct connection to a server; `None` if gRPC must be used.
@@ -187,7 +194,7 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, node: &ServerAddress) -> Peer {
-        Peer { peers: self.clone(), target, member: node.rpc.clone(), last_found: Mutex::default() }
+        self.client(target, &node.rpc)
     }
 }
 
@@ -202,12 +209,45 @@ pub(in crate::raft) struct Peer {
 }
 
 /// Why a call failed.
-enum CallError {
+#[derive(Debug, thiserror::Error)]
+pub(in crate::raft) enum CallError {
+    #[error("no response within {0:?}")]
     TimedOut(Duration),
+    #[error("{}", .0.message())]
     Failed(Status),
 }
 
 impl Peer {
+    /// Asks whether the peer's program supports this level, and reports it if not.
+    pub async fn require_level(&self, needed: ClusterLevel) -> Result<(), CallError> {
+        let program = match self.call(Method::Describe, (), self.peers.append).await {
+            Ok(()) => self.last_program(),
+            Err(CallError::Failed(status)) if status.code() == Code::Unimplemented => Some(ClusterLevel::V2),
+            Err(error) => return Err(error),
+        };
+        if program >= Some(needed) {
+            return Ok(());
+        }
+        let error = TooOld { address: self.address(), needed };
+        refusals::report(Protocol::Raft, &error.address, &error);
+        Err(CallError::Failed(Status::new(NOT_ADMITTED, error.to_string())))
+    }
+
+    /// The level of the peer's program at its last response.
+    fn last_program(&self) -> Option<ClusterLevel> {
+        self.peers.levels.of_peer(self.target, Duration::MAX).map(|support| support.program)
+    }
+
+    /// Fails for a program that could not follow the log. With heartbeats, it would take its state for current.
+    async fn check_level(&self) -> Result<(), CallError> {
+        let needed = self.peers.levels.own().cluster;
+        if self.last_program().is_some_and(|program| program < needed) {
+            self.require_level(needed).await
+        } else {
+            Ok(())
+        }
+    }
+
     async fn call<Q: Serialize, A: DeserializeOwned>(
         &self,
         method: Method,
@@ -234,19 +274,22 @@ impl Peer {
     }
 
     fn request(&self, body: impl Serialize) -> Result<Bytes, CallError> {
-        encode(&(Addressed { target: self.target, body }, self.peers.admission.sender())).map_err(internal)
+        format::encode_request(self.target, &body, &self.peers.admission.sender(), self.peers.levels.own())
+            .map_err(internal)
     }
 
     fn response<A: DeserializeOwned>(&self, answer: Result<Bytes, Status>) -> Result<A, CallError> {
         if let Some(refusal) = answer.as_ref().err().filter(|status| status.code() == NOT_ADMITTED) {
             refusals::report(Protocol::Raft, self.address(), refusal.message());
         }
-        let (response, committed) = decode_response(&answer.map_err(CallError::Failed)?).map_err(internal)?;
-        self.peers.admission.note_committed(committed);
+        let (response, trailer) = format::decode_response(&answer.map_err(CallError::Failed)?).map_err(internal)?;
+        self.peers.admission.note_committed(trailer.log.flatten().map(Into::into));
+        self.peers.levels.note(self.target, trailer.levels);
         Ok(response)
     }
 
     async fn append(&self, rpc: AppendEntriesRequest<TypeConfig>) -> Result<AppendResult<TypeConfig>, CallError> {
+        self.check_level().await?;
         let previous = rpc.prev_log_id;
         let last = rpc.last_log_id();
         let request = format::AppendRequest::from(rpc);
@@ -291,6 +334,7 @@ impl Peer {
     }
 
     async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot) -> Result<format::Vote, CallError> {
+        self.check_level().await?;
         let body = format::SnapshotOpening { leader: vote.into(), meta: (&snapshot.meta).into() };
         let opening = self.request(body)?;
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);

@@ -4,6 +4,7 @@
 //! snapshot is received at a time. A snapshot is read and verified completely before openraft receives it.
 
 use std::{
+    borrow::Cow,
     convert::Infallible,
     fmt::{self, Display},
     sync::Arc,
@@ -32,14 +33,13 @@ use tonic::{
     server::{ClientStreamingService, Grpc, NamedService, UnaryService},
 };
 
-use super::{
-    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, SERVICE, SNAPSHOT, decode_request, direct::DirectService, encode,
-    frame::Frames,
-};
+use super::{MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, SERVICE, SNAPSHOT, direct::DirectService, frame::Frames};
 use crate::raft::{
     LogId, SnapshotMeta, TypeConfig, Vote,
-    admission::{Admission, Sender},
-    environment, format,
+    admission::Admission,
+    environment,
+    format::{self, LevelClaim, Sender, Trailer},
+    levels::Levels,
     machine::Machine,
     node::LatestConnection,
     snapshot::{Snapshot, SnapshotData, SnapshotError, SnapshotReceiver},
@@ -88,6 +88,7 @@ pub(in crate::raft) struct Server {
     pub contact: Arc<Contact>,
     pub leader_connection: Arc<LatestConnection>,
     pub admission: Arc<Admission>,
+    pub levels: Arc<Levels>,
     pub store: Arc<StateStore>,
     pub tasks: Tasks,
     /// Limits incoming snapshots to one at a time.
@@ -123,23 +124,29 @@ impl Server {
             Method::Append => self.append(request, peer).await,
             Method::Vote | Method::PreVote => self.vote(method, request).await,
             Method::Transfer => self.transfer(request).await,
+            Method::Describe => self.describe(request),
         }
     }
 
-    /// Refuses a sender of another cluster or history. `entries` are IDs from its log, if it leads.
+    /// Refuses a sender of another cluster, history or level. `entries` are IDs from its log, if it leads.
     async fn admit(
         &self,
         vote: &Vote,
-        sender: Option<Sender>,
+        trailer: &Trailer<Sender>,
         entries: impl IntoIterator<Item = LogId>,
     ) -> Result<(), Status> {
-        let theirs = sender.as_ref().and_then(|sender| sender.history.cluster);
+        let sender = trailer.log.as_ref();
+        let peer = sender.map_or_else(
+            || Cow::from(format!("Raft ID {}", vote.leader_id.node_id)),
+            |sender| Cow::from(&sender.address),
+        );
         let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
-        if let Err(refusal) = self.admission.check((vote, sender.as_ref()), &members, entries.into_iter()) {
-            let peer = sender.map_or_else(|| format!("Raft ID {}", vote.leader_id.node_id), |sender| sender.address);
-            refusals::report(Protocol::Raft, peer, &refusal);
-            return Err(Status::new(NOT_ADMITTED, refusal.to_string()));
-        }
+        self.admission
+            .check((vote, sender), &members, entries.into_iter())
+            .map_err(|error| not_admitted(&peer, error))?;
+        self.levels.check(trailer.levels, &peer).map_err(|error| not_admitted(&peer, error))?;
+
+        let theirs = sender.and_then(|sender| sender.history.cluster);
         let is_ours = self.admission.adopt(theirs).await;
         match is_ours.inspect_err(|error| self.tasks.fail(error.to_string())).map_err(refused)? {
             true => Ok(()),
@@ -147,15 +154,33 @@ impl Server {
         }
     }
 
+    /// Gives the data directory the level of a leader's, unless openraft is going to refuse that leader.
+    async fn follow_level(&self, leader: &Vote, claim: LevelClaim) -> Result<(), Status> {
+        if self.admission.is_deposed(leader) {
+            return Ok(());
+        }
+        self.levels.raise_data(claim.data).await.map_err(refused)
+    }
+
     fn reply<T: Serialize>(&self, answer: &T) -> Result<Bytes, Status> {
-        encode(&(answer, self.admission.committed().map(format::LogId::from))).map_err(internal)
+        format::encode_response(answer, self.admission.committed().map(Into::into), self.levels.own()).map_err(internal)
+    }
+
+    fn describe(&self, request: &[u8]) -> Result<Bytes, Status> {
+        let ((), trailer) = self.read(request)?;
+        let peer = trailer.log.map(|sender| sender.address).unwrap_or_default();
+        // The sender decides. The operator of this server must see the reason too.
+        if let Err(error) = self.levels.check(trailer.levels, &peer) {
+            refusals::report(Protocol::Raft, peer, error);
+        }
+        self.reply(&())
     }
 
     async fn vote(&self, method: Method, request: &[u8]) -> Result<Bytes, Status> {
-        let (request, sender) = self.read::<format::VoteRequest>(request)?;
+        let (request, trailer) = self.read::<format::VoteRequest>(request)?;
         let denial = self.denial().await?;
         let request = request.at_voter(denial.vote);
-        self.admit(&request.vote, sender, []).await?;
+        self.admit(&request.vote, &trailer, []).await?;
 
         let answer = if self.admission.lacks_committed(request.last_log_id) {
             denial
@@ -175,22 +200,24 @@ impl Server {
     }
 
     async fn transfer(&self, request: &[u8]) -> Result<Bytes, Status> {
-        let (request, sender) = self.read::<format::TransferRequest>(request)?;
+        let (request, trailer) = self.read::<format::TransferRequest>(request)?;
         let request = TransferLeaderRequest::from(request);
-        self.admit(request.from_leader(), sender, []).await?;
+        self.admit(request.from_leader(), &trailer, []).await?;
         let answer = self.raft.handle_transfer_leader(request).await.map_err(refused)?;
         self.reply(&format::TransferResponse::from(answer))
     }
 
     async fn append(&self, request: &[u8], peer: Option<&ConnectInfo>) -> Result<Bytes, Status> {
-        let (request, sender) = self.read::<format::AppendRequest>(request)?;
+        let (request, trailer) = self.read::<format::AppendRequest>(request)?;
         let request = AppendEntriesRequest::from(request);
         if !consecutive(&request) {
             return Err(Status::invalid_argument("the entries are not consecutive"));
         }
         let leader = request.vote;
         let entries = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
-        self.admit(&leader, sender, entries.collect::<Vec<_>>()).await?;
+        self.admit(&leader, &trailer, entries.collect::<Vec<_>>()).await?;
+        self.follow_level(&leader, trailer.levels).await?;
+
         let committed = request.leader_commit;
         let answer = self.raft.append_entries(request).await.map_err(refused)?;
         if !matches!(answer, Err(AppendError::HigherVote(_))) {
@@ -207,10 +234,12 @@ impl Server {
         let busy = || Status::resource_exhausted("another snapshot is being received");
         let _one_at_a_time = self.receiving.try_acquire().map_err(|_| busy())?;
         let opening = pieces.message().await?.ok_or_else(|| Status::invalid_argument("an empty stream"))?;
-        let (opening, sender) = self.read::<format::SnapshotOpening>(&opening)?;
+        let (opening, trailer) = self.read::<format::SnapshotOpening>(&opening)?;
         let vote = Vote::from(opening.leader);
         let meta = SnapshotMeta::from(opening.meta);
-        self.admit(&vote, sender, meta.last_log_id).await?;
+        self.admit(&vote, &trailer, meta.last_log_id).await?;
+        self.follow_level(&vote, trailer.levels).await?;
+
         let store = self.store.clone();
         let mut receiving = blocking(move || {
             let keys = store.receive_keys().map_err(internal)?;
@@ -228,15 +257,14 @@ impl Server {
         self.reply(&format::Vote::from(answer.vote))
     }
 
-    fn read<T: DeserializeOwned>(&self, request: &[u8]) -> Result<(T, Option<Sender>), Status> {
+    fn read<T: DeserializeOwned>(&self, request: &[u8]) -> Result<(T, Trailer<Sender>), Status> {
         let malformed = |error: postcard::Error| Status::invalid_argument(format!("a Raft message: {error}"));
-        // The target comes first and can be decoded even if the rest has another format.
-        let (target, _) = postcard::take_from_bytes::<u64>(request).map_err(malformed)?;
+        let target = format::decode_target(request).map_err(malformed)?;
         if target != self.id {
             let reason = format!("wrong Raft ID: the request is for {target}, this server is {}", self.id);
             return Err(Status::failed_precondition(reason));
         }
-        decode_request(request).map_err(malformed)
+        format::decode_request(request).map_err(malformed)
     }
 }
 
@@ -253,6 +281,11 @@ fn checked(receiving: SnapshotReceiver, expected: &SnapshotMeta) -> Result<Snaps
         return Err(Status::data_loss("the snapshot differs from its announcement"));
     }
     Ok(SnapshotData::Received(Box::new(received)))
+}
+
+fn not_admitted(peer: &str, reason: impl Display) -> Status {
+    refusals::report(Protocol::Raft, peer, &reason);
+    Status::new(NOT_ADMITTED, reason.to_string())
 }
 
 fn rejected(error: SnapshotError) -> Status {

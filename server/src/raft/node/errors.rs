@@ -2,6 +2,8 @@
 
 use std::{fmt::Display, io, path::PathBuf, time::Duration};
 
+use lictor_backend::upgrade::Progress;
+use lictor_registry::{level::ClusterLevel, model::NodeName};
 use openraft::errors::{
     ChangeMembershipError, ClientWriteError, ForwardToLeader, InitializeError, LinearizableReadError, RaftError,
 };
@@ -55,8 +57,8 @@ pub enum ProposeError {
     #[error("a write of {0} bytes is too large")]
     TooLarge(usize),
     /// Nothing was written: a server could not apply the command.
-    #[error("a server still runs the previous release")]
-    NotUpgraded,
+    #[error("this write needs a cluster of {needed}, but {progress}")]
+    NotUpgraded { needed: ClusterLevel, progress: Progress },
     /// This node is stopping, or its storage failed.
     #[error("Raft has stopped: {0}")]
     Stopped(String),
@@ -116,6 +118,36 @@ pub enum MembershipError {
     Stopped(String),
 }
 
+/// Why the cluster's level has not risen.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RaiseError {
+    /// A server has stopped answering, or has returned to an older release.
+    #[error("the server {0} has not confirmed the new level; nothing was changed")]
+    Unconfirmed(NodeName),
+    /// The same, after data directories have got the new level.
+    #[error(
+        "the level has begun to rise, which cannot be undone; the leader completes that when the server {0} answers"
+    )]
+    Interrupted(NodeName),
+    #[error("a server has upgrade.hold")]
+    Held,
+    #[error(transparent)]
+    Membership(#[from] MembershipError),
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+}
+
+impl RaiseError {
+    /// Whether a data directory may have got the new level.
+    #[must_use]
+    pub fn has_begun(&self) -> bool {
+        match self {
+            Self::Unconfirmed(_) | Self::Held | Self::Membership(_) => false,
+            Self::Interrupted(_) | Self::Propose(_) => true,
+        }
+    }
+}
+
 /// Why leadership could not be transferred.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
@@ -172,6 +204,15 @@ impl From<RaftError<TypeConfig, LinearizableReadError<TypeConfig>>> for Membersh
             ReadError::NotLeader { leader } => Self::NotLeader { leader },
             ReadError::NoQuorum => Self::NotLeader { leader: None },
             ReadError::Stopped(reason) => Self::Stopped(reason),
+        }
+    }
+}
+
+impl From<ReadError> for ProposeError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::NotLeader { leader } => Self::NotLeader { leader },
+            ReadError::NoQuorum | ReadError::Stopped(_) => Self::NotLeader { leader: None },
         }
     }
 }

@@ -1,11 +1,14 @@
 //! Leadership: who leads, notifications of changes, and transfers.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use lictor_telemetry::metrics::{
-    RAFT_APPLIED_INDEX, RAFT_LAST_INDEX, RAFT_LEADS, RAFT_OLDEST_READER, RAFT_SNAPSHOT_INDEX, RAFT_TERM, consul,
+    RAFT_APPLIED_INDEX, RAFT_CLUSTER_LEVEL, RAFT_LAST_INDEX, RAFT_LEADS, RAFT_OLDEST_READER, RAFT_SNAPSHOT_INDEX,
+    RAFT_TERM, consul,
 };
-use openraft::{Instant, ServerState, async_runtime::WatchReceiver};
+use openraft::{
+    Instant, ServerState, async_runtime::WatchReceiver, metrics::RaftServerMetrics, type_config::alias::WatchReceiverOf,
+};
 use tokio::{
     sync::watch,
     time::{MissedTickBehavior, interval, timeout},
@@ -13,7 +16,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{RaftNode, TransferError, errors::stopped};
-use crate::raft::ServerAddress;
+use crate::raft::{ServerAddress, TypeConfig};
 
 /// The most memory for keys that have changed since the state was last stored.
 const MAX_CHANGED_KEY_BYTES: usize = 32 << 20;
@@ -153,6 +156,7 @@ impl RaftNode {
             (metrics.current_term, metrics.last_log_index, metrics.last_applied, metrics.snapshot)
         };
         RAFT_TERM.reach(term);
+        RAFT_CLUSTER_LEVEL.reach(self.inner.reader.load().level().0.into());
         RAFT_LEADS.set(usize::from(self.is_leader()));
         RAFT_LAST_INDEX.reach(last.unwrap_or(0));
         RAFT_APPLIED_INDEX.reach(applied.map_or(0, |id| id.index));
@@ -180,18 +184,20 @@ impl RaftNode {
 
     /// Publishes changes of the leader until the node stops. An openraft error ends the process.
     pub(super) async fn publish_leader_changes(self, stopping: CancellationToken) -> Result<(), String> {
-        let (mut metrics, mut state) = (self.inner.raft.server_metrics(), ServerState::Learner);
+        let mut metrics = self.inner.raft.server_metrics();
+        let mut state = ServerState::Learner;
+        let mut role = (state, None);
         let mut look = interval(self.inner.settings.heartbeat());
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let stopped = tokio::select! {
                 () = stopping.cancelled() => break,
                 _ = look.tick() => false,
-                changed = metrics.changed() => changed.is_err(),
+                changed = next_role(&mut metrics, &mut role) => changed.is_none(),
             };
             let running = self.inner.raft.metrics().borrow_watched().running_state.clone();
             match running {
-                Err(openraft::errors::Fatal::Stopped) => break,
+                Err(openraft::errors::Fatal::Stopped) if self.inner.is_stopping.load(Ordering::Relaxed) => break,
                 Err(error) => return Err(error.to_string()),
                 Ok(()) if stopped => break,
                 Ok(()) => {
@@ -233,6 +239,22 @@ impl RaftNode {
                 }
                 None => tracing::info!("no leader"),
             }
+        }
+    }
+}
+
+/// Waits until this server's state or its leader differs from `role`, and updates that. The metrics also change with every request
+/// of a leader. `None` if Raft has stopped.
+async fn next_role(
+    metrics: &mut WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    role: &mut (ServerState, Option<u64>),
+) -> Option<()> {
+    loop {
+        metrics.changed().await.ok()?;
+        let metrics = metrics.borrow_watched();
+        let present = (metrics.state, metrics.current_leader);
+        if std::mem::replace(role, present) != present {
+            return Some(());
         }
     }
 }

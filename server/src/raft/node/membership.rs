@@ -1,7 +1,7 @@
 //! The set of servers, and changes to it while the cluster runs.
 //!
-//! A change of the voters has two steps, and fails if another change comes between them. Therefore, every change holds
-//! the [`MembershipLock`].
+//! Every change holds the [`MembershipLock`], so that its checks stay valid. A leader of 0.2.0 changes a voter in two steps, and may
+//! leave the second to its successor.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -47,7 +47,10 @@ impl MembershipLock<'_> {
         }
     }
 
-    async fn change(&self, change: ChangeMembers<u64, ServerAddress>) -> Result<(), MembershipError> {
+    pub(in crate::raft) async fn change(
+        &self,
+        change: ChangeMembers<u64, ServerAddress>,
+    ) -> Result<(), MembershipError> {
         let keep_as_non_voters = false;
         within_limit(self.node.inner.raft.change_membership(change, keep_as_non_voters)).await??;
         Ok(())
@@ -91,7 +94,11 @@ impl RaftNode {
     /// Updates the address of a server, for example after it restarted elsewhere. An unknown
     /// server is added as a non-voter.
     pub async fn update_server(&self, id: u64, address: ServerAddress) -> Result<(), MembershipError> {
-        self.lock_membership().await?.change(ChangeMembers::SetNodes(BTreeMap::from([(id, address)]))).await
+        let membership = self.lock_membership().await?;
+        if self.servers().iter().all(|server| server.raft_id != id) {
+            self.check_level_of(id, &address.rpc).await?;
+        }
+        membership.change(ChangeMembers::SetNodes(BTreeMap::from([(id, address)]))).await
     }
 
     /// [`MembershipLock::remove`], for a server that can no longer vote, so that no quorum depends on it.

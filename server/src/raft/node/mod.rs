@@ -11,13 +11,22 @@
 mod errors;
 mod leader_death;
 mod leadership;
+mod level;
 mod membership;
 mod propose;
 mod report;
 mod settings;
 mod start;
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use lictor_base::tasks::Tasks;
 use lictor_registry::{model::Index, view::Reader};
@@ -29,7 +38,8 @@ use tokio::{
 
 pub(super) use self::leader_death::LatestConnection;
 pub use self::{
-    errors::{BootstrapError, MembershipError, ProposeError, ReadError, StartError, TransferError},
+    errors::{BootstrapError, MembershipError, ProposeError, RaiseError, ReadError, StartError, TransferError},
+    level::Initiator,
     membership::{MembershipLock, ServerInfo},
     settings::RaftSettings,
 };
@@ -37,6 +47,7 @@ use super::{
     RaftService, ServerAddress, TypeConfig,
     admission::Admission,
     environment,
+    levels::Levels,
     log::LogReader,
     machine::Machine,
     network::{Contact, Peers, Server},
@@ -57,6 +68,7 @@ struct Inner {
     contact: Arc<Contact>,
     leader_connection: Arc<LatestConnection>,
     admission: Arc<Admission>,
+    levels: Arc<Levels>,
     tasks: Tasks,
     peers: Peers,
     reader: Reader,
@@ -65,6 +77,8 @@ struct Inner {
     leader: watch::Sender<Option<u64>>,
     membership_lock: Mutex<()>,
     stability: report::Stability,
+    /// Whether the node was told to stop. openraft reports the failure of its state machine as an ordinary stop.
+    is_stopping: AtomicBool,
 }
 
 impl fmt::Debug for RaftNode {
@@ -90,6 +104,7 @@ impl RaftNode {
             contact: inner.contact.clone(),
             leader_connection: inner.leader_connection.clone(),
             admission: inner.admission.clone(),
+            levels: inner.levels.clone(),
             store: inner.store.clone(),
             tasks: inner.tasks.clone(),
             receiving: Semaphore::new(1),
@@ -182,9 +197,9 @@ impl RaftNode {
     /// Stops the node. It no longer votes, writes or applies entries, and its files can be opened
     /// again. Does not transfer leadership; see [`RaftNode::transfer_leadership`].
     pub async fn shutdown(&self) {
-        if let Err(error) = self.inner.raft.shutdown().await {
-            tracing::warn!(%error, "Raft shutdown failed");
-        }
+        self.inner.is_stopping.store(true, Ordering::Relaxed);
+        // `publish_leader_changes` reports a failure.
+        drop(self.inner.raft.shutdown().await);
         let store = self.inner.store.clone();
         if let Err(error) = environment::blocking(move || store.close()).await {
             tracing::warn!(%error, "Raft shutdown failed");

@@ -15,7 +15,7 @@ use openraft::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::{ProposeError, RaftNode, errors};
+use super::{ProposeError, RaftNode, errors, level::CatchUp};
 use crate::raft::{MAX_PROPOSAL_BYTES, TypeConfig, command_metrics::CommandMetrics, environment, proposal::Proposal};
 
 /// The most KiB of commands in flight. Further callers wait, within their time limit.
@@ -43,12 +43,15 @@ impl RaftNode {
         let metrics = commands.iter().map(CommandMetrics::of).collect();
         let mut outcomes: Vec<Option<Outcome>> = Vec::with_capacity(commands.len());
         let (mut proposals, mut kib) = (Vec::with_capacity(commands.len()), 0);
-        for mut command in commands {
-            if let Err(error) = self.fit_to_servers(&mut command) {
-                outcomes.push(Some(Err(error)));
-                continue;
-            }
-            let proposal = Proposal::new(now, command);
+        let catch_up = CatchUp::new();
+        for command in commands {
+            let proposal = match self.fit_to_level(now, command, &catch_up).await {
+                Ok(proposal) => proposal,
+                Err(error) => {
+                    outcomes.push(Some(Err(error)));
+                    continue;
+                }
+            };
             let bytes = proposal.encoded().len();
             if bytes > MAX_PROPOSAL_BYTES {
                 outcomes.push(Some(Err(ProposeError::TooLarge(bytes))));
@@ -64,19 +67,6 @@ impl RaftNode {
         let outcomes: Vec<Outcome> = outcomes.collect();
         measure(began, metrics, &outcomes);
         outcomes
-    }
-
-    /// Removes what not all servers would store. A new cluster is about to get its ID, so there the caller tries again.
-    fn fit_to_servers(&self, command: &mut Command) -> Result<(), ProposeError> {
-        let state = self.inner.reader.load();
-        if state.cluster().is_some() {
-            return Ok(());
-        }
-        let is_unknown = matches!(command.plain(), Command::Drain(_));
-        if (command.remove_newer_fields() || is_unknown) && state.autopilot().is_none() {
-            return Err(ProposeError::NotLeader { leader: None });
-        }
-        if is_unknown { Err(ProposeError::NotUpgraded) } else { Ok(()) }
     }
 
     /// Writes the proposals, `kib` KiB in total, and returns one outcome for each.

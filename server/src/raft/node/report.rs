@@ -9,7 +9,7 @@ use std::{
 
 use lictor_backend::{ServerReport, ServersReport};
 use lictor_base::time::Time;
-use lictor_registry::model::Index;
+use lictor_registry::{level::LevelRise, model::Index};
 use openraft::{Instant, async_runtime::WatchReceiver};
 use parking_lot::Mutex;
 
@@ -67,9 +67,16 @@ impl RaftNode {
                 last_term: last.map_or(0, |last| last.leader_id.term),
                 last_index: Index(last.map_or(0, |last| last.index)),
                 stable_since: self.inner.stability.since(id).unwrap_or_else(Time::now),
+                support: self.support_of(id, self.inner.settings.leader_limit()),
             }
         });
-        ServersReport { servers: servers.collect(), last_index: Index(own.map_or(0, |last| last.index)) }
+        let state = self.inner.reader.load();
+        let level = state.level_rise().cloned().unwrap_or_else(|| LevelRise::without_archive(state.level()));
+        ServersReport {
+            servers: servers.collect(),
+            level: Some(level),
+            last_index: Index(own.map_or(0, |last| last.index)),
+        }
     }
 
     /// Records which servers respond to this leader.

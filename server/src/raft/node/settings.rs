@@ -6,7 +6,7 @@ use lictor_base::cluster::OwnCluster;
 use lictor_net::tls::Tls;
 use openraft::{Config, ConfigError, SnapshotPolicy};
 
-use crate::raft::ServerAddress;
+use crate::raft::{ServerAddress, data_dir::LevelFile};
 
 /// The heartbeat interval at a multiplier of 1.
 const HEARTBEAT_MS: u64 = 100;
@@ -46,6 +46,10 @@ pub struct RaftSettings {
     pub datacenter: String,
     /// The cluster's ID: the one in the data directory, if any. The node sets it once it has stored one.
     pub cluster: OwnCluster,
+    /// Stores the level of the data directory.
+    pub level_file: Option<LevelFile>,
+    /// The setting `upgrade.hold`.
+    pub holds_level: bool,
     /// How long a proposal may wait to be applied before it fails with an unknown outcome.
     pub propose_limit: Duration,
 }
@@ -64,6 +68,8 @@ impl RaftSettings {
             tls: Arc::default(),
             datacenter: String::new(),
             cluster: OwnCluster::default(),
+            level_file: None,
+            holds_level: false,
             propose_limit: Duration::from_secs(10),
         }
     }

@@ -16,6 +16,7 @@ use crate::raft::{
     ChangeSink,
     admission::Admission,
     environment,
+    levels::Levels,
     log::LogStore,
     machine::Machine,
     network::{Contact, Peers},
@@ -67,7 +68,8 @@ impl RaftNode {
             recovered,
         );
         let admission = Arc::new(admission);
-        let peers = Peers::new(&settings, admission.clone());
+        let levels = Arc::new(Levels::new(&settings, reader.clone(), tasks.clone()));
+        let peers = Peers::new(&settings, admission.clone(), levels.clone());
         let raft = Raft::new(settings.raft_id, Arc::new(config), peers.clone(), log, machine);
         let raft = raft.await.map_err(|error| StartError::Storage(error.to_string()))?;
         let inner = Inner {
@@ -78,6 +80,7 @@ impl RaftNode {
             contact: Arc::new(Contact::never()),
             leader_connection: Arc::new(LatestConnection::none()),
             admission,
+            levels,
             tasks: tasks.clone(),
             peers,
             reader,
@@ -85,6 +88,7 @@ impl RaftNode {
             leader: watch::Sender::new(None),
             membership_lock: Mutex::default(),
             stability: super::report::Stability::default(),
+            is_stopping: false.into(),
         };
         let node = Self { inner: Arc::new(inner) };
         tasks.spawn("raft", node.clone().publish_leader_changes(tasks.stopping()));

@@ -213,7 +213,7 @@ pub(super) fn clear(transaction: &WriteTransaction) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Removes what an earlier version does not have.
+/// Removes what 0.1.0 does not have.
 #[cfg(test)]
 pub(super) fn forget_locks(transaction: &WriteTransaction) -> Result<(), Failure> {
     transaction.delete_table(LOCKS)?;

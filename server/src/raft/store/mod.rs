@@ -426,6 +426,10 @@ fn write(transaction: &WriteTransaction, new: &Stored, old: &State) -> Result<()
     while let Some(table) = edits.peek().map(|edit| edit.table) {
         let (mut rows, mut growth) = (transaction.open_table(definition(table))?, 0);
         while let Some(edit) = edits.next_if(|edit| edit.table == table) {
+            debug_assert!(
+                edit.record.iter().all(|record| record::fits(record, new.state.level())),
+                "{table:?} is above the level"
+            );
             let new = edit.record.map(|new| record::encode(&edit.key, &new));
             let old = match &new {
                 Some(new) => rows.insert(&*edit.key, &**new)?,
@@ -480,7 +484,7 @@ fn load(database: &Arc<OpenDatabase>) -> Result<(Stored, Option<LatestKeys>), Fa
     }
     let mut state = loader.finish_at(meta.last_log_id.map_or(0, |id| id.index));
     let keys = match KeyTable::open(database) {
-        // An earlier version did not create it without a key.
+        // Release 0.1.0 did not create it without a key.
         Err(Failure::Database(redb::Error::TableDoesNotExist(_))) => None,
         keys => {
             let keys = keys?;

@@ -5,7 +5,10 @@
 //! that happens later.
 
 use crc32fast::Hasher;
-use lictor_registry::state::{Record, Table};
+use lictor_registry::{
+    level::ClusterLevel,
+    state::{Record, Table},
+};
 
 use super::Failure;
 
@@ -13,6 +16,12 @@ use super::Failure;
 pub(super) fn encode(key: &[u8], record: &Record) -> Vec<u8> {
     let content = lictor_proto::encode_record(record);
     [&checksum(key, &content).to_le_bytes()[..], &content[..]].concat()
+}
+
+/// Whether the servers of a cluster with this level can read all of a record. Format 3 implies level 2.
+pub(super) fn fits(record: &Record, level: ClusterLevel) -> bool {
+    level == ClusterLevel::SUPPORTED
+        || lictor_proto::levels::of_record(&lictor_proto::encode_record(record)) <= level.max(ClusterLevel::V2)
 }
 
 /// Decodes a record.

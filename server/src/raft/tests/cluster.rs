@@ -17,8 +17,10 @@ use futures_util::FutureExt;
 use lictor_backend::{ServerName, ServersChange, forward::AskError};
 use lictor_base::tasks::Tasks;
 use lictor_registry::{
-    command::Outcome,
-    model::Index,
+    command::{AccessCommand, Command, DrainCommand, Named, Outcome, Presence, Registration},
+    level::{ClusterLevel, LevelRise},
+    model::{Index, Locality, Node},
+    state::AccessRow,
     view::{self, Reader},
 };
 use lictor_test_support::ReservedPort;
@@ -32,7 +34,8 @@ use super::{Ignored, registration};
 use crate::{
     leader::servers,
     raft::{
-        BootstrapError, MembershipError, ProposeError, RaftNode, RaftSettings, ServerAddress, data_dir::new_raft_id,
+        BootstrapError, Initiator, MembershipError, ProposeError, RaftNode, RaftSettings, RaiseError, ServerAddress,
+        data_dir::new_raft_id,
     },
 };
 
@@ -134,6 +137,44 @@ async fn three(on_disk: bool) -> (Vec<Place>, Vec<Running>) {
     places.swap(0, leader);
     running.swap(0, leader);
     (places, running)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_above_the_level_names_the_server_that_it_waits_for() {
+    let (places, mut running) = three(true).await;
+    let leader = running[0].node.clone();
+    leader.propose(Command::SetAutopilot { autopilot: Box::default(), expected: None }).await.unwrap();
+    running.pop().unwrap().stop().await;
+    until("the leader misses the server", || leader.known().common_level().is_none()).await;
+
+    let name = places[2].server().name;
+    let row = AccessRow::Servers(lictor_acl::new_servers_secret());
+    let rotation = AccessCommand::Put { row, named: Named::default(), presence: Presence::Present };
+    for command in [Command::Drain(DrainCommand::Expire), Command::Access(rotation)] {
+        let refusal = leader.propose(command).await.unwrap_err().to_string();
+        assert!(
+            refusal.ends_with(&format!("level 2 (Lictor 0.2.0), but the upgrade waits for {name} (no answer)")),
+            "{refusal}"
+        );
+    }
+    let node = Node { name: "placed".into(), locality: Locality::new("r", "z"), ..Node::default() };
+    let placed = Command::Register(Box::new(Registration { node, ..Registration::default() }));
+    leader.propose(placed.clone()).await.unwrap();
+    assert!(running[0].view.load().node("placed").unwrap().locality.is_none());
+
+    let rise = LevelRise::without_archive(ClusterLevel::V3);
+    assert_eq!(leader.raise_level(rise.clone(), Initiator::Leader).await, Err(RaiseError::Unconfirmed(name)));
+    assert!(leader.known().supports().all(|support| support.data == ClusterLevel::V2));
+
+    running.push(places[2].start().await);
+    until("the server answers", || leader.known().common_level().is_some()).await;
+    leader.raise_level(rise, Initiator::Leader).await.unwrap();
+    leader.propose(Command::Drain(DrainCommand::Expire)).await.unwrap();
+    leader.propose(placed).await.unwrap();
+    assert!(running[0].view.load().node("placed").unwrap().locality.is_some());
+    for server in running {
+        server.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -385,11 +426,12 @@ async fn an_interrupted_change_is_completed_before_the_next() {
     let (places, running) = three(false).await;
     let leader = &running[0].node;
     let membership = within(leader.lock_membership()).await.unwrap();
-    // The first poll sends the first step.
-    drop(membership.remove(places[2].raft_id).now_or_never());
+    // The removal of two voters has two steps. The first poll sends the first one.
+    let removal = openraft::ChangeMembers::RemoveVoters([places[1].raft_id, places[2].raft_id].into());
+    drop(membership.change(removal).now_or_never());
     drop(membership);
     drop(within(leader.lock_membership()).await.unwrap());
-    assert_eq!(leader.servers().len(), 2);
+    assert_eq!(leader.servers().len(), 1);
     for server in running {
         server.stop().await;
     }
@@ -446,8 +488,6 @@ async fn a_server_that_came_back_elsewhere_is_reached_where_it_was_found() {
     running[0].write("meanwhile").await;
     places[2].port = ReservedPort::free();
     let moved = places[2].start().await;
-    // Updating the address in the log is not enough: openraft keeps its replication streams when an address changes.
-    within(running[0].node.update_server(places[2].raft_id, places[2].server())).await.unwrap();
     running[0].node.found(BTreeMap::from([(places[2].raft_id, places[2].server().rpc)]));
     until("it has the writes made during its absence", || moved.has("meanwhile")).await;
     running.push(moved);

@@ -162,10 +162,11 @@ impl Fake {
             last_term: 2,
             last_index: self.reader.load().index(),
             stable_since: Time(1_700_000_000_000),
+            support: None,
         };
         let last_index = server.last_index;
         if self.contact().known_leader {
-            Ok(ServersReport { servers: vec![server], last_index })
+            Ok(ServersReport { servers: vec![server], last_index, level: None })
         } else {
             Err(BackendError::NoLeader)
         }

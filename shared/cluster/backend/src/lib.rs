@@ -19,6 +19,7 @@ pub mod prepared;
 mod rate_limited_backend;
 mod request;
 pub mod tokens;
+pub mod upgrade;
 pub mod write_batches;
 
 pub use self::{

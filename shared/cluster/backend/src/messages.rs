@@ -13,12 +13,13 @@ use http::HeaderMap;
 use lictor_acl::Credential;
 use lictor_base::time::Time;
 use lictor_registry::{
+    level::LevelRise,
     model::{Index, NodeName, timeline::Sender},
     view::Contact,
 };
 use uuid::Uuid;
 
-use crate::BackendError;
+use crate::{BackendError, upgrade::LevelSupport};
 
 /// The servers, as their leader sees them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +28,8 @@ pub struct ServersReport {
     pub servers: Vec<ServerReport>,
     /// The index of the last entry in the leader's log.
     pub last_index: Index,
+    /// The cluster's level. `None` from a server before 0.3.0.
+    pub level: Option<LevelRise>,
 }
 
 /// One server, as the leader sees it.
@@ -48,6 +51,8 @@ pub struct ServerReport {
     pub last_index: Index,
     /// When the server became reachable or unreachable; its state has not changed since.
     pub stable_since: Time,
+    /// `None` if the server does not answer, or the leader is older than 0.3.0.
+    pub support: Option<LevelSupport>,
 }
 
 /// An HTTP request that a server answers on behalf of this node.
@@ -181,7 +186,7 @@ pub struct Restored {
     pub index: Index,
     /// Signs that it was the wrong archive, as sentences for the operator.
     pub warnings: Vec<String>,
-    /// `None` if the leader has no data directory, or an earlier version.
+    /// `None` if the leader has no data directory, or runs 0.1.0.
     pub previous: Option<PreviousArchive>,
 }
 

@@ -17,6 +17,8 @@ use crate::{
 
 /// Timeout of a change of the servers: the leader may have to wait for an election or for a quorum.
 const CHANGE_LIMIT: Duration = Duration::from_secs(30);
+/// Timeout of [`Request::FinishUpgrade`]: the leader first writes an archive of the whole registry.
+const FINISH_LIMIT: Duration = Duration::from_secs(600);
 
 /// A request to the servers. The methods of `dyn Backend` below describe each one.
 #[derive(Debug)]
@@ -40,6 +42,8 @@ pub enum Request {
     RestoreArchive(ByteStream),
     /// Change the set of servers. The response is [`Response::Changed`].
     ChangeServers(ServersChange),
+    /// Raise the cluster's level although servers hold it. The response is [`Response::Changed`].
+    FinishUpgrade,
 }
 
 /// The response to a [`Request`].
@@ -59,7 +63,7 @@ pub enum Response {
     Archive(Archive),
     /// The registry was replaced.
     Restored(Restored),
-    /// The set of servers was changed.
+    /// The set of servers or their level was changed.
     Changed(()),
 }
 
@@ -129,6 +133,7 @@ impl Request {
             Self::RestoreArchive(_) => Delivery::Once { limit: Duration::MAX },
             // A change may succeed although its response is lost.
             Self::ChangeServers(_) => Delivery::Once { limit: CHANGE_LIMIT },
+            Self::FinishUpgrade => Delivery::Once { limit: FINISH_LIMIT },
             Self::Fetch(fetch) => Delivery::Http { any_server: fetch.any_server, once: fetch.once, limit: fetch.limit },
         }
     }
@@ -220,5 +225,13 @@ impl dyn Backend + '_ {
     /// [`BackendError`]. Nothing was changed, except after `TimedOut`, when the outcome is unknown.
     pub async fn change_servers(&self, change: ServersChange, by: &Credential) -> Result<(), BackendError> {
         content!(self.send(Request::ChangeServers(change), by).await?, Changed)
+    }
+
+    /// Asks the leader to raise the cluster's level to that of its servers.
+    ///
+    /// # Errors
+    /// [`BackendError`]. The leader may still complete a rise that it has begun.
+    pub async fn finish_upgrade(&self, by: &Credential) -> Result<(), BackendError> {
+        content!(self.send(Request::FinishUpgrade, by).await?, Changed)
     }
 }

@@ -11,6 +11,7 @@ pub struct Cluster<'a> {
     pub members: Vec<Member<'a>>,
     /// `None`: no leader has answered, so only the answering agent's own checkup is known.
     pub servers: Option<Servers<'a>>,
+    pub levels: Levels,
 }
 
 /// A member of the pool.
@@ -29,6 +30,15 @@ pub struct Servers<'a> {
     /// How many more of them may fail.
     pub tolerance: usize,
     pub unhealthy: Vec<&'a str>,
+}
+
+/// The consequences of the cluster's level, as the leader sees them.
+#[derive(Default)]
+pub struct Levels {
+    /// The servers with `upgrade.hold`, if nothing else keeps the level down.
+    pub holding: Vec<String>,
+    /// The versions that are too old for a server.
+    pub refused_releases: Vec<&'static str>,
 }
 
 /// Says what is wrong.
@@ -50,6 +60,7 @@ pub fn diagnose(cluster: &Cluster<'_>) -> Diagnosis {
                 .add(Some(member.name), Symptom::warning(Kind::Silent, "Agents do not report to the leader", remedy));
         }
     }
+    levels(&cluster.levels, &alive, &mut findings);
     differences(&alive, &mut findings);
     Diagnosis {
         datacenter: cluster.datacenter.into(),
@@ -84,14 +95,29 @@ fn servers(cluster: &Cluster<'_>, findings: &mut Findings) {
     }
 }
 
+fn levels(levels: &Levels, alive: &[&Member<'_>], findings: &mut Findings) {
+    for name in &levels.holding {
+        let summary = "All servers are upgraded, but upgrade.hold keeps the cluster's level down";
+        let remedy = "When you no longer need the way back, run `lictor operator upgrade finish`";
+        findings.add(Some(name), Symptom::warning(Kind::Upgrade, summary, remedy));
+    }
+    for member in alive.iter().filter(|member| member.is_server && levels.refused_releases.contains(&member.version)) {
+        let summary = "Servers are too old for the cluster's level, so the others refuse them";
+        let symptom = Symptom::warning(Kind::Upgrade, summary, "Give them the release of the other servers");
+        findings.add(Some(member.name), symptom.with(member.version));
+    }
+}
+
 /// Finds the agents whose version or settings are not the usual ones.
 fn differences(alive: &[&Member<'_>], findings: &mut Findings) {
     let versions: Vec<_> = alive.iter().map(|member| (*member, member.version)).collect();
     let usual = most_common(&versions);
     for (member, version) in versions.into_iter().filter(|(_, version)| *version != usual) {
         let summary = format!("Agents run another version than {usual}");
-        findings
-            .add(Some(member.name), Symptom::warning(Kind::Versions, &summary, "Complete the upgrade").with(version));
+        findings.add(
+            Some(member.name),
+            Symptom::warning(Kind::Versions, &summary, "Give all agents the same release").with(version),
+        );
     }
     let mut settings: BTreeMap<&str, Vec<(&Member<'_>, &str)>> = BTreeMap::new();
     for member in alive {
@@ -131,13 +157,14 @@ mod tests {
 
     fn healthy() -> Cluster<'static> {
         let members = ["h1", "h2", "s1"].map(|name| member(name, "consul")).into();
-        Cluster { datacenter: "dc1", members, servers: Some(Servers { voters: 3, tolerance: 1, unhealthy: vec![] }) }
+        let servers = Some(Servers { voters: 3, tolerance: 1, unhealthy: vec![] });
+        Cluster { datacenter: "dc1", members, servers, levels: Levels::default() }
     }
 
     #[test]
     fn each_fault_has_one_finding() {
         type Row = (fn(&mut Cluster<'static>), Severity, Kind, &'static str);
-        let rows: [Row; 8] = [
+        let rows: [Row; 10] = [
             (|cluster| (cluster.servers, cluster.members[0].checkup) = (None, None), Error, Kind::Leader, ""),
             (
                 |cluster| cluster.servers = Some(Servers { voters: 2, tolerance: 0, unhealthy: vec![] }),
@@ -165,6 +192,8 @@ mod tests {
             ),
             (|cluster| cluster.members[0].checkup = None, Warning, Kind::Silent, "h1"),
             (|cluster| cluster.members[0].version = "1", Warning, Kind::Versions, "h1"),
+            (|cluster| cluster.levels.holding = vec!["s1".into()], Warning, Kind::Upgrade, "s1"),
+            (|cluster| cluster.levels.refused_releases = vec!["2"], Warning, Kind::Upgrade, "s1"),
             (|cluster| cluster.members[2] = member("s1", "other"), Warning, Kind::Settings, "h1 h2"),
         ];
         assert_eq!(diagnose(&healthy()).findings, []);

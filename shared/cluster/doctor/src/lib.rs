@@ -11,7 +11,7 @@ mod symptom;
 
 pub use self::{
     checkup::{CHECKUP_PATH, Checkup, REPEAT, Receipt, Records},
-    diagnosis::{Cluster, Member, Servers, diagnose},
+    diagnosis::{Cluster, Levels, Member, Servers, diagnose},
     findings::{Affected, Diagnosis, Finding},
     symptom::{Kind, Notices, Severity, Symptom},
 };

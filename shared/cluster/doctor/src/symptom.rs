@@ -27,6 +27,7 @@ pub enum Kind {
     Failed,
     Silent,
     Versions,
+    Upgrade,
     Settings,
     OpenPort,
     Certificate,

@@ -20,10 +20,12 @@ const CLIENT: &str = "node";
 
 /// The tag with the member's datacenter.
 pub(crate) const DATACENTER: &str = "dc";
-/// The tag with the ID of the member's cluster. Empty until the member knows it; earlier versions do not have the tag.
+/// The tag with the ID of the member's cluster. Empty until the member knows it; 0.1.0 does not have the tag.
 pub const CLUSTER: &str = "_cluster";
 /// The tag that marks a server that is a member of a cluster.
 pub const FORMED: &str = "_formed";
+/// The tag with a server's `upgrade.hold`, only for reports: a leader of 0.2.0 does not pass the setting on.
+pub const HOLD: &str = "_hold";
 
 /// The tag with a server's port in the WAN pool.
 pub const WAN_PORT: &str = "wan_join_port";
@@ -100,6 +102,12 @@ pub(crate) fn has_server_role(tags: &BTreeMap<String, String>) -> bool {
 #[must_use]
 pub fn cluster(member: &Member) -> Option<ClusterId> {
     member.tags.get(CLUSTER)?.parse().ok()
+}
+
+/// The value of [`HOLD`].
+#[must_use]
+pub fn hold(member: &Member) -> Option<bool> {
+    member.tags.get(HOLD)?.parse().ok()
 }
 
 /// The RPC address of a member, if it is a server of this datacenter.

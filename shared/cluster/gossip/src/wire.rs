@@ -31,7 +31,7 @@ pub(super) struct Knowledge {
     pub events: Vec<UserEvent>,
     /// The Lamport time of the sender's event clock.
     pub event_time: u64,
-    /// The name of the member that a request is meant for (see `clusters`). Earlier versions neither send nor read it, which
+    /// The name of the member that a request is meant for (see `clusters`). Release 0.1.0 neither sends nor reads it, which
     /// works only for the last field of a message.
     #[serde(deserialize_with = "if_present")]
     pub addressee: Option<String>,

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use lictor_registry::{
     command::{Command, Deregistration, Registration},
+    level::Feature,
     model::{Check, Key, Node, SERF_HEALTH, SERVER_SERVICE, Service},
     state::State,
 };
@@ -101,7 +102,7 @@ impl Local {
             || *address != found.address
             || *tagged_addresses != found.tagged_addresses
             || *meta != found.meta
-            || newer_field_differs(locality, &found.locality, state)
+            || placement_differs(locality, &found.locality, state)
     }
 
     /// Whether the service keeps the tags in the registry, which other clients may change.
@@ -115,8 +116,8 @@ impl Local {
             || (!self.leaves_tags(group, wanted) && wanted.tags != found.tags)
             || wanted.address != found.address
             || wanted.port != found.port
-            || newer_field_differs(&wanted.ports, &found.ports, state)
-            || newer_field_differs(&wanted.locality, &found.locality, state)
+            || placement_differs(&wanted.ports, &found.ports, state)
+            || placement_differs(&wanted.locality, &found.locality, state)
             || wanted.meta != found.meta
             || wanted.tagged_addresses != found.tagged_addresses
             || wanted.weights != found.weights
@@ -138,10 +139,9 @@ impl Local {
     }
 }
 
-/// Until all servers are upgraded, the leader removes the fields that the previous release does not store. Writing them
-/// again would never end.
-fn newer_field_differs<T: Default + PartialEq>(wanted: &T, found: &T, state: &State) -> bool {
-    wanted != found && (state.cluster().is_some() || *found != T::default())
+/// At level 1, the leader removes these fields. Writing them again would never end.
+fn placement_differs<T: Default + PartialEq>(wanted: &T, found: &T, state: &State) -> bool {
+    wanted != found && (state.level().has(Feature::Placement) || *found != T::default())
 }
 
 /// If only the output differs, the check is written when `output_due` has passed.

@@ -34,7 +34,7 @@ pub(super) enum Leniency {
     Strict,
     /// The key is new, or missing.
     NewKey,
-    /// An earlier version has used the data directory.
+    /// Release 0.1.0 has used the data directory.
     Upgrade,
 }
 
@@ -115,7 +115,7 @@ pub(super) fn runs_the_same(one: &Check, other: &Check) -> bool {
     one.runs.as_deref().map(plain) == other.runs.as_deref().map(plain)
 }
 
-/// The accessor ID of the token that has registered an alias check. An earlier version has not recorded it.
+/// The accessor ID of the token that has registered an alias check. Release 0.1.0 has not recorded it.
 pub(super) fn registrant(definition: &CheckDefinition) -> Option<Uuid> {
     definition.header.get(REGISTRANT)?.first()?.parse().ok()
 }

@@ -18,7 +18,19 @@ const PROTECTION_THRESHOLD: f64 = 0.5;
 /// # Errors
 /// Names the key: it is unknown, has another type, or requests a feature that this version does not have.
 pub fn decode(value: &Value) -> Result<Partial, DefinitionError> {
-    let mut file = Stanzas::new(Fields::of(value, Strictness::File)?);
+    decode_with(value, Strictness::File)
+}
+
+/// Decodes the stored settings that servers have issued. Unknown keys are ignored, because a later release may have stored them.
+///
+/// # Errors
+/// Names a key with another type.
+pub fn decode_issued(value: &Value) -> Result<Partial, DefinitionError> {
+    decode_with(value, Strictness::Lenient)
+}
+
+fn decode_with(value: &Value, strictness: Strictness) -> Result<Partial, DefinitionError> {
+    let mut file = Stanzas::new(Fields::of(value, strictness)?);
     let mut partial = Partial::default();
     keys::refuse(file.top(), &mut partial)?;
     // Setting this key has always enabled ACLs.
@@ -71,4 +83,19 @@ fn definitions(fields: &mut Fields<'_>, partial: &mut Partial) -> Result<(), Def
         partial.watches.push(read.map_err(|error| error.within(format!("watch {}", number + 1)))?);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn issued_settings_of_a_later_release_are_ignored() {
+        let settings =
+            json!({"node_name": "a", "later": 1, "acl": {"later": 1}, "tls": {"internal_rpc": {"later": 1}}});
+        assert_eq!(decode_issued(&settings).unwrap().node_name.as_deref(), Some("a"));
+        assert!(decode(&settings).is_err());
+    }
 }

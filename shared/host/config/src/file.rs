@@ -14,7 +14,11 @@ use lictor_base::hcl;
 use serde_json::Value;
 use smol_str::SmolStr;
 
-use super::{decode::decode, error::ConfigError, layer::Partial};
+use super::{
+    decode::{decode, decode_issued},
+    error::ConfigError,
+    layer::Partial,
+};
 
 /// Maximum size of a file, in bytes.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -79,7 +83,7 @@ pub fn list(path: &Path, format: Option<Format>) -> Result<Vec<(PathBuf, Format)
 
 /// Decodes the settings that the servers have issued to this node.
 pub fn read_issued(settings: &Value) -> Result<Partial, ConfigError> {
-    decode(settings).map_err(|error| ConfigError::setting("auto_config", error.explain()))
+    decode_issued(settings).map_err(|error| ConfigError::setting("enrollment.json in data_dir", error.explain()))
 }
 
 /// Parses settings given on the command line. `name` is used in errors.

@@ -13,6 +13,7 @@ use lictor_net::tls::Tls;
 use lictor_reads::{Mode, Reads, explanation::Explainer};
 use lictor_registry::{
     command::{Command, Outcome, Written},
+    level::Feature,
     model::{
         Key, SERF_HEALTH, Status,
         timeline::{Author, Cause, Sender},
@@ -281,9 +282,9 @@ impl Context {
         Ok(written?)
     }
 
-    /// Whether the leader confirms that a server still runs the previous release, which does not know newer commands.
-    pub(super) async fn has_previous_release(&self) -> bool {
-        self.reads.require(Mode::Leader).await.is_ok() && self.reader.load().cluster().is_none()
+    /// Whether the leader confirms that the cluster's level is below that of a feature.
+    pub(super) async fn lacks(&self, feature: Feature) -> bool {
+        self.reads.require(Mode::Leader).await.is_ok() && !self.reader.load().level().has(feature)
     }
 
     /// Waits until this node is registered and alive, which takes a moment after startup. If that takes longer than

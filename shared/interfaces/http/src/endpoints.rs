@@ -56,6 +56,7 @@ use super::{
         operator::{AutopilotRow, HealthRow, RaftConfigurationRow, StateRow},
         txn::{ReadTransactionRow, TransactionRow},
         ui::{NodeDumpRow, NodeSummaryRow, Overview, ServiceSummaryRow},
+        upgrade::UpgradeRow,
         why::WhyRow,
     },
     openapi::{
@@ -71,7 +72,7 @@ use crate::handlers::{
     acl,
     agent::{self, description, diagnostics, maintenance, profile},
     catalog, changes, coordinate, doctor, drains, event, health, history, internal, keyring, kv, login, mesh, operator,
-    page, prepared, session, snapshot, status, txn, usage, why,
+    page, prepared, session, snapshot, status, txn, upgrade, usage, why,
 };
 
 /// Responds to a request.
@@ -316,6 +317,12 @@ endpoints! {
     POST "/v1/lictor/doctor/checkup" => doctor::checkup, Open,
         Write "Takes what an agent has found about itself. Only agents call it, with a token that may write their node."
         body(Value) => [200: lictor_doctor::Receipt, 403, 409: Text];
+    GET "/v1/lictor/upgrade" => upgrade::status, Needs(Operator, Reads),
+        Write "The cluster's level, the agents' versions, and whether servers can return to the previous release."
+        query "stale" => [200: UpgradeRow];
+    POST "/v1/lictor/upgrade/finish" => upgrade::finish, Needs(Operator, Writes),
+        Write "Raises the cluster's level despite `upgrade.hold`. Servers can then no longer return to the previous release."
+        => [200: UpgradeRow, 409: Text];
     GET "/v1/lictor/drains/" "{service}" => drains::list, Filtered,
         Past "The drains of a service, or of all services." right "service:read" => [200: Vec<drains::DrainRow>];
     PUT "/v1/lictor/drains/" "{service}" => drains::begin, Written,

@@ -58,6 +58,7 @@ const HISTORY: &str = "/v1/lictor/history/";
 const DOCTOR: &str = "/v1/lictor/doctor";
 const DRAINS: &str = "/v1/lictor/drains/";
 const INVITATIONS: &str = "/v1/lictor/invitations";
+const UPGRADE: &str = "/v1/lictor/upgrade";
 const USAGE: &str = "/v1/lictor/usage/";
 /// The endpoints that other nodes of this datacenter may call. All others concern the called node itself.
 const ANSWERED: [(Method, &str); 30] = [
@@ -93,9 +94,10 @@ const ANSWERED: [(Method, &str); 30] = [
     (Method::DELETE, "/v1/acl/"),
 ];
 /// The paths that are forwarded to other datacenters, with any method.
-const CROSSING: [&str; 18] = [
+const CROSSING: [&str; 19] = [
     DOCTOR,
     DRAINS,
+    UPGRADE,
     USAGE,
     HISTORY,
     "/v1/catalog/",
@@ -115,7 +117,7 @@ const CROSSING: [&str; 18] = [
 ];
 
 /// The paths among those that need no view, and depend on the agent that receives them.
-const NOT_RELAYED: [&str; 2] = ["/v1/event/fire/", SNAPSHOT];
+const NOT_RELAYED: [&str; 3] = ["/v1/event/fire/", SNAPSHOT, UPGRADE];
 /// The paths whose writes need no view. As commands they have an ID, and can be repeated.
 const COMMANDS: [&str; 4] = ["/v1/kv/", "/v1/catalog/", "/v1/session/", "/v1/txn"];
 
@@ -209,7 +211,8 @@ async fn cross(context: &Context, request: &Request, datacenter: &str) -> Result
 async fn ask(context: &Context, request: &Request, fetch: Fetch) -> Result<Answer, Failure> {
     let options = Options::parse(&request.query)?;
     let wait = if options.index.0 > 0 { with_jitter(options.wait) } else { Duration::ZERO };
-    let limit = if request.target.starts_with(SNAPSHOT) {
+    let finishes_upgrade = request.method == Method::POST && request.target.starts_with(UPGRADE);
+    let limit = if request.target.starts_with(SNAPSHOT) || finishes_upgrade {
         SNAPSHOT_LIMIT
     } else if request.target.starts_with(HISTORY)
         || (request.target.starts_with("/v1/kv/") && fetch.datacenter.is_empty())

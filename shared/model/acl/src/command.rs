@@ -47,6 +47,7 @@ pub fn authorize(rights: &Rights, state: &State, command: &Command) -> Result<()
         Command::Access(_)
         | Command::Restore(_)
         | Command::Identify(_)
+        | Command::RaiseLevel(_)
         | Command::Timeline(_)
         | Command::Drain(DrainCommand::Expire) => rights.require(Resource::Acl, Level::Write, ""),
     }

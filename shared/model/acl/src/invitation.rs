@@ -1,7 +1,7 @@
 //! Invitations, with which a new host joins: the text that the host gets, and the token that the servers store.
 //!
 //! The stored part is a local token without permissions that expires, and whose description marks it. So invitations expire, are
-//! revoked, backed up and recorded in the history as tokens are, and earlier releases can store them.
+//! revoked, backed up and recorded in the history as tokens are, and 0.1.0 can store them.
 //!
 //! The text is `lictor1.FIELDS.CA[.CA...].CHECKSUM`, each part in base64url. `FIELDS` is JSON, a `CA` a certificate in DER format.
 

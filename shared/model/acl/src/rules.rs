@@ -190,7 +190,7 @@ impl Rules {
         Self::parse_with(text, hcl::parse_with_repeats)
     }
 
-    /// The rules of a stored policy, which another version may have validated. Earlier versions read only the last value of a
+    /// The rules of a stored policy, which another version may have validated. Release 0.1.0 read only the last value of a
     /// repeated key. Rules that cannot be parsed deny everything, since their denials are unknown.
     #[must_use]
     pub fn of_stored(text: &str) -> Self {

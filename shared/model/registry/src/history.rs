@@ -84,7 +84,7 @@ pub enum EpochCause {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Position {
-    /// `None` if the state is empty, or comes from an earlier version.
+    /// `None` if the state is empty, or comes from 0.1.0.
     pub epoch: Option<EpochId>,
     /// The state's index.
     pub index: Index,
@@ -103,7 +103,7 @@ impl fmt::Display for Position {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct History {
-    /// `None` until all servers have a version with cluster IDs.
+    /// `None` at level 1.
     #[serde(rename = "ClusterID")]
     pub cluster: Option<ClusterId>,
     /// The state's index.

@@ -2,11 +2,12 @@
 //!
 //! Start with [`model`] (the data), [`command`] (the writes) and [`state`] (the tables, and the only code that changes
 //! them). [`view`] publishes a state to its readers and wakes blocking reads. [`fields`] decodes what users write about
-//! services, checks and queries.
+//! services, checks and queries. [`level`] says what all servers of a cluster support.
 
 pub mod command;
 pub mod fields;
 pub mod history;
+pub mod level;
 pub mod model;
 pub mod state;
 pub mod view;

@@ -5,7 +5,7 @@
 //! frames: a length of four bytes (big-endian), then the number of the request, its method or the result, and the body.
 //! Responses can arrive in another order than the requests. The bodies are the same as with gRPC.
 //!
-//! To a server of an earlier version, and for snapshots, `peer` uses gRPC.
+//! To a server of the first release, and for snapshots, `peer` uses gRPC.
 
 mod client;
 mod service;

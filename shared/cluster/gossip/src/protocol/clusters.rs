@@ -62,7 +62,7 @@ impl Record {
 
     /// Whether the member is a server of a cluster, and not known to be down.
     pub(crate) fn is_serving(&self) -> bool {
-        // The WAN pool has only the second of these tags, and earlier versions have only the first.
+        // The WAN pool has only the second of these tags, and 0.1.0 has only the first.
         let is_formed = self.tags.contains_key(tags::FORMED) || self.cluster().is_some();
         !self.facts.down && is_formed && tags::has_server_role(&self.tags)
     }
@@ -146,7 +146,7 @@ impl Protocol {
     }
 
     /// Whether a peer's table has the running servers of another cluster, where only one of both clusters has an ID. The other
-    /// still has servers of an earlier version.
+    /// still has servers of 0.1.0.
     fn has_other_servers(&self, theirs: &Knowledge) -> bool {
         let own = self.own();
         let is_local_server = |record: &&Record| record.is_serving() && record.datacenter() == own.datacenter();

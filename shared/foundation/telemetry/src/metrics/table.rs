@@ -210,6 +210,9 @@ pub static HTTP_SECONDS: Histogram = Histogram::new(
 
 /// The current Raft term of this server; 0 on sidecars.
 pub static RAFT_TERM: Gauge = Gauge::new("lictor_raft_term", "The current Raft term of this server.");
+/// The level of the cluster, at this server.
+pub static RAFT_CLUSTER_LEVEL: Gauge =
+    Gauge::new("lictor_raft_cluster_level", "The level of the cluster, at this server.");
 /// Whether this server is the leader.
 pub static RAFT_LEADS: Gauge =
     Gauge::new("lictor_raft_leader", "Whether this server is the leader and a majority follows it.");
@@ -468,9 +471,16 @@ impl DnsTally {
 
 /// The Raft metrics of a server; empty on sidecars.
 fn raft() -> Vec<Series> {
-    let gauges =
-        [&RAFT_TERM, &RAFT_LEADS, &RAFT_LAST_INDEX, &RAFT_APPLIED_INDEX, &RAFT_SNAPSHOT_INDEX, &RAFT_OLDEST_READER]
-            .map(Gauge::read);
+    let gauges = [
+        &RAFT_TERM,
+        &RAFT_LEADS,
+        &RAFT_LAST_INDEX,
+        &RAFT_APPLIED_INDEX,
+        &RAFT_SNAPSHOT_INDEX,
+        &RAFT_OLDEST_READER,
+        &RAFT_CLUSTER_LEVEL,
+    ]
+    .map(Gauge::read);
     if matches!(gauges[0].reading, Reading::Gauge(term) if term < 1.0) {
         return Vec::new();
     }

@@ -536,6 +536,12 @@ settings! {
         history_exclude_locked: Option<bool> = true, "history.exclude_locked", SWITCH.shown("true or false", "false"), RESTART;
     }
 
+    section UPGRADE {
+        /// Keeps the cluster's level until `lictor operator upgrade finish`, so that servers can return to the previous release.
+        /// Release 0.2.0 refuses this key.
+        upgrade_hold: Option<bool> = false, "upgrade.hold", SWITCH, RESTART;
+    }
+
     section BACKUP {
         /// The time between two backups, at least a second. `"0s"`: no backups.
         backup_interval: Option<Duration>, "backup.interval", TIME, RESTART, words("`1h` if `backup` has any other key; otherwise no backups");

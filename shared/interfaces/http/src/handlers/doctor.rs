@@ -12,7 +12,7 @@ use crate::{
     Context, Failure,
     answer::{Answer, encode},
     context::datacenter_asked,
-    json::operator::HealthRow,
+    json::{operator::HealthRow, upgrade},
     route::Request,
     scans,
 };
@@ -46,7 +46,8 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
         checkup: context.checkups.of(&member.name, now).filter(is_current),
     });
     let members = members.collect();
-    let cluster = Cluster { datacenter: context.datacenter(), members, servers };
+    let levels = report.as_ref().map(upgrade::for_doctor).unwrap_or_default();
+    let cluster = Cluster { datacenter: context.datacenter(), members, servers, levels };
     Ok(Answer::json(scans::run(|| encode(&lictor_doctor::diagnose(&cluster), request.query.has("pretty"))).await))
 }
 

@@ -7,6 +7,7 @@ use lictor_backend::BackendError;
 use lictor_base::time::moment;
 use lictor_registry::{
     command::{Command, DrainCommand, NewDrain},
+    level::Feature,
     model::{Drain, Selector},
     state::State,
 };
@@ -138,10 +139,8 @@ fn selector(context: &Context, request: &Request) -> Result<Selector, Failure> {
 
 async fn write(context: &Context, request: &Request, command: DrainCommand) -> Result<Answer, Failure> {
     match context.write(request, Command::Drain(command)).await {
-        Err(Failure::Backend(BackendError::Failed(_))) if context.has_previous_release().await => {
-            Err(Failure::Conflict(
-                "Drains need this release on all servers: finish the upgrade, or use maintenance mode".into(),
-            ))
+        Err(Failure::Backend(BackendError::Failed(reason))) if context.lacks(Feature::Drains).await => {
+            Err(Failure::Conflict(format!("No drains yet ({reason}): finish the upgrade, or use maintenance mode")))
         }
         answered => answered,
     }

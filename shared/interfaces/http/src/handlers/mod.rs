@@ -27,5 +27,6 @@ pub mod session;
 pub mod snapshot;
 pub mod status;
 pub mod txn;
+pub mod upgrade;
 pub mod usage;
 pub mod why;

@@ -66,11 +66,6 @@ pub(crate) async fn rotate_secret(context: &Context, request: &Request) -> Resul
             "The servers have no secret: they create one for access control or for the certificates of sidecars";
         return Err(Failure::BadRequest(problem.into()));
     }
-    // A server of an earlier version would keep the former secret. The cluster gets its ID when there is none.
-    if context.reader.load().history().cluster.is_none() {
-        let problem = "the cluster has no ID yet, so a server may run an earlier version: upgrade all servers first";
-        return Err(Failure::Rejected(problem.into()));
-    }
     let row = AccessRow::Servers(new_servers_secret());
     let command = AccessCommand::Put { row, named: Named::default(), presence: Presence::Present };
     let answer = acl::write(context, request, command, acl::done).await?;

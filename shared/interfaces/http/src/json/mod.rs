@@ -15,4 +15,5 @@ pub mod operator;
 pub mod registration;
 pub mod txn;
 pub mod ui;
+pub mod upgrade;
 pub mod why;

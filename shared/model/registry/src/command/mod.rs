@@ -6,11 +6,13 @@
 mod access;
 mod coordination;
 mod drains;
-mod previous_release;
+mod level_one;
 mod queries;
 mod restore;
 pub mod sizes;
 mod timeline;
+
+use std::sync::Arc;
 
 use lictor_base::cluster::ClusterId;
 use serde::{Deserialize, Serialize};
@@ -28,9 +30,13 @@ pub use self::{
     queries::QueryCommand,
     timeline::TimelineCommand,
 };
-use crate::model::{
-    Autopilot, Check, CheckId, Index, Node, NodeCoordinate, NodeName, Service, ServiceId,
-    timeline::{Author, Cause},
+use crate::{
+    level::{Feature, LevelRise},
+    model::{
+        Autopilot, Check, CheckId, Index, Node, NodeCoordinate, NodeName, Service, ServiceId,
+        timeline::{Author, Cause},
+    },
+    state::AccessRow,
 };
 
 /// A write to the registry.
@@ -61,15 +67,16 @@ pub enum Command {
     Restore(RestoreCommand),
     /// Write a token, a policy, a role, or an auth method.
     Access(AccessCommand),
-    /// Give the cluster this ID unless it has one, and begin an epoch. Only a leader proposes it.
+    /// Give the cluster this ID, and with it level 2, unless it has one, and begin an epoch. Only a leader proposes it.
     Identify(ClusterId),
-    /// Execute another command, unless a write with this ID has been executed: then return its outcome. Only for a cluster
-    /// with an ID, whose servers all know this.
+    /// Raise the cluster's level. Only a leader proposes it.
+    RaiseLevel(Arc<LevelRise>),
+    /// Execute another command, unless a write with this ID has been executed: then return its outcome.
     Once(WriteId, Box<Command>),
     /// Execute another command, and name this author in the timeline. Without it, the author is the leader.
     By(Author, Box<Command>),
     Timeline(TimelineCommand),
-    /// Begin or end drains. Only for a cluster with an ID.
+    /// Begin or end drains.
     Drain(DrainCommand),
 }
 
@@ -114,6 +121,15 @@ impl Command {
         if let Self::Once(_, command) | Self::By(_, command) = self { command.plain() } else { self }
     }
 
+    /// The feature that the command needs although all of its fields are older.
+    #[must_use]
+    pub fn feature(&self) -> Option<Feature> {
+        match self.plain() {
+            Self::Access(AccessCommand::Put { row: AccessRow::Servers(_), .. }) => Some(Feature::SecretRotation),
+            _ => None,
+        }
+    }
+
     /// Adds the author.
     #[must_use]
     pub fn by(self, author: impl Into<Author>) -> Self {
@@ -151,7 +167,8 @@ impl Command {
     #[must_use]
     pub fn is_idempotent(&self) -> bool {
         match self {
-            Self::Register(_) | Self::Deregister(_) | Self::UpdateCoordinates(_) | Self::Identify(_) => true,
+            Self::Register(_) | Self::Deregister(_) | Self::UpdateCoordinates(_) => true,
+            Self::Identify(_) | Self::RaiseLevel(_) => true,
             Self::Once(..) | Self::Timeline(TimelineCommand::Lead { .. } | TimelineCommand::Expire(..)) => true,
             Self::By(_, command) => command.is_idempotent(),
             // The second attempt would find the modify index that the first one wrote.

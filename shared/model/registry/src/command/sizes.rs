@@ -212,7 +212,8 @@ impl Command {
             | Self::Restore(_)
             | Self::Timeline(_)
             | Self::Drain(DrainCommand::Expire)
-            | Self::Identify(_) => Ok(()),
+            | Self::Identify(_)
+            | Self::RaiseLevel(_) => Ok(()),
         }
     }
 }

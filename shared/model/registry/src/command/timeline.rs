@@ -1,4 +1,4 @@
-//! Commands that concern the timeline itself. Only for a cluster with an ID, whose servers all know them.
+//! Commands that concern the timeline itself.
 
 use std::sync::Arc;
 

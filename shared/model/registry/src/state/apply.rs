@@ -79,6 +79,10 @@ impl State {
                 self.identify(*cluster, time);
                 Outcome::Done
             }
+            Command::RaiseLevel(rise) => {
+                self.raise_level(rise);
+                Outcome::Done
+            }
             Command::Transaction(operations) => self.transact(operations, changes),
             Command::Restore(command) => match self.restore(command, changes) {
                 Ok(done) => {

@@ -58,6 +58,7 @@ impl State {
             | Record::Session(_)
             | Record::CoordinationIndexes(_)
             | Record::Consul(_)
+            | Record::Level(_)
             | Record::Restoring(..)
             | Record::Staged(_)
             | Record::LastWrite(_)

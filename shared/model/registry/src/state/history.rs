@@ -41,7 +41,7 @@ impl State {
         }
     }
 
-    /// The cluster's ID, once all of its servers have a version that knows IDs.
+    /// The cluster's ID, from level 2 on.
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {
         self.history.cluster
@@ -53,7 +53,7 @@ impl State {
     }
 
     /// Executes [`Command::Identify`](crate::command::Command::Identify). The new epoch is the first one for a server
-    /// whose state was stored by an earlier version.
+    /// whose state was stored by 0.1.0.
     pub(super) fn identify(&mut self, cluster: ClusterId, time: Time) {
         self.history.cluster.get_or_insert(cluster);
         let (high, low) = cluster.0.as_u64_pair();
@@ -66,7 +66,7 @@ impl State {
         (self.history.cluster.is_some() || !self.history.epochs.is_empty()).then(|| Record::History(self.history()))
     }
 
-    /// Takes a loaded history. An earlier version keeps the record without updating it, so its epochs count only if it has
+    /// Takes a loaded history. Release 0.1.0 keeps the record without updating it, so its epochs count only if it has
     /// the index of the state.
     pub(super) fn load_history(&mut self, loaded: History) {
         let epochs = if loaded.index == self.index { loaded.epochs } else { [].into() };

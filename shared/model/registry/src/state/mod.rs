@@ -38,6 +38,7 @@ mod distance;
 mod drains;
 mod history;
 mod keys;
+mod level;
 mod minimum_index;
 mod parts;
 mod protection;
@@ -98,6 +99,7 @@ use self::{
 };
 use crate::{
     history::History,
+    level::LevelRise,
     model::{Autopilot, Check, ConsulRecord, Index, Key, Node, NodeCoordinate, NodeName, Service, ServiceName, Status},
 };
 
@@ -133,6 +135,7 @@ lictor_sys::thread_safe! {
         indexes: Indexes,
         /// The cluster and the epochs. Its indexes are not kept up to date: see [`State::history`].
         history: History,
+        rise: Option<Arc<LevelRise>>,
         /// Difference between the registry's index and the log's (see `restore`); 0 on sidecars.
         ahead: u64,
         /// A restore in progress.

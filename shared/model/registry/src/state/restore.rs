@@ -114,6 +114,7 @@ impl State {
         (state.ahead, state.indexes.restored, state.staged) = (ahead, index, None);
         (state.history, state.writers) = (self.history.clone(), self.writers.clone());
         state.timeline = self.timeline.clone();
+        state.rise = self.rise.take();
         *self = state;
     }
 }
@@ -123,6 +124,7 @@ mod tests {
     use super::*;
     use crate::{
         command::{Command, KeyCommand, KeyEntry, Outcome},
+        level::{ClusterLevel, LevelRise},
         state::{Topic, stored::tests::Database},
     };
 
@@ -206,6 +208,20 @@ mod tests {
             assert_eq!((row.create_index, row.modify_index), (Index(2), log.state.index()));
             assert!(row.modify_index > saved.index() && row.modify_index > before);
         }
+    }
+
+    #[test]
+    fn the_level_survives_a_restore_and_a_restart_and_never_falls() {
+        let raise = |level| Command::RaiseLevel(LevelRise::without_archive(level).into());
+        let mut log = Log::new();
+        log.apply(&raise(ClusterLevel::V3));
+        assert!(!log.state.saved_records().any(|record| matches!(record, Record::Level(_))));
+
+        let parts = log.begin(ID, &saved(1), 4);
+        assert!(log.step(RestoreCommand::Commit { id: ID, parts, saved: Index(1) }).is_done());
+        log.restart();
+        log.apply(&raise(ClusterLevel::V2));
+        assert_eq!(log.state.level(), ClusterLevel::V3);
     }
 
     #[test]

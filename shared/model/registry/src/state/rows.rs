@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::{AccessRow, ChangedTopics, CoordinationIndexes, Indexes, Instance, NodeEntry, ServiceEntry, State, Topic};
 use crate::{
     history::{History, Position},
+    level::LevelRise,
     model::{
         Autopilot, Check, CheckId, ConsulRecord, Drain, Index, Key, KeyValue, Node, NodeCoordinate, NodeName,
         PreparedQuery, Service, ServiceId, ServiceName, Session, Status,
@@ -81,6 +82,7 @@ pub enum Record {
     Indexes(Indexes),
     /// The cluster and the epochs. Archives do not have it, because a restore does not change them.
     History(History),
+    Level(Arc<LevelRise>),
     Key(Arc<KeyValue>),
     /// A deleted key with the index of its deletion and its expiry time.
     KeyGone(SmolStr, Index, Time),
@@ -399,6 +401,7 @@ impl Loader {
             Record::ServiceIndex(name, index) => self.service_indexes.push_back((name, index)),
             Record::Indexes(indexes) => self.indexes = indexes,
             Record::History(history) => self.history = history,
+            Record::Level(rise) => self.state.rise = Some(rise),
             Record::Key(row) => {
                 let keys = &mut self.state.keys;
                 let former_holder = keys.rows.get(&row.key).and_then(|former| former.session);

@@ -16,6 +16,7 @@ use uuid::Uuid;
 use super::{Row, State, Topic, apply::Changes};
 use crate::{
     command::{Refusal, SessionCommand},
+    level::Feature,
     model::{Check, Index, Key, NodeName, SESSION, Session, Status},
 };
 
@@ -108,9 +109,8 @@ impl State {
         Ok(())
     }
 
-    /// The previous release has no such checks, so they exist only once all servers are upgraded.
     fn follows_sessions(&self, check: &Check) -> bool {
-        check.kind == SESSION && self.cluster().is_some()
+        check.kind == SESSION && self.level().has(Feature::SessionChecks)
     }
 
     fn update_session_checks(&mut self, session: &Session, status: Status, words: &str, changes: &mut Changes) {

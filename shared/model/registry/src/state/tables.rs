@@ -118,6 +118,8 @@ tables! {
     CoordinationIndexes: Single("coordination-indexes"), None, Yes;
     /// The cluster and the epochs, which a restore does not change.
     History: Single("history"), Whole(&[]), No;
+    /// The cluster's level, from level 3 on.
+    Level: Single("level"), None, No;
     /// The catalog's indexes that do not belong to a row.
     Indexes: Single("indexes"), Whole(&[]), Yes;
     /// The ID of a restore in progress.
@@ -249,6 +251,7 @@ impl State {
             ),
             Table::CoordinationIndexes => single(Some(Record::CoordinationIndexes(self.coordination_indexes()))),
             Table::History => single(self.history_record()),
+            Table::Level => each(self.rise.iter(), Record::Level),
             Table::Indexes => single(Some(Record::Indexes(self.indexes))),
             Table::Restoring => Box::new(staged.map(|staged| Record::Restoring(staged.id, staged.time))),
             Table::ServerSecret => {
@@ -304,6 +307,7 @@ impl State {
             | Table::Bootstrapped
             | Table::CoordinationIndexes
             | Table::History
+            | Table::Level
             | Table::Indexes
             | Table::Restoring
             | Table::ServerSecret

@@ -100,6 +100,11 @@ pub const SECTIONS: &[Section] = &[
         rows: HISTORY,
     },
     Section {
+        title: "Upgrades",
+        intro: "[A way back](operations/upgrade.md#keep-a-way-back) during an upgrade. Give all servers the same setting. Sidecars ignore it.",
+        rows: UPGRADE,
+    },
+    Section {
         title: "Backups",
         intro: "[Backups by the leader](operations/backup.md#backups-by-the-leader). Give all servers the same settings. Sidecars ignore them.",
         rows: BACKUP,

@@ -6,6 +6,7 @@ use lictor_backend::BackendError;
 use lictor_consul_json::kv::KeyRow;
 use lictor_registry::{
     command::{Command, TimelineCommand},
+    level::Feature,
     model::timeline::{Log, Past, Place, Scope},
     state::{Incomplete, PageLimits},
 };
@@ -125,7 +126,7 @@ pub(crate) async fn differences(context: &Context, request: &Request) -> Result<
 
 pub(crate) async fn purge(context: &Context, request: &Request) -> Result<Answer, Failure> {
     match context.write(request, Command::Timeline(TimelineCommand::Purge(scope(context, request)?))).await {
-        Err(Failure::Backend(BackendError::Failed(_))) if context.has_previous_release().await => {
+        Err(Failure::Backend(BackendError::Failed(_))) if context.lacks(Feature::Timeline).await => {
             Err(Incomplete::NotRecorded.into())
         }
         answered => answered,

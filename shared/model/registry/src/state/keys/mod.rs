@@ -27,6 +27,7 @@ use self::{expiring::Expiring, rows::KeyRows};
 use super::{State, StoredKeys, Topic, apply::Changes};
 use crate::{
     command::{KeyCommand, KeyEntry, Refusal},
+    level::Feature,
     model::{Behavior, Index, KeyValue, Session, timeline::KeyOperation},
 };
 
@@ -284,8 +285,7 @@ impl State {
     }
 
     fn delete_tree(&mut self, prefix: &SmolStr, changes: &mut Changes) {
-        // A cluster without an ID may have servers of an earlier version, which remember each deleted key.
-        let limit = if self.history.cluster.is_some() { MAX_DELETED_ONE_BY_ONE } else { usize::MAX };
+        let limit = if self.level().has(Feature::WholeTreeDeletion) { MAX_DELETED_ONE_BY_ONE } else { usize::MAX };
         let keys: Vec<_> = self.key_names_from(prefix, prefix).take(limit.saturating_add(1)).collect();
         if keys.len() <= limit {
             // The timeline is read backwards, and then has them in their order.

@@ -1,0 +1,40 @@
+//! The first commands of a new cluster and of a new leader.
+
+use lictor_gossip::Member;
+use lictor_registry::{
+    command::Command,
+    level::{ClusterLevel, LevelRise},
+    model::Index,
+};
+
+use super::{Duties, identity, propose, timeline};
+use crate::raft::Initiator;
+
+impl Duties {
+    /// Proposes those that the state lacks. A new cluster gets its level here, without an archive. If a server is older, holds the level
+    /// or does not answer, `upgrade` raises it later.
+    pub(super) async fn set_up(&self, members: &[Member]) {
+        let Self { raft, reader, .. } = self;
+        let lacks_autopilot = reader.base().autopilot().is_none();
+        let is_new = lacks_autopilot && reader.base().level() == ClusterLevel::V1;
+        if let Some(identify) = identity::command(&reader.base(), self.cluster.get(), &raft.known(), members) {
+            propose(raft, identify).await;
+        }
+        if let Some(lead) = timeline::command(&reader.base(), &self.address.name, raft.term(), self.exclusions.clone())
+        {
+            propose(raft, lead).await;
+        }
+
+        let rise = LevelRise::without_archive(ClusterLevel::SUPPORTED);
+        if is_new
+            && reader.base().level() == ClusterLevel::V2
+            && let Err(error) = raft.raise_level(rise, Initiator::Leader).await
+        {
+            tracing::debug!(%error, "new cluster waits for its level");
+        }
+        // Last, because writes that need a level wait for it.
+        if lacks_autopilot {
+            propose(raft, Command::SetAutopilot { autopilot: Box::default(), expected: Some(Index(0)) }).await;
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! The leader's duty to finish an upgrade: once all servers support a higher level, it keeps an archive and raises the cluster's.
+//! While a server has `upgrade.hold`, it waits for the operator.
+
+use std::{sync::Arc, time::Duration};
+
+use lictor_backend::{forward::AskError, upgrade::Progress};
+use lictor_base::{backoff::Backoff, tasks::Tasks};
+use lictor_doctor::{Kind, Notices, Symptom};
+use lictor_registry::{
+    level::{ClusterLevel, LevelRise},
+    view::Reader,
+};
+use tokio::{sync::Mutex, time::sleep};
+
+use crate::{backups::ArchiveService, consensus::Consensus, raft::Initiator};
+
+/// The time between two looks at the servers' levels.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The longest time after a failed attempt, which may have written an archive.
+const MAX_PAUSE: Duration = Duration::from_secs(60);
+
+/// Finishes upgrades, one attempt at a time.
+pub struct Upgrades {
+    consensus: Arc<dyn Consensus>,
+    archives: Arc<ArchiveService>,
+    attempt: Mutex<()>,
+}
+
+impl Upgrades {
+    #[must_use]
+    pub fn new(consensus: Arc<dyn Consensus>, archives: Arc<ArchiveService>) -> Arc<Self> {
+        Arc::new(Self { consensus, archives, attempt: Mutex::default() })
+    }
+
+    /// Starts the task that finishes upgrades without a hold, and tells `lictor doctor` about its failures.
+    pub fn start(self: Arc<Self>, reader: Reader, notices: Notices, tasks: &Tasks) {
+        tasks.spawn_loop("upgrades", async move {
+            let mut backoff = Backoff::new(PAUSE, MAX_PAUSE);
+            loop {
+                // `setup` gives a new cluster its level.
+                let is_set_up = reader.load().autopilot().is_some() && reader.load().level() > ClusterLevel::V1;
+                let is_due = is_set_up && self.is_rising();
+                let finished = if is_due { self.finish(Initiator::Leader).await } else { Ok(()) };
+                match finished {
+                    Ok(()) => {
+                        notices.set(Kind::Upgrade, None);
+                        backoff.reset();
+                    }
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot raise the cluster's level; retrying");
+                        notices.set(Kind::Upgrade, Some(failure(&error)));
+                    }
+                }
+                sleep(backoff.pause()).await;
+            }
+        });
+    }
+
+    fn is_rising(&self) -> bool {
+        self.consensus.report(false).is_ok_and(|report| matches!(report.progress(), Some(Progress::Rising(_))))
+    }
+
+    /// Raises the cluster's level to that of its servers, unless it has it.
+    ///
+    /// # Errors
+    /// [`AskError`]: `Rejected` says what the upgrade waits for.
+    pub async fn finish(&self, initiator: Initiator) -> Result<(), AskError> {
+        let _attempt = self.attempt.lock().await;
+        let Some(level) = self.next_level(initiator).await? else { return Ok(()) };
+        let rise = match self.archives.keep_before_upgrade().await? {
+            Some(archive) => LevelRise { level, server: archive.server.into(), archive: archive.path.into() },
+            None => LevelRise::without_archive(level),
+        };
+        if let Err(error) = self.consensus.raise_level(rise.clone(), initiator).await {
+            // An operator could take it for the state at the later rise.
+            if !error.has_begun() && !rise.archive.is_empty() {
+                drop(tokio::fs::remove_file(&*rise.archive).await);
+            }
+            return Err(error.into());
+        }
+        tracing::info!(cluster_level = level.0, snapshot = %rise.archive, "upgrade finished: older servers can no longer return");
+        Ok(())
+    }
+
+    /// `None` if the upgrade is complete.
+    async fn next_level(&self, initiator: Initiator) -> Result<Option<ClusterLevel>, AskError> {
+        self.consensus.read_index().await?;
+        match self.consensus.report(false)?.progress() {
+            Some(Progress::Complete) | None => Ok(None),
+            Some(Progress::Rising(level)) => Ok(Some(level)),
+            Some(Progress::Held { level, .. }) if initiator == Initiator::Operator => Ok(Some(level)),
+            Some(progress) => Err(AskError::Rejected(progress.to_string())),
+        }
+    }
+}
+
+fn failure(error: &AskError) -> Symptom {
+    let remedy = "Remove the cause. The leader tries again within a minute";
+    Symptom::warning(Kind::Upgrade, "The leader cannot finish the upgrade", remedy).with(error.to_string())
+}

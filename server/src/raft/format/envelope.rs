@@ -1,0 +1,108 @@
+//! The bytes around the body of a message.
+//!
+//! | since | request | response |
+//! |---|---|---|
+//! | 0.1.0 | the Raft ID of the target, the body | the body |
+//! | 0.2.0 | a [`Sender`] | the last entry that the server knows to be committed |
+//! | 0.3.0 | a [`LevelClaim`] | the same |
+
+use bytes::Bytes;
+use lictor_registry::{history::History, level::ClusterLevel};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use super::LogId;
+
+/// What the sender of a request says about its log (see `admission`).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Sender {
+    /// Its RPC address, for messages.
+    pub address: String,
+    /// The last entry that it knows to be committed.
+    pub committed: Option<LogId>,
+    /// The history of its state, with the cluster ID that it has stored.
+    #[serde(with = "as_protobuf")]
+    pub history: History,
+}
+
+/// What a server says about its levels (see `levels`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LevelClaim {
+    /// The highest level of its program. It is also the version of this protocol.
+    pub program: ClusterLevel,
+    /// The level of its data directory.
+    pub data: ClusterLevel,
+    /// The level of its state.
+    pub cluster: ClusterLevel,
+    /// The setting `upgrade.hold`.
+    pub holds: bool,
+}
+
+impl LevelClaim {
+    /// The claim of a program that sends none.
+    pub fn implied(program: ClusterLevel) -> Self {
+        Self { program, data: program, cluster: ClusterLevel::V1, holds: false }
+    }
+}
+
+/// The parts that follow a body.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Trailer<T> {
+    /// The part about the sender's log. `None` from release 0.1.0.
+    pub log: Option<T>,
+    pub levels: LevelClaim,
+}
+
+pub(crate) fn encode_request(
+    target: u64,
+    body: &impl Serialize,
+    sender: &Sender,
+    levels: LevelClaim,
+) -> postcard::Result<Bytes> {
+    postcard::to_stdvec(&(target, body, sender, levels)).map(Bytes::from)
+}
+
+pub(crate) fn encode_response(
+    body: &impl Serialize,
+    committed: Option<LogId>,
+    levels: LevelClaim,
+) -> postcard::Result<Bytes> {
+    postcard::to_stdvec(&(body, committed, levels)).map(Bytes::from)
+}
+
+/// The target of a request. It can be decoded even if the rest has another format.
+pub(crate) fn decode_target(request: &[u8]) -> postcard::Result<u64> {
+    postcard::from_bytes(request)
+}
+
+pub(crate) fn decode_request<T: DeserializeOwned>(request: &[u8]) -> postcard::Result<(T, Trailer<Sender>)> {
+    let ((_target, body), rest) = postcard::take_from_bytes::<(u64, T)>(request)?;
+    Ok((body, decode_trailer(rest)?))
+}
+
+pub(crate) fn decode_response<T: DeserializeOwned>(response: &[u8]) -> postcard::Result<(T, Trailer<Option<LogId>>)> {
+    let (body, rest) = postcard::take_from_bytes(response)?;
+    Ok((body, decode_trailer(rest)?))
+}
+
+fn decode_trailer<T: DeserializeOwned>(bytes: &[u8]) -> postcard::Result<Trailer<T>> {
+    if bytes.is_empty() {
+        return Ok(Trailer { log: None, levels: LevelClaim::implied(ClusterLevel::V1) });
+    }
+    let (log, rest) = postcard::take_from_bytes(bytes)?;
+    let levels = if rest.is_empty() { LevelClaim::implied(ClusterLevel::V2) } else { postcard::from_bytes(rest)? };
+    Ok(Trailer { log: Some(log), levels })
+}
+
+/// Postcard cannot skip fields that a later version adds to a history.
+mod as_protobuf {
+    use lictor_registry::history::History;
+    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+
+    pub fn serialize<S: Serializer>(history: &History, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&lictor_proto::encode_history(history))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<History, D::Error> {
+        lictor_proto::decode_history(<&[u8]>::deserialize(deserializer)?).map_err(D::Error::custom)
+    }
+}

@@ -1,0 +1,140 @@
+//! The levels of this server and of its peers (see `lictor_registry::level`).
+//!
+//! Every request and response of Raft ends with the [`LevelClaim`] of its sender, so a claim is as authentic as a vote. A server
+//! exchanges no votes or entries with a program below the cluster's level.
+//!
+//! A data directory has a level too, which older programs refuse at their start. A server takes that of its leader before it accepts
+//! entries or a snapshot. So no directory holds anything above its level.
+
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+
+use lictor_backend::upgrade::LevelSupport;
+use lictor_base::tasks::Tasks;
+use lictor_registry::{level::ClusterLevel, view::Reader};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::{RaftSettings, data_dir::LevelFile, environment, format::LevelClaim};
+
+/// How long the claim of a silent peer is kept.
+const RETENTION: Duration = Duration::from_secs(3600);
+
+/// A server's program is below the cluster's level. The text reads the same at both servers.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the server at {address} runs a release that is too old for its cluster, which needs {needed}; upgrade it")]
+pub(super) struct TooOld {
+    pub address: String,
+    pub needed: ClusterLevel,
+}
+
+pub(super) struct Levels {
+    address: String,
+    holds: bool,
+    reader: Reader,
+    /// The level of the data directory.
+    data: Mutex<ClusterLevel>,
+    /// Locked while the level is stored. `None` without a data directory.
+    file: Arc<tokio::sync::Mutex<Option<LevelFile>>>,
+    /// The latest response of each peer, by Raft ID.
+    peers: Mutex<BTreeMap<u64, (LevelSupport, Instant)>>,
+    tasks: Tasks,
+}
+
+impl Levels {
+    pub fn new(settings: &RaftSettings, reader: Reader, tasks: Tasks) -> Self {
+        let stored = settings.level_file.as_ref().and_then(LevelFile::initial);
+        Self {
+            address: settings.server.rpc.clone(),
+            holds: settings.holds_level,
+            reader,
+            data: Mutex::new(stored.unwrap_or(ClusterLevel::V2)),
+            file: Arc::new(settings.level_file.clone().into()),
+            peers: Mutex::default(),
+            tasks,
+        }
+    }
+
+    pub fn own(&self) -> LevelClaim {
+        LevelClaim {
+            program: ClusterLevel::SUPPORTED,
+            data: *self.data.lock(),
+            cluster: self.reader.load().level(),
+            holds: self.holds,
+        }
+    }
+
+    /// Checks that this server and the one at `address` both support the level of their cluster.
+    pub fn check(&self, theirs: LevelClaim, address: &str) -> Result<(), TooOld> {
+        let own = self.own();
+        let needed = own.cluster.max(theirs.cluster);
+        let programs = [(own.program, self.address.as_str()), (theirs.program, address)];
+        match programs.into_iter().find(|(program, _)| *program < needed) {
+            Some((_, address)) => Err(TooOld { address: address.into(), needed }),
+            None => Ok(()),
+        }
+    }
+
+    /// Records the response of a peer.
+    pub fn note(&self, peer: u64, claim: LevelClaim) {
+        let mut peers = self.peers.lock();
+        if peers.insert(peer, (claim.into(), Instant::now())).is_none() {
+            peers.retain(|_, (_, time)| time.elapsed() < RETENTION);
+        }
+    }
+
+    /// The support of a peer, if it has responded within this time.
+    pub fn of_peer(&self, peer: u64, within: Duration) -> Option<LevelSupport> {
+        self.peers.lock().get(&peer).filter(|(_, time)| time.elapsed() <= within).map(|(support, _)| *support)
+    }
+
+    /// Raises the level of the data directory, at most to that of this program. Durable on return.
+    ///
+    /// # Errors
+    /// The file cannot be written. The process then ends.
+    pub async fn raise_data(&self, level: ClusterLevel) -> io::Result<()> {
+        let level = level.min(ClusterLevel::SUPPORTED);
+        let is_reached = || *self.data.lock() >= level;
+        if is_reached() {
+            return Ok(());
+        }
+        let file = self.file.clone().lock_owned().await;
+        if is_reached() {
+            return Ok(());
+        }
+
+        // The thread keeps the lock, also if the caller gives up.
+        let store = move || file.clone().map_or(Ok(()), |file| file.store(level)).map(|()| file);
+        let stored = environment::blocking(store).await?;
+        let _file = stored.inspect_err(|error| self.tasks.fail(error.to_string())).map_err(io::Error::other)?;
+        *self.data.lock() = level;
+        Ok(())
+    }
+}
+
+impl From<LevelClaim> for LevelSupport {
+    fn from(claim: LevelClaim) -> Self {
+        Self { program: claim.program, data: claim.data, holds: claim.holds }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lictor_registry::{state::State, view};
+
+    use super::*;
+    use crate::raft::ServerAddress;
+
+    #[test]
+    fn the_server_below_the_level_of_the_cluster_is_named() {
+        let (mut writer, reader) = view::new();
+        let mut state = State::default();
+        state.set_level(ClusterLevel::V3);
+        writer.replace(state);
+        let settings = RaftSettings::new(1, ServerAddress { rpc: "own".into(), ..ServerAddress::default() });
+        let levels = Levels::new(&settings, reader, Tasks::new());
+        for (program, cluster, expected) in [(3, 1, None), (99, 3, None), (2, 1, Some("peer")), (99, 99, Some("own"))] {
+            let claim = LevelClaim { cluster: ClusterLevel(cluster), ..LevelClaim::implied(ClusterLevel(program)) };
+            assert_eq!(levels.check(claim, "peer").err().map(|error| error.address).as_deref(), expected, "{claim:?}");
+        }
+    }
+}

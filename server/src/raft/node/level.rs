@@ -1,0 +1,140 @@
+//! Raises the cluster's level, and keeps commands and servers from the cluster that do not fit it.
+//!
+//! A rise has two steps. First every server stores the level in its data directory, so that no older program can start there. Then the
+//! leader commits it. The set of servers does not change meanwhile.
+
+use std::time::Duration;
+
+use lictor_backend::upgrade::{LevelSupport, Progress};
+use lictor_base::time::Time;
+use lictor_registry::{
+    command::Command,
+    level::{ClusterLevel, Feature, LevelRise},
+    model::NodeName,
+};
+use tokio::{
+    sync::OnceCell,
+    time::{Instant, sleep},
+};
+
+use super::{MembershipError, ProposeError, RaftNode, RaiseError, ReadError, errors::stopped};
+use crate::raft::{fail_point::FailPoint, proposal::Proposal};
+
+/// The time between two looks at the servers' responses.
+const PAUSE: Duration = Duration::from_millis(2);
+
+/// The result of bringing the view up to date, which the commands of a batch share.
+pub(super) type CatchUp = OnceCell<Result<(), ReadError>>;
+
+/// Who asks for a rise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Initiator {
+    Leader,
+    /// Overrides `upgrade.hold`.
+    Operator,
+}
+
+impl RaftNode {
+    /// Raises the level, if all servers confirm now that they support it.
+    ///
+    /// # Errors
+    /// [`RaiseError`]. Data directories may have the new level nevertheless.
+    pub async fn raise_level(&self, rise: LevelRise, initiator: Initiator) -> Result<(), RaiseError> {
+        let level = rise.level;
+        let _membership = self.lock_membership().await?;
+        self.wait_for_servers(|support| support.program >= level).await.map_err(RaiseError::Unconfirmed)?;
+        if initiator == Initiator::Leader && matches!(self.known().progress(), Some(Progress::Held { .. })) {
+            return Err(RaiseError::Held);
+        }
+
+        self.inner.levels.raise_data(level).await.map_err(|error| ProposeError::Stopped(stopped(error)))?;
+        self.wait_for_servers(|support| support.data >= level).await.map_err(RaiseError::Interrupted)?;
+        FailPoint::LevelStored.pass();
+
+        self.propose(Command::RaiseLevel(rise.into())).await?;
+        Ok(())
+    }
+
+    /// Waits until every server has sent this leader a new response that meets the condition.
+    /// After the time of an election, it returns the name of a server that has not.
+    async fn wait_for_servers(&self, is_ready: impl Fn(LevelSupport) -> bool) -> Result<(), NodeName> {
+        let begun = Instant::now();
+        // If Raft has stopped, no server responds.
+        drop(self.inner.raft.trigger().heartbeat().await);
+        for server in self.servers() {
+            while !self.support_of(server.raft_id, begun.elapsed()).is_some_and(&is_ready) {
+                if begun.elapsed() > self.inner.settings.leader_limit() {
+                    return Err(server.address.name);
+                }
+                sleep(PAUSE).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// The support of a server, if it has responded within this time.
+    pub(super) fn support_of(&self, id: u64, within: Duration) -> Option<LevelSupport> {
+        let levels = &self.inner.levels;
+        if id == self.id() { Some(levels.own().into()) } else { levels.of_peer(id, within) }
+    }
+
+    /// Asks a new server whether it supports the cluster's level, or that of a rise in progress.
+    ///
+    /// # Errors
+    /// It does not, or it does not answer.
+    pub async fn check_level_of(&self, id: u64, rpc: &str) -> Result<(), MembershipError> {
+        let needed = self.inner.levels.own().data;
+        // The question does not tell the first two levels apart.
+        if needed <= ClusterLevel::V2 {
+            return Ok(());
+        }
+        let checked = self.inner.peers.client(id, rpc).require_level(needed).await;
+        checked.map_err(|error| MembershipError::Refused(error.to_string()))
+    }
+
+    /// Encodes a command if all servers can apply it.
+    pub(super) async fn fit_to_level(
+        &self,
+        time: Time,
+        mut command: Command,
+        catch_up: &CatchUp,
+    ) -> Result<Proposal, ProposeError> {
+        let level = || self.inner.reader.load().level();
+        if level() == ClusterLevel::SUPPORTED || matches!(command, Command::Identify(_) | Command::RaiseLevel(_)) {
+            return Ok(Proposal::new(time, command));
+        }
+        if let Ok(proposal) = encode_within(level(), time, &command) {
+            return Ok(proposal);
+        }
+
+        // A new leader may not have applied the last rise yet.
+        catch_up.get_or_init(|| self.catch_up()).await.clone()?;
+        let level = level();
+        if level == ClusterLevel::V1 {
+            command.reduce_to_level_one();
+        }
+        encode_within(level, time, &command).map_err(|needed| match self.known().progress() {
+            // The level has just risen, so the caller tries again.
+            Some(Progress::Complete) | None => ProposeError::NotLeader { leader: None },
+            Some(progress) => ProposeError::NotUpgraded { needed, progress },
+        })
+    }
+
+    /// Waits until the view has all committed entries, and until the first leader has set up a new cluster.
+    async fn catch_up(&self) -> Result<(), ReadError> {
+        self.read_index().await?;
+        let end = Instant::now() + 2 * self.inner.settings.leader_limit();
+        // The configuration of autopilot follows the level.
+        while self.inner.reader.load().autopilot().is_none() && Instant::now() < end {
+            sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+}
+
+/// Encodes a command, or returns the level that it needs if that is above `level`.
+fn encode_within(level: ClusterLevel, time: Time, command: &Command) -> Result<Proposal, ClusterLevel> {
+    let proposal = Proposal::new(time, command.clone());
+    let needed = proposal.level().max(command.feature().map_or(ClusterLevel::V1, Feature::level));
+    if needed <= level { Ok(proposal) } else { Err(needed) }
+}

@@ -1,0 +1,41 @@
+//! `/v1/lictor/upgrade`: the progress of an upgrade, and its end. The agent itself answers, because the leader may be older.
+
+use lictor_backend::{BackendError, upgrade::Progress};
+use lictor_reads::Mode;
+
+use crate::{
+    Context, Failure,
+    answer::{Answer, encode},
+    context::datacenter_asked,
+    json::upgrade::{Upgrade, UpgradeRow},
+    params::Options,
+    route::Request,
+};
+
+pub(crate) async fn status(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let any_server = matches!(Options::parse(&request.query)?.mode, Mode::Stale(_));
+    Ok(answer(&upgrade(context, request, any_server).await?, request))
+}
+
+pub(crate) async fn finish(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let refusal = |reason: String| Failure::Conflict(format!("Not finished: {reason}"));
+    // A leader of 0.2.0 would not understand the request.
+    if let waiting @ Progress::Waiting { .. } = upgrade(context, request, false).await?.progress() {
+        return Err(refusal(waiting.to_string()));
+    }
+    context.backend.finish_upgrade(&request.token).await.map_err(|error| match error {
+        BackendError::Refused(reason) => refusal(reason),
+        error => error.into(),
+    })?;
+    Ok(answer(&upgrade(context, request, false).await?, request))
+}
+
+async fn upgrade(context: &Context, request: &Request, any_server: bool) -> Result<Upgrade, Failure> {
+    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    let report = context.backend.servers(any_server, &request.token).await?;
+    Ok(Upgrade { report, members: context.members.members(), is_stale: any_server })
+}
+
+fn answer(upgrade: &Upgrade, request: &Request) -> Answer {
+    Answer::json(encode(&UpgradeRow::new(upgrade), request.query.has("pretty")))
+}

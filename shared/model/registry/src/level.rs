@@ -1,0 +1,99 @@
+//! The level of a cluster: what all of its servers can apply and store.
+//!
+//! A release that adds a command, a stored field or a table, or that applies a command differently, has a new level. The leader
+//! commits the lowest level of all servers, and proposes nothing above it. So the previous release can take over any data directory
+//! until the level rises. `proto/levels.txt` has the level of everything that is stored, and [`Feature`] that of each behavior.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+
+use crate::model::NodeName;
+
+/// The first release with each level.
+const RELEASES: [&str; 3] = ["0.1.0", "0.2.0", "0.3.0"];
+
+/// A level. Another node may name a higher one than [`Self::SUPPORTED`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ClusterLevel(pub u32);
+
+impl ClusterLevel {
+    /// Every cluster begins with it.
+    pub const V1: Self = Self(1);
+    /// The cluster has an ID. Release 0.2.0 stores no number.
+    pub const V2: Self = Self(2);
+    /// The cluster stores its level, and servers refuse programs below it.
+    pub const V3: Self = Self(3);
+    /// The highest level of this program.
+    pub const SUPPORTED: Self = Self(RELEASES.len() as u32);
+
+    /// The first release with this level, if this program knows it.
+    #[must_use]
+    pub fn release(self) -> Option<&'static str> {
+        RELEASES.get(self.0.checked_sub(1)? as usize).copied()
+    }
+
+    #[must_use]
+    pub fn has(self, feature: Feature) -> bool {
+        self >= feature.level()
+    }
+}
+
+impl fmt::Display for ClusterLevel {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.release() {
+            Some(release) => write!(formatter, "level {} (Lictor {release})", self.0),
+            None => write!(formatter, "level {}", self.0),
+        }
+    }
+}
+
+/// A behavior that depends on the cluster's level.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    /// A repeated write is applied once.
+    WriteIds,
+    Timeline,
+    Drains,
+    /// Localities and named ports.
+    Placement,
+    /// Checks that follow a session.
+    SessionChecks,
+    /// A large tree of keys is deleted without tombstones.
+    WholeTreeDeletion,
+    /// The servers' secret can be replaced.
+    SecretRotation,
+}
+
+impl Feature {
+    #[must_use]
+    pub fn level(self) -> ClusterLevel {
+        match self {
+            Self::WriteIds
+            | Self::Timeline
+            | Self::Drains
+            | Self::Placement
+            | Self::SessionChecks
+            | Self::WholeTreeDeletion
+            | Self::SecretRotation => ClusterLevel::V2,
+        }
+    }
+}
+
+/// A cluster's rise to level 3 or higher.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LevelRise {
+    pub level: ClusterLevel,
+    /// The server that has the archive of the state before the rise.
+    pub server: NodeName,
+    /// The archive's path. Empty in a new cluster, and without a data directory.
+    pub archive: SmolStr,
+}
+
+impl LevelRise {
+    #[must_use]
+    pub fn without_archive(level: ClusterLevel) -> Self {
+        Self { level, server: NodeName::default(), archive: SmolStr::default() }
+    }
+}
