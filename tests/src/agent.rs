@@ -133,9 +133,9 @@ impl Agent {
         self.program = None;
     }
 
-    /// Whether it runs the program under test.
-    pub(crate) fn is_current(&self) -> bool {
-        self.program.is_none()
+    /// Runs an earlier release, from the next start on.
+    pub fn roll_back(&mut self, program: &Path) {
+        self.program = Some(program.into());
     }
 
     /// Runs the agent on `host`, with all its interfaces at that host's address.
@@ -312,6 +312,10 @@ impl Agent {
                 command
             }
         };
+        // Another program has no slim variant.
+        if self.program.is_some() && self.binary != "lictor" {
+            command.arg("agent");
+        }
         command.args(&self.arguments).envs(self.environment.iter().map(|(name, value)| (name, value)));
         self.process = Some(Process::start(&self.name, self.directory.path(), &mut command));
     }
@@ -514,7 +518,10 @@ impl Agent {
     }
 
     /// The value of a metric with whole numbers. `name` includes its labels.
-    pub(crate) fn gauge(&self, name: &str) -> Result<u64, String> {
+    ///
+    /// # Errors
+    /// The agent does not answer, or lacks the metric.
+    pub fn gauge(&self, name: &str) -> Result<u64, String> {
         let metrics = self.http().require("GET", "/v1/agent/metrics?format=prometheus", b"")?.text();
         let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
         value.ok_or_else(|| format!("there is no metric {name}"))

@@ -1,12 +1,12 @@
 //! A cluster of servers and sidecars. New tests use [`Cluster::init`], unless their subject is another configuration.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, path::Path, time::Duration};
 
 use rustix::process::Signal;
 
 use crate::{
     agent::{Agent, texts},
-    barrier,
+    barrier, binary,
     init::InitFiles,
     namespaces::Host,
     wait,
@@ -33,12 +33,23 @@ impl Cluster {
     /// A command fails, or the cluster does not settle in time.
     #[must_use]
     pub fn init(servers: usize, sidecars: usize) -> Self {
-        let files = InitFiles::write(servers);
-        let mut cluster = Self { servers: files.servers(), sidecars: Vec::new(), files: Some(files) };
+        Self::init_with(&binary::path("lictor"), servers, sidecars, |agent| agent)
+    }
+
+    /// Like [`Cluster::init`], with the files that `program` writes, and with `configure` applied to every agent before its start.
+    ///
+    /// # Panics
+    /// As [`Cluster::init`].
+    #[must_use]
+    pub fn init_with(program: &Path, servers: usize, sidecars: usize, configure: impl Fn(Agent) -> Agent) -> Self {
+        let files = InitFiles::write(program, servers);
+        let servers = files.servers().into_iter().map(&configure).collect();
+        let mut cluster = Self { servers, sidecars: Vec::new(), files: Some(files) };
         cluster.servers.iter_mut().for_each(Agent::start);
         cluster.settle();
 
-        cluster.sidecars = (1..=sidecars).map(|number| sidecar(number, |name| cluster.files().invite(name))).collect();
+        cluster.sidecars =
+            (1..=sidecars).map(|number| sidecar(number, |name| cluster.files().invite(name))).map(configure).collect();
         cluster.sidecars.iter_mut().for_each(Agent::start);
         cluster.settle();
         cluster
@@ -130,10 +141,7 @@ impl Cluster {
                 wait::ensure(voters.len() == self.servers.len(), || format!("it knows {voters:?}"))
             });
         }
-        // The previous release has no ID.
-        if self.agents().all(Agent::is_current) {
-            self.wait_for_id();
-        }
+        self.wait_for_id();
         barrier::settle(&self.agents().collect::<Vec<_>>());
     }
 

@@ -9,8 +9,8 @@ use std::{
 
 use crate::{binary, containers::attempt, skips::skip};
 
-/// The commit of the previous release. `.ci/allowed-skips` reads this line.
-pub const COMMIT: &str = "60a817adba58d0de0c863895509fe6716668b091";
+/// The commit of the previous release, 0.2.0. `.ci/allowed-skips` reads this line.
+pub const COMMIT: &str = "60c1b4c65ef8c619aeac39a3e4880063f693fcee";
 /// Environment variable with the path of a program to use instead.
 const OVERRIDE: &str = "LICTOR_FORMER";
 

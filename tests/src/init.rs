@@ -5,7 +5,7 @@
 
 use std::{
     net::{Ipv4Addr, TcpListener},
-    path::PathBuf,
+    path::Path,
     process::Command,
 };
 
@@ -29,14 +29,12 @@ pub struct InitFiles {
 
 impl InitFiles {
     /// Runs `lictor init` for this many servers.
-    pub(crate) fn write(servers: usize) -> Self {
+    pub(crate) fn write(program: &Path, servers: usize) -> Self {
         require_default_ports();
         let directory = TempDir::new().unwrap_or_else(|error| panic!("a temporary directory: {error}"));
         let servers: Vec<Ipv4Addr> = (0..servers).map(|_| ports::free_address()).collect();
         let list = servers.iter().map(Ipv4Addr::to_string).collect::<Vec<_>>().join(",");
-        succeeded(
-            child::command(binary::path("lictor")).args(["init", "-servers", &list, "-out"]).arg(directory.path()),
-        );
+        succeeded(child::command(program).args(["init", "-servers", &list, "-out"]).arg(directory.path()));
 
         let token = succeeded(admin_shell(&directory).args(["printenv", "CONSUL_HTTP_TOKEN"])).leak();
         Self { directory, servers, token }
@@ -46,7 +44,7 @@ impl InitFiles {
     pub(crate) fn servers(&self) -> Vec<Agent> {
         let server = |(number, address): (usize, &Ipv4Addr)| {
             Agent::with_default_ports(&format!("server-{number}"), *address)
-                .argument(format!("-config-dir={}", self.path(&address.to_string()).display()))
+                .argument(format!("-config-dir={}", self.directory.path().join(address.to_string()).display()))
                 .shown(self.token)
         };
         (1..).zip(&self.servers).map(server).collect()
@@ -74,10 +72,6 @@ impl InitFiles {
         let mut shell = admin_shell(&self.directory);
         shell.arg(binary::path("lictor")).args(arguments);
         shell
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.directory.path().join(name)
     }
 }
 

@@ -55,13 +55,16 @@ fn another_datacenter_has_a_copy_and_decides_by_it() {
     });
     assert_eq!(status(&one, "/v1/kv/a?dc=two", Some(LOCAL)).unwrap(), 403);
     assert_eq!(status(&one, "/v1/kv/a?dc=two", None).unwrap(), 403);
-    for path in ["/v1/acl/replication", "/v1/status/cluster", "/v1/acl/tokens"] {
+    for path in ["/v1/acl/replication", "/v1/status/cluster", "/v1/acl/tokens", "/v1/lictor/upgrade"] {
         for datacenter in ["two", "nowhere"] {
             let answer = one.http().showing(None).get(&format!("{path}?dc={datacenter}")).unwrap();
             assert!(matches!(answer.status, 403 | 500), "{path} {datacenter}: {} {}", answer.status, answer.text());
         }
     }
     assert_eq!(one.http().showing(None).json("/v1/status/peers?dc=two"), two.http().json("/v1/status/peers"));
+    let upgrade = two.http().json("/v1/lictor/upgrade").unwrap();
+    assert_eq!(one.http().json("/v1/lictor/upgrade?dc=two"), Ok(upgrade));
+    one.http().require("POST", "/v1/lictor/upgrade/finish?dc=two", b"").unwrap();
     let report = two.http().json("/v1/acl/replication").unwrap();
     assert_eq!((&report["Running"], &report["SourceDatacenter"]), (&json!(true), &json!("one")), "{report}");
     // Writes to replicated data are forwarded to the primary, and replicated back.

@@ -82,7 +82,7 @@ fn weight(agent: &Agent) -> Value {
 }
 
 #[test]
-fn drains_wait_for_the_servers_upgrade_and_hold_at_older_sidecars() {
+fn drains_hold_during_an_upgrade() {
     let Some(former) = former::find() else { return };
     let mut server = Agent::server("server", 1).of_program(&former).started();
     let mut old = Agent::sidecar("old").of_program(&former).joining([&server.ports]).started();
@@ -93,29 +93,24 @@ fn drains_wait_for_the_servers_upgrade_and_hold_at_older_sidecars() {
         &json!({"Name": "web", "Port": 1, "Check": {"TTL": "1h", "Status": "passing"}}),
     );
     wait_for_ports(&new, "web", &[1]);
-    let drain = "drain -service=web -force -reason=test";
-    for (command, text) in [(drain, "finish the upgrade"), ("top", "upgrade them")] {
-        let (code, output) = run(&new, "", command);
-        assert!(code == 1 && output.contains(text), "{command}: {output}");
-    }
+    wait_for_output(&new, "", "drain -service=web -force -reason=test", &["no traffic"]);
+    let (code, output) = run(&old, "", "operator upgrade status");
+    assert!(code == 1 && output.contains("upgrade them"), "{output}");
     crate::servers::upgrade::upgrade(&mut server);
-    wait_for_output(&new, "", drain, &["no traffic"]);
     wait_for_ports(&old, "web", &[]);
-    // The older agent tries to remove the drain's check before each of its writes.
     put(&old, "/v1/agent/check/warn/service:web", &Value::Null);
     wait::until("the new status arrives", LIMIT, || {
         let output = run(&new, "", "why web").1;
         wait::ensure(output.contains("warns") && output.contains("It is drained"), || output)
     });
-    wait_for_output(&new, "", "consumers web", &["new", "dns", "Only 2 of 3 agents have reported. Missing: old"]);
+    wait_for_output(&new, "", "consumers web", &["new", "dns", "old"]);
 
-    // The older release drops the weight, also from its stored state.
     let mut partial =
         Agent::sidecar("partial").of_program(&former).joining([&server.ports]).argument(USED_MODE).started();
     put(&new, "/v1/agent/service/register", &json!({"Name": "api", "Port": 2}));
     wait_for_output(&new, "", "drain -service=api -weight=7 -reason=test", &["weight 7"]);
     for agent in [&mut old, &mut partial] {
-        wait_for_own_weight(agent, 1);
+        wait_for_own_weight(agent, 7);
         crate::servers::upgrade::upgrade(agent);
         wait_for_own_weight(agent, 7);
     }

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lictor_tests::{agent::Agent, child, containers::succeeded};
+use lictor_tests::{agent::Agent, child, containers::succeeded, wait};
 
 /// The data directory of a server of commit 978a024, with access control and 303 keys.
 const FORMER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/released/format-2.tar.gz");
@@ -43,7 +43,11 @@ fn has_everything(agent: &mut Agent) {
     assert_eq!(web[0]["Service"]["Port"], 8080);
     assert_eq!(web[0]["Service"]["Meta"]["owner"], "Zoë");
     assert_eq!(json("/v1/query")[0]["Name"], "nearest");
-    assert_eq!(format(agent), 3);
+    wait::until("the cluster has its level", Duration::from_secs(30), || {
+        let state = agent.http().json("/v1/lictor/upgrade")?["State"].take();
+        wait::ensure(state == "complete", || state.to_string())
+    });
+    assert_eq!(format(agent), 4);
     assert!(!agent.data_directory().join("raft/snapshots").exists());
 }
 

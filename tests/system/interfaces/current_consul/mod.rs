@@ -74,7 +74,7 @@ fn ports_and_localities_reach_every_agent_and_survive_both_kinds_of_snapshot() {
 }
 
 #[test]
-fn ports_are_stored_when_the_last_server_has_been_upgraded() {
+fn named_ports_are_stored_before_and_after_the_upgrade_of_the_server() {
     let Some(former) = former::find() else { return };
     let mut cluster = Cluster::start_with(1, 2, |agent| match agent.name.as_str() {
         "server-1" => agent.of_program(&former),
@@ -92,6 +92,7 @@ fn ports_are_stored_when_the_last_server_has_been_upgraded() {
         });
     };
     wait_for(&cluster.servers[0], "web.service.consul.", 80);
+    wait_for(&cluster.servers[0], "web.service.admin.port.consul.", 90);
     crate::servers::upgrade::upgrade(&mut cluster.servers[0]);
     wait_for(&cluster.servers[0], "web.service.admin.port.consul.", 90);
 }

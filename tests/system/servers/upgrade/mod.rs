@@ -3,21 +3,40 @@
 //! The cluster starts with the previous release, built from the Git history. To start with another program:
 //! `LICTOR_FORMER=/usr/bin/lictor tests/run upgrade`.
 
+mod levels;
+mod load;
+mod rollback;
+
 use std::{thread, time::Duration};
 
 use hickory_proto::rr::RecordType;
-use lictor_tests::{agent::Agent, child, cluster::Cluster, dns::Transport, former, wait};
+use lictor_tests::{agent::Agent, cluster::Cluster, containers::attempt, dns::Transport, former, wait};
 use serde_json::json;
 
 const LIMIT: Duration = Duration::from_secs(30);
 /// This sidecar has the current program before any server has.
 const EARLY_SIDECAR: &str = "sidecar-2";
+const HOLD: &str = "upgrade { hold = true }";
 const USED_MODE: &str = r#"catalog_copy { mode = "used" }"#;
 
 pub(crate) fn upgrade(agent: &mut Agent) {
     assert!(agent.terminate().success(), "{}", agent.name);
     agent.upgrade();
     agent.start();
+}
+
+/// Runs `lictor operator upgrade` with the files of `init`, at the first server.
+fn operate(cluster: &Cluster, command: &str) -> Result<String, String> {
+    attempt(&mut cluster.files().admin(&["operator", "upgrade", command]))
+}
+
+/// Waits until the status has these texts, with single spaces.
+fn wait_for_status(cluster: &Cluster, expected: &[&str]) {
+    wait::until(&format!("the status has {expected:?}"), LIMIT, || {
+        let status = operate(cluster, "status")?;
+        let words = Vec::from_iter(status.split_whitespace()).join(" ");
+        wait::ensure(expected.iter().all(|text| words.contains(text)), || status)
+    });
 }
 
 #[test]
@@ -34,8 +53,9 @@ fn a_single_server_of_the_former_program_does_not_take_over() {
     wait::until("the cluster has an ID", LIMIT, || cluster.servers[0].cluster_id());
     let target = cluster.servers[0].address(cluster.servers[0].ports.serf_lan).to_string();
     assert!(!stranger.command(&["join", &target]).status.success());
-    // An earlier version cannot refuse this direction.
-    drop(cluster.servers[0].command(&["join", &stranger.address(stranger.ports.serf_lan).to_string()]));
+    assert!(
+        !cluster.servers[0].command(&["join", &stranger.address(stranger.ports.serf_lan).to_string()]).status.success()
+    );
     wait::hold("each side keeps its servers and writes", Duration::from_secs(5), || {
         sidecar.http().put("/v1/kv/a", &json!("cluster"))?;
         let servers = cluster.servers[0].http().json("/v1/operator/raft/configuration")?;
@@ -55,15 +75,7 @@ fn former_and_current_nodes_work_together() {
         if is_current || agent.name == "sidecar-1" {
             agent.write_file("copy.hcl", USED_MODE);
         }
-        if is_current {
-            return agent;
-        }
-        let validated = child::command(&former).arg("validate").arg(agent.config_directory()).output().unwrap();
-        // A program from before partial copies does not know the setting.
-        if String::from_utf8_lossy(&validated.stderr).contains("catalog_copy") {
-            agent.remove_file("copy.hcl");
-        }
-        agent.of_program(&former)
+        if is_current { agent } else { agent.of_program(&former) }
     });
     change_and_ask(&cluster, 1);
     let waiting = cluster.agents().map(|agent| agent.name.clone()).filter(|name| name != EARLY_SIDECAR);
