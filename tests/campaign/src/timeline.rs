@@ -90,7 +90,7 @@ pub enum Trouble {
     Replaced(usize),
     Lossy(usize),
     Cut(usize, usize),
-    /// Writes in this datacenter may fail, because of an operation or of the previous release.
+    /// Writes in this datacenter may fail, because of an operation.
     Procedure(usize),
 }
 

@@ -9,6 +9,7 @@ mod network;
 mod processes;
 mod secrets;
 pub mod servers;
+mod upgrades;
 
 use std::{fmt, thread};
 
@@ -39,8 +40,8 @@ type Performed = Result<Outcome, Violation>;
 
 /// Performs a step, and lets its pause pass. For `calm`, this is only the end of the faults.
 pub fn perform(installation: &mut Installation, step: Step) -> Performed {
-    if !step.action.suits_previous_release() {
-        processes::finish_upgrade(installation)?;
+    if step.action.needs_upgraded_servers(&installation.schedule) {
+        upgrades::upgrade_servers(installation, step.datacenter)?;
     }
     let Step { action, datacenter, target, pause } = step;
     if installation.resolve(datacenter, target).is_empty() {
@@ -52,7 +53,10 @@ pub fn perform(installation: &mut Installation, step: Step) -> Performed {
         Action::Freeze => processes::freeze(installation, step),
         Action::CrashPoint => processes::crash_point(installation, step),
         Action::JumpClock => processes::jump_clock(installation, step),
-        Action::Restart | Action::Upgrade | Action::RestartInPlace => processes::restart(installation, step),
+        Action::Restart | Action::RestartInPlace => processes::restart(installation, step),
+        Action::Upgrade => upgrades::upgrade(installation, step),
+        Action::RollBack => upgrades::roll_back(installation, step),
+        Action::FinishUpgrade => upgrades::finish(installation, datacenter),
         Action::Reload => processes::reload(installation, step),
         Action::Isolate => network::isolate(installation, step),
         Action::CutFromServers | Action::Reset => network::cut_from_servers(installation, step),

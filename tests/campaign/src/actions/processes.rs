@@ -1,4 +1,4 @@
-//! Actions on processes: signals, restarts, upgrades and clocks.
+//! Actions on processes: signals, restarts and clocks.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use lictor_tests::wait;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::{Outcome, Performed, for_intact_targets, heal, intact_targets, one_server, settle};
+use super::{Outcome, Performed, for_intact_targets, intact_targets, one_server, settle};
 use crate::{
     installation::{Fault, Installation, Node, RPC_PORT, node},
     oracles::{Oracle, Violation},
@@ -98,34 +98,15 @@ pub fn restart(installation: &mut Installation, step: Step) -> Performed {
     for_intact_targets(installation, step, |installation, at| restart_one(installation, at, step.action))
 }
 
-/// Upgrades the agents that still run the previous release.
-pub fn finish_upgrade(installation: &mut Installation) -> Result<(), Violation> {
-    let remaining = installation.select(|node| node.runs_previous_release);
-    if !remaining.is_empty() {
-        heal(installation, |_| true)?;
-    }
-    remaining.into_iter().try_for_each(|at| restart_one(installation, at, Action::Upgrade))
-}
-
-fn restart_one(installation: &mut Installation, at: usize, action: Action) -> Result<(), Violation> {
-    let (upgrades, is_in_place) = (action == Action::Upgrade, action == Action::RestartInPlace);
+/// Stops and starts an agent. The action selects the signal and the program.
+pub fn restart_one(installation: &mut Installation, at: usize, action: Action) -> Result<(), Violation> {
+    let is_in_place = action == Action::RestartInPlace;
     let Node { datacenter, is_server, .. } = installation.nodes[at];
-    let has_previous_servers = |installation: &Installation| {
-        !installation.select(|node| node.is_server && node.runs_previous_release).is_empty()
-    };
-    if upgrades && !is_server && has_previous_servers(installation) {
-        // The manual says: servers first.
-        let servers = installation.select(|node| node.is_server && node.runs_previous_release);
-        settle(installation, datacenter)?;
-        servers.into_iter().try_for_each(|server| restart_one(installation, server, Action::Upgrade))?;
-    }
     if is_server {
         settle(installation, datacenter)?;
     }
     installation.wait_for_http(at)?;
-    let hands_over = !has_previous_servers(installation)
-        && installation.servers(datacenter).len() > 2
-        && installation.leader(datacenter) == Some(at);
+    let hands_over = installation.servers(datacenter).len() > 2 && installation.leader(datacenter) == Some(at);
     let start = now();
     installation.timeline().begin(Trouble::Down(at));
     installation.nodes[at].signal(if is_in_place { Signal::USR2 } else { Signal::TERM });
@@ -136,17 +117,10 @@ fn restart_one(installation: &mut Installation, at: usize, action: Action) -> Re
     if !is_server && !is_in_place && !installation.schedule.has(Feature::StayOnTerminate) {
         installation.timeline().record(Trouble::Impaired(at), start);
     }
-    let had_previous_servers = has_previous_servers(installation);
-    if upgrades && installation.nodes[at].runs_previous_release {
-        installation.nodes[at].upgrade()?;
+    if matches!(action, Action::Upgrade | Action::RollBack) {
+        installation.nodes[at].runs_previous_release = action == Action::RollBack;
     }
     installation.start(at)?;
-    if upgrades {
-        installation.images.remove(&datacenter);
-    }
-    if had_previous_servers && !has_previous_servers(installation) {
-        installation.timeline().end(|trouble| matches!(trouble, Trouble::Procedure(_)));
-    }
     installation.wait_for_http(at)
 }
 

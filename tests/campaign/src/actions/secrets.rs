@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::{Outcome, Performed, heal, settle};
 use crate::{
-    installation::{Installation, datacenter_name, tokens},
+    installation::{Installation, tokens},
     oracles::health,
     schedule::Feature,
     timeline::{Trouble, now},
@@ -68,15 +68,9 @@ pub fn rotate_gossip_key(installation: &mut Installation) -> Performed {
     }
     let (old, new) = (installation.gossip_key.clone(), BASE64_STANDARD.encode(rand::random::<[u8; 32]>()));
     let server = installation.operator(0);
-    // The previous release changes only the LAN pool of the datacenter that is asked.
-    let asks_each = !installation.select(|node| node.runs_previous_release).is_empty();
-    let asked: Vec<usize> = installation.datacenters().filter(|datacenter| asks_each || *datacenter == 0).collect();
     for (method, key) in [("POST", &new), ("PUT", &new), ("DELETE", &old)] {
         let body = json!({"Key": key}).to_string();
-        for datacenter in &asked {
-            let path = format!("/v1/operator/keyring?dc={}", datacenter_name(*datacenter));
-            installation.retry(|_| Ok(server.require(method, &path, body.as_bytes())?))?;
-        }
+        installation.retry(|_| Ok(server.require(method, "/v1/operator/keyring", body.as_bytes())?))?;
     }
     installation.gossip_key = new;
     installation.images.clear();

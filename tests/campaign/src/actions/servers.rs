@@ -101,11 +101,8 @@ pub fn recover(installation: &mut Installation, step: Step) -> Performed {
 }
 
 fn write_peers(server: &Node) -> Result<(), String> {
-    let read = |name: &str| fs::read_to_string(server.data_directory().join(name));
-    // The previous release has the ID only in `server.json`.
-    let stored =
-        || Some(serde_json::from_str::<Value>(&read("server.json").ok()?).ok()?["node_id"].as_str()?.to_owned());
-    let id = read("node-id").ok().or_else(stored).ok_or_else(|| format!("{} has no file node-id", server.name))?;
+    let id = fs::read_to_string(server.data_directory().join("node-id"))
+        .map_err(|error| format!("node-id of {}: {error}", server.name))?;
     let peers = json!([{"id": id.trim(), "address": format!("{}:{RPC_PORT}", server.address())}]);
     node::write(&server.data_directory().join("raft/peers.json"), peers.to_string())
 }

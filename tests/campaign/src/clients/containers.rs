@@ -49,7 +49,7 @@ impl Workload for Containers {
     }
 
     fn converged(&self, installation: &Installation) -> Result<(), Violation> {
-        for at in installation.select(|node| !node.runs_previous_release) {
+        for at in installation.select(|_| true) {
             let node = &installation.nodes[at];
             let containers = node.engine.iter().flat_map(|engine| engine.containers().into_values());
             let running: Instances = containers.map(|container| of_container(&container)).collect();

@@ -9,7 +9,7 @@ use std::{
 use rand::{Rng, seq::IndexedRandom};
 use serde_json::{Value, json};
 
-use super::{Workload, caller::Caller, history::present_agents, locked};
+use super::{Workload, caller::Caller, history::agents_of, locked};
 use crate::{
     installation::{Installation, Node, tokens},
     oracles::{Oracle, Violation, read_at_leader},
@@ -73,10 +73,6 @@ impl Drains {
     }
 
     fn change_instance(caller: &mut Caller) {
-        // An agent of the previous release may hide the drain of its own instance from its own clients.
-        if caller.send(Some(tokens::READER), "GET", "/v1/lictor/why/steered", "").with_status(200).is_none() {
-            return;
-        }
         let id = format!("s{}", caller.agent + caller.random.random_range(0..2));
         let (prefer, when_unhealthy) =
             (["", "node"].choose(&mut caller.random), ["", "all"].choose(&mut caller.random));
@@ -131,7 +127,7 @@ impl Workload for Drains {
 
     fn converged(&self, installation: &Installation) -> Result<(), Violation> {
         for datacenter in installation.datacenters() {
-            let agents = present_agents(installation, datacenter);
+            let agents = agents_of(installation, datacenter);
             let Some(first) = agents.first() else { continue };
             let drains = drains(installation, datacenter)?;
             for agent in &agents {

@@ -31,11 +31,8 @@ struct Seen {
     rows: Vec<Value>,
 }
 
-/// The agents of a datacenter that run the present release. None while a server runs the previous release.
-pub(super) fn present_agents(installation: &Installation, datacenter: usize) -> Vec<&Node> {
-    let all = installation.select(|node| node.datacenter == datacenter).into_iter().map(|at| &installation.nodes[at]);
-    let (previous, present): (Vec<&Node>, _) = all.partition(|node| node.runs_previous_release);
-    if previous.iter().any(|node| node.is_server) { Vec::new() } else { present }
+pub(super) fn agents_of(installation: &Installation, datacenter: usize) -> Vec<&Node> {
+    installation.agents(datacenter).into_iter().map(|at| &installation.nodes[at]).collect()
 }
 
 fn read(agent: &Node, path: &str) -> Result<Value, Violation> {
@@ -64,7 +61,7 @@ impl Workload for History {
     fn converged(&self, installation: &Installation) -> Result<(), Violation> {
         for datacenter in installation.datacenters() {
             for path in ["events?stale", "keys/?recurse&stale&limit=20"] {
-                for agent in present_agents(installation, datacenter) {
+                for agent in agents_of(installation, datacenter) {
                     let leader = leader(installation, datacenter)?;
                     let (found, expected) = (read(agent, path)?, read(leader, path)?);
                     if let Some(field) =
@@ -86,7 +83,7 @@ impl Workload for History {
         });
         let mut judged = 0;
         for (turn, seen) in seen.iter().step_by(seen.len() / JUDGED + 1).enumerate() {
-            let agents = present_agents(installation, seen.datacenter);
+            let agents = agents_of(installation, seen.datacenter);
             if !agents.is_empty() {
                 judged += usize::from(compare(installation, agents[turn % agents.len()], seen)?);
             }

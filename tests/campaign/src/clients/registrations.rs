@@ -106,13 +106,7 @@ impl Workload for Registrations {
             let so_far = Span { to: span.to, ..Span::ALWAYS };
             let is_replaced = timeline.during(so_far).any(|(trouble, _)| trouble == Trouble::Replaced(agent));
             let has_restarted = timeline.during(span).any(|(trouble, _)| trouble == Trouble::Down(agent));
-            // The previous release has this fault while its leader is slow. A later stop may have been its upgrade.
-            let since = Span { from: span.from, ..Span::ALWAYS };
-            let may_be_previous = installation.nodes[agent].runs_previous_release
-                || installation.schedule.has(Feature::PreviousRelease)
-                    && timeline.during(since).any(|(trouble, _)| trouble == Trouble::Down(agent));
             if !is_replaced
-                && !may_be_previous
                 && !has_restarted
                 && timeline.rollbacks.iter().all(|rollback| !rollback.operation.overlaps(so_far))
             {

@@ -7,7 +7,7 @@ pub mod setup;
 pub mod tokens;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     sync::{Arc, MutexGuard},
     time::Duration,
@@ -51,6 +51,8 @@ pub struct Installation {
     pub backups: BTreeMap<usize, (Vec<u8>, Time)>,
     /// When the data directories of a datacenter's servers were copied, if the copies can still be used.
     pub images: BTreeMap<usize, Time>,
+    /// The datacenters in which the operator has finished the upgrade.
+    pub finished: BTreeSet<usize>,
     /// The end of the last calm period. Every server has the writes before it.
     pub calm_since: Time,
 }
@@ -77,6 +79,11 @@ impl Installation {
         self.select(|node| node.datacenter == datacenter)
     }
 
+    /// The servers that run the previous release.
+    pub fn older_servers(&self, datacenter: usize) -> Vec<usize> {
+        self.select(|node| node.datacenter == datacenter && node.is_server && node.runs_previous_release)
+    }
+
     pub fn servers(&self, datacenter: usize) -> Vec<usize> {
         self.select(|node| node.datacenter == datacenter && node.is_server)
     }
@@ -90,9 +97,10 @@ impl Installation {
     pub fn leader(&self, datacenter: usize) -> Option<usize> {
         let servers = self.servers(datacenter);
         let asked = servers.iter().map(|&at| &self.nodes[at]).filter(|server| server.fault.is_none());
-        let named: Vec<_> = asked
-            .filter_map(|server| server.http().with_time_out(PROBE_LIMIT).json("/v1/status/leader").ok())
-            .collect();
+        // TCP repeats a lost SYN after a second, and again after two more.
+        let limit = if self.schedule.has(Feature::SlowLines) { 4 * PROBE_LIMIT } else { PROBE_LIMIT };
+        let named: Vec<_> =
+            asked.filter_map(|server| server.http().with_time_out(limit).json("/v1/status/leader").ok()).collect();
         let votes = |at: &usize| {
             let address = format!("{}:{RPC_PORT}", self.nodes[*at].address());
             named.iter().filter(|leader| **leader == address).count()

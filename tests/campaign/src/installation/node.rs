@@ -77,16 +77,6 @@ impl Node {
         String::from_utf8_lossy(&[read("out"), read("log")].concat()).into_owned()
     }
 
-    /// Runs the program under test from the next start on, with new log files.
-    pub fn upgrade(&mut self) -> Result<(), String> {
-        self.runs_previous_release = false;
-        ["out", "log"].into_iter().try_for_each(|end| {
-            let file = self.directory.join(format!("{}.{end}", self.name));
-            fs::rename(&file, self.directory.join(format!("previous.{end}")))
-                .map_err(|error| format!("{}: {error}", file.display()))
-        })
-    }
-
     pub fn mount_disk(&self) -> Result<(), String> {
         fs::create_dir_all(self.data_directory()).map_err(|error| format!("{}: {error}", self.directory.display()))?;
         let options = format!("size={DISK_BYTES},mode=700");

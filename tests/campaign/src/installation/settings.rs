@@ -31,12 +31,10 @@ impl Installation {
         });
         if node.is_server {
             merge(&mut settings, json!({"retry_join_wan": addresses(false), "retry_interval_wan": "1s"}));
-        }
-        if node.is_server && !node.runs_previous_release {
             settings["history"] = json!({"max_bytes": HISTORY_BYTES});
             settings["backup"] = json!({"interval": "10s", "retain": 2});
         }
-        if let Some(engine) = node.engine.as_ref().filter(|_| !node.runs_previous_release) {
+        if let Some(engine) = &node.engine {
             settings["docker"] = json!({"enabled": true, "socket": engine.socket(), "token": tokens::WRITER});
         }
         if let Some(servers) = node.bootstrap_expect {
@@ -84,10 +82,15 @@ impl Installation {
             }
             Feature::StayOnTerminate => json!({"leave_on_terminate": false}),
             Feature::CurrentConsul => json!({"consul_version": "1.21"}),
-            Feature::ShortHistory if node.is_server && !node.runs_previous_release => {
+            Feature::HeldUpgrade if node.is_server && !node.runs_previous_release => json!({"upgrade": {"hold": true}}),
+            Feature::ShortHistory if node.is_server => {
                 json!({"history": {"max_age": "10s"}})
             }
-            Feature::UsedCopies | Feature::RemoteCopies | Feature::FrequentSnapshots | Feature::ShortHistory => {
+            Feature::UsedCopies
+            | Feature::RemoteCopies
+            | Feature::FrequentSnapshots
+            | Feature::ShortHistory
+            | Feature::HeldUpgrade => {
                 json!({})
             }
             // These are not settings.

@@ -1,6 +1,12 @@
 //! Builds an installation as the manual describes, and gives it the data that every schedule starts with.
 
-use std::{collections::BTreeMap, fs, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use lictor_tests::{
@@ -15,7 +21,7 @@ use crate::{
     oracles::Violation,
     programs::Programs,
     schedule::{Feature, Schedule},
-    timeline::{Time, Trouble, now},
+    timeline::{Time, now},
 };
 
 /// Hosts for new servers, new addresses, and other clusters.
@@ -45,6 +51,7 @@ impl Installation {
             gossip_key: BASE64_STANDARD.encode(rand::random::<[u8; 32]>()),
             backups: BTreeMap::new(),
             images: BTreeMap::new(),
+            finished: BTreeSet::new(),
             calm_since: now(),
         }
     }
@@ -59,9 +66,6 @@ impl Installation {
                 let at = self.add(datacenter, number < size.servers)?;
                 self.nodes[at].bootstrap_expect = (number < size.servers).then_some(size.servers);
                 self.nodes[at].runs_previous_release = is_previous;
-            }
-            if is_previous {
-                self.timeline().begin(Trouble::Procedure(datacenter));
             }
         }
         self.servers(0).into_iter().try_for_each(|server| self.start(server))?;

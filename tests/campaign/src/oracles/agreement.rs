@@ -49,8 +49,7 @@ fn compare(agents: &[&Node], leader: &Node, token: Option<&'static str>, path: &
     for agent in agents.iter().filter(|agent| agent.name != leader.name) {
         let found = ask(agent, token, path)?;
         // Indexes may differ: an agent raises them when it shows changes that the servers do not have yet.
-        let is_comparable = agent.runs_previous_release == leader.runs_previous_release && found.body == expected.body;
-        if is_comparable && found.header(FILTERED) != expected.header(FILTERED) {
+        if found.body == expected.body && found.header(FILTERED) != expected.header(FILTERED) {
             let agents = format!("{} and {}", agent.name, leader.name);
             return Err(Oracle::Agreement
                 .violated(format!("{path} with {}: {agents} differ in {FILTERED}", tokens::name(token))));

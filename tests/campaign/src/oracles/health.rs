@@ -6,7 +6,10 @@ use lictor_tests::agent::texts;
 use serde_json::Value;
 
 use super::{Oracle, Violation, leader};
-use crate::installation::{Installation, Node};
+use crate::{
+    installation::{Installation, Node},
+    schedule::Feature,
+};
 
 /// The status of a member that is alive, in `/v1/agent/members`.
 const ALIVE: u64 = 1;
@@ -52,16 +55,37 @@ pub fn servers(installation: &Installation, datacenter: usize) -> Result<(), Vio
 
 /// `lictor doctor` finds no lost or silent agent, and no failing backup.
 pub fn doctor(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
-    if !installation.select(|node| node.runs_previous_release).is_empty() {
-        return Ok(());
-    }
+    let may_be_mixed = !installation.select(|node| node.runs_previous_release).is_empty();
     let leader = leader(installation, datacenter)?;
     let findings = report(leader, "/v1/lictor/doctor")?["Findings"].take();
-    let is_fault = |kind: &String| ["leader", "server", "silent", "versions", "refused"].contains(&kind.as_str());
+    let is_fault = |kind: &String| {
+        ["leader", "server", "silent", "refused"].contains(&kind.as_str()) || (kind == "versions" && !may_be_mixed)
+    };
     let is_failing = |summary: &String| summary.starts_with("Backups fail");
     let is_well =
         !texts(&findings, "/Kind").iter().any(is_fault) && !texts(&findings, "/Summary").iter().any(is_failing);
     ensure(is_well, leader, || format!("has the findings {findings}"))
+}
+
+/// An upgrade waits exactly while a server is older, and is complete afterwards unless it is held.
+pub fn upgrade(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
+    let expected: &[&str] = if !installation.older_servers(datacenter).is_empty() {
+        &["waiting"]
+    } else if !installation.schedule.has(Feature::HeldUpgrade) {
+        &["complete"]
+    } else if installation.finished.contains(&datacenter) {
+        // New and older disks bring the hold back.
+        &["complete", "held"]
+    } else {
+        &["held"]
+    };
+    let upgraded = installation.select(|node| node.datacenter == datacenter && !node.runs_previous_release);
+    upgraded.into_iter().map(|at| &installation.nodes[at]).try_for_each(|node| {
+        let status = report(node, "/v1/lictor/upgrade")?;
+        let state = status["State"].as_str().unwrap_or_default();
+        let is_right = expected.contains(&state) && status["RollbackTo"].is_null() == (state == "complete");
+        ensure(is_right, node, || format!("reports the upgrade {status} instead of {expected:?}"))
+    })
 }
 
 /// Every agent sees all others of its datacenter as alive, every server sees all servers, and the catalog agrees.
@@ -83,14 +107,9 @@ pub fn members(installation: &Installation, datacenter: usize) -> Result<(), Vio
                 format!("sees the servers {found:?}")
             })?;
         }
-        // The previous release has no cluster IDs.
-        if let Ok(cluster) = node.http().json("/v1/status/cluster") {
-            clusters.insert(cluster["ClusterID"].as_str().map(str::to_owned));
-        }
+        clusters.insert(report(node, "/v1/status/cluster")?["ClusterID"].as_str().map(str::to_owned));
     }
     let leader = leader(installation, datacenter)?;
-    let may_lack_id = !installation.select(|node| node.runs_previous_release).is_empty();
-    clusters.retain(|id| id.is_some() || !may_lack_id);
     ensure(clusters.len() <= 1 && !clusters.contains(&None), leader, || {
         format!("leads agents of the clusters {clusters:?}")
     })?;

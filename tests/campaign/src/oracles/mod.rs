@@ -92,6 +92,7 @@ fn unconverged(installation: &Installation) -> impl Iterator<Item = Violation> {
         health::servers,
         health::members,
         health::doctor,
+        health::upgrade,
         agreement::writes,
         agreement::reads,
         agreement::remote_reads,

@@ -3,10 +3,7 @@
 use std::{fs, process::Command, time::Duration};
 
 use super::{Oracle, Violation};
-use crate::{
-    installation::{Fault, Installation, Node, settings::CHECK_CREDENTIAL, tokens},
-    schedule::Feature,
-};
+use crate::installation::{Fault, Installation, Node, settings::CHECK_CREDENTIAL, tokens};
 
 /// Bounds for a debug build with the campaign's data, which is at most 5 MB.
 const MEMORY_BYTES: u64 = 400 << 20;
@@ -66,9 +63,6 @@ fn bounds(node: &Node) -> Result<(), Violation> {
 }
 
 fn log(node: &Node, elapsed: Duration) -> Result<(), Violation> {
-    if node.runs_previous_release {
-        return Ok(());
-    }
     let log = node.log();
     for (text, oracle) in [("panicked at", Oracle::Processes), (tokens::SECRET_PREFIX, Oracle::Secrecy)] {
         if let Some(line) = log.lines().find(|line| line.contains(text)) {
@@ -81,7 +75,7 @@ fn log(node: &Node, elapsed: Duration) -> Result<(), Violation> {
 
 /// A sidecar stores neither the credentials of other hosts' checks nor the tokens of clients.
 fn stored_secrets(installation: &Installation, node: &Node) -> Result<(), Violation> {
-    if node.is_server || installation.schedule.has(Feature::PreviousRelease) {
+    if node.is_server {
         return Ok(());
     }
     let others = installation.nodes.iter().filter(|other| other.name != node.name);

@@ -61,6 +61,10 @@ pub enum Action {
     Restart,
     /// The same with the program under test (needs previous-release)
     Upgrade,
+    /// The same with the previous release, while the manual allows that (needs previous-release)
+    RollBack,
+    /// Upgrade all servers, and end the hold (needs held-upgrade)
+    FinishUpgrade,
     /// SIGUSR2 and start, as `systemctl restart` does: a sidecar does not leave
     RestartInPlace,
     /// Reload the configuration
@@ -97,7 +101,8 @@ impl Action {
         match self {
             Self::JumpClock => schedule.has(Feature::FakeClocks),
             Self::CutDatacenter => schedule.datacenters.len() > 1,
-            Self::Upgrade => schedule.has(Feature::PreviousRelease),
+            Self::Upgrade | Self::RollBack => schedule.has(Feature::PreviousRelease),
+            Self::FinishUpgrade => schedule.has(Feature::HeldUpgrade),
             Self::ChangePolicy | Self::DeleteToken | Self::RotateSecret => schedule.has(Feature::AccessControl),
             Self::RotateGossipKey => schedule.has(Feature::GossipKey),
             Self::Overwrite => schedule.has(Feature::FrequentSnapshots),
@@ -130,9 +135,15 @@ impl Action {
         )
     }
 
-    /// Whether the previous release is expected to survive the action. Before any other, the upgrade is completed.
-    pub fn suits_previous_release(self) -> bool {
-        use Action::{Backup, Calm, Freeze, Heal, Isolate, Kill, Reload, Restart, Upgrade};
-        matches!(self, Heal | Calm | Kill | Freeze | Isolate | Restart | Upgrade | Reload | Backup)
+    /// Whether the action could rightly lock out a server of the previous release. The servers are upgraded before it.
+    pub fn needs_upgraded_servers(self, schedule: &Schedule) -> bool {
+        match self {
+            Self::FinishUpgrade | Self::ForeignDisk => true,
+            // Without a hold, the level rises as soon as no older server is a member.
+            Self::EmptyDisk | Self::Recover | Self::AddServer | Self::RemoveServer => {
+                !schedule.has(Feature::HeldUpgrade)
+            }
+            _ => false,
+        }
     }
 }

@@ -33,7 +33,12 @@ impl Schedule {
             .collect();
         let mut actions: Vec<Action> = possible.choose_multiple(random, ACTIONS).copied().collect();
         // These actions belong to features that few schedules have.
-        actions.extend([Action::Upgrade, Action::JumpClock].into_iter().filter(|action| action.fits(&schedule)));
+        let rare = [Action::Upgrade, Action::RollBack, Action::FinishUpgrade, Action::JumpClock];
+        actions.extend(rare.into_iter().filter(|action| action.fits(&schedule)));
+        if schedule.has(Feature::PreviousRelease) {
+            // Until then, the program under test does not run.
+            schedule.steps.push(step(random, Action::Upgrade, 1));
+        }
         for _ in 0..ROUNDS {
             for _ in 0..random.random_range(STEPS) {
                 let action = pick(random, &actions);
@@ -50,9 +55,9 @@ impl Schedule {
 
 fn probability(feature: Feature) -> f64 {
     match feature {
-        Feature::AccessControl | Feature::TokenReplication | Feature::Invitations => 0.65,
-        Feature::Mirror | Feature::FakeClocks => 0.3,
-        Feature::LaxSidecar | Feature::PreviousRelease => 0.15,
+        Feature::AccessControl | Feature::TokenReplication | Feature::Invitations | Feature::HeldUpgrade => 0.65,
+        Feature::Mirror | Feature::FakeClocks | Feature::PreviousRelease => 0.3,
+        Feature::LaxSidecar => 0.15,
         Feature::BusyClients => 0.1,
         Feature::SlowLines => 0.04,
         _ => 0.5,

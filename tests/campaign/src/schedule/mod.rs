@@ -54,7 +54,7 @@ pub enum Feature {
     AccessControl,
     /// Other datacenters replicate tokens (needs access-control and a second datacenter)
     TokenReplication,
-    /// The first sidecar of each datacenter lacks `default_policy` (needs access-control; not with previous-release)
+    /// The first sidecar of each datacenter lacks `default_policy` (needs access-control)
     LaxSidecar,
     /// Encrypted gossip
     GossipKey,
@@ -74,19 +74,21 @@ pub enum Feature {
     StayOnTerminate,
     /// `lictor mirror -both` connects the primary datacenter with another registry (not with access-control)
     Mirror,
-    /// All agents start with the previous release (with access-control and a second datacenter: needs token-replication; not with remote-copies)
+    /// All agents start with the previous release
     PreviousRelease,
+    /// Upgraded servers have `upgrade.hold` (needs previous-release)
+    HeldUpgrade,
     /// The agents' clocks can jump (requires libfaketime; not with tls)
     FakeClocks,
     /// 40 ms between hosts, and 1 % of all packets is lost (requires Python; one datacenter, not with busy-clients)
     SlowLines,
     /// Clients write almost without a pause
     BusyClients,
-    /// `consul_version = "1.21"` (not with previous-release or fake-clocks)
+    /// `consul_version = "1.21"` (not with fake-clocks)
     CurrentConsul,
     /// Entries of the history expire after ten seconds
     ShortHistory,
-    /// Sidecars join with invitations (needs access-control and auto-encrypt; not with lax-sidecar or previous-release)
+    /// Sidecars join with invitations (needs access-control and auto-encrypt; not with lax-sidecar)
     Invitations,
 }
 
@@ -96,26 +98,20 @@ impl Feature {
         let is_federated = schedule.datacenters.len() > 1;
         match self {
             Self::TokenReplication => is_federated && schedule.has(Self::AccessControl),
-            Self::LaxSidecar => schedule.has(Self::AccessControl) && !schedule.has(Self::PreviousRelease),
+            Self::LaxSidecar => schedule.has(Self::AccessControl),
             Self::AutoEncrypt => schedule.has(Self::Tls),
             Self::Invitations => {
-                schedule.has(Self::AccessControl)
-                    && schedule.has(Self::AutoEncrypt)
-                    && !schedule.has(Self::LaxSidecar)
-                    && !schedule.has(Self::PreviousRelease)
+                schedule.has(Self::AccessControl) && schedule.has(Self::AutoEncrypt) && !schedule.has(Self::LaxSidecar)
             }
             Self::RemoteCopies => is_federated,
-            // The previous release accepts tokens of another datacenter only as copies, and none for remote copies.
-            Self::PreviousRelease if is_federated && schedule.has(Self::AccessControl) => {
-                schedule.has(Self::TokenReplication) && !schedule.has(Self::RemoteCopies)
-            }
+            Self::HeldUpgrade => schedule.has(Self::PreviousRelease),
             // The program that delays packets needs much processor time.
             Self::SlowLines => !is_federated && !schedule.has(Self::BusyClients),
             Self::Mirror => !schedule.has(Self::AccessControl),
             // Certificates are valid only from their creation on.
             Self::FakeClocks => !schedule.has(Self::Tls),
-            // The previous release lacks the setting. After a jump of its clock, a server would be too old to rejoin.
-            Self::CurrentConsul => !schedule.has(Self::PreviousRelease) && !schedule.has(Self::FakeClocks),
+            // After a jump of its clock, a server would be too old to rejoin.
+            Self::CurrentConsul => !schedule.has(Self::FakeClocks),
             _ => true,
         }
     }
