@@ -8,6 +8,7 @@
 mod copies;
 mod interleavings;
 mod registry;
+mod stopping;
 
 use std::{
     net::SocketAddr,

@@ -78,6 +78,7 @@ pub struct Store {
     log: Arc<Log>,
     applied: Mutex<Applied>,
     pub reader: Reader,
+    pub interface: LocalInterface,
     fanout: Arc<Fanout>,
     port: ReservedPort,
 }
@@ -105,6 +106,7 @@ impl Store {
             log: log.clone(),
             applied: Mutex::new(Applied { state: State::default(), writer, untold: Vec::new() }),
             reader,
+            interface: LocalInterface::default(),
             fanout: Arc::new(Fanout::with_limits(ring, usize::MAX)),
             port: ReservedPort::free(),
         })
@@ -128,7 +130,7 @@ impl Store {
             timeouts: Timeouts::default(),
         };
         let backend = Arc::new(server_backend(own, Client::new(), reader.clone(), tasks));
-        let (cluster, interface) = (OwnCluster::default(), LocalInterface::default());
+        let (cluster, interface) = (OwnCluster::default(), self.interface.clone());
         let parts = ServerParts { executor, backend, cluster, enrollment: None, interface, reader, fanout, pool: None };
         RegistryService::new(parts, "dc1", tasks)
     }
@@ -229,7 +231,7 @@ pub struct Server {
     pub store: Arc<Store>,
     pub address: SocketAddr,
     pub watchers: Arc<Watchers>,
-    tasks: Tasks,
+    pub tasks: Tasks,
 }
 
 impl Server {

@@ -275,11 +275,16 @@ impl Registry for RegistryService {
         let place = self.inner.fetches.clone().try_acquire_owned();
         let place = place.map_err(|_| Status::resource_exhausted("too many requests"))?;
         let fetch = backend::Fetch::from(request.into_inner());
+        let is_repeatable = !fetch.once;
         let fetched = match self.inner.executor.limiter.sheds_read(&fetch) {
             true => Some(backend::Fetched { status: 429, body: SHED.into(), ..backend::Fetched::default() }),
             false => self.inner.interface.answer(fetch).await,
         };
         let fetched = fetched.ok_or_else(|| Status::resource_exhausted("this server is not ready"))?;
+        // The stop may be the cause of the failure, so the caller asks another server.
+        if fetched.status >= 500 && is_repeatable && self.inner.tasks.stopping().is_cancelled() {
+            return Err(Status::unavailable("this server is stopping"));
+        }
         Ok(Response::new(FetchStream::new(fetched, place)))
     }
 

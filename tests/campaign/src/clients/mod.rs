@@ -203,7 +203,7 @@ impl Shared {
     /// Judges the records of all workloads. Returns the violations, and a line about the amount of records.
     pub fn judge(&self, installation: &Installation) -> (Vec<Violation>, String) {
         let timeline = self.timeline().clone();
-        let (mut summary, violation) = self.demands.judge(&timeline);
+        let (mut summary, violation) = self.demands.judge(&timeline, &installation.schedule);
         let mut violations = Vec::from_iter(violation);
         for (kind, workload) in &self.workloads {
             match workload.judge(installation, &timeline) {
