@@ -91,15 +91,20 @@ pub fn rebuild(installation: &mut Installation, datacenter: usize) -> Performed 
             installation.nodes[at].bootstrap_expect = Some(servers.len());
         }
         servers.iter().try_for_each(|&at| installation.start(at))?;
-        // As backup.md requires, `retry_join` must lead to the new servers. A restart writes their addresses.
-        let addresses: Vec<_> = servers.iter().map(|&at| installation.nodes[at].address()).collect();
-        let misled = installation.select(|node| node.datacenter == datacenter && !node.joins_any(&addresses));
-        heal(installation, |at| misled.contains(&at))?;
-        installation.kill(&misled);
-        misled.iter().try_for_each(|&at| installation.start(at))?;
+        correct_join_addresses(installation, datacenter)?;
         settle(installation, datacenter)?;
         send_backup(installation, datacenter)
     })
+}
+
+/// As backup.md requires, `retry_join` must lead to the servers of a new cluster. A restart writes their addresses.
+pub fn correct_join_addresses(installation: &mut Installation, datacenter: usize) -> Result<(), Violation> {
+    let addresses: Vec<_> =
+        installation.servers(datacenter).iter().map(|&at| installation.nodes[at].address()).collect();
+    let misled = installation.select(|node| node.datacenter == datacenter && !node.joins_any(&addresses));
+    heal(installation, |at| misled.contains(&at))?;
+    installation.kill(&misled);
+    Ok(misled.iter().try_for_each(|&at| installation.start(at))?)
 }
 
 pub fn delete_tree(installation: &mut Installation, datacenter: usize) -> Performed {

@@ -70,6 +70,10 @@ pub fn change_address(installation: &mut Installation, step: Step) -> Performed 
         installation.images.remove(&step.datacenter);
     }
     installation.start(at)?;
+    // A rebuilt server may not have met the sidecars yet, and then cannot tell them its new address.
+    if installation.nodes[at].is_server && !installation.has_data_of_last_calm(at) {
+        super::data::correct_join_addresses(installation, step.datacenter)?;
+    }
     Ok(Outcome::Done)
 }
 
