@@ -7,16 +7,22 @@ use lictor_config::Config;
 use lictor_registry::{
     command::{Command, TimelineCommand},
     level::Feature,
-    model::{NodeName, timeline::Exclusions},
+    model::{Index, NodeName, timeline::Exclusions},
     state::{Retention, State},
     view::Reader,
 };
-use tokio::task::JoinError;
+use tokio::{
+    task::JoinError,
+    time::{sleep, timeout},
+};
 
 use crate::raft::RaftNode;
 
 /// The time between two comparisons of the timeline with its limits.
 const EXPIRY_PAUSE: Duration = Duration::from_millis(500);
+/// The same after [`BUSY_COMMANDS`]. What is written between two comparisons exceeds the limit, and the file keeps that size.
+const BUSY_PAUSE: Duration = Duration::from_millis(50);
+const BUSY_COMMANDS: u64 = 8;
 
 /// What this server does not record; `None`: everything.
 #[must_use]
@@ -45,7 +51,7 @@ pub fn start(config: &Config, raft: RaftNode, reader: Reader, tasks: &Tasks) {
         Retention { max_age: config.values.history_max_age, max_bytes: config.values.history_max_bytes as u64 };
     let stopping = tasks.stopping();
     tasks.spawn("expiry of the history", async move {
-        while stopping.run_until_cancelled(tokio::time::sleep(EXPIRY_PAUSE)).await.is_some() {
+        while stopping.run_until_cancelled(pause(&reader)).await.is_some() {
             if !raft.is_leader() {
                 continue;
             }
@@ -59,4 +65,31 @@ pub fn start(config: &Config, raft: RaftNode, reader: Reader, tasks: &Tasks) {
         }
         Ok::<_, JoinError>(())
     });
+}
+
+async fn pause(reader: &Reader) {
+    let busy = Index(reader.base().index().0.saturating_add(BUSY_COMMANDS));
+    sleep(BUSY_PAUSE).await;
+    let _ = timeout(EXPIRY_PAUSE.saturating_sub(BUSY_PAUSE), reader.reach(busy)).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use lictor_registry::{command::KeyCommand, view};
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn many_writes_shorten_the_pause() {
+        for (index, expected) in [(1, EXPIRY_PAUSE), (100, BUSY_PAUSE)] {
+            let (mut writer, reader) = view::new();
+            let mut state = State::default();
+            state.apply(Index(index), Time(0), &Command::Key(KeyCommand::Delete("a".into())));
+
+            let start = Instant::now();
+            tokio::join!(pause(&reader), async { writer.replace(state) });
+            assert_eq!(start.elapsed(), expected);
+        }
+    }
 }
