@@ -87,7 +87,8 @@ pub async fn run(command: UpgradeCommand, out: &mut impl io::Write) -> anyhow::R
             agent.post(query.as_str()).await.and_then(|body| agent.decode(query.as_str(), &body))
         }
     };
-    let answer: Value = answer.map_err(|error| explain(error, "cannot report on upgrades"))?;
+    let others = flags.http.datacenter.as_ref().map(|name| format!("or those of {name:?} ")).unwrap_or_default();
+    let answer: Value = answer.map_err(|error| explain(error, &format!("{others}cannot report on upgrades")))?;
 
     if flags.format.is_json() {
         write!(out, "{}", format::json(&answer)?)?;
@@ -118,16 +119,27 @@ fn write_summary(upgrade: &Upgrade, out: &mut impl io::Write) -> io::Result<()> 
         let names = upgrade.unconfirmed.join(", ");
         writeln!(out, "             assumed for {}: the level of their data is unknown here", one_line(&names))?;
     }
-    if upgrade.state == "waiting" && !upgrade.agents.iter().any(|agent| agent.hold == Some(true)) {
-        writeln!(
-            out,
-            "Hold:        no server has upgrade.hold, so the level rises as soon as the last one is upgraded"
-        )?;
+    if let Some(warning) = hold_warning(upgrade) {
+        writeln!(out, "Hold:        {warning}")?;
     }
     if let Some(Snapshot { server, path }) = &upgrade.snapshot {
         writeln!(out, "Snapshot:    {} on {}, saved before the level rose", one_line(path), one_line(server))?;
     }
     Ok(())
+}
+
+/// Says how the level could rise without `finish`.
+fn hold_warning(upgrade: &Upgrade) -> Option<&'static str> {
+    let any_has = |hold| upgrade.agents.iter().any(|agent| agent.hold == Some(hold));
+    match upgrade.state.as_str() {
+        "waiting" if !any_has(true) => {
+            Some("no server has upgrade.hold, so the level rises as soon as the last one is upgraded")
+        }
+        "waiting" | "held" if any_has(false) => {
+            Some("some servers lack upgrade.hold, so the level rises if the others are removed")
+        }
+        _ => None,
+    }
 }
 
 fn row(agent: Agent) -> Vec<String> {

@@ -60,7 +60,7 @@ pub fn diagnose(cluster: &Cluster<'_>) -> Diagnosis {
                 .add(Some(member.name), Symptom::warning(Kind::Silent, "Agents do not report to the leader", remedy));
         }
     }
-    levels(&cluster.levels, &alive, &mut findings);
+    levels(cluster, &alive, &mut findings);
     differences(&alive, &mut findings);
     Diagnosis {
         datacenter: cluster.datacenter.into(),
@@ -95,11 +95,14 @@ fn servers(cluster: &Cluster<'_>, findings: &mut Findings) {
     }
 }
 
-fn levels(levels: &Levels, alive: &[&Member<'_>], findings: &mut Findings) {
+fn levels(cluster: &Cluster<'_>, alive: &[&Member<'_>], findings: &mut Findings) {
+    let Cluster { levels, datacenter, .. } = cluster;
     for name in &levels.holding {
         let summary = "All servers are upgraded, but upgrade.hold keeps the cluster's level down";
-        let remedy = "When you no longer need the way back, run `lictor operator upgrade finish`";
-        findings.add(Some(name), Symptom::warning(Kind::Upgrade, summary, remedy));
+        let remedy = format!(
+            "When you no longer need the way back, run `lictor operator upgrade finish -datacenter={datacenter}`"
+        );
+        findings.add(Some(name), Symptom::warning(Kind::Upgrade, summary, &remedy));
     }
     for member in alive.iter().filter(|member| member.is_server && levels.refused_releases.contains(&member.version)) {
         let summary = "Servers are too old for the cluster's level, so the others refuse them";

@@ -102,8 +102,10 @@ fn the_level_rises_only_with_an_archive_that_the_older_program_can_restore() {
 
 #[test]
 fn a_finish_without_one_server_leaves_nothing() {
-    let mut cluster = Cluster::init_with(&binary::path("lictor"), 3, 0, |agent| agent.argument(format!("-hcl={HOLD}")));
-    wait_for_status(&cluster, &["Level: 2", "held"]);
+    let mut cluster = Cluster::init_with(&binary::path("lictor"), 3, 0, |agent| {
+        if agent.name == "server-3" { agent } else { agent.argument(format!("-hcl={HOLD}")) }
+    });
+    wait_for_status(&cluster, &["Level: 2", "held", "some servers lack upgrade.hold"]);
     let leader = cluster.leader();
     let follower = if leader == 2 { 1 } else { 2 };
     cluster.servers[follower].kill();
