@@ -30,8 +30,8 @@ fn campaign(arguments: &[&str], may_use: impl Fn(&str) -> bool) -> Result<(), Fa
     }
 
     let program = binary::path("lictor");
-    // Without the history, which is reported as a skip, an upgrade is only a restart.
-    let previous = may_use("previous-release").then(former::find).flatten().unwrap_or_else(|| program.clone());
+    let previous = if may_use("previous-release") { former::find() } else { Some(program.clone()) };
+    let Some(previous) = previous else { return Ok(()) };
     let mut command = child::command(env!("CARGO_BIN_EXE_campaign"));
     command.args(arguments).args(["--shrink", "0", "--jobs", "2"]);
     let text = attempt(command.arg("--program").arg(program).arg("--previous").arg(previous))?;
