@@ -312,8 +312,8 @@ impl Agent {
                 command
             }
         };
-        // Another program has no slim variant.
-        if self.program.is_some() && self.binary != "lictor" {
+        // An earlier release has only the full program.
+        if self.binary != "lictor" && self.program.as_ref().is_some_and(|program| !program.ends_with(self.binary)) {
             command.arg("agent");
         }
         command.args(&self.arguments).envs(self.environment.iter().map(|(name, value)| (name, value)));
