@@ -118,8 +118,12 @@ impl RaftNode {
                 let confirmed = self.inner.raft.data_metrics().borrow_watched().last_quorum_acked;
                 confirmed.map(|confirmed| confirmed.elapsed())
             }
-            _ => self.inner.contact.age(),
+            _ => return (leader, self.inner.contact.age()),
         };
+        // openraft forgets the confirmation when this server stops leading.
+        if let Some(age) = age {
+            self.inner.contact.note(age);
+        }
         (leader, age)
     }
 
@@ -201,7 +205,6 @@ impl RaftNode {
                 Err(error) => return Err(error.to_string()),
                 Ok(()) if stopped => break,
                 Ok(()) => {
-                    self.note_confirmation();
                     self.tell_leader();
                     self.note_stability();
                     self.show();
@@ -217,13 +220,6 @@ impl RaftNode {
         self.shutdown().await;
         stopping.cancelled().await;
         Ok(())
-    }
-
-    /// Keeps the time of a leader's last confirmation, which openraft forgets when the server stops leading.
-    fn note_confirmation(&self) {
-        if let Some(age) = self.confirmation_age() {
-            self.inner.contact.note(age);
-        }
     }
 
     fn tell_leader(&self) {
