@@ -411,9 +411,7 @@ impl Run {
                 if !identity::may_add((member, &address.rpc), ours, &duties.client, &by).await {
                     return Ok(false);
                 }
-                // A refusal is reported with a rate limit.
-                if let Err(error) = duties.raft.check_level_of(id, &address.rpc).await {
-                    tracing::debug!(server = %member.name, %error, "server not added");
+                if !duties.raft.supports_level(id, &address.rpc).await? {
                     return Ok(false);
                 }
                 for former in previous_identities(&present, &address, id) {

@@ -18,7 +18,7 @@ pub use self::{
     service::RaftService,
 };
 pub(super) use self::{
-    peer::Peers,
+    peer::{CallError, Peers},
     service::{Contact, Server},
 };
 

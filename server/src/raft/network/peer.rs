@@ -217,6 +217,13 @@ pub(in crate::raft) enum CallError {
     Failed(Status),
 }
 
+impl CallError {
+    /// Whether one side has refused the other. That is already logged, with a rate limit.
+    pub fn is_refusal(&self) -> bool {
+        matches!(self, Self::Failed(status) if status.code() == NOT_ADMITTED)
+    }
+}
+
 impl Peer {
     /// Asks whether the peer's program supports this level, and reports it if not.
     pub async fn require_level(&self, needed: ClusterLevel) -> Result<(), CallError> {

@@ -18,7 +18,7 @@ use tokio::{
 };
 
 use super::{MembershipError, ProposeError, RaftNode, RaiseError, ReadError, errors::stopped};
-use crate::raft::{fail_point::FailPoint, proposal::Proposal};
+use crate::raft::{fail_point::FailPoint, network::CallError, proposal::Proposal};
 
 /// The time between two looks at the servers' responses.
 const PAUSE: Duration = Duration::from_millis(2);
@@ -81,15 +81,21 @@ impl RaftNode {
     /// Asks a new server whether it supports the cluster's level, or that of a rise in progress.
     ///
     /// # Errors
-    /// It does not, or it does not answer.
-    pub async fn check_level_of(&self, id: u64, rpc: &str) -> Result<(), MembershipError> {
+    /// It does not answer.
+    pub async fn supports_level(&self, id: u64, rpc: &str) -> Result<bool, MembershipError> {
+        match self.check_level_of(id, rpc).await {
+            Err(error) if !error.is_refusal() => Err(MembershipError::Refused(error.to_string())),
+            checked => Ok(checked.is_ok()),
+        }
+    }
+
+    pub(super) async fn check_level_of(&self, id: u64, rpc: &str) -> Result<(), CallError> {
         let needed = self.inner.levels.own().data;
         // The question does not tell the first two levels apart.
         if needed <= ClusterLevel::V2 {
             return Ok(());
         }
-        let checked = self.inner.peers.client(id, rpc).require_level(needed).await;
-        checked.map_err(|error| MembershipError::Refused(error.to_string()))
+        self.inner.peers.client(id, rpc).require_level(needed).await
     }
 
     /// Encodes a command if all servers can apply it.

@@ -96,7 +96,7 @@ impl RaftNode {
     pub async fn update_server(&self, id: u64, address: ServerAddress) -> Result<(), MembershipError> {
         let membership = self.lock_membership().await?;
         if self.servers().iter().all(|server| server.raft_id != id) {
-            self.check_level_of(id, &address.rpc).await?;
+            self.check_level_of(id, &address.rpc).await.map_err(|error| MembershipError::Refused(error.to_string()))?;
         }
         membership.change(ChangeMembers::SetNodes(BTreeMap::from([(id, address)]))).await
     }

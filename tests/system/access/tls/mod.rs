@@ -224,11 +224,10 @@ fn a_false_server(secured: &Secured, authority: &Authority, sidecars: &Pair) {
     let voters = servers["Servers"].as_array().unwrap().iter().filter(|server| server["Voter"] == true).count();
     assert_eq!(voters, 3, "{servers}");
     put(&cluster.sidecars[0], "still").unwrap();
-    let log = leader.log();
-    assert!(
-        log.contains("the certificate is valid for client.dc1.consul, localhost, not for server.dc1.consul"),
-        "{log}"
-    );
+    // The leader's first refused connection is counted before it has decided about the server.
+    let reason = "the certificate is valid for client.dc1.consul, localhost, not for server.dc1.consul";
+    let is_named = |line: &str| line.contains("server=server-4") && line.contains(reason);
+    wait::until("the leader says why", LIMIT, || wait::ensure(leader.log().lines().any(is_named), || leader.log()));
 }
 
 #[test]
