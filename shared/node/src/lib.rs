@@ -45,8 +45,11 @@ use lictor_registry::view::{Reader, Writer};
 use uuid::Uuid;
 
 pub use self::{
-    applications::BindError, handover::inherit_sockets, logging::file::LogFileError,
-    membership::server_addresses::server_addresses, run::run,
+    applications::BindError,
+    handover::inherit_sockets,
+    logging::file::LogFileError,
+    membership::{keyring::file as keyring_file, server_addresses::server_addresses},
+    run::run,
 };
 pub use lictor_http::TakeProfile;
 
