@@ -45,7 +45,7 @@ use lictor_registry::view::{Reader, Writer};
 use uuid::Uuid;
 
 pub use self::{
-    applications::BindError, handover::inherit_sockets, logging::file::LogFileError,
+    applications::BindError, checkups::ConnectionProbe, handover::inherit_sockets, logging::file::LogFileError,
     membership::server_addresses::server_addresses, run::run,
 };
 pub use lictor_http::TakeProfile;
@@ -93,6 +93,9 @@ pub struct Enrolled {
 /// The role-specific part of a node: server or sidecar.
 #[async_trait]
 pub trait Role: Send {
+    /// Tries a new connection to a server, for `lictor doctor`.
+    const CONNECTION_PROBE: ConnectionProbe;
+
     /// Gets the certificates and settings that the servers issue to this node, if it requests any. Waits for a server
     /// if necessary.
     ///
