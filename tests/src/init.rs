@@ -40,6 +40,12 @@ impl InitFiles {
         Self { directory, servers, token }
     }
 
+    /// The folder that `init` has written.
+    #[must_use]
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
     /// The servers, with the command lines that `init` prints. They have not been started.
     pub(crate) fn servers(&self) -> Vec<Agent> {
         let server = |(number, address): (usize, &Ipv4Addr)| {
