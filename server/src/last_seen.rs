@@ -26,8 +26,8 @@ struct Note {
 /// The server was away for too long.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "this server last ran {} ago, longer than server_rejoin_age_max ({}): empty its data directory to join as a new server, \
-     or remove {} to start it with its data",
+    "this server last ran {} ago, longer than server_rejoin_age_max ({}): remove {} to start it with its data. Only if the \
+     other servers have a leader, you can move its data directory aside instead, and let it join as a new server",
     duration::show(*age), duration::show(*limit), path.display()
 )]
 pub struct TooOld {

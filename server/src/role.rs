@@ -9,7 +9,7 @@ use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
 use lictor_config::{Config, RoleConfig};
 use lictor_doctor::Notices;
 use lictor_net::tls::Tls;
-use lictor_node::{NodeContext, Role, RoleError};
+use lictor_node::{JoinTargets, NodeContext, Role, RoleError};
 use lictor_proto::{client::Client, origin::Origin, trace_spans::TracedService};
 use lictor_registry::view::Reader;
 use tokio::net::TcpListener;
@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use crate::{
     backend::{LocalServer, server_backend},
-    backups::{ArchiveService, scheduled},
+    backups::{ArchiveService, InitialTokens, scheduled},
     consensus::Consensus,
     enrollment::EnrollmentService,
     execute::Executor,
@@ -151,6 +151,7 @@ impl Role for ServerRole {
             raft_id: prepared.raft_id,
             address,
             expect,
+            join_targets: JoinTargets::new(config.clone(), pool.clone()),
             data_dir: config.data_dir.clone(),
             datacenter: config.datacenter.clone(),
             tags,
@@ -213,8 +214,14 @@ fn start_executor(
 ) -> Result<Arc<Executor>, RoleError> {
     let consensus: Arc<dyn Consensus> = Arc::new(raft.clone());
     let name = config.node_name.as_str();
-    let archives =
-        ArchiveService::new(consensus.clone(), reader.clone(), name, &config.datacenter, config.data_dir.clone());
+    let archives = ArchiveService::new(
+        consensus.clone(),
+        reader.clone(),
+        name,
+        &config.datacenter,
+        config.data_dir.clone(),
+        InitialTokens::new(&config.acl),
+    );
     scheduled::start(config, archives.clone(), raft.clone(), notices.clone(), tasks)?;
 
     let executor = Executor::new(consensus, timers, archives, authority.clone(), tasks);

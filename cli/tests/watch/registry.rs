@@ -28,7 +28,7 @@ use lictor_registry::{
 };
 use lictor_server::{
     backend::{LocalServer, server_backend},
-    backups::ArchiveService,
+    backups::{ArchiveService, InitialTokens},
     consensus::Consensus,
     execute::Executor,
     fanout::Fanout,
@@ -117,7 +117,7 @@ impl Store {
         let executor = Executor::new(
             self.clone(),
             SessionTimers::new(self.reader.clone()),
-            ArchiveService::new(self.clone(), self.reader.clone(), "server", "dc1", None),
+            ArchiveService::new(self.clone(), self.reader.clone(), "server", "dc1", None, InitialTokens::default()),
             Arc::new(Authority::open(self.reader.clone())),
             tasks,
         );

@@ -22,6 +22,7 @@ mod write;
 use std::{borrow::Cow, collections::BTreeMap, fmt};
 
 use lictor_proto::frames::{Format, FrameError};
+use lictor_registry::model::SecretDigest;
 use lictor_registry::state::Record;
 use serde::{Deserialize, Serialize};
 
@@ -63,6 +64,9 @@ pub struct Manifest {
     /// The datacenter; empty in Consul's.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub datacenter: String,
+    /// The secrets of `initial_management` and `initial_dns` at the server that saved it. `None` in Consul's, and before 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub initial_tokens: Option<Vec<SecretDigest>>,
     /// In Consul's, the datacenter that the records of nodes name; empty if none does. Not a part of `meta.json`.
     #[serde(skip)]
     pub nodes_datacenter: String,

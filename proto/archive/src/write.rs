@@ -34,7 +34,11 @@ pub fn write(output: impl Write, manifest: Manifest, state: &State, for_consul: 
         id: format!("{}-{index}-{time}", manifest.term),
         index,
         size: measured.bytes,
-        ..if for_consul { Manifest { datacenter: String::new(), ..manifest } } else { own(manifest) }
+        ..if for_consul {
+            Manifest { datacenter: String::new(), initial_tokens: None, ..manifest }
+        } else {
+            own(manifest)
+        }
     };
     let meta = serde_json::to_vec(&manifest)?;
     let sums = format!("{}  {META}\n{}  {STATE}\n", sum_of(&meta), hex(measured.sum));

@@ -1,6 +1,7 @@
 //! Saves the registry as an archive (`save`), and restores it from one (`restore`). Before a restore, `warnings` looks for
 //! signs of a wrong archive, and `previous` keeps the current state. The leader also saves archives at regular times (`scheduled`).
 
+mod initial_tokens;
 mod previous;
 mod restore;
 mod save;
@@ -14,6 +15,7 @@ use lictor_backend::{PreviousArchive, forward::AskError};
 use lictor_registry::view::Reader;
 use tokio::sync::Semaphore;
 
+pub use self::initial_tokens::InitialTokens;
 use self::previous::PreviousArchives;
 use crate::consensus::Consensus;
 
@@ -35,6 +37,7 @@ pub struct ArchiveService {
     /// Both are `None` without a data directory.
     before_restore: Option<Arc<PreviousArchives>>,
     before_upgrade: Option<Arc<PreviousArchives>>,
+    initial_tokens: InitialTokens,
     saves: Arc<Semaphore>,
     restores: Semaphore,
 }
@@ -48,6 +51,7 @@ impl ArchiveService {
         node_name: &str,
         datacenter: &str,
         dir: Option<PathBuf>,
+        initial_tokens: InitialTokens,
     ) -> Arc<Self> {
         let archives = |name| dir.as_ref().map(|dir| Arc::new(PreviousArchives::new(dir.join(name))));
         Arc::new(Self {
@@ -58,6 +62,7 @@ impl ArchiveService {
             before_restore: archives("before-restore"),
             before_upgrade: archives("before-upgrade"),
             dir,
+            initial_tokens,
             saves: Arc::new(Semaphore::new(MAX_SAVES)),
             restores: Semaphore::new(1),
         })
@@ -90,6 +95,7 @@ impl ArchiveService {
             term: self.consensus.term(),
             configuration: Configuration { servers: servers.collect() },
             datacenter: self.datacenter.clone(),
+            initial_tokens: Some(self.initial_tokens.0.clone()),
             ..Manifest::default()
         }
     }

@@ -53,7 +53,8 @@ impl ArchiveService {
         let previous = self.keep_current_state().await?;
         let location = previous.as_ref().map(|path| self.locate(path));
         let warnings = self.announce(&manifest, &tokens, location.as_ref());
-        let replaced = self.replace(file, &manifest, author).await;
+        let kept = self.initial_tokens.kept(&manifest, &tokens.digests, &self.reader.base());
+        let replaced = self.replace(file, &manifest, kept, author).await;
         if let Some(path) = previous {
             self.tidy(path, matches!(replaced, Ok(_) | Err(AskError::Unknown(_)))).await;
         }
@@ -131,11 +132,17 @@ impl ArchiveService {
         drop(tokio::task::spawn_blocking(tidy).await);
     }
 
-    /// Sends a verified archive through the log. Returns the registry's new index.
-    async fn replace(&self, file: File, manifest: &Manifest, author: Author) -> Result<Index, AskError> {
+    /// Sends a verified archive through the log, after the `kept` rows of the present state. Returns the registry's new index.
+    async fn replace(
+        &self,
+        file: File,
+        manifest: &Manifest,
+        kept: Vec<Record>,
+        author: Author,
+    ) -> Result<Index, AskError> {
         let (sender, parts) = mpsc::channel(AHEAD);
         let present = manifest.is_consul().then(|| self.reader.base());
-        let reading = tokio::task::spawn_blocking(move || read_parts(file, present.as_deref(), &sender));
+        let reading = tokio::task::spawn_blocking(move || read_parts(file, kept, present.as_deref(), &sender));
         let id = Uuid::new_v4();
         let restored = self.propose_all(id, parts, Index(manifest.index), author).await;
         if let Err(error) = &restored
@@ -240,8 +247,14 @@ fn check(mut file: File) -> Result<Checked, AskError> {
 
 /// Reads a verified archive again and sends it in parts. Returns early if the receiver is closed. For an archive of
 /// Consul, `present` is the current state of the registry.
-fn read_parts(file: impl Read, present: Option<&State>, sender: &mpsc::Sender<Result<Arc<[Record]>, ArchiveError>>) {
-    let (mut part, mut part_bytes) = (Vec::new(), 0);
+fn read_parts(
+    file: impl Read,
+    kept: Vec<Record>,
+    present: Option<&State>,
+    sender: &mpsc::Sender<Result<Arc<[Record]>, ArchiveError>>,
+) {
+    let mut part = kept;
+    let mut part_bytes = 0;
     let gone = || ArchiveError::Io(io::ErrorKind::BrokenPipe.into());
     let all = read(file, |entry| {
         let records = entry.records.into_iter();

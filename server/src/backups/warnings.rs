@@ -17,7 +17,7 @@ const MAX_NAME_CHARACTERS: usize = 128;
 /// The tokens of an archive, except the anonymous one, and the release of Consul that its servers report.
 #[derive(Default)]
 pub struct ArchiveSummary {
-    digests: Vec<SecretDigest>,
+    pub(super) digests: Vec<SecretDigest>,
     is_bootstrapped: bool,
     release: Option<(u32, u32)>,
 }

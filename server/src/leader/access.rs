@@ -25,9 +25,12 @@ pub fn commands(state: &State, acl: &Acl, issues_certificates: bool, now: Time) 
 }
 
 /// Creates the token of `initial_dns`. It must precede the servers' secret, whose absence marks a new or restored registry.
+/// A restore decides by itself whether the token stays (`backups/initial_tokens.rs`).
 fn dns_token(state: &State, acl: &Acl) -> Option<AccessCommand> {
     let secret = Secret::new(acl.initial_dns.expose());
-    let is_wanted = acl.settings.enabled && !acl.initial_dns.is_none() && state.servers_secret().is_none();
+    let has_restored_tokens = state.restored() > Index(0) && state.access_token(ANONYMOUS).is_some();
+    let is_new = state.servers_secret().is_none() && !has_restored_tokens;
+    let is_wanted = acl.settings.enabled && !acl.initial_dns.is_none() && is_new;
     if !is_wanted || state.access_token_by_secret(secret.digest()).is_some() {
         return None;
     }
@@ -46,15 +49,12 @@ fn initialise(state: &State, acl: &Acl) -> Option<AccessCommand> {
     let management = &acl.initial_management;
     let management =
         (!management.is_none() && !acl.settings.has_other_primary()).then(|| Secret::new(management.expose()));
-    let is_there = |secret: &Secret| state.access_token_by_secret(secret.digest()).is_some();
     let complete = state.access_policy(MANAGEMENT_POLICY).is_some()
         && state.access_token(ANONYMOUS).is_some()
         && state.servers_secret().is_some()
         && (management.is_none() || state.access_bootstrapped() > Index(0));
-    // Do not create the token again after an operator has deleted it. A restore that removed it also removes the
-    // servers' secret.
-    let may_create = state.access_bootstrapped() == Index(0) || state.servers_secret().is_none();
-    let management = management.filter(|secret| !is_there(secret) && may_create);
+    // Do not create the token again after an operator has deleted it.
+    let management = management.filter(|_| state.access_bootstrapped() == Index(0));
     let servers = lictor_acl::new_servers_secret();
     (!complete).then(|| AccessCommand::Initialise { management, accessor: Uuid::new_v4(), servers })
 }
@@ -128,13 +128,13 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_does_not_take_the_configured_token_away() {
+    fn the_configured_token_is_not_created_again_after_a_restore() {
         let mut loader = Loader::default();
         loader.push(Record::Access(AccessRow::Bootstrapped(Index(5))));
         let mut state = loader.finish(Index(9));
         let first = commands(&state, &acl(SECRET), false, Time(1));
         apply(&mut state, first);
-        assert!(state.access_token_by_secret(Secret::new(SECRET).digest()).is_some());
+        assert!(state.access_token_by_secret(Secret::new(SECRET).digest()).is_none());
         assert_eq!(state.access_bootstrapped(), Index(5));
         assert!(commands(&state, &acl(SECRET), false, Time(1)).is_empty());
     }

@@ -47,7 +47,7 @@ pub async fn may_add(
     if !member.tags.contains_key(tags::FORMED) {
         return true;
     }
-    let remedy = "check the join addresses, or empty its data directory";
+    let remedy = "check the join addresses, or move its data directory aside";
     let report = match client.servers(rpc, true, by).await {
         Ok(report) => report,
         // It may lack the servers' current secret, and has no leader to ask about it.

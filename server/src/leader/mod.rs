@@ -37,6 +37,7 @@ use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
 use lictor_config::Acl;
 use lictor_gossip::{Member, MemberStatus, Pool, tags};
 use lictor_http::json::operator::HealthRow;
+use lictor_node::JoinTargets;
 use lictor_proto::client::Client;
 use lictor_registry::{
     command::{Command, Outcome},
@@ -81,6 +82,8 @@ pub struct Duties {
     pub address: ServerAddress,
     /// The number of servers that form the cluster. 0 waits to be added to one.
     pub expect: usize,
+    /// Where a cluster may exist already.
+    pub join_targets: JoinTargets,
     /// The data directory, which stores an agreement. `None` with `-dev`.
     pub data_dir: Option<PathBuf>,
     pub datacenter: String,
@@ -129,6 +132,7 @@ impl Duties {
             agreed,
             agreed_at,
             formed: false,
+            has_found_cluster: false,
             unmet,
             shown: None,
             brake: FailureLimiter::default(),
@@ -152,6 +156,8 @@ struct Run {
     /// Since when this server waits for the others of the agreement. `None` once the warning has been logged.
     agreed_at: Option<Instant>,
     formed: bool,
+    /// Whether this server has logged that it waits for an existing cluster.
+    has_found_cluster: bool,
     unmet: MissingMembers,
     shown: Option<BTreeMap<String, String>>,
     brake: FailureLimiter,
@@ -241,18 +247,40 @@ impl Run {
         servers.is_empty() || servers.iter().eq(agreed.servers().keys())
     }
 
+    fn formation_step(&self) -> Step {
+        let duties = &self.duties;
+        if duties.expect == 1 {
+            return Step::Initialise(Agreement::alone(duties.raft_id, duties.address.clone()).servers().clone());
+        }
+        let members = duties.pool.members();
+        formation::next(duties.raft_id, duties.expect, self.agreed.as_ref(), &members, &duties.datacenter)
+    }
+
+    /// Whether the next step would begin a new cluster although one is running. A server of `-dev` always has its own.
+    async fn would_form_second_cluster(&self) -> bool {
+        let Duties { data_dir, join_targets, pool, expect, .. } = &self.duties;
+        let is_undecided = self.agreed.is_none() || *expect == 1;
+        data_dir.is_some() && is_undecided && (join_targets.lead_to_cluster().await || pool.knows_server())
+    }
+
     async fn form(&mut self) -> Result<(), String> {
         let duties = &self.duties;
         self.formed = duties.raft.is_initialized().await.map_err(|error| error.to_string())?;
         if self.formed {
             return Ok(());
         }
-        let step = if duties.expect == 1 {
-            Step::Initialise(Agreement::alone(duties.raft_id, duties.address.clone()).servers().clone())
-        } else {
-            let members = duties.pool.members();
-            formation::next(duties.raft_id, duties.expect, self.agreed.as_ref(), &members, &duties.datacenter)
-        };
+
+        let step = self.formation_step();
+        if step != Step::Wait && self.would_form_second_cluster().await {
+            if !std::mem::replace(&mut self.has_found_cluster, true) {
+                tracing::info!("a cluster exists already; waiting for its leader to add this server");
+            }
+            return Ok(());
+        }
+        // The pool may have changed while the join targets were asked.
+        if step != self.formation_step() {
+            return Ok(());
+        }
         match step {
             Step::Wait => self.warn_of_stalled_agreement(),
             Step::Agree(agreement) => {

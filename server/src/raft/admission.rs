@@ -39,19 +39,19 @@ pub(super) enum AdmissionError {
     #[error(transparent)]
     OtherCluster(#[from] OtherCluster),
     #[error(
-        "the server at {0} belongs to a cluster without the other one; check the join addresses, or empty the data \
+        "the server at {0} belongs to a cluster without the other one; check the join addresses, or move aside the data \
          directory of the server that should change its cluster"
     )]
     Stranger(String),
     #[error(
         "the logs of the servers have diverged: the one at {address} has reached {position} in another history, because \
          servers were recovered by peers.json or restored from older disks; save what you need of the server that the \
-         majority does not follow (snapshot save -stale), and empty its data directory"
+         majority does not follow (snapshot save -stale), and move its data directory aside"
     )]
     Diverged { address: String, position: Position },
     #[error(
-        "the server at {0} was recovered by peers.json without the other one; stop the excluded server, and empty its \
-         data directory"
+        "the server at {0} was recovered by peers.json without the other one; stop the excluded server, and move its \
+         data directory aside"
     )]
     Excluded(String),
 }

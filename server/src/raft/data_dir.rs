@@ -32,6 +32,10 @@ use super::{
 const FORMAT: u32 = 3;
 const FORMAT_WITH_LEVEL: u32 = 4;
 
+/// The advice for a server whose stored data is damaged.
+pub(super) const DAMAGE_REMEDY: &str = "move this server's data directory aside (it may have backups); then let it join again if \
+    the other servers have a leader, and otherwise recover one of them or restore a snapshot";
+
 const IDENTITY: &str = "server.json";
 const RAFT: &str = "raft";
 const LOCK: &str = "lock";
@@ -50,6 +54,8 @@ const HARMLESS: [&str; 10] = [
     "last-good.state",
     "last-used.state",
 ];
+/// The default folders of archives. They may have any content.
+const ARCHIVE_FOLDERS: [&str; 3] = ["backups", "before-restore", "before-upgrade"];
 
 /// The identity stored in `server.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -290,18 +296,30 @@ fn lock(path: &Path) -> Result<Lock, DataDirError> {
     }
 }
 
-/// Checks that a directory without an identity is new: it contains only files from [`HARMLESS`].
+/// Checks that a directory without an identity is new: it contains only files from [`HARMLESS`], and archives.
 fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
     for entry in fs::read_dir(path).map_err(|source| io_error(path, source))? {
         let entry = entry.map_err(|source| io_error(path, source))?.file_name();
         if entry == RAFT {
             return Err(DataDirError::Nameless(path.join(RAFT)));
         }
-        if !HARMLESS.iter().any(|harmless| entry == *harmless) {
+        if !HARMLESS.iter().any(|harmless| entry == *harmless) && !has_only_archives(&path.join(&entry)) {
             return Err(DataDirError::Foreign { path: path.to_owned(), entry: entry.to_string_lossy().into_owned() });
         }
     }
     Ok(())
+}
+
+/// Whether this is an archive, finished or not, or a folder of them. Operators keep those when they empty a data directory.
+fn has_only_archives(path: &Path) -> bool {
+    if ARCHIVE_FOLDERS.iter().any(|folder| path.ends_with(folder)) {
+        return true;
+    }
+    let Ok(entries) = fs::read_dir(path) else {
+        return path.extension().is_some_and(|extension| extension == "snap" || extension == "unfinished");
+    };
+    let mut entries = entries.peekable();
+    entries.peek().is_some() && entries.all(|entry| entry.is_ok_and(|entry| has_only_archives(&entry.path())))
 }
 
 fn create(path: &Path, file: &Path, owner: &Owner) -> Result<Identity, DataDirError> {
@@ -459,6 +477,25 @@ mod tests {
             assert!(error.contains("server.json: the data needs level 99"), "{error}");
         });
         assert_eq!(operations, [Operation::SyncDirectory(dir.path().into())]);
+    }
+
+    #[test]
+    fn archives_may_stay_in_an_emptied_directory() {
+        for (file, is_accepted) in [
+            ("backups/notes.txt", true),
+            ("before-restore/1.snap.new", true),
+            ("mine/hourly/dc1.snap", true),
+            (".backup-one.unfinished", true),
+            ("mine/notes.txt", false),
+            ("raft/1.snap", false),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(&path, "").unwrap();
+            assert_eq!(DataDir::open(dir.path(), &owner()).is_ok(), is_accepted, "{file}");
+            assert!(path.exists());
+        }
     }
 
     #[test]

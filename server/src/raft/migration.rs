@@ -19,6 +19,7 @@ use std::{
 use lictor_base::durable_files;
 
 use super::{
+    data_dir::DAMAGE_REMEDY,
     fail_point::FailPoint,
     snapshot,
     store::{self, StateStore, StoreError},
@@ -43,7 +44,7 @@ pub enum MigrationError {
     },
     /// The latest snapshot cannot be used.
     #[error(
-        "{path}: {reason}; restore the file, or empty this server's data directory and let it join again",
+        "{path}: {reason}; restore the file, or {DAMAGE_REMEDY}",
         path = path.display()
     )]
     Snapshot {

@@ -44,6 +44,7 @@ use lictor_net::tls::{Issued, Tls};
 use lictor_registry::view::{Reader, Writer};
 use uuid::Uuid;
 
+pub use self::membership::join_targets::JoinTargets;
 pub use self::{
     applications::BindError, handover::inherit_sockets, logging::file::LogFileError,
     membership::server_addresses::server_addresses, run::run,

@@ -6,11 +6,12 @@
 
 use std::{
     fs,
+    io::Read,
     path::Path,
     time::{Duration, Instant},
 };
 
-use lictor_tests::{agent::Agent, child, cluster::Cluster, namespaces::enter_test, wait};
+use lictor_tests::{agent::Agent, child, cluster::Cluster, doctor, namespaces::enter_test, wait};
 
 /// Size of the file system, in bytes: much more than an empty log needs.
 const DISK_BYTES: usize = 24 << 20;
@@ -131,4 +132,28 @@ fn two_servers_go_on_when_the_disk_of_the_third_is_full() {
         wait::ensure(answer.status == 200, || format!("{}", answer.status))
     });
     has_all(&cluster.servers[0], &acknowledged);
+}
+
+#[test]
+fn old_backups_give_way_on_a_small_disk() {
+    if !enter_test() {
+        return;
+    }
+    let agent = Agent::server("server-1", 1).argument(r#"-hcl=backup { interval = "1s" retain = 48 }"#);
+    mount(&agent.data_directory());
+    let agent = agent.started();
+    // A random value keeps its size in an archive.
+    let mut noise = vec![0; 200_000];
+    fs::File::open("/dev/urandom").unwrap().read_exact(&mut noise).unwrap();
+    agent.http().require("PUT", "/v1/kv/noise", &noise).unwrap();
+    // Leaves twice the reserve, and room for a few backups.
+    let disk = rustix::fs::statvfs(agent.data_directory()).unwrap();
+    let free = usize::try_from(disk.f_bavail * disk.f_frsize).unwrap();
+    fs::write(agent.data_directory().join("ballast"), vec![0; free - DISK_BYTES / 5 - 7 * noise.len()]).unwrap();
+
+    doctor::wait_for(&agent, &[("warning backup", "too small for all backups")]);
+    let count = || agent.log().matches("backup written").count();
+    let before = count();
+    wait::until("backups continue", LIMIT, || wait::ensure(count() >= before + 2, || agent.log()));
+    assert!(!agent.log().contains("backup failed"), "{}", agent.log());
 }

@@ -4,6 +4,7 @@
 //! it therefore takes a backup at once.
 
 mod names;
+mod space;
 mod store;
 
 use std::{sync::Arc, time::Duration};
@@ -27,6 +28,8 @@ use crate::raft::RaftNode;
 const PAUSE: Duration = Duration::from_millis(250);
 /// The shortest and the longest pause after a failure.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// The time between two looks at the free space of the data directory.
+const SPACE_INTERVAL: Duration = Duration::from_secs(10);
 /// Time limit of one backup.
 const LIMIT: Duration = Duration::from_secs(3600);
 
@@ -43,8 +46,16 @@ pub fn start(
 ) -> Result<(), String> {
     let Some(settings) = config.backup.clone() else { return Ok(()) };
     BACKUP_INTERVAL.reach(settings.interval.as_secs());
-    let schedule =
-        Schedule { store: Store::new(&settings.place, config)?, settings, archives, raft, notices, newest: None };
+    let schedule = Schedule {
+        store: Store::new(&settings.place, config)?,
+        settings,
+        archives,
+        raft,
+        notices,
+        newest: None,
+        space_checked: Instant::now(),
+        fitting: None,
+    };
     tasks.spawn_loop("backups", schedule.run());
     Ok(())
 }
@@ -57,6 +68,9 @@ struct Schedule {
     notices: Notices,
     /// The newest backup that this server has seen.
     newest: Option<Time>,
+    space_checked: Instant,
+    /// How many backups were left after the last removal for lack of space. `None` once more of them fit.
+    fitting: Option<usize>,
 }
 
 impl Schedule {
@@ -64,6 +78,7 @@ impl Schedule {
         let (mut due, mut retries, mut logged) = (Instant::now(), Backoff::new(RETRY.0, RETRY.1), None);
         loop {
             sleep(PAUSE).await;
+            self.watch_space().await;
             let Some(cluster) = self.archives.reader.base().cluster().filter(|_| self.raft.is_leader()) else {
                 self.notices.set(Kind::Backup, None);
                 due = Instant::now();
@@ -87,7 +102,24 @@ impl Schedule {
                 self.settings.interval.saturating_sub(self.age())
             };
             due = Instant::now() + pause;
-            self.notices.set(Kind::Backup, failure.map(|error| self.symptom(&error)));
+            let symptom = failure.map(|error| self.symptom(&error));
+            self.notices.set(Kind::Backup, symptom.or_else(|| self.fitting.map(lack_of_space)));
+        }
+    }
+
+    /// Lets backups give way to a growing registry, also on a server that no longer leads.
+    async fn watch_space(&mut self) {
+        if self.space_checked.elapsed() < SPACE_INTERVAL {
+            return;
+        }
+        self.space_checked = Instant::now();
+        let Some(cluster) = self.archives.reader.base().cluster() else { return };
+        let names = Names::new(&self.archives.datacenter, cluster);
+        if self.store.shares_disk().await
+            && let Ok(files) = self.store.list(&names.start).await
+            && let Err(error) = self.make_room(&names, &mut names.times(&files, Time::now())).await
+        {
+            tracing::debug!(error, "cannot remove old backups");
         }
     }
 
@@ -112,10 +144,27 @@ impl Schedule {
         self.prune(names, &mut times).await
     }
 
-    async fn prune(&self, names: &Names, times: &mut Vec<Time>) -> Result<(), String> {
+    async fn prune(&mut self, names: &Names, times: &mut Vec<Time>) -> Result<(), String> {
         while self.settings.retain.is_some_and(|retain| times.len() > retain.get()) {
             self.store.remove(&names.of(times[0])).await?;
             times.remove(0);
+        }
+        self.make_room(names, times).await
+    }
+
+    /// Removes the oldest backups if the disk is too small, unless the operator keeps all of them.
+    async fn make_room(&mut self, names: &Names, times: &mut Vec<Time>) -> Result<(), String> {
+        if self.settings.retain.is_none() {
+            return Ok(());
+        }
+        let surplus = self.store.surplus(times.iter().map(|time| names.of(*time)).collect()).await?;
+        self.fitting = self.fitting.filter(|fitting| times.len() <= *fitting);
+        for _ in 0..surplus {
+            let file = names.of(times[0]);
+            self.store.remove(&file).await?;
+            times.remove(0);
+            self.fitting = Some(times.len());
+            tracing::warn!(file, kept = times.len(), "removed an old backup for lack of space");
         }
         Ok(())
     }
@@ -139,4 +188,10 @@ impl Schedule {
         };
         symptom.with(format!("{error}; the last good one: {}", self.newest.map_or_else(|| "none known".into(), moment)))
     }
+}
+
+fn lack_of_space(fitting: usize) -> Symptom {
+    let remedy = "Free some space, lower backup.retain, or set backup.path";
+    Symptom::warning(Kind::Backup, "The disk is too small for all backups", remedy)
+        .with(format!("it has room for {fitting}"))
 }

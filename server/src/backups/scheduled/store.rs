@@ -15,6 +15,8 @@ use lictor_config::{BackupPlace, Config};
 use lictor_registry::state::State;
 use lictor_telemetry::host;
 
+use super::space::Space;
+
 /// A backup leaves a tenth of the data directory's disk free, or this many bytes: a server stops when that disk is full.
 const RESERVE_BYTES: u64 = 1 << 30;
 /// The free space is checked before each write of at most this many bytes.
@@ -28,6 +30,8 @@ pub struct Store {
     /// Named after the server, because servers may share a directory.
     unfinished: PathBuf,
     data_dir: Option<PathBuf>,
+    /// How much of the last backup was written if it has failed, otherwise 0.
+    failed_bytes: u64,
 }
 
 impl Store {
@@ -41,7 +45,7 @@ impl Store {
             }
         };
         let unfinished = directory.join(format!(".backup-{}.unfinished", query::encode(&config.node_name)));
-        Ok(Self { directory, bucket, unfinished, data_dir })
+        Ok(Self { directory, bucket, unfinished, data_dir, failed_bytes: 0 })
     }
 
     /// The names of the files, at least of those that begin with `start`.
@@ -57,7 +61,7 @@ impl Store {
     }
 
     /// Adds the verified archive of a state, durably.
-    pub async fn add(&self, name: &str, manifest: Manifest, state: Arc<State>) -> Result<(), String> {
+    pub async fn add(&mut self, name: &str, manifest: Manifest, state: Arc<State>) -> Result<(), String> {
         let data_dir = self.data_dir.clone();
         let added = async {
             on_disk(self.unfinished.clone(), move |path| write(path, manifest, &state, data_dir.as_deref())).await?;
@@ -68,7 +72,32 @@ impl Store {
             }
         };
         let added = added.await;
+        self.failed_bytes = on_disk(self.unfinished.clone(), |path| Ok(path.metadata()?.len())).await.unwrap_or(0);
         added.and(on_disk(self.unfinished.clone(), durable_files::remove).await)
+    }
+
+    /// Whether the backups use the disk of the data directory.
+    pub async fn shares_disk(&self) -> bool {
+        let Some(data_dir) = self.data_dir.clone().filter(|_| self.bucket.is_none()) else { return false };
+        on_disk(self.directory.clone(), move |directory| Ok(is_same_disk(directory, &data_dir))).await.unwrap_or(false)
+    }
+
+    /// How many of these backups, the oldest first, must go for lack of space.
+    pub async fn surplus(&self, files: Vec<String>) -> Result<usize, String> {
+        if self.bucket.is_some() {
+            return Ok(0);
+        }
+        let shares_disk = self.shares_disk().await;
+        let failed_bytes = self.failed_bytes;
+        let measure = move |directory: &Path| {
+            let sizes = files.iter().map(|file| Ok(directory.join(file).metadata()?.len()));
+            let sizes = sizes.collect::<io::Result<Vec<u64>>>()?;
+            let disk = host::disk(directory)?;
+            let reserve = if shares_disk { reserve(&disk) } else { 0 };
+            let next = failed_bytes.max(sizes.last().copied().unwrap_or(0));
+            Ok(Space { free: disk.free, reserve, next }.surplus(&sizes))
+        };
+        on_disk(self.directory.clone(), measure).await
     }
 
     pub async fn remove(&self, name: &str) -> Result<(), String> {
@@ -90,8 +119,7 @@ async fn on_disk<T: Send + 'static>(
 fn write(path: &Path, manifest: Manifest, state: &State, data_dir: Option<&Path>) -> io::Result<()> {
     durable_files::remove(path)?;
     let file = durable_files::options().write(true).create_new(true).open(path)?;
-    let device = file.metadata()?.dev();
-    let shared = data_dir.filter(|directory| directory.metadata().is_ok_and(|directory| directory.dev() == device));
+    let shared = data_dir.filter(|directory| is_same_disk(directory, path));
     let mut writer = BufWriter::with_capacity(WRITE_BYTES, Sparing { file: &file, shared });
     lictor_archive::write(&mut writer, manifest, state, false)?;
     writer.flush()?;
@@ -118,9 +146,17 @@ impl Write for Sparing<'_> {
     }
 }
 
+fn is_same_disk(one: &Path, other: &Path) -> bool {
+    matches!((one.metadata(), other.metadata()), (Ok(one), Ok(other)) if one.dev() == other.dev())
+}
+
+fn reserve(disk: &host::Disk) -> u64 {
+    RESERVE_BYTES.min(disk.total / 10)
+}
+
 fn require_reserve(data_dir: &Path) -> io::Result<()> {
     let disk = host::disk(data_dir)?;
-    if disk.free >= RESERVE_BYTES.min(disk.total / 10) {
+    if disk.free >= reserve(&disk) {
         return Ok(());
     }
     let free = disk.free >> 20;

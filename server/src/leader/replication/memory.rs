@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use lictor_base::cluster::ClusterId;
 use lictor_registry::{
     history::{Continuity, History, Position},
     model::Index,
@@ -14,6 +15,8 @@ use super::rows::RowId;
 pub struct Memory {
     /// A state of the primary that contains all remembered versions. `None` if its version does not tell its history.
     position: Option<Position>,
+    /// The cluster of that state.
+    cluster: Option<ClusterId>,
     /// The index of the last restore in this datacenter.
     restored_here: Index,
     copied: BTreeMap<RowId, Index>,
@@ -31,6 +34,12 @@ impl Memory {
             self.copied.clear();
         }
         (self.position, self.restored_here) = (primary.map(History::position), restored_here);
+        self.cluster = primary.and_then(|history| history.cluster);
+    }
+
+    /// Whether the rows were copied from another cluster than this one.
+    pub fn is_of_other_cluster(&self, primary: &History) -> bool {
+        self.cluster.is_some() && self.cluster != primary.cluster
     }
 
     /// Whether this version of a row has been copied.

@@ -2,6 +2,8 @@
 //!
 //! Removals are written first, because they revoke access and need nothing but the lists. A list or a row that cannot be
 //! read is reported and skipped; its local copy stays.
+//!
+//! A primary that was rebuilt is empty until its restore. It has deleted nothing, so nothing is copied from it until then.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +12,9 @@ use lictor_acl::Replication;
 use lictor_consul_json::acl;
 use lictor_registry::{
     command::{AccessCommand, Command},
-    model::{Index, timeline::Cause},
-    state::AccessRow,
+    history::History,
+    model::{ANONYMOUS, Index, SecretDigest, timeline::Cause},
+    state::{AccessRow, State},
 };
 use serde_json::Value;
 
@@ -27,6 +30,9 @@ use crate::raft::ProposeError;
 const ROWS: usize = 64;
 /// The most rows that are requested at the same time.
 const CONCURRENT_READS: usize = 16;
+
+const PRIMARY_IS_NEW: &str = "the primary datacenter is a new cluster, so this one keeps its tokens and policies: restore a \
+    snapshot there (to discard them instead, save and restore a snapshot of the new cluster)";
 
 /// The result of a round.
 pub struct Outcome {
@@ -51,6 +57,13 @@ struct List {
     kind: Kind,
     index: Index,
     rows: BTreeMap<RowId, Value>,
+}
+
+impl List {
+    /// Whether the primary does not have this row of the local `state`.
+    fn lacks(&self, id: &RowId, state: &State) -> bool {
+        self.rows.get(id).is_none_or(|row| id.is_replaced(row, state))
+    }
 }
 
 /// A row to write, with its version in the primary datacenter; `None` for a removal.
@@ -81,12 +94,16 @@ impl<'a> Round<'a> {
         let history = self.replicator.primary().history().await.map_err(|error| error.to_string())?;
         // A new leader may not have applied the rows that the former one has copied.
         reader.reach(raft.read_index().await.map_err(|error| error.to_string())?).await;
-        self.memory.advance(history.as_ref(), reader.base().restored());
         self.has_history = history.is_some();
         let mut lists = Vec::new();
         for kind in Kind::ALL.into_iter().filter(|kind| *tokens || *kind != Kind::Token) {
             lists.extend(self.list(kind).await);
         }
+        if history.as_ref().is_some_and(|history| self.awaits_restore(history, &lists)) {
+            return Err(PRIMARY_IS_NEW.into());
+        }
+
+        self.memory.advance(history.as_ref(), reader.base().restored());
         self.remove_deleted(&lists).await?;
         for list in &lists {
             let skipped = self.skipped.len();
@@ -102,6 +119,24 @@ impl<'a> Round<'a> {
         // A change or a restore since the history was read may have made the lists inconsistent with it or each other.
         let index = lists.first().map(|list| list.index);
         Ok(index.map(|index| history.map_or(index, |history| index.min(history.index.max(Index(1))))))
+    }
+
+    /// Whether the primary is another cluster than the source of the local copies, and has restored no snapshot.
+    fn awaits_restore(&self, history: &History, lists: &[List]) -> bool {
+        let state = self.replicator.reader.base();
+        if history.restored > Index(0) {
+            return false;
+        }
+        if self.memory.is_of_other_cluster(history) {
+            return Kind::ALL.iter().any(|kind| !kind.copies(&state).is_empty());
+        }
+
+        // A new leader remembers no cluster. But only a new registry has created both the anonymous token and the
+        // replication token again since they were copied.
+        let Some(tokens) = lists.iter().find(|list| list.kind == Kind::Token) else { return false };
+        let secret = SecretDigest::of(self.replicator.authority.own().replication.expose());
+        let copy = state.access_token_by_secret(secret).filter(|token| !token.is_local);
+        copy.is_some_and(|copy| [copy.accessor, ANONYMOUS].iter().all(|id| tokens.lacks(&RowId::Token(*id), &state)))
     }
 
     async fn list(&mut self, kind: Kind) -> Option<List> {
@@ -122,8 +157,7 @@ impl<'a> Round<'a> {
         let state = self.replicator.reader.base();
         let mut removals = Vec::new();
         for list in lists.iter().rev() {
-            let is_deleted = |id: &RowId| list.rows.get(id).is_none_or(|row| id.is_replaced(row, &state));
-            let deleted = list.kind.copies(&state).into_iter().filter(is_deleted);
+            let deleted = list.kind.copies(&state).into_iter().filter(|id| list.lacks(id, &state));
             removals.extend(deleted.map(|id| Write { row: id.removal(), id, version: None }));
         }
         drop(state);

@@ -23,7 +23,7 @@ use super::{
     disk::{Disk, Segment, locked},
     frame::{self, Frames, Kind},
 };
-use crate::raft::{Entry, format};
+use crate::raft::{Entry, data_dir::DAMAGE_REMEDY, format};
 
 /// A segment of at least this many bytes is followed by a new one.
 pub(super) const SEGMENT_BYTES: u64 = 8 << 20;
@@ -432,10 +432,6 @@ fn number(content: &[u8]) -> io::Result<u64> {
 }
 
 fn damaged(disk: &dyn Disk, number: u64, reason: impl std::fmt::Display) -> io::Error {
-    let reason = format!(
-        "{} is damaged: {reason}; restore the directory from a backup, or empty this server's data directory and let \
-         it join again",
-        disk.name(number)
-    );
+    let reason = format!("{} is damaged: {reason}; {DAMAGE_REMEDY}", disk.name(number));
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }

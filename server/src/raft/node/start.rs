@@ -15,6 +15,7 @@ use super::{Inner, LatestConnection, RaftNode, RaftSettings, StartError, propose
 use crate::raft::{
     ChangeSink,
     admission::Admission,
+    data_dir::DAMAGE_REMEDY,
     environment,
     levels::Levels,
     log::LogStore,
@@ -27,11 +28,9 @@ use crate::raft::{
 /// The subdirectory of the data directory that holds the log and the state.
 const RAFT_DIR: &str = "raft";
 /// The commit index is beyond the end of both the log and the stored state.
-const END_IS_MISSING: &str = "committed entries are missing at its end; restore the directory from a backup, or \
-    empty this server's data directory and let it join again";
+const END_IS_MISSING: &str = "committed entries are missing at its end";
 /// The log begins after the end of the stored state.
-const BEGINNING_IS_MISSING: &str = "it continues a later state than the one in state.redb; restore the directory from \
-    a backup, or empty this server's data directory and let it join again";
+const BEGINNING_IS_MISSING: &str = "it continues a later state than the one in state.redb";
 
 impl RaftNode {
     /// Starts a node. Before it returns, it opens the log, loads the stored state into the view and
@@ -109,10 +108,11 @@ fn open(data_dir: Option<&Path>, tasks: Tasks) -> Result<(LogStore, Arc<StateSto
     let place = path.as_ref().map_or_else(|| "in memory".to_owned(), |path| path.display().to_string());
     let log = LogStore::open(path.clone(), move |reason| tasks.fail(format!("{reason} ({place})")));
     let failed = |reason| StartError::Log { path: path.unwrap_or_else(|| PathBuf::from("in memory")), reason };
+    let damaged = |problem| io::Error::other(format!("{problem}; {DAMAGE_REMEDY}"));
     let applied = stored.meta.last_log_id;
     match log {
-        Ok(log) if log.committed() > log.last().max(applied) => Err(failed(io::Error::other(END_IS_MISSING))),
-        Ok(log) if log.purged() > applied => Err(failed(io::Error::other(BEGINNING_IS_MISSING))),
+        Ok(log) if log.committed() > log.last().max(applied) => Err(failed(damaged(END_IS_MISSING))),
+        Ok(log) if log.purged() > applied => Err(failed(damaged(BEGINNING_IS_MISSING))),
         Ok(log) => Ok((log, Arc::new(store), stored)),
         Err(reason) => Err(failed(reason)),
     }

@@ -63,6 +63,7 @@ use self::{
 pub(super) use self::{keys::IncomingKeys, transfer::StoredSnapshot};
 use super::{
     SnapshotMeta,
+    data_dir::DAMAGE_REMEDY,
     fail_point::FailPoint,
     format,
     log::disk::Segment,
@@ -99,8 +100,7 @@ pub enum StoreError {
     },
     /// The file's contents have been damaged.
     #[error(
-        "{path} is damaged ({reason}); restore the data directory from a backup, or empty this server's data directory \
-         and let it join again",
+        "{path} is damaged ({reason}); {DAMAGE_REMEDY}",
         path = path.display()
     )]
     Damaged {

@@ -3,6 +3,7 @@
 pub mod coordinates;
 mod discovery;
 pub mod join;
+pub mod join_targets;
 pub mod keyring;
 pub mod rejoin;
 pub mod rejoin_addresses;

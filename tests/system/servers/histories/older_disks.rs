@@ -83,7 +83,7 @@ fn a_server_that_a_majority_from_older_disks_has_left_behind_keeps_its_data_and_
     wait::until("it is reported", LIMIT, || has_health(&cluster.servers[0], 0, &["server-1", "server-2"]));
 
     // The remedy that the log names.
-    assert!(cluster.servers[2].log().contains("empty its data directory"));
+    assert!(cluster.servers[2].log().contains("move its data directory aside"));
     cluster.servers[2].kill();
     fs::remove_dir_all(cluster.servers[2].data_directory()).unwrap();
     cluster.servers[2].start();

@@ -1,0 +1,75 @@
+//! Decides whether the tokens of `initial_management` and `initial_dns` outlive the restore of an archive that lacks them.
+//!
+//! They do if the archive comes from servers with other settings, so that an operator who fills a new cluster keeps access. If those
+//! servers had the same secret in their settings, the token was deleted on purpose.
+
+use lictor_archive::Manifest;
+use lictor_config::Acl;
+use lictor_registry::{
+    model::SecretDigest,
+    state::{AccessRow, Record, State},
+};
+
+/// The secrets of these tokens in this server's settings.
+#[derive(Debug, Default)]
+pub struct InitialTokens(pub(super) Vec<SecretDigest>);
+
+impl InitialTokens {
+    #[must_use]
+    pub fn new(acl: &Acl) -> Self {
+        let secrets = [&acl.initial_management, &acl.initial_dns].into_iter();
+        let in_use = secrets.filter(|secret| acl.settings.enabled && !secret.is_none());
+        Self(in_use.map(|secret| SecretDigest::of(secret.expose())).collect())
+    }
+
+    /// The tokens of `present` to add to an archive that has the tokens `archived`.
+    pub(super) fn kept(&self, manifest: &Manifest, archived: &[SecretDigest], present: &State) -> Vec<Record> {
+        let was_configured = |secret| match &manifest.initial_tokens {
+            Some(configured) => configured.contains(secret),
+            // Release 0.2.0 does not list them. Its `init` creates both together, so one of them proves the other.
+            None => !manifest.is_consul() && self.0.iter().any(|secret| archived.contains(secret)),
+        };
+        let unknown = self.0.iter().filter(|secret| !archived.contains(secret) && !was_configured(*secret));
+        let tokens = unknown.filter_map(|secret| present.access_token_by_secret(*secret));
+        tokens.map(|token| Record::Access(AccessRow::Token(token.clone()))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use lictor_registry::{
+        model::{AccessToken, Index, Secret},
+        state::Loader,
+    };
+    use uuid::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn only_a_valid_token_that_the_archives_servers_never_had_is_kept() {
+        let digests = |secrets: &str| secrets.split_whitespace().map(SecretDigest::of).collect::<Vec<_>>();
+        for (case, format, configured, archived, present, expected) in [
+            ("both are archived", "lictor", Some("admin dns"), "admin dns", "admin dns", 0),
+            ("both were deleted before a rebuild", "lictor", Some("admin dns"), "", "admin dns", 0),
+            ("other files", "lictor", Some("a b"), "a b", "admin dns", 2),
+            ("a new secret in the files", "lictor", Some("a dns"), "dns", "admin dns", 1),
+            ("0.2.0, deleted before a rebuild", "lictor", None, "dns", "admin dns", 0),
+            ("0.2.0, both are deleted", "lictor", None, "a", "a", 0),
+            ("0.2.0, other files", "lictor", None, "a b", "admin dns", 2),
+            ("Consul", "", None, "admin", "admin dns", 1),
+        ] {
+            let manifest =
+                Manifest { format: format.into(), initial_tokens: configured.map(digests), ..Manifest::default() };
+            let mut loader = Loader::default();
+            for secret in present.split_whitespace() {
+                let token = AccessToken::new(Uuid::new_v4(), Secret::new(secret));
+                loader.push(Record::Access(AccessRow::Token(Arc::new(token))));
+            }
+            let kept =
+                InitialTokens(digests("admin dns")).kept(&manifest, &digests(archived), &loader.finish(Index(9)));
+            assert_eq!(kept.len(), expected, "{case}");
+        }
+    }
+}
