@@ -42,7 +42,31 @@ impl Cluster {
     /// As [`Cluster::init`].
     #[must_use]
     pub fn init_with(program: &Path, servers: usize, sidecars: usize, configure: impl Fn(Agent) -> Agent) -> Self {
-        let files = InitFiles::write(program, servers);
+        Self::of_files(InitFiles::write(program, servers, &[]), sidecars, configure)
+    }
+
+    /// Starts a further datacenter with `lictor init -primary`, and waits until it has settled.
+    ///
+    /// # Panics
+    /// As [`Cluster::init`] and [`Cluster::files`].
+    #[must_use]
+    pub fn add_datacenter(&self, name: &str, servers: usize, sidecars: usize) -> Self {
+        let flags = [format!("-datacenter={name}"), format!("-primary={}", self.files().directory().display())];
+        Self::of_files(InitFiles::write(&binary::path("lictor"), servers, &flags), sidecars, |agent| agent)
+    }
+
+    /// Starts a further server with `lictor init -add-server`, and waits until the cluster has settled.
+    ///
+    /// # Panics
+    /// As [`Cluster::init`] and [`Cluster::files`].
+    pub fn add_server(&mut self) {
+        let mut server = self.files.as_mut().expect("only `Cluster::init` writes files").add_server();
+        server.start();
+        self.servers.push(server);
+        self.settle();
+    }
+
+    fn of_files(files: InitFiles, sidecars: usize, configure: impl Fn(Agent) -> Agent) -> Self {
         let servers = files.servers().into_iter().map(&configure).collect();
         let mut cluster = Self { servers, sidecars: Vec::new(), files: Some(files) };
         cluster.servers.iter_mut().for_each(Agent::start);

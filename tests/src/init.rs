@@ -28,13 +28,13 @@ pub struct InitFiles {
 }
 
 impl InitFiles {
-    /// Runs `lictor init` for this many servers.
-    pub(crate) fn write(program: &Path, servers: usize) -> Self {
+    /// Runs `lictor init` for this many servers, with further `flags`.
+    pub(crate) fn write(program: &Path, servers: usize, flags: &[String]) -> Self {
         require_default_ports();
         let directory = TempDir::new().unwrap_or_else(|error| panic!("a temporary directory: {error}"));
         let servers: Vec<Ipv4Addr> = (0..servers).map(|_| ports::free_address()).collect();
         let list = servers.iter().map(Ipv4Addr::to_string).collect::<Vec<_>>().join(",");
-        succeeded(child::command(program).args(["init", "-servers", &list, "-out"]).arg(directory.path()));
+        succeeded(child::command(program).args(["init", "-servers", &list, "-out"]).arg(directory.path()).args(flags));
 
         let token = succeeded(admin_shell(&directory).args(["printenv", "CONSUL_HTTP_TOKEN"])).leak();
         Self { directory, servers, token }
@@ -48,12 +48,22 @@ impl InitFiles {
 
     /// The servers, with the command lines that `init` prints. They have not been started.
     pub(crate) fn servers(&self) -> Vec<Agent> {
-        let server = |(number, address): (usize, &Ipv4Addr)| {
-            Agent::with_default_ports(&format!("server-{number}"), *address)
-                .argument(format!("-config-dir={}", self.directory.path().join(address.to_string()).display()))
-                .shown(self.token)
-        };
-        (1..).zip(&self.servers).map(server).collect()
+        (1..=self.servers.len()).map(|number| self.server(number)).collect()
+    }
+
+    /// Runs `lictor init -add-server`. The server has not been started.
+    pub(crate) fn add_server(&mut self) -> Agent {
+        let address = ports::free_address();
+        succeeded(self.admin(&["init", "-add-server", &address.to_string(), "-out"]).arg(self.directory()));
+        self.servers.push(address);
+        self.server(self.servers.len())
+    }
+
+    fn server(&self, number: usize) -> Agent {
+        let address = self.servers[number - 1];
+        Agent::with_default_ports(&format!("server-{number}"), address)
+            .argument(format!("-config-dir={}", self.directory().join(address.to_string()).display()))
+            .shown(self.token)
     }
 
     /// A sidecar with a new invitation. It has not been started. Flags give it the name and the address that a real host has.

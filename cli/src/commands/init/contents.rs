@@ -1,99 +1,114 @@
-//! The files of a new cluster: a CA, a folder for each server, and the environment of an operator's shell.
+//! The files of a new datacenter: the CA, a folder for each server, and the environment of an operator's shell.
 
-use std::{net::Ipv4Addr, path::Path};
+use std::path::Path;
 
-use lictor_base::consul_version::ConsulVersion;
-use lictor_base::text::shell_word;
+use anyhow::{bail, ensure};
+use lictor_base::{consul_version::ConsulVersion, text::shell_word};
 use lictor_gossip::GossipKey;
-use rcgen::{Issuer, KeyPair, SanType};
 use uuid::Uuid;
 
-use super::{output::Entry, servers::Address};
-use crate::commands::tls::{
-    authority,
-    certificate::{self, Purpose},
+use super::{
+    authority::{Authority, CA_FILE},
+    existing::Existing,
+    output::Entry,
+    servers::{Address, LAN_PORT, WAN_PORT, join_list},
 };
 
 /// The file for an operator's shell.
 pub const ADMIN_FILE: &str = "admin.env";
-/// The CA's files have the names that `lictor tls` looks for.
-const CA_FILE: &str = "consul-agent-ca.pem";
-/// The CA's private key.
-pub const CA_KEY_FILE: &str = "consul-agent-ca-key.pem";
-const CA_DAYS: i64 = 3650;
-const SERVER_DAYS: i64 = 1825;
+/// The settings in a server's folder.
+pub const SERVER_FILE: &str = "server.hcl";
 
-/// What all servers have in common.
-struct Cluster<'a> {
+/// What all servers of a datacenter have in common.
+pub struct Datacenter<'a> {
+    name: &'a str,
     servers: &'a [Address],
-    datacenter: &'a str,
-    gossip_key: GossipKey,
-    management_token: Uuid,
-    dns_token: Uuid,
+    authority: Authority,
+    version: String,
+    gossip_key: String,
+    management_token: String,
+    /// The settings of access control, in HCL.
+    access: String,
 }
 
-/// Creates the files, with new keys and secrets. `directory` is their absolute path.
-pub fn create(servers: &[Address], datacenter: &str, directory: &Path) -> anyhow::Result<Vec<Entry>> {
-    let (management_token, dns_token) = (Uuid::new_v4(), Uuid::new_v4());
-    let cluster = Cluster { servers, datacenter, gossip_key: GossipKey::generate()?, management_token, dns_token };
-    let (parameters, key) = (authority::base(None, CA_DAYS)?, KeyPair::generate()?);
-    let ca = parameters.self_signed(&key)?.pem();
-    let file = |name: &str, text| Entry::File(name.into(), text);
-    let mut entries = vec![
-        file(ADMIN_FILE, cluster.environment(directory)),
-        file(CA_FILE, ca.clone()),
-        file(CA_KEY_FILE, key.serialize_pem()),
-    ];
-    let issuer = Issuer::new(parameters, key);
-    for (number, server) in (1..).zip(servers) {
-        let (certificate, key) = cluster.certificate(server, &issuer)?;
-        let files = vec![
-            file("server.hcl", cluster.configuration(number, server)),
-            file("ca.pem", ca.clone()),
-            file("server.pem", certificate),
-            file("server-key.pem", key),
-        ];
-        entries.push(Entry::Folder(server.to_string(), files));
+impl<'a> Datacenter<'a> {
+    /// The first datacenter, with new keys and secrets.
+    pub fn primary(name: &'a str, servers: &'a [Address]) -> anyhow::Result<Self> {
+        let management_token = Uuid::new_v4().to_string();
+        Ok(Self {
+            name,
+            servers,
+            authority: Authority::generate()?,
+            version: ConsulVersion::CURRENT.name().into(),
+            gossip_key: GossipKey::generate()?.reveal(),
+            access: format!(
+                include_str!("primary.hcl.in"),
+                management_token = management_token,
+                dns_token = Uuid::new_v4()
+            ),
+            management_token,
+        })
     }
-    Ok(entries)
-}
 
-impl Cluster<'_> {
-    /// A server's certificate and its key, in PEM format.
-    fn certificate(&self, server: &Address, issuer: &Issuer<'_, KeyPair>) -> anyhow::Result<(String, String)> {
-        let name = format!("server.{}.consul", self.datacenter);
-        let mut parameters =
-            certificate::base(Purpose::Server, &name, &[name.clone(), "localhost".into()], SERVER_DAYS)?;
-        let own = match server {
-            Address::Ip(ip) => SanType::IpAddress(*ip),
-            Address::Name(name) => SanType::DnsName(name.as_str().try_into()?),
-        };
-        parameters.subject_alt_names.extend([own, SanType::IpAddress(Ipv4Addr::LOCALHOST.into())]);
-        let key = KeyPair::generate()?;
-        Ok((parameters.signed_by(&key, issuer)?.pem(), key.serialize_pem()))
+    /// A further datacenter, with the keys and secrets of the `primary` one.
+    pub fn secondary(name: &'a str, servers: &'a [Address], primary: &Existing) -> anyhow::Result<Self> {
+        let model = primary.model();
+        let primary_name = model.require("datacenter")?;
+        if let Some(other) = model.get("primary_datacenter").filter(|other| *other != primary_name) {
+            bail!("-primary: {primary_name} is not the primary datacenter (give the directory of {other})");
+        }
+        ensure!(name != primary_name, "-datacenter: {name} is the name of the primary datacenter (give another)");
+        for server in servers {
+            ensure!(
+                !primary.has_folder(server),
+                "-servers: {server} is a server of {primary_name} (give another address)"
+            );
+            primary.check_reachable(server)?;
+        }
+
+        let management_token = primary.management_token()?;
+        let access = format!(
+            include_str!("secondary.hcl.in"),
+            management_token = management_token,
+            dns_token = model.require("acl.tokens.dns").or_else(|_| model.require("acl.tokens.initial_dns"))?,
+            primary = primary_name,
+            join = join_list(&primary.addresses(), WAN_PORT),
+        );
+        Ok(Self {
+            name,
+            servers,
+            authority: primary.authority()?,
+            version: model.get("consul_version").unwrap_or(ConsulVersion::CURRENT.name()).into(),
+            gossip_key: model.require("encrypt")?.into(),
+            management_token,
+            access,
+        })
+    }
+
+    /// Creates the files. `directory` is their absolute path.
+    pub fn files(&self, directory: &Path) -> anyhow::Result<Vec<Entry>> {
+        let mut entries = vec![Entry::File(ADMIN_FILE.into(), self.environment(directory))];
+        entries.extend(self.authority.files());
+        for (number, server) in (1..).zip(self.servers) {
+            let mut files = self.authority.server_files(server, self.name)?;
+            files.push(Entry::File(SERVER_FILE.into(), self.configuration(number, server)));
+            entries.push(Entry::Folder(server.to_string(), files));
+        }
+        Ok(entries)
     }
 
     fn configuration(&self, number: usize, server: &Address) -> String {
-        let Self { servers, datacenter, gossip_key, management_token, dns_token } = self;
-        let bind = match server {
-            Address::Ip(ip) => *ip,
-            Address::Name(_) => Ipv4Addr::UNSPECIFIED.into(),
-        };
-        // Servers on loopback share a machine, and so cannot all use 127.0.0.1.
-        let client = if server.is_loopback() { bind } else { Ipv4Addr::LOCALHOST.into() };
-        let join: Vec<String> = servers.iter().map(|server| format!("\"{}:8301\"", server.host())).collect();
         format!(
             include_str!("server.hcl.in"),
             number = number,
-            count = servers.len(),
-            datacenter = datacenter,
-            bind = bind,
-            client = client,
-            join = join.join(", "),
-            version = ConsulVersion::CURRENT.name(),
-            gossip_key = gossip_key.reveal(),
-            management_token = management_token,
-            dns_token = dns_token,
+            count = self.servers.len(),
+            datacenter = self.name,
+            bind = server.bind(),
+            client = server.client(),
+            join = join_list(self.servers, LAN_PORT),
+            version = self.version,
+            gossip_key = self.gossip_key,
+            access = self.access,
         )
     }
 

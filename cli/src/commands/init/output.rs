@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, ensure};
 use lictor_base::durable_files;
 
-/// A file or a folder, with its name.
+/// A file or a folder, with its relative path.
 pub enum Entry {
     File(String, String),
     Folder(String, Vec<Entry>),
@@ -46,9 +46,12 @@ fn write_all(directory: &Path, entries: &[Entry], created: &mut Vec<Box<Path>>) 
         match entry {
             Entry::File(_, text) => {
                 let mut file = durable_files::options().write(true).create_new(true).open(&path)?;
-                created.push(path.into());
+                created.push(path.as_path().into());
                 file.write_all(text.as_bytes())?;
                 file.sync_all()?;
+                if let Some(folder) = path.parent().filter(|folder| *folder != directory) {
+                    durable_files::sync_directory(folder)?;
+                }
             }
             Entry::Folder(_, entries) => {
                 fs::DirBuilder::new().mode(0o700).create(&path)?;

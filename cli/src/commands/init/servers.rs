@@ -1,9 +1,15 @@
-//! The addresses in `init -servers`.
+//! The addresses of servers.
 
-use std::{fmt, net::IpAddr};
+use std::{
+    fmt,
+    net::{IpAddr, Ipv4Addr},
+};
 
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 
+/// The ports of gossip.
+pub const LAN_PORT: u16 = 8301;
+pub const WAN_PORT: u16 = 8302;
 /// The most servers. Each of them slows writes down.
 const MAX_SERVERS: usize = 15;
 
@@ -19,6 +25,19 @@ impl Address {
     /// Whether only its own machine reaches it.
     pub fn is_loopback(&self) -> bool {
         matches!(self, Self::Ip(ip) if ip.is_loopback())
+    }
+
+    /// The server's `bind_addr`.
+    pub fn bind(&self) -> IpAddr {
+        match self {
+            Self::Ip(ip) => *ip,
+            Self::Name(_) => Ipv4Addr::UNSPECIFIED.into(),
+        }
+    }
+
+    /// Its `client_addr`. Servers on loopback share a machine, and so cannot all use 127.0.0.1.
+    pub fn client(&self) -> IpAddr {
+        if self.is_loopback() { self.bind() } else { Ipv4Addr::LOCALHOST.into() }
     }
 
     /// The address as it precedes a port.
@@ -39,11 +58,17 @@ impl fmt::Display for Address {
     }
 }
 
+/// The items of a list such as `retry_join`.
+pub fn join_list<'a>(servers: impl IntoIterator<Item = &'a Address>, port: u16) -> String {
+    let items: Vec<String> = servers.into_iter().map(|server| format!("\"{}:{port}\"", server.host())).collect();
+    items.join(", ")
+}
+
 /// Reads a list of different addresses.
 pub fn parse(text: &str) -> anyhow::Result<Vec<Address>> {
     let mut servers = Vec::new();
     for word in text.split(|c: char| c == ',' || c.is_whitespace()).filter(|word| !word.is_empty()) {
-        let server = address(word)?;
+        let server = address(word).context("-servers")?;
         ensure!(!servers.contains(&server), "-servers: {word:?} is given twice (each server needs its own address)");
         servers.push(server);
     }
@@ -59,7 +84,8 @@ pub fn parse(text: &str) -> anyhow::Result<Vec<Address>> {
     Ok(servers)
 }
 
-fn address(word: &str) -> anyhow::Result<Address> {
+/// Reads one address.
+pub fn address(word: &str) -> anyhow::Result<Address> {
     let name = word.trim_end_matches('.').to_lowercase();
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
@@ -71,12 +97,12 @@ fn address(word: &str) -> anyhow::Result<Address> {
         name.split('.').all(is_label) && name.rsplit('.').next().is_some_and(|last| last.parse::<u64>().is_err());
     match word.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>() {
         Ok(ip) if ip.is_unspecified() || ip.is_multicast() => {
-            bail!("-servers: {word} is not the address of one host (give the one at which other hosts reach it)")
+            bail!("{word} is not the address of one host (give the one at which other hosts reach it)")
         }
         Ok(ip) => Ok(Address::Ip(ip)),
         Err(_) if name == "localhost" => Ok(Address::Ip([127, 0, 0, 1].into())),
         Err(_) if is_name => Ok(Address::Name(name)),
-        Err(_) => bail!("-servers: invalid address {word:?} (give IP addresses or host names, without ports)"),
+        Err(_) => bail!("invalid address {word:?} (give IP addresses or host names, without ports)"),
     }
 }
 
@@ -101,7 +127,7 @@ mod tests {
             let hosts = parse(text).map(|servers| servers.iter().map(Address::host).collect::<Vec<_>>().join(" "));
             match (hosts, expected) {
                 (Ok(hosts), Ok(expected)) => assert_eq!(hosts, expected),
-                (Err(error), Err(part)) if error.to_string().contains(part) => {}
+                (Err(error), Err(part)) if format!("{error:#}").contains(part) => {}
                 (other, _) => panic!("{text}: {other:?}"),
             }
         }

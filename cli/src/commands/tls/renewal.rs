@@ -14,6 +14,7 @@ use rustls_pki_types::{CertificateDer, pem::PemObject};
 use x509_parser::{extensions::GeneralName, prelude::X509Certificate};
 
 use super::{
+    MOST_DAYS,
     certificate::{self, Purpose},
     files, part,
 };
@@ -33,9 +34,9 @@ pub struct RenewalFlags {
     /// CA key [default: DOMAIN-agent-ca-key.pem]
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// Validity in days, from now
-    #[arg(long, value_name = "N", default_value_t = 365)]
-    days: i64,
+    /// Validity in days, from now [default: that of the existing certificate, and at least 365]
+    #[arg(long, value_name = "N")]
+    days: Option<i64>,
     /// Additional DNS name; repeatable
     #[arg(long, value_name = "NAME")]
     additional_dnsname: Vec<String>,
@@ -63,7 +64,9 @@ fn make(flags: &RenewalFlags, directory: &Path, out: &mut impl io::Write) -> any
     })?;
     let key = key_of(&old, &flags.existingkey)?;
 
-    let mut parameters = certificate::base(node.purpose, &node.text, &flags.additional_dnsname, flags.days)?;
+    let validity = old.validity().not_after.to_datetime() - old.validity().not_before.to_datetime();
+    let days = flags.days.unwrap_or(validity.whole_days().clamp(365, MOST_DAYS));
+    let mut parameters = certificate::base(node.purpose, &node.text, &flags.additional_dnsname, days)?;
     parameters.subject_alt_names.splice(0..0, names(&old)?);
     parameters.subject_alt_names.extend(flags.additional_ipaddress.iter().copied().map(SanType::IpAddress));
 
@@ -173,6 +176,9 @@ mod tests {
         assert_eq!([&before.0[..], &["DNSName(c.example)".to_owned()]].concat(), after.0);
         assert!(before.1 == after.1 && before.2 < after.2);
         assert!(!path.join("dc2-server-a.example-1-key.pem").exists());
+
+        renewed(&[format!("--existingcert={}", file("dc2-server-a.example-1.pem")), flags[1].clone()], path).unwrap();
+        assert!(read(&path.join("dc2-server-a.example-2.pem")).2 >= after.2, "the validity stays");
     }
 
     #[test]
