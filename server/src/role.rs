@@ -120,7 +120,7 @@ impl Role for ServerRole {
         self.running = Some(Running { raft: raft.clone(), node_id, client, authority: authority.clone() });
 
         let timers = SessionTimers::new(reader.clone());
-        let executor = start_executor(&config, timers.clone(), &raft, &reader, &authority, notices, &tasks)?;
+        let executor = start_executor(&config, timers.clone(), &raft, &reader, &authority, notices.clone(), &tasks)?;
         self.executor = Some(executor.clone());
         let enrollment = EnrollmentService::new(&config, &pool, &reader, &tls, &authority, &executor.consensus);
         enrollment.iter().for_each(|enrollment| enrollment.start(&tasks));
@@ -146,7 +146,7 @@ impl Role for ServerRole {
         last_seen::start(config.data_dir.clone(), config.rejoin_age_max, &tasks);
         reachability::start(raft.clone(), own_client().relayed(), &tasks);
         start_expiry(&config, timers, &raft, &reader, &tasks);
-        start_replication(&config, backend.clone(), &raft, &reader, &authority, &tasks);
+        start_replication(&config, backend.clone(), &raft, &reader, &authority, notices, &tasks);
         let duties = Duties {
             raft_id: prepared.raft_id,
             address,
@@ -244,10 +244,11 @@ fn start_replication(
     raft: &RaftNode,
     reader: &Reader,
     authority: &Arc<Authority>,
+    notices: Notices,
     tasks: &Tasks,
 ) {
     let (raft, reader, authority) = (raft.clone(), reader.clone(), authority.clone());
-    Replicator { backend, raft, reader, authority, tokens: config.acl.replicates_tokens }.start(tasks);
+    Replicator { backend, raft, reader, authority, tokens: config.acl.replicates_tokens, notices }.start(tasks);
 }
 
 /// This server, as the other servers know it.

@@ -33,7 +33,7 @@ use super::{
     leader_link::LeaderLink,
     leaderless,
     logging::{Level, file::RotatingFile},
-    membership::{coordinates, join::Joining, rejoin, rejoin_addresses, wan, wan_flood_join},
+    membership::{coordinates, join::Joining, rejoin, rejoin_addresses, unlisted_servers, wan, wan_flood_join},
     metric_sinks,
     notify::{Notifier, State},
     pid_file::PidFile,
@@ -196,6 +196,7 @@ async fn start<R: Role>(
     tokens::start(&authority, backend.clone(), reader.clone(), &tasks);
     let agent = Agent::new(agent_settings(&config, id), reader.clone(), backend.clone(), authority.clone());
     let containers = start_agent(&agent, &config, was_used, &notices, &groups.agent)?;
+    unlisted_servers::watch(flags.clone(), &config, pool.clone(), notices.clone(), &tasks);
     leaderless::start(backend.clone(), &tasks);
     if let Some(settings) = config.protection {
         protection::start(settings, reader.clone(), &tasks);

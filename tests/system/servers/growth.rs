@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use lictor_tests::{agent::Agent, cluster::Cluster, former, wait};
+use lictor_tests::{agent::Agent, cluster::Cluster, doctor, former, wait};
 use serde_json::json;
 
 const LIMIT: Duration = Duration::from_secs(40);
@@ -58,4 +58,21 @@ fn the_files_of_the_previous_release_get_a_server_and_a_datacenter() {
     let mut second = first.add_datacenter("dc2", 1, 1);
     second.add_server();
     second.agents().for_each(wait_for_key);
+}
+
+#[test]
+fn the_doctor_misses_the_address_of_an_added_server_until_its_file_is_copied() {
+    let mut cluster = Cluster::init(1, 0);
+    cluster.add_server();
+    let [first, added] = [0, 1].map(|number| cluster.servers[number].address(0).ip().to_string());
+    let file = cluster.files().directory().join(format!("{first}/join-{added}.hcl"));
+    let aside = file.with_extension("aside");
+
+    cluster.servers[0].kill();
+    fs::rename(&file, &aside).unwrap();
+    cluster.servers[0].start();
+    doctor::wait_for(&cluster.servers[0], &[("warning join server-1", &added)]);
+
+    fs::rename(&aside, &file).unwrap();
+    doctor::wait_for_none(&cluster.servers[0], "warning join");
 }

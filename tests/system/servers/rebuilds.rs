@@ -5,6 +5,7 @@ use std::{fs, time::Duration};
 use lictor_tests::{
     agent::{Agent, texts},
     cluster::Cluster,
+    doctor,
     http::Client,
     wait,
 };
@@ -82,6 +83,7 @@ fn a_second_datacenter_keeps_its_tokens_until_the_rebuilt_primary_is_restored() 
     second.kill_servers();
     second.servers[0].start();
     wait_for_replication(true);
+    doctor::wait_for(&second.servers[0], &[("warning replication", "is a new cluster")]);
 
     restore(first.servers[0].http(), &snapshot);
     wait_for_replication(false);

@@ -18,6 +18,7 @@ use std::{sync::Arc, time::Duration};
 use lictor_acl::{Authority, Replication};
 use lictor_backend::Backend;
 use lictor_base::{tasks::Tasks, time::Time};
+use lictor_doctor::{Kind, Notices, Symptom};
 use lictor_registry::{model::Index, state::Topic, view::Reader};
 
 use self::{memory::Memory, primary::Primary, round::Round};
@@ -40,6 +41,8 @@ pub struct Replicator {
     pub authority: Arc<Authority>,
     /// Whether global tokens are copied, too.
     pub tokens: bool,
+    /// Tells `doctor` of lasting failures.
+    pub notices: Notices,
 }
 
 impl Replicator {
@@ -59,6 +62,7 @@ impl Replicator {
         let leads = |leader: &Option<u64>| *leader == Some(self.raft.id());
         loop {
             report.running = false;
+            self.notices.set(Kind::Replication, None);
             self.authority.set_replication(report.clone());
             if leadership.wait_for(leads).await.is_err() {
                 // Raft has stopped, and this task ends with the node.
@@ -114,6 +118,13 @@ impl Replicator {
     }
 
     fn publish(&self, report: &mut Replication, problem: Option<String>) {
+        // A single failure is normal at a start, and during an election in the primary datacenter.
+        let repeated = problem.clone().filter(|_| !report.error.is_empty());
+        let summary = "Tokens and policies are not replicated from the primary datacenter";
+        let remedy = "Remove the cause that the leader names. Until then, deleted tokens may stay valid here";
+        let symptom = repeated.map(|reason| Symptom::warning(Kind::Replication, summary, remedy).with(reason));
+        self.notices.set(Kind::Replication, symptom);
+
         if let Some(reason) = problem {
             if report.error != reason {
                 tracing::warn!(reason, "ACL replication from the primary datacenter failed; retrying");

@@ -34,6 +34,8 @@ pub enum Kind {
     Clock,
     Disk,
     Backup,
+    Join,
+    Replication,
     Refused,
     Containers,
     Loop,

@@ -8,5 +8,6 @@ pub mod keyring;
 pub mod rejoin;
 pub mod rejoin_addresses;
 pub mod server_addresses;
+pub mod unlisted_servers;
 pub mod wan;
 pub mod wan_flood_join;
