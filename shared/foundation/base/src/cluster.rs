@@ -89,7 +89,7 @@ impl OwnCluster {
 /// Two nodes belong to different clusters. The message reads the same at both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the nodes belong to different clusters, {ours} and {theirs}; check the join addresses, or empty the data \
+    "the nodes belong to different clusters, {ours} and {theirs}; check the join addresses, or move aside the data \
      directory of the node that should change its cluster"
 )]
 pub struct OtherCluster {

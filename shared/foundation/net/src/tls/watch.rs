@@ -97,7 +97,7 @@ impl Expiry {
                     reload)");
             }
             Self::Over { is_ca: true } => {
-                tracing::error!(%path, "CA certificate has EXPIRED: the certificates that it issued are rejected");
+                tracing::error!(%path, "CA certificate has EXPIRED: other programs may reject its certificates");
             }
         }
     }
