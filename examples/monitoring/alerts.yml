@@ -364,8 +364,12 @@ groups:
             certificate. not_yet_valid: clocks differ. by_peer: the peer refuses this agent.
           runbook: docs/src/monitoring.md#lictortlsrefused
 
+      # A certificate that the servers have issued lasts 72 hours, and its agent renews it after 36.
       - alert: LictorCertificateExpiresSoon
-        expr: min by (datacenter, instance, kind, file) (lictor_tls_certificate_expires_seconds) - time() < 14 * 86400
+        expr: |
+          min by (datacenter, instance, kind, file) (lictor_tls_certificate_expires_seconds{file!="issued by the servers"})
+            - time() < 14 * 86400
+          or min by (datacenter, instance, kind, file) (lictor_tls_certificate_expires_seconds) - time() < 24 * 3600
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -377,7 +381,10 @@ groups:
           runbook: docs/src/monitoring.md#lictorcertificateexpiressoon
 
       - alert: LictorCertificateExpiresNow
-        expr: min by (datacenter, instance, kind, file) (lictor_tls_certificate_expires_seconds) - time() < 2 * 86400
+        expr: |
+          min by (datacenter, instance, kind, file) (lictor_tls_certificate_expires_seconds{file!="issued by the servers"})
+            - time() < 2 * 86400
+          or min by (datacenter, instance, kind, file) (lictor_tls_certificate_expires_seconds) - time() < 12 * 3600
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -650,6 +650,26 @@ tests:
       - expr: *firing
         eval_time: 120m
 
+  - name: 'An issued certificate that is not renewed'
+    interval: 1m
+    input_series:
+      - series: 'up{datacenter="dc1",instance="server-1",role="server",job="lictor"}'
+        values: '1x200'
+      - series: 'lictor_tls_certificate_expires_seconds{datacenter="dc1",instance="host-1",role="sidecar",interface="internal_rpc",kind="own",file="issued by the servers"}'
+        values: '129600x79 80000x79 40000x40'
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 75m
+      - expr: *firing
+        eval_time: 150m
+        exp_samples:
+          - {labels: '{alertname="LictorCertificateExpiresSoon"}', value: 1}
+      - expr: *firing
+        eval_time: 180m
+        exp_samples:
+          - {labels: '{alertname="LictorCertificateExpiresNow"}', value: 1}
+          - {labels: '{alertname="LictorCertificateExpiresSoon"}', value: 1}
+
   - name: 'LictorRestarts'
     interval: 1m
     input_series:
