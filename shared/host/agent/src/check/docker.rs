@@ -267,8 +267,10 @@ mod tests {
             } else {
                 format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{state}", state.len())
             };
-            stream.write_all(reply.as_bytes()).await.unwrap();
-            open.push(stream);
+            // A probe that times out closes its connection, possibly before the reply.
+            if stream.write_all(reply.as_bytes()).await.is_ok() {
+                open.push(stream);
+            }
         }
     }
 
