@@ -429,6 +429,9 @@ impl<R: Role> Running<R> {
             Ended::Requested { leave, answer } => {
                 self.role.hand_over().await;
                 left = leave && self.agent.keep_for_return().await;
+                if !left {
+                    self.agent.keep_for_next_start().await;
+                }
                 let outcome = if left { self.leave().await } else { Ok(()) };
                 if let Some(answer) = answer {
                     // An error means that the caller gave up. The agent leaves nevertheless.

@@ -267,9 +267,10 @@ fn a_sidecar_decides_without_servers_and_goes_on_after_a_restart() {
     };
     let mut cluster = cluster(2, down);
     register_web(&cluster.sidecars[0]);
-    // After its restart the sidecar adopts the service, whose token
+    // Only the journal may have the token. Without it, the sidecar adopts the service, whose token
     // is lost, and reports its check with the agent's own token.
     cluster.sidecars[0].kill();
+    fs::remove_file(cluster.sidecars[0].data_directory().join("registrations.journal")).unwrap();
     cluster.sidecars[0].start();
     cluster.sidecars[0].wait_for_http();
     let sidecar = &cluster.sidecars[0];

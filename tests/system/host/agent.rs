@@ -189,7 +189,7 @@ fn log_tells_of_registrations_checks_and_failed_requests() {
     let lines = [
         "[INFO]  agent: Synced node info",
         "[INFO]  agent: Synced service: service=web",
-        "[INFO]  agent: Check is now critical: check=alive output=broken service=web",
+        "[WARN]  agent: Check is now critical: check=alive output=broken service=web",
         "[INFO]  agent: Deregistered service: service=web",
         "[WARN]  http: Request error: error=\"CheckID \\\"absent\\\" does not have associated TTL\" from=127.0.0.1 \
          method=PUT url=/v1/agent/check/pass/absent\n",

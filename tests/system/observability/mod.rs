@@ -1,5 +1,5 @@
 //! Metrics, alerts and traces.
 
-mod monitoring;
+pub mod monitoring;
 mod telemetry;
 mod traces;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use lictor_base::time::Time;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -11,6 +12,30 @@ use super::Agent;
 const SPACING: Duration = Duration::from_millis(50);
 /// Maximum interval between two passes.
 const REST: Duration = Duration::from_secs(3600);
+
+/// One reading of both clocks. Timers use the monotonic one, and only the wall clock means something to the next process.
+#[derive(Clone, Copy)]
+pub(super) struct Moment {
+    pub(super) instant: Instant,
+    pub(super) time: Time,
+}
+
+impl Moment {
+    pub(super) fn now() -> Self {
+        Self { instant: Instant::now(), time: Time::now() }
+    }
+
+    /// Converts a deadline. One in the past becomes this moment.
+    pub(super) fn time_of(self, deadline: Instant) -> Time {
+        let left = deadline.saturating_duration_since(self.instant).as_millis();
+        Time(self.time.0.saturating_add(left.try_into().unwrap_or(u64::MAX)))
+    }
+
+    /// The reverse of [`Moment::time_of`]; `None` if the deadline is too far away.
+    pub(super) fn instant_of(self, deadline: Time) -> Option<Instant> {
+        self.instant.checked_add(Duration::from_millis(deadline.0.saturating_sub(self.time.0)))
+    }
+}
 
 /// Runs until the agent stops.
 pub(super) async fn run(agent: Agent, stopping: CancellationToken) -> Result<(), String> {

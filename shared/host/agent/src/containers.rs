@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use lictor_acl::{Level, Resource};
-use lictor_registry::model::{Check, CheckId, Origin, SERVER_SERVICE, Service, ServiceId, ServiceName, Status};
+use lictor_registry::model::{CheckId, Origin, SERVER_SERVICE, Service, ServiceId, ServiceName, Status};
 use smol_str::{SmolStr, format_smolstr};
 use tokio::time::Instant;
 
@@ -65,13 +65,6 @@ pub fn ownership<'a>(container: &'a str, service_id: &'a str) -> [(&'static str,
 pub(crate) fn container_of(service: &Service) -> Option<&SmolStr> {
     let is_marked = service.meta.get(SERVICE_KEY).is_some_and(|id| *id == service.id.0);
     service.meta.get(CONTAINER_KEY).filter(|_| is_marked && service.origin == Origin::Agent)
-}
-
-/// Makes a container's check critical in what a node that leaves keeps for its return: the container may end meanwhile.
-pub(crate) fn suspend(check: &mut Check) {
-    if check.kind == CHECK_KIND {
-        (check.status, check.output) = (Status::Critical, "The engine has not reported the container yet".into());
-    }
 }
 
 impl Agent {

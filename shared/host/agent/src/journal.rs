@@ -1,20 +1,23 @@
-//! A file with this agent's registrations that the servers may not have yet.
+//! A file with this agent's registrations, their tokens and their health.
 //!
 //! Each line is one change to a *group*: a service with its checks, or the node with its own checks. A line
 //! has the CRC-32 of the JSON in eight hexadecimal digits, a space, and the JSON of an [`Entry`]. The last
 //! line of a group counts. Lines are appended and synced. The file is rewritten when most of it is outdated,
-//! after an error, and at the first change after a start. A line cut off by a crash was never acknowledged.
+//! after an error, after a start, and on request. A line cut off by a crash was never acknowledged.
+//!
+//! The first line has the [`Header`]. Releases up to 0.2.0 keep only the groups that the servers lack. They read that line as
+//! the removal of nothing, and drop it when they remove a group. A whole file always has the node's group, so that they do.
 //!
 //! The functions here block.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fs::{self, File},
     io::{self, Write},
     path::PathBuf,
 };
 
-use lictor_base::durable_files;
+use lictor_base::{durable_files, time::Time};
 use lictor_registry::model::{Check, Key, Service};
 use serde::{Deserialize, Serialize};
 
@@ -24,16 +27,28 @@ pub(super) const FILE_NAME: &str = "registrations.journal";
 /// is rewritten. It may be larger if the current lines are.
 const OUTDATED_MAX: usize = 1 << 20;
 
-/// The registrations of a group, or the information that the servers have them.
+/// Facts about the file and the process that has written it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Header {
+    /// Whether the file has all groups: if the registry has more, they were deregistered.
+    pub(super) is_whole: bool,
+    /// When the process ended for a restart in place.
+    pub(super) restart: Option<Time>,
+}
+
+/// A line of the file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Entry {
     /// The service's ID; empty: the node.
     pub(super) group: Key,
-    /// `None`: the servers have the group.
+    /// `None`: removes the group from the file.
     pub(super) wanted: Option<JournaledGroup>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) header: Option<Header>,
 }
 
-/// The registrations of a group over HTTP.
+/// The registrations of a group over HTTP, and the health of all its checks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct JournaledGroup {
@@ -51,6 +66,18 @@ pub(super) struct JournaledGroup {
     pub(super) token: String,
     /// Whether these tags replace those in the registry (`enable_tag_override`).
     pub(super) sets_tags: bool,
+    /// Checks from configuration files. Only their status and output are restored.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) file_checks: Vec<Check>,
+    /// When the last report of each TTL check expires.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) ttl_ends: BTreeMap<Key, Time>,
+}
+
+impl JournaledGroup {
+    pub(super) fn has_registrations(&self) -> bool {
+        self.service.is_some() || !self.checks.is_empty()
+    }
 }
 
 /// The open file.
@@ -62,8 +89,11 @@ pub(super) struct Journal {
     bytes: usize,
     /// Whether the last write failed, so that the file does not have the current lines.
     is_behind: bool,
-    /// The current line of each group that the servers may not have.
+    header: Option<Header>,
+    /// The current line of each group.
     lines: BTreeMap<Key, Vec<u8>>,
+    /// The size of `lines`.
+    live_bytes: usize,
 }
 
 impl Journal {
@@ -79,14 +109,16 @@ impl Journal {
         };
         let mut wanted = BTreeMap::new();
         let mut lines = BTreeMap::new();
+        let mut header = None;
         let mut damaged = 0_usize;
         for line in content.split_inclusive(|byte| *byte == b'\n') {
             match decode(line) {
-                Some(Entry { group, wanted: Some(entry) }) => {
+                Some(Entry { header: Some(found), .. }) => header = Some(found),
+                Some(Entry { group, wanted: Some(entry), .. }) => {
                     lines.insert(group.clone(), line.to_vec());
                     wanted.insert(group, entry);
                 }
-                Some(Entry { group, wanted: None }) => {
+                Some(Entry { group, wanted: None, .. }) => {
                     lines.remove(&group);
                     wanted.remove(&group);
                 }
@@ -99,12 +131,45 @@ impl Journal {
             tracing::error!(path = %path.display(), damaged, "registration journal has damaged lines: register the \
              affected services again");
         }
-        Ok((Self { path, file: None, bytes: 0, is_behind: false, lines }, wanted.into_iter().collect()))
+
+        let header = header.map(|header| Header { is_whole: header.is_whole && damaged == 0, ..header });
+        let live_bytes = lines.values().map(Vec::len).sum();
+        let journal = Self { path, file: None, bytes: 0, is_behind: false, header, lines, live_bytes };
+        Ok((journal, wanted.into_iter().collect()))
     }
 
-    /// The groups in the file.
-    pub(super) fn groups(&self) -> BTreeSet<Key> {
-        self.lines.keys().cloned().collect()
+    /// `None` if the file is missing, or an older release has written it.
+    pub(super) fn header(&self) -> Option<Header> {
+        self.header
+    }
+
+    /// Sets the header for the next write.
+    pub(super) fn set_header(&mut self, header: Header) {
+        if self.header.replace(header) != Some(header) {
+            self.file = None;
+        }
+    }
+
+    /// Makes the next write replace the file, which drops its outdated lines.
+    pub(super) fn compact(&mut self) {
+        self.file = None;
+    }
+
+    /// Whether the last write has failed.
+    pub(super) fn has_failed(&self) -> bool {
+        self.is_behind
+    }
+
+    pub(super) fn exists(&self) -> bool {
+        self.path.exists()
+    }
+
+    /// Deletes the file after a failed write. The next successful one creates it again, with all groups.
+    ///
+    /// # Errors
+    /// The operating system's error.
+    pub(super) fn discard(&self) -> io::Result<()> {
+        durable_files::remove(&self.path)
     }
 
     /// Writes entries and syncs the file.
@@ -115,28 +180,34 @@ impl Journal {
         let mut appended = Vec::new();
         for entry in entries {
             let line = encode(entry)?;
-            match entry.wanted {
-                Some(_) => _ = self.lines.insert(entry.group.clone(), line.clone()),
-                None if self.lines.remove(&entry.group).is_none() => continue,
-                None => {}
-            }
+            let replaced = match entry.wanted {
+                Some(_) if self.lines.get(&entry.group) == Some(&line) => continue,
+                Some(_) => {
+                    self.live_bytes += line.len();
+                    self.lines.insert(entry.group.clone(), line.clone())
+                }
+                None if !self.lines.contains_key(&entry.group) => continue,
+                None => self.lines.remove(&entry.group),
+            };
+            self.live_bytes -= replaced.map_or(0, |line| line.len());
             appended.extend(line);
         }
-        if appended.is_empty() && !self.is_behind {
+        let must_replace = self.file.is_none() && !self.lines.is_empty();
+        if appended.is_empty() && !self.is_behind && !must_replace {
             return Ok(());
         }
+
         self.is_behind = true;
-        let live: usize = self.lines.values().map(Vec::len).sum();
-        let outdated = (self.bytes + appended.len()).saturating_sub(live);
+        let outdated = (self.bytes + appended.len()).saturating_sub(self.live_bytes);
         match self.file.take() {
-            Some(mut file) if outdated <= OUTDATED_MAX.max(live) && !self.lines.is_empty() => {
+            Some(mut file) if outdated <= OUTDATED_MAX.max(self.live_bytes) && !self.lines.is_empty() => {
                 file.write_all(&appended)?;
                 file.sync_data()?;
                 self.bytes += appended.len();
                 self.file = Some(file);
             }
             _ => {
-                let content: Vec<u8> = self.lines.values().flatten().copied().collect();
+                let content = self.content()?;
                 if let Some(directory) = self.path.parent() {
                     durable_files::create_directory(directory)?;
                 }
@@ -147,6 +218,15 @@ impl Journal {
         }
         self.is_behind = false;
         Ok(())
+    }
+
+    fn content(&self) -> io::Result<Vec<u8>> {
+        let mut content = match self.header {
+            Some(_) => encode(&Entry { group: Key::default(), wanted: None, header: self.header })?,
+            None => Vec::new(),
+        };
+        self.lines.values().for_each(|line| content.extend_from_slice(line));
+        Ok(content)
     }
 }
 
@@ -170,11 +250,15 @@ mod tests {
 
     fn entry(group: &str, port: Option<u16>) -> Entry {
         let service = port.map(|port| Service { id: group.into(), name: group.into(), port, ..Service::default() });
-        Entry { group: Key::new(group), wanted: Some(JournaledGroup { service, ..JournaledGroup::default() }) }
+        Entry {
+            group: Key::new(group),
+            wanted: Some(JournaledGroup { service, ..JournaledGroup::default() }),
+            header: None,
+        }
     }
 
     fn committed(group: &str) -> Entry {
-        Entry { group: Key::new(group), wanted: None }
+        Entry { group: Key::new(group), wanted: None, header: None }
     }
 
     fn ports(directory: &std::path::Path) -> Vec<(String, Option<u16>)> {
@@ -191,7 +275,6 @@ mod tests {
         journal.write(&[entry("a", Some(2)), committed("b"), entry("gone", None)]).unwrap();
         journal.write(&[committed("never there")]).unwrap();
         assert_eq!(ports(directory.path()), [("a".into(), Some(2)), ("gone".into(), None)]);
-        assert_eq!(journal.groups(), [Key::new("a"), Key::new("gone")].into());
 
         let (mut journal, _) = Journal::open(directory.path().to_owned()).unwrap();
         journal.write(&[committed("a"), committed("gone")]).unwrap();

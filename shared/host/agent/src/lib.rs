@@ -3,20 +3,20 @@
 //!
 //! [`definition`] decodes definitions of services and checks. `local_table` is the table of what should be
 //! registered. `difference` compares it with a view of the registry, and `sync` writes the differences
-//! (anti-entropy). [`check`] runs the checks. `clock` expires TTLs and deregisters services that were
+//! (anti-entropy) with the right `credentials`. [`check`] runs the checks. `clock` expires TTLs and deregisters services that were
 //! critical for too long. `maintenance` excludes services from lookups. [`containers`] has the services of
 //! containers, and [`docker_api`] calls their engine. [`Agent`] is the handle to all of it.
 //!
-//! After a restart, the agent reads the configuration files again and restores HTTP registrations
-//! from the registry (or, until the servers respond, from the last state that this node received).
-//! Only changes that the servers may not have are stored on disk (`acknowledgement`, `journal`). While the
-//! registry cannot be written, this node's view includes the pending changes. A check from the
-//! registry runs only with a `proof` that it was registered here.
+//! After a restart, the agent reads the configuration files again and restores HTTP registrations from the `journal`,
+//! which `saver` writes before the `acknowledgement` of a change. Without a whole journal, it restores them from the registry
+//! (or, until the servers respond, from the last state that this node received). A check from the registry runs only with a
+//! `proof` that it was registered here. While the registry cannot be written, this node's view includes the pending changes.
 
 mod acknowledgement;
 pub mod check;
 mod clock;
 pub mod containers;
+mod credentials;
 pub mod definition;
 mod difference;
 pub mod docker_api;
@@ -26,6 +26,7 @@ mod journal;
 mod local_table;
 mod maintenance;
 mod proof;
+mod saver;
 pub mod sidecar;
 mod sync;
 #[cfg(test)]
@@ -60,11 +61,11 @@ pub use self::check::ScriptChecks;
 pub use self::host_file::was_used;
 pub use self::local_table::{LOCAL_ROWS_MAX, OUTPUT_MAX};
 use self::{
-    acknowledgement::Durable,
     definition::{CheckRegistration, ServiceDefinition},
     host_file::{HostFile, Registered},
     local_table::{CommitOutcome, Local},
     proof::Prover,
+    saver::Saver,
 };
 
 /// Maximum number of services with changes that could not yet be sent to the servers. More are rejected.
@@ -148,6 +149,9 @@ pub enum AgentError {
          it again"
     )]
     NotSaved(String),
+    /// The servers have the change, but the journal has an older state and can be neither written nor deleted.
+    #[error("This change cannot be saved locally ({0}), so a restart may undo it: check data_dir and send it again")]
+    JournalOutdated(String),
     /// The servers did not commit the change in time, and there is no data directory.
     #[error("The servers have not confirmed this change within {0:?}: it is lost if this agent stops before they do")]
     NotCommitted(Duration),
@@ -189,7 +193,7 @@ struct Inner {
     deadlines: Notify,
     adopted: watch::Sender<bool>,
     /// `None`: there is no data directory.
-    durable: OnceLock<Durable>,
+    saver: OnceLock<Saver>,
     /// With what it said at the start.
     host_file: OnceLock<(HostFile, Registered)>,
     started: Instant,
@@ -249,7 +253,7 @@ impl Agent {
                 changed: Notify::new(),
                 deadlines: Notify::new(),
                 adopted: watch::Sender::new(false),
-                durable: OnceLock::new(),
+                saver: OnceLock::new(),
                 host_file: OnceLock::new(),
                 started: Instant::now(),
                 tasks: OnceLock::new(),
@@ -267,6 +271,9 @@ impl Agent {
         if self.inner.tasks.set(tasks.clone()).is_ok() {
             tasks.spawn("agent sync", sync::run(self.clone(), tasks.stopping()));
             tasks.spawn("agent clock", clock::run(self.clone(), tasks.stopping()));
+            if self.inner.saver.get().is_some() {
+                tasks.spawn_loop("agent journal", saver::run(self.clone()));
+            }
             self.change(|_| ());
         }
     }
@@ -280,7 +287,8 @@ impl Agent {
     /// Returns when the agent knows all of its services and checks. Only then does a missing one not exist.
     pub async fn loaded(&self) -> Result<(), AgentError> {
         let inner = &self.inner;
-        if inner.tasks.get().is_none() || timeout_at(inner.started + LOAD_LIMIT, self.adopted()).await.is_ok() {
+        let is_loaded = inner.tasks.get().is_none() || inner.local().is_whole;
+        if is_loaded || timeout_at(inner.started + LOAD_LIMIT, self.adopted()).await.is_ok() {
             return Ok(());
         }
         match inner.host_file.get() {
@@ -348,8 +356,8 @@ impl Agent {
     ///
     /// # Errors
     /// One of the checks cannot be run here, the table is full, or the servers cannot be reached and the configuration
-    /// rejects registrations in that case; then nothing is changed. With [`AgentError::NotSaved`] and
-    /// [`AgentError::NotCommitted`], the change was made but is not durable.
+    /// rejects registrations in that case; then nothing is changed. With [`AgentError::NotSaved`],
+    /// [`AgentError::JournalOutdated`] and [`AgentError::NotCommitted`], the change was made but is not durable.
     pub async fn register_service(
         &self,
         definition: ServiceDefinition,
@@ -422,7 +430,7 @@ impl Agent {
     /// # Errors
     /// There is no TTL check with that ID. Also the errors of [`Agent::register_service`].
     pub async fn report(&self, id: &CheckId, status: Status, output: &str) -> Result<(), AgentError> {
-        let has_journal = self.inner.durable.get().is_some();
+        let has_journal = self.inner.saver.get().is_some();
         let changed = self.change(|local| {
             let (group, is_due) = local.report(id, status, output, Instant::now())?;
             // A repeated report does not confirm a status that could not be saved.

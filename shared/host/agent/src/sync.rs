@@ -63,6 +63,8 @@ const SHOW_SPACING: Duration = Duration::from_millis(50);
 const LATE_WRITE_LIMIT: Duration = Duration::from_secs(15);
 /// Maximum delay of a group that the registry rejects.
 const REFUSED_WAIT_MAX: Duration = Duration::from_secs(30);
+/// How long a server waits for the servers' secret. A leader without access control creates none.
+const SECRET_WAIT: Duration = Duration::from_secs(5);
 
 /// How long after the last new or removed registration the host's file records them as complete.
 const SETTLE_DELAY: Duration = Duration::from_millis(500);
@@ -109,6 +111,8 @@ struct Sync {
     settle_at: Option<Instant>,
     /// The agent's token at the last pass.
     token: Credential,
+    /// Set while this server lacks the servers' secret: until when it waits for it.
+    secret_deadline: Option<Instant>,
 }
 
 /// A delay and the number of consecutive failures; 0: nothing failed.
@@ -153,6 +157,7 @@ impl Sync {
             show_due: true,
             settle_at: None,
             token: Credential::none(),
+            secret_deadline: None,
         }
     }
 
@@ -244,11 +249,26 @@ impl Sync {
             self.pending.insert(group);
             self.show_due = true;
         }
-        if self.adopted && self.seen >= self.floor && self.outage.is_none_or(|outage| outage.until <= now) {
+        self.look_for_secret(&local, &base, now);
+        if self.is_ready(now) && self.seen >= self.floor && self.outage.is_none_or(|outage| outage.until <= now) {
             self.write_what_differs(&mut local, &base, now);
         }
         self.show_unsent(&local, &base, now);
         UNSENT_GROUPS.set(self.count_unsent(&local, &base));
+        if let Some(saver) = inner.saver.get().filter(|_| local.has_unjournaled()) {
+            saver.save_soon();
+        }
+    }
+
+    /// A server's writes would be denied in a new or restored registry, until the leader has created the servers' secret.
+    fn look_for_secret(&mut self, local: &Local, base: &State, now: Instant) {
+        let is_needed = self.adopted && local.is_server && self.agent.inner.authority.is_enabled();
+        let is_missing = is_needed && base.servers_secret().is_none();
+        self.secret_deadline = is_missing.then(|| self.secret_deadline.unwrap_or(now + SECRET_WAIT));
+    }
+
+    fn is_ready(&self, now: Instant) -> bool {
+        self.adopted && self.secret_deadline.is_none_or(|deadline| deadline <= now)
     }
 
     /// Ends the delay when a leader is known again.
@@ -272,7 +292,9 @@ impl Sync {
             self.held.retain(|_, hold| hold.failures > 0 || hold.until > now);
             self.pending.append(&mut local.groups_that_differ(base, now));
         }
-        let most = if self.outage.is_some() { 1 } else { WRITES_IN_FLIGHT };
+        // The node's group is the first. The token of a service may not create the node.
+        let lacks_node = base.node(&local.node.name).is_none();
+        let most = if self.outage.is_some() || lacks_node { 1 } else { WRITES_IN_FLIGHT };
         loop {
             let room = most.saturating_sub(self.flying.len());
             let ready: Vec<Key> =
@@ -285,7 +307,7 @@ impl Sync {
                 let commands = local.commands(&group, base, now);
                 if !commands.is_empty() {
                     self.flying.insert(group.clone(), false);
-                    let by = self.credentials(&group, local, base);
+                    let by = local.credentials(&group, &commands, &self.agent.inner.authority, base);
                     let news = news(&commands, base);
                     if !news.is_empty() {
                         self.settle_at = Some(now + SETTLE_DELAY);
@@ -306,41 +328,6 @@ impl Sync {
     fn committed(&mut self, local: &mut Local, group: &Key) {
         self.agent.inner.overdue().remove(group);
         local.committed(group);
-        self.agent.forget_journaled(group);
-    }
-
-    /// The tokens to try, in order, for writing a group. If a client has registered a service
-    /// with a token, only that token is used: the agent must not lend the client its own
-    /// permissions. The same applies to services from configuration files, whose definition or
-    /// `config_file_service_registration` has the token. The agent's own tokens are tried as well for other groups, and once
-    /// the registry has the service: its health must arrive even after its token is deleted.
-    fn credentials(&self, group: &Key, local: &Local, base: &State) -> Vec<Credential> {
-        let own = self.agent.inner.authority.own();
-        let mut registrant = local.token(group);
-        if local.is_from_file(group) {
-            registrant = registrant.or(&own.registration);
-        }
-        let registered = base.node_service(&self.agent.inner.node.name, group.as_str());
-        let is_new = local.services.get(group).is_some_and(|wanted| {
-            registered.is_none_or(|found| found.name.key() != wanted.name.key() || found.proxied() != wanted.proxied())
-        });
-        if is_new && !registrant.is_none() {
-            return vec![registrant];
-        }
-        let mut all = match group.as_str().is_empty() {
-            // The node's checks may be from files as well. A server needs no token for its own node.
-            true => {
-                let of_server =
-                    if local.is_server { self.agent.inner.authority.own_credential() } else { Credential::none() };
-                vec![own.agent.clone(), registrant, own.registration.clone(), own.default.clone(), of_server]
-            }
-            false => vec![registrant, own.default.clone(), own.agent.clone()],
-        };
-        all.retain(|credential| !credential.is_none());
-        all.dedup();
-        // A client without a token has registered as the anonymous one.
-        all.push(Credential::none());
-        all
     }
 
     /// Whether writes cannot reach the servers at the moment.
@@ -462,7 +449,7 @@ impl Sync {
             let look = soon.unwrap_or(now + LEADER_LOOK);
             return self.outage.map(|outage| outage.until).filter(|until| *until > now).map_or(look, |u| u.min(look));
         }
-        if behind || !self.adopted {
+        if behind || !self.is_ready(now) {
             return now + LEADER_LOOK;
         }
         if !self.flying.is_empty() {

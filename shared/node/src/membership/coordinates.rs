@@ -40,7 +40,7 @@ pub(crate) fn start(node: NodeName, pool: Pool, backend: Arc<dyn Backend>, autho
                 continue;
             }
             let update = NodeCoordinate { node: node.clone(), coordinate };
-            match backend.write(Command::UpdateCoordinates(vec![update]), &authority.own().agent).await {
+            match backend.write(Command::UpdateCoordinates(vec![update]), &authority.own_credential()).await {
                 Ok(_) => reported = Some(coordinate),
                 Err(error) => tracing::debug!(%error, "cannot write network coordinate; retrying"),
             }

@@ -98,6 +98,9 @@ fn a_restarted_agent_runs_only_what_was_registered_with_it() {
         plant(&server, web, "request", CheckDefinition { http: url.as_str().into(), ..CheckDefinition::default() });
         if loses_its_directory {
             fs::remove_dir_all(sidecar.data_directory()).unwrap();
+        } else {
+            // With its journal, the agent would take nothing from the registry.
+            fs::remove_file(sidecar.data_directory().join("registrations.journal")).unwrap();
         }
         let status = if loses_its_directory { 503 } else { 429 };
         target.set_health(status);

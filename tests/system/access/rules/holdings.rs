@@ -57,7 +57,7 @@ const WITHHELD: [&str; 3] = ["token.secret", "query.token", "check.runs"];
 const FILES: [(&str, &str); 8] = [
     ("agent.json", "the key of this host's checks"),
     ("acl-tokens.json", "this agent's tokens"),
-    ("registrations.journal", "this host's checks, and the tokens of unconfirmed registrations"),
+    ("registrations.journal", "this host's checks, and the tokens of its registrations"),
     ("last-good.state", "this host's checks"),
     ("last-used.state", "this host's checks"),
     ("gossip/lan.members", "none"),

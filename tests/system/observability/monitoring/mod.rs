@@ -3,7 +3,7 @@
 //! VictoriaMetrics tests service discovery through the catalog, because Debian's Prometheus is built without it.
 
 mod conditions;
-mod prometheus;
+pub mod prometheus;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

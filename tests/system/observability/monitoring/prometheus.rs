@@ -26,8 +26,19 @@ pub struct Prometheus {
 impl Prometheus {
     /// Starts Prometheus with these agents as targets.
     pub fn start<'a>(program: &Path, directory: &Path, agents: impl Iterator<Item = &'a Agent>) -> Self {
+        Self::start_with_token(program, directory, None, agents)
+    }
+
+    /// The same, for agents with access control.
+    pub fn start_with_token<'a>(
+        program: &Path,
+        directory: &Path,
+        token: Option<&str>,
+        agents: impl Iterator<Item = &'a Agent>,
+    ) -> Self {
+        let authorization = token.map(|token| format!("    authorization: {{credentials: {token}}}\n"));
         let write = |name: &str, text: &str| fs::write(directory.join(name), text).unwrap();
-        write("prometheus.yml", &every_second(CONFIGURATION));
+        write("prometheus.yml", &(every_second(CONFIGURATION) + &authorization.unwrap_or_default()));
         write("alerts.yml", &at_once(RULES));
         let port = ports::free();
         let mut command = child::command(program);

@@ -106,6 +106,9 @@ fn sidecars_load_everything_again_even_if_the_index_has_passed_theirs() {
     // Two sidecars sleep while the index grows. The others restart from their saved copies, without a journal.
     let (running, restarting) = cluster.sidecars.split_at_mut(2);
     assert!(restarting.iter_mut().all(|sidecar| sidecar.terminate().success()));
+    for sidecar in restarting.iter() {
+        std::fs::remove_file(sidecar.data_directory().join("registrations.journal")).unwrap();
+    }
     let waiting = running.iter().map(|sidecar| {
         let (client, path) = (sidecar.http().with_time_out(2 * LIMIT), "/v1/health/service/web?stale");
         let index: u64 = client.get(path).unwrap().header("x-consul-index").unwrap().parse().unwrap();

@@ -8,7 +8,7 @@ use lictor_registry::model::{CheckDefinition, Key, Status};
 use lictor_telemetry::metrics::CHECK_RUNS;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
-    time::{Interval, MissedTickBehavior},
+    time::{Instant, Interval, MissedTickBehavior},
 };
 
 use crate::{Agent, local_table::Local, proof};
@@ -27,7 +27,7 @@ pub(crate) fn start(agent: &Agent, tasks: &Tasks, local: &mut Local) {
         let (Some(kind), Some(definition)) = (check.kind, check.definition().map(proof::plain)) else { continue };
         let cancelled = tasks.stopping().child_token();
         check.runner = Some(cancelled.clone().drop_guard());
-        let runner = Runner { agent: agent.clone(), key, run: check.run, definition };
+        let runner = Runner { agent: agent.clone(), key, run: check.run, runs_at_once: check.runs_at_once, definition };
         tasks.spawn_short(async move {
             tokio::select! {
                 () = cancelled.cancelled() => {}
@@ -45,6 +45,7 @@ pub(crate) struct Runner {
     pub(super) agent: Agent,
     pub(super) key: Key,
     run: u64,
+    runs_at_once: bool,
     pub(super) definition: CheckDefinition,
 }
 
@@ -55,7 +56,7 @@ impl Runner {
         probe: impl AsyncFn(&CheckDefinition, Duration, &Outbound) -> (Status, String),
     ) {
         let inner = &self.agent.inner;
-        let mut schedule = self.schedule(&inner.turns).await;
+        let mut schedule = self.schedule(&inner.turns);
         while let Some(turn) = schedule.next().await {
             let result = Box::pin(probe(&self.definition, self.timeout(REQUEST_TIMEOUT), &inner.outbound)).await;
             self.finish(turn, result);
@@ -68,7 +69,7 @@ impl Runner {
         &self,
         probe: impl AsyncFn(&CheckDefinition, Duration, &mut L) -> (Status, String),
     ) {
-        let mut schedule = self.schedule(&self.agent.inner.process_turns).await;
+        let mut schedule = self.schedule(&self.agent.inner.process_turns);
         let mut leftover = L::default();
         while let Some(turn) = schedule.next().await {
             let result = Box::pin(probe(&self.definition, self.timeout(COMMAND_TIMEOUT), &mut leftover)).await;
@@ -91,13 +92,13 @@ impl Runner {
         if self.definition.timeout.is_zero() { default } else { self.definition.timeout }
     }
 
-    /// Waits for the first run, which is at a random time within the interval. This spreads checks registered together.
-    async fn schedule<'a>(&self, turns: &'a Semaphore) -> Schedule<'a> {
+    /// The first regular run is at a random time within the interval. This spreads checks registered together.
+    fn schedule<'a>(&self, turns: &'a Semaphore) -> Schedule<'a> {
         let interval = self.definition.interval.max(INTERVAL_MIN);
-        tokio::time::sleep(interval.mul_f64(rand::random_range(0.0..1.0))).await;
-        let mut ticks = tokio::time::interval(interval);
+        let first = Instant::now() + interval.mul_f64(rand::random_range(0.0..1.0));
+        let mut ticks = tokio::time::interval_at(first, interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        Schedule { ticks, turns }
+        Schedule { ticks, runs_at_once: self.runs_at_once, turns }
     }
 }
 
@@ -105,6 +106,8 @@ impl Runner {
 /// the missed runs are skipped and the schedule stays the same.
 struct Schedule<'a> {
     ticks: Interval,
+    /// Whether an additional run precedes the first tick.
+    runs_at_once: bool,
     /// Limits the number of concurrent runs.
     turns: &'a Semaphore,
 }
@@ -112,7 +115,9 @@ struct Schedule<'a> {
 impl<'a> Schedule<'a> {
     /// Waits until the next run may start. `None` never occurs, because the semaphores are never closed.
     async fn next(&mut self) -> Option<SemaphorePermit<'a>> {
-        self.ticks.tick().await;
+        if !std::mem::take(&mut self.runs_at_once) {
+            self.ticks.tick().await;
+        }
         self.turns.acquire().await.ok()
     }
 }

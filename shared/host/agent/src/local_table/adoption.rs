@@ -1,5 +1,5 @@
-//! Restores the registrations of an earlier process of this agent
-//! from the registry, the last known state and the journal.
+//! Restores the registrations of an earlier process from the registry and the last known state, unless the journal had them
+//! all. The registry is the second choice: after a restore, it has what the host has removed, and lacks what it has added.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -11,34 +11,9 @@ use lictor_registry::{
 use tokio::time::Instant;
 
 use super::{Local, group_of};
-use crate::{check, containers, journal::JournaledGroup, proof};
+use crate::{check, containers, proof};
 
 impl Local {
-    /// Restores changes that an earlier process acknowledged and that the servers may not have. Files take precedence.
-    pub(crate) fn restore(&mut self, journal: Vec<(Key, JournaledGroup)>, now: Instant) {
-        for (group, wanted) in journal {
-            if let Some(service) = wanted.service.filter(|_| !self.services.contains_key(&group)) {
-                self.services.insert(group.clone(), Arc::new(Service { node: self.node.name.clone(), ..service }));
-                self.set_token(&group, Credential::new(&wanted.token));
-                if wanted.sets_tags {
-                    self.own_tags.insert(group.clone());
-                }
-            }
-            let bound = group.as_str().is_empty() || self.services.contains_key(&group);
-            for check in wanted.checks.into_iter().filter(|_| bound) {
-                if !self.checks.contains_key(&check.id.key()) {
-                    self.adopt_check(&check, true, now);
-                }
-            }
-            self.forgotten.extend(wanted.forgotten);
-            self.provisional.extend(wanted.provisional);
-            self.mark(group.clone());
-            if wanted.complete {
-                self.restored.insert(group);
-            }
-        }
-    }
-
     /// Restores the registrations of an earlier process from the registry's
     /// current state. Registrations made since the start take precedence.
     pub(crate) fn adopt(&mut self, state: &State, now: Instant) {
@@ -51,6 +26,9 @@ impl Local {
         self.take_up(state, now);
         self.forgotten.clear();
         self.restored.clear();
+
+        self.is_whole = true;
+        self.refreshed.extend(self.services.keys().cloned().chain([Key::default()]));
         // Their entries in the journal still have the deregistrations that adoption has just applied.
         self.unjournaled.extend(self.uncommitted.iter().cloned());
     }
@@ -81,7 +59,8 @@ impl Local {
         for service in state.node_services(node) {
             let key = service.id.key();
             let is_forgotten = |key: Key| self.forgotten.contains(&(key, Key::default()));
-            let forgotten = self.restored.contains(&key)
+            let forgotten = self.is_whole
+                || self.restored.contains(&key)
                 || is_forgotten(key.clone())
                 || service.sidecar_of().is_some_and(is_forgotten);
             if service.origin != Origin::Agent || forgotten {
@@ -112,7 +91,8 @@ impl Local {
             let bound = check.service_id.is_empty() || self.services.contains_key(&about);
             let lost_container = check.kind == containers::CHECK_KIND && !self.is_from_container(&about);
             let ours = check.origin == Origin::Agent && &*check.id != SERF_HEALTH && !lost_container;
-            let forgotten = self.restored.contains(&about)
+            let forgotten = self.is_whole
+                || self.restored.contains(&about)
                 || self.forgotten.contains(&(Key::default(), key))
                 || self.forgotten.contains(&(about, Key::default()));
             if ours && bound && !forgotten {
@@ -164,7 +144,7 @@ impl Local {
     }
 
     /// Restores a check of an earlier process. If `known`, its status takes precedence over the registry's.
-    fn adopt_check(&mut self, check: &Check, known: bool, now: Instant) {
+    pub(super) fn adopt_check(&mut self, check: &Check, known: bool, now: Instant) {
         let mut row = Check { node: self.node.name.clone(), ..check.clone() };
         let runs = row.runs.as_deref().map(|runs| check::runnable_kind(runs, Origin::Agent, self.script_checks));
         let kind = match runs {
@@ -187,6 +167,6 @@ impl Local {
 }
 
 /// Whether the status in the registry is the result of a run: a critical check without output has not run yet.
-fn had_result(check: &Check) -> bool {
+pub(super) fn had_result(check: &Check) -> bool {
     check.status != Status::Critical || !check.output.is_empty()
 }

@@ -1,10 +1,9 @@
-//! Tracks which changes the servers have committed, the callers that wait for a commit, and what the journal must have.
+//! Tracks which changes the servers have committed, the callers that wait for a commit, and the changes that only the journal has.
 
-use lictor_registry::model::{Check, Key, Origin, Service};
+use lictor_registry::model::Key;
 use tokio::sync::oneshot;
 
 use super::{CommitOutcome, Local};
-use crate::journal::JournaledGroup;
 
 impl Local {
     /// Resolves when the fate of a group's current changes is known.
@@ -23,10 +22,14 @@ impl Local {
 
     /// The servers have committed the group's current state.
     pub(crate) fn committed(&mut self, group: &Key) {
-        self.own_tags.remove(group);
+        if self.own_tags.remove(group) {
+            self.refreshed.insert(group.clone());
+        }
+        self.only_journaled.remove(group);
         self.rejections.remove(group);
         self.uncommitted.remove(group);
-        if !group.as_str().is_empty() && !self.services.contains_key(group) {
+        if self.is_deregistered(group) {
+            self.refreshed.insert(group.clone());
             self.tokens.remove(group);
         }
         self.resolve(group, CommitOutcome::Committed);
@@ -45,20 +48,16 @@ impl Local {
         }
     }
 
-    /// The journal's new content for uncommitted groups that have changed since the last call.
-    pub(crate) fn take_unjournaled(&mut self) -> Vec<(Key, JournaledGroup)> {
-        let groups = std::mem::take(&mut self.unjournaled);
-        let uncommitted = groups.into_iter().filter(|group| self.uncommitted.contains(group));
-        let wanted = uncommitted.map(|group| (self.registered(&group), group));
-        wanted
-            .filter(|(wanted, _)| *wanted != JournaledGroup::default())
-            .map(|(wanted, group)| (group, wanted))
-            .collect()
+    /// Records that the journal may have the only copy of an acknowledged change, until the group is committed.
+    pub(crate) fn rely_on_journal(&mut self, group: &Key) {
+        if !self.is_committed(group) {
+            self.only_journaled.insert(group.clone());
+        }
     }
 
-    /// Marks groups to be written to the journal again, after a failed write.
-    pub(crate) fn put_back_unjournaled(&mut self, groups: impl IntoIterator<Item = Key>) {
-        self.unjournaled.extend(groups);
+    /// Whether deleting the journal could lose an acknowledged change.
+    pub(crate) fn relies_on_journal(&self) -> bool {
+        !self.only_journaled.is_empty()
     }
 
     /// Whether neither the servers nor the journal have a group's current state.
@@ -69,29 +68,5 @@ impl Local {
     /// Whether the servers have committed all changes to a group.
     pub(crate) fn is_committed(&self, group: &Key) -> bool {
         !self.uncommitted.contains(group)
-    }
-
-    /// All registrations made over HTTP.
-    pub(crate) fn all_registered(&self) -> Vec<(Key, JournaledGroup)> {
-        let groups = self.services.keys().cloned().chain([Key::default()]);
-        let all = groups.map(|group| (group.clone(), self.registered(&group)));
-        all.filter(|(_, wanted)| wanted.service.is_some() || !wanted.checks.is_empty()).collect()
-    }
-
-    fn registered(&self, group: &Key) -> JournaledGroup {
-        let service = self.services.get(group).filter(|service| service.origin == Origin::Agent);
-        let checks = self.checks_of(group).filter(|check| check.row.origin == Origin::Agent);
-        let complete = self.adopted || self.restored.contains(group);
-        let rows = [(group.clone(), Key::default())].into_iter();
-        let rows = rows.chain(self.checks_of(group).map(|check| (Key::default(), check.row.id.key())));
-        JournaledGroup {
-            service: service.map(|service| Service::clone(service)),
-            checks: checks.map(|check| Check::clone(&check.row)).collect(),
-            complete,
-            forgotten: if complete { Vec::new() } else { self.forgotten.iter().cloned().collect() },
-            provisional: rows.filter(|row| self.provisional.contains(row)).collect(),
-            token: self.token(group).expose().to_owned(),
-            sets_tags: self.gives_tags(group),
-        }
     }
 }

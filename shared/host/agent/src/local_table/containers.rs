@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use lictor_acl::Credential;
-use lictor_registry::model::{Check, Key, Origin, SERVER_SERVICE};
+use lictor_registry::model::{Check, Key, Origin, SERVER_SERVICE, Status};
 use tokio::time::Instant;
 
 use super::{Local, group_of};
@@ -39,6 +39,14 @@ impl Local {
             Some((*wanted, self.put_container(wanted, now).err()?))
         };
         services.iter().filter_map(put).collect()
+    }
+
+    /// Makes the checks of containers critical for the next process: a container may end while no agent runs.
+    pub(crate) fn suspend_containers(&mut self) {
+        for check in self.checks.values_mut().filter(|check| check.row.kind == CHECK_KIND) {
+            check.set(Status::Critical, "The engine has not reported the container yet".into());
+            self.refreshed.insert(group_of(&check.row));
+        }
     }
 
     /// Whether the group is the service of a container.

@@ -4,12 +4,13 @@
 //! Plain data behind a mutex that is held only briefly. It does no I/O and reads no clock. Each change marks
 //! its *group* (a service with its checks, or the node with its own checks) as dirty; `difference` compares
 //! groups with a view, and `sync` writes the differences. `results` updates the status of checks, `commit`
-//! tracks what the servers have committed, and `adoption` restores the registrations of an earlier process.
-//! `containers` replaces the services of containers.
+//! tracks what the servers have committed, and `journaling` and `adoption` restore the registrations of an earlier
+//! process. `containers` replaces the services of containers.
 
 mod adoption;
 mod commit;
 mod containers;
+mod journaling;
 mod results;
 
 use std::{
@@ -65,6 +66,8 @@ pub(super) struct Local {
     /// Groups that the journal has completely and in a newer version than the registry. Adoption skips them.
     restored: BTreeSet<Key>,
     pub(super) adopted: bool,
+    /// Whether the table has all registrations of the earlier process, from the journal or by adoption.
+    pub(super) is_whole: bool,
     /// Services and checks restored from a state that may be
     /// outdated. They are removed if the registry does not have them.
     provisional: BTreeSet<(Key, Key)>,
@@ -80,6 +83,10 @@ pub(super) struct Local {
     uncommitted: BTreeSet<Key>,
     /// Groups changed since the journal was last written.
     unjournaled: BTreeSet<Key>,
+    /// The same, for changes that need no acknowledgement, such as a later end of a TTL.
+    refreshed: BTreeSet<Key>,
+    /// Uncommitted groups with an acknowledged change.
+    only_journaled: BTreeSet<Key>,
     /// Callers that wait for the fate of a group's changes.
     waiting: BTreeMap<Key, Vec<oneshot::Sender<CommitOutcome>>>,
     /// The groups whose last write the servers have rejected, with the reason.
@@ -112,6 +119,8 @@ pub(super) struct LocalCheck {
     ttl_ends: Option<Instant>,
     /// Whether a result has set the status since the registration. After that, the thresholds apply.
     has_result: bool,
+    /// Whether the check has lost its status with the earlier process, and gets a run ahead of its schedule.
+    pub(super) runs_at_once: bool,
     successes: u32,
     failures: u32,
 }
@@ -158,6 +167,7 @@ impl Local {
             forgotten: BTreeSet::new(),
             restored: BTreeSet::new(),
             adopted: false,
+            is_whole: false,
             provisional: BTreeSet::new(),
             own_tags: BTreeSet::new(),
             tokens: BTreeMap::new(),
@@ -165,6 +175,8 @@ impl Local {
             dirty: BTreeSet::new(),
             uncommitted: BTreeSet::new(),
             unjournaled: BTreeSet::new(),
+            refreshed: BTreeSet::new(),
+            only_journaled: BTreeSet::new(),
             waiting: BTreeMap::new(),
             rejections: BTreeMap::new(),
             new_deadline: false,
@@ -205,6 +217,11 @@ impl Local {
     /// Whether the group is a service from a configuration file.
     pub(super) fn is_from_file(&self, group: &Key) -> bool {
         self.services.get(group).is_some_and(|service| service.origin == Origin::File)
+    }
+
+    /// Whether the group is that of a service which the table does not have.
+    fn is_deregistered(&self, group: &Key) -> bool {
+        !group.as_str().is_empty() && !self.services.contains_key(group)
     }
 
     /// Marks a group as changed, so that it is written to the servers.
@@ -397,6 +414,7 @@ impl Local {
             critical_since: None,
             ttl_ends: ttl.and_then(|ttl| now.checked_add(ttl)),
             has_result: false,
+            runs_at_once: false,
             successes: 0,
             failures: 0,
         };
@@ -419,7 +437,7 @@ impl Local {
     /// Adds a check that has its final status and is not run.
     pub(super) fn add_reported_check(&mut self, row: Check, now: Instant) {
         self.mark(group_of(&row));
-        self.start(row, None, true, now);
+        self.start(row, None, true, now).has_result = true;
     }
 
     /// Whether this service's tags must be written to the registry, even if other clients may change them afterwards.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use lictor_base::text::beginning;
-use lictor_registry::model::{CheckId, Key, ServiceId, Status};
+use lictor_registry::model::{Check, CheckId, Key, ServiceId, Status};
 use tokio::time::Instant;
 
 use super::{Local, LocalCheck, group_of};
@@ -26,7 +26,7 @@ impl LocalCheck {
             0 => critical_after,
             failures => failures,
         };
-        if !std::mem::replace(&mut self.has_result, true) {
+        if !self.has_result {
             return found;
         }
         if found == Status::Critical {
@@ -40,6 +40,15 @@ impl LocalCheck {
             Status::Passing | Status::Warning if self.successes >= definition.success_before_passing => found,
             _ => self.row.status,
         }
+    }
+}
+
+fn log_status(row: &Check, status: Status, output: &str) {
+    let Check { id: check, service_id: service, .. } = row;
+    match status {
+        Status::Passing => tracing::info!(%check, %service, output, "Check is now passing"),
+        Status::Warning => tracing::warn!(%check, %service, output, "Check is now warning"),
+        Status::Critical => tracing::warn!(%check, %service, output, "Check is now critical"),
     }
 }
 
@@ -62,6 +71,7 @@ impl Local {
         let output = if cut < output.len() { &note() } else { output };
         let group = group_of(&check.row);
         let is_due = self.settle(&id.key(), status, output, now);
+        self.refreshed.insert(group.clone());
         Ok((group, is_due))
     }
 
@@ -81,27 +91,38 @@ impl Local {
     pub(super) fn settle(&mut self, key: &Key, status: Status, output: &str, now: Instant) -> bool {
         let Some(check) = self.checks.get_mut(key) else { return false };
         let output = beginning(output, check::output::limit(check.definition()));
-        let begins = status == Status::Critical && check.critical_since.is_none();
-        check.critical_since = (status == Status::Critical).then(|| check.critical_since.unwrap_or(now));
+        // A run ahead of the schedule may precede the start of the service, and must not lead to its removal.
+        let is_failing = !std::mem::take(&mut check.runs_at_once) && status == Status::Critical;
+        let begins = is_failing && check.critical_since.is_none();
+        check.critical_since = is_failing.then(|| check.critical_since.unwrap_or(now));
         self.new_deadline |= begins && check.reap_at().is_some();
-        let (new_status, new_output) = (status != check.row.status, output != check.row.output);
+
+        let is_first = !std::mem::replace(&mut check.has_result, true);
+        let new_status = status != check.row.status;
+        let new_output = output != check.row.output;
+        if new_status || is_first {
+            log_status(&check.row, status, output);
+        }
         if !new_status && !new_output && check.known {
             return false;
         }
-        if new_status {
-            tracing::info!(check = %check.row.id, service = %check.row.service_id, output, "Check is now {status}");
-        }
-        // The output tells the leader that a critical check has run (`removes_service_after`).
-        let first_failure = status == Status::Critical && check.row.output.is_empty() && check.reap_at().is_some();
+
+        // The first reason for a failure also tells the leader that the check has run (`removes_service_after`).
+        let is_urgent = match status {
+            Status::Passing => is_first && check.ttl_ends.is_none(),
+            _ => is_first || check.row.output.is_empty(),
+        };
+        let group = group_of(&check.row);
+        let is_written = |due: Instant| due <= now && !self.uncommitted.contains(&group);
         check.set(status, output.into());
-        if first_failure {
+        if is_urgent {
             check.output_due = Some(now);
-        } else if new_output && check.output_due.is_none_or(|due| due <= now) {
+        } else if new_output && check.output_due.is_none_or(is_written) {
             check.output_due = now.checked_add(self.output_delay);
         }
-        let tells = new_status || (new_output && (first_failure || self.output_delay.is_zero()));
+
+        let tells = new_status || (new_output && (is_urgent || self.output_delay.is_zero()));
         if tells {
-            let group = group_of(&check.row);
             self.mark(group);
         }
         tells

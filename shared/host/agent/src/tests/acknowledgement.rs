@@ -5,7 +5,7 @@ use std::path::Path;
 use super::*;
 
 /// Starts an agent with that data directory, like a new process.
-fn process(registry: &Arc<Registry>, data_dir: &Path) -> (Agent, Tasks) {
+pub(super) fn process(registry: &Arc<Registry>, data_dir: &Path) -> (Agent, Tasks) {
     let (agent, tasks) = (idle(registry, false), Tasks::new());
     agent.open_journal(data_dir.to_owned(), false, &tasks).unwrap();
     agent.start(&tasks);
@@ -16,12 +16,12 @@ fn journal(data_dir: &Path) -> String {
     std::fs::read_to_string(data_dir.join("registrations.journal")).unwrap_or_default()
 }
 
-async fn register(agent: &Agent, body: &serde_json::Value) {
+pub(super) async fn register(agent: &Agent, body: &serde_json::Value) {
     agent.register_service(service(body), false, &Credential::none()).await.unwrap();
 }
 
 /// Like kill -9: the agent writes nothing after this.
-fn kill(tasks: &Tasks) {
+pub(super) fn kill(tasks: &Tasks) {
     tasks.stopping().cancel();
 }
 
@@ -34,7 +34,6 @@ async fn changes_without_servers_survive_a_kill() {
     for id in ["stays", "fails", "maintained", "goes", "loses-its-check"] {
         register(&agent, &ttl(id)).await;
     }
-    assert_eq!(journal(data_dir.path()), "", "the servers have it all");
 
     registry.leads.store(false, Ordering::SeqCst);
     register(&agent, &json!({"Name": "new", "Port": 7, "Token": "secret", "Check": {"CheckID": "new", "TTL": "10h"}}))
@@ -66,7 +65,9 @@ async fn changes_without_servers_survive_a_kill() {
         })
         .await;
     tokio::time::sleep(Duration::from_secs(120)).await;
-    assert_eq!(journal(data_dir.path()), "", "what the servers have leaves the journal");
+    let (_, saved) = crate::journal::Journal::open(data_dir.path().to_owned()).unwrap();
+    let groups: Vec<&str> = saved.iter().map(|(group, _)| group.as_str()).collect();
+    assert_eq!(groups, ["", "fails", "loses-its-check", "maintained", "new", "newer", "stays"]);
 }
 
 #[tokio::test(start_paused = true)]

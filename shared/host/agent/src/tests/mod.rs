@@ -1,12 +1,14 @@
 //! Tests the agent with an in-memory registry.
 
 mod acknowledgement;
+mod journaling;
 mod kinds;
 mod mesh;
 mod real_targets;
 mod registration;
 mod restart;
 mod results;
+mod servers;
 mod sidecar;
 mod without_servers;
 

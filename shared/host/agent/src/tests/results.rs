@@ -129,3 +129,19 @@ async fn long_output_of_a_report_is_cut_and_says_so() {
         assert_eq!(agent.check("t").unwrap().output, expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn first_output_is_written_at_once_also_if_another_follows() {
+    for status in [Status::Critical, Status::Warning, Status::Passing] {
+        let registry = Registry::new();
+        let (agent, _tasks) = started(&registry).await;
+        let body = json!({"Name": "c", "TCP": "127.0.0.1:9", "Interval": "1000000h", "Status": status.to_string()});
+        agent.register_check(check(&body), &Credential::none()).await.unwrap();
+        let run = agent.inner.local().checks[&Key::new("c")].run;
+        for outputs in [["first", "second"], ["third", "fourth"]] {
+            outputs.iter().for_each(|output| agent.record(&Key::new("c"), run, status, output));
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            assert_eq!(registry.reader.base().node_check("here", "c").unwrap().output, "second", "{status}");
+        }
+    }
+}

@@ -211,9 +211,15 @@ pub(crate) async fn register_service(context: &Context, request: &Request) -> Re
     Ok(Answer::empty())
 }
 
+/// An agent removes rows with its own token. So a caller that may not write the node must wait until the agent knows the
+/// row, and can check the permission for it.
+fn must_know_before_removal(context: &Context, request: &Request) -> bool {
+    context.refuses_unknown() || writes_service_of(context, request, "").is_err()
+}
+
 pub(crate) async fn deregister_service(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = named(&request.parameter, "Missing service ID")?;
-    if context.refuses_unknown() {
+    if must_know_before_removal(context, request) {
         know_service(context, id).await?;
     }
     writes_known_service(context, request, id)?;
@@ -232,7 +238,7 @@ pub(crate) async fn register_check(context: &Context, request: &Request) -> Resu
 
 pub(crate) async fn deregister_check(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = named(&request.parameter, "Missing check ID")?;
-    if context.refuses_unknown() {
+    if must_know_before_removal(context, request) {
         know_check(context, id).await?;
     }
     writes_known_check(context, request, id)?;

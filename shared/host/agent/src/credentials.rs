@@ -1,0 +1,68 @@
+//! Selects the tokens with which the agent writes a group. The agent must not lend a client its own permissions.
+//!
+//! A new service that has a token, from its client or its file, is written only with that. Once the registry has the service,
+//! the agent's own tokens are tried as well: its health must arrive even after its token is deleted.
+//!
+//! A server needs no agent token. The servers' secret allows everything, so it is used only for what a token of the node could do.
+
+use lictor_acl::{Authority, Credential, Level, Resource, Rights, Rules};
+use lictor_registry::{
+    command::Command,
+    model::{Key, SERF_HEALTH},
+    state::State,
+};
+
+use crate::local_table::Local;
+
+impl Local {
+    /// The tokens to try, in order, for these commands of a group.
+    pub(super) fn credentials(
+        &self,
+        group: &Key,
+        commands: &[Command],
+        authority: &Authority,
+        base: &State,
+    ) -> Vec<Credential> {
+        let own = authority.own();
+        let mut registrant = self.token(group);
+        if self.is_from_file(group) {
+            registrant = registrant.or(&own.registration);
+        }
+
+        let is_node = group.as_str().is_empty();
+        let takes_node_health =
+            !is_node && self.checks_of(group).any(|check| check.row.id.eq_ignore_ascii_case(SERF_HEALTH));
+        if takes_node_health || (self.is_new(group, base) && !registrant.is_none()) {
+            return vec![registrant.or(&own.default)];
+        }
+
+        let mut all = match is_node {
+            // The node's checks may be from files as well.
+            true => vec![own.agent.clone(), registrant, own.registration.clone(), own.default.clone()],
+            false => vec![registrant, own.default.clone(), own.agent.clone()],
+        };
+        if self.is_server && (is_node || (authority.is_enabled() && self.node_token_allows(commands, base))) {
+            all.push(authority.own_credential());
+        }
+        all.retain(|credential| !credential.is_none());
+        all.dedup();
+        // A client without a token has registered as the anonymous one.
+        all.push(Credential::none());
+        all
+    }
+
+    /// Whether the registry lacks the group's service, or has it with another name or destination.
+    fn is_new(&self, group: &Key, base: &State) -> bool {
+        let registered = base.node_service(&self.node.name, group.as_str());
+        self.services.get(group).is_some_and(|wanted| {
+            registered.is_none_or(|found| found.name.key() != wanted.name.key() || found.proxied() != wanted.proxied())
+        })
+    }
+
+    fn node_token_allows(&self, commands: &[Command], base: &State) -> bool {
+        let mut rules = Rules::default();
+        rules.exact.insert((Resource::Node, self.node.name.0.clone()), Level::Write);
+        let rights = Rights::new([&rules], false);
+        commands.iter().all(|command| lictor_acl::authorize(&rights, base, command).is_ok())
+    }
+}

@@ -1,0 +1,219 @@
+//! Keeps the journal equal to the local table: when a caller waits for that, in the background, and at the end of the process.
+//!
+//! A journal that cannot be written is deleted, unless it has the only copy of a change. The next process then reads the
+//! registry instead of an outdated file, and a full disk does not stop registrations.
+
+use std::{
+    io,
+    path::PathBuf,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use lictor_backend::coalesce::{Coalesce, SharedRequest};
+use lictor_base::{tasks::Tasks, time::Time};
+use parking_lot::Mutex;
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout_at},
+};
+
+use crate::{
+    Agent, Inner,
+    clock::Moment,
+    host_file::{self, HostFile},
+    journal::{Header, Journal},
+};
+
+/// The delay of changes that no caller waits for, such as results of checks. It batches them.
+const BACKGROUND_DELAY: Duration = Duration::from_secs(1);
+/// How long outdated lines stay in the file. They may have the tokens of deregistered services.
+const COMPACTION_DELAY: Duration = Duration::from_secs(60);
+
+/// Why the journal lacks a change.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum SaveError {
+    /// There is no file now.
+    #[error("{0}")]
+    Discarded(Arc<io::Error>),
+    /// The file has an older state.
+    #[error("{0}")]
+    Outdated(Arc<io::Error>),
+    #[error("this agent is stopping")]
+    Stopping,
+}
+
+/// The journal of a running agent.
+pub(super) struct Saver {
+    writer: Writer,
+    /// Calls that arrive during a sync share the next one.
+    shared: Arc<Coalesce<Writer>>,
+    due: Notify,
+}
+
+impl Saver {
+    /// Returns when the file has all changes that were made before the call.
+    pub(super) async fn save(&self) -> Result<(), SaveError> {
+        self.save_soon();
+        self.shared.ask().await.unwrap_or(Err(SaveError::Stopping))
+    }
+
+    /// Saves after [`BACKGROUND_DELAY`].
+    pub(super) fn save_soon(&self) {
+        self.due.notify_one();
+    }
+
+    async fn write_or_retry(&self, occasion: Occasion) {
+        if self.writer.write(occasion).await.is_err() {
+            self.save_soon();
+        }
+    }
+}
+
+/// Saves the changes that no caller waits for, repeats failed writes, and compacts the file after changes.
+pub(super) async fn run(agent: Agent) {
+    let Some(saver) = agent.inner.saver.get() else { return };
+    loop {
+        saver.due.notified().await;
+        let compact_at = Instant::now() + COMPACTION_DELAY;
+        loop {
+            sleep(BACKGROUND_DELAY).await;
+            saver.write_or_retry(Occasion::Change).await;
+            if compact_at <= Instant::now() || timeout_at(compact_at, saver.due.notified()).await.is_err() {
+                break;
+            }
+        }
+        saver.write_or_retry(Occasion::Compaction).await;
+    }
+}
+
+/// Why the file is written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Occasion {
+    Change,
+    Compaction,
+    Stop,
+    Restart,
+}
+
+#[derive(Clone)]
+struct Writer {
+    agent: Weak<Inner>,
+    /// Held while the file is synced, so lock it only where blocking is allowed.
+    journal: Arc<Mutex<Journal>>,
+}
+
+impl Writer {
+    async fn write(&self, occasion: Occasion) -> Result<(), SaveError> {
+        let agent = self.agent.upgrade().ok_or(SaveError::Stopping)?;
+        let journal = self.journal.clone();
+        let written = tokio::task::spawn_blocking(move || write_changes(&agent, &mut journal.lock(), occasion));
+        written.await.unwrap_or(Err(SaveError::Stopping))
+    }
+}
+
+impl SharedRequest for Writer {
+    type Output = Result<(), SaveError>;
+    const NAME: &'static str = "agent.journal";
+
+    async fn ask(&self) -> Self::Output {
+        self.write(Occasion::Change).await
+    }
+}
+
+fn write_changes(agent: &Inner, journal: &mut Journal, occasion: Occasion) -> Result<(), SaveError> {
+    match occasion {
+        Occasion::Compaction | Occasion::Stop => journal.compact(),
+        Occasion::Change | Occasion::Restart => {}
+    }
+
+    // A cancelled write may run after the last one, and must not undo that.
+    let restart =
+        (occasion == Occasion::Restart).then(Time::now).or(journal.header().and_then(|header| header.restart));
+    let mut local = agent.local();
+    let entries = local.take_unjournaled(Moment::now());
+    journal.set_header(Header { is_whole: local.is_whole, restart });
+    drop(local);
+
+    let has_failed_before = journal.has_failed();
+    let Err(error) = journal.write(&entries) else { return Ok(()) };
+    if !has_failed_before {
+        tracing::warn!(%error, "cannot write the registration journal; retrying");
+    }
+
+    agent.local().put_back_unjournaled(entries.into_iter().map(|entry| entry.group));
+    let is_needed = agent.local().relies_on_journal();
+    if !journal.exists() || (!is_needed && journal.discard().is_ok()) {
+        return Err(SaveError::Discarded(error.into()));
+    }
+    Err(SaveError::Outdated(error.into()))
+}
+
+impl Agent {
+    /// Opens the journal in `data_dir` and restores the registrations of an earlier process. Call it after the first
+    /// [`Agent::load_files`] and before [`Agent::start`]; without it there is no journal. `was_used` is the result of
+    /// [`was_used`](crate::was_used).
+    ///
+    /// # Errors
+    /// The file exists and cannot be read.
+    pub fn open_journal(&self, data_dir: PathBuf, was_used: bool, tasks: &Tasks) -> io::Result<()> {
+        match HostFile::open(&data_dir, was_used) {
+            Ok((file, content)) => {
+                self.inner.local().prover.set_key(&content.key, content.leniency);
+                self.inner.host_file.get_or_init(|| (file, content.registered));
+            }
+            Err(error) => host_file::report(&data_dir, &error),
+        }
+
+        let (mut journal, wanted) = Journal::open(data_dir)?;
+        let groups = wanted.iter().filter(|(_, group)| group.has_registrations()).count();
+        if groups > 0 {
+            tracing::info!(groups, "restored unconfirmed registrations");
+        }
+        self.change(|local| local.restore(journal.header(), wanted, Moment::now()));
+        journal.set_header(Header::default());
+
+        let writer = Writer { agent: Arc::downgrade(&self.inner), journal: Arc::new(Mutex::new(journal)) };
+        let shared = Coalesce::new(writer.clone(), tasks.clone());
+        self.inner.saver.get_or_init(|| Saver { writer, shared, due: Notify::new() });
+        Ok(())
+    }
+
+    /// Saves the table before the node leaves, which removes its registrations from the registry. Returns whether it may
+    /// leave: not if the registry would lose the only copy. Call it after the agent's tasks have ended.
+    pub async fn keep_for_return(&self) -> bool {
+        let Some(saver) = self.inner.saver.get() else { return true };
+        if !*self.inner.adopted.borrow() {
+            tracing::warn!("not leaving the pool: registrations not loaded from the registry yet");
+            return false;
+        }
+
+        self.inner.local().suspend_containers();
+        match saver.writer.write(Occasion::Stop).await {
+            Err(error) if self.inner.local().has_registrations() => {
+                tracing::error!(%error, "not leaving the pool: cannot save registrations");
+                false
+            }
+            _ => true,
+        }
+    }
+
+    /// Saves the table of a node that stops without leaving. Call it after the agent's tasks have ended.
+    pub async fn keep_for_next_start(&self) {
+        self.inner.local().suspend_containers();
+        self.save_at_end(Occasion::Stop).await;
+    }
+
+    /// Saves the table for a restart in place, after which checks keep their status. Call it after the agent's tasks have ended.
+    pub async fn keep_for_restart(&self) {
+        self.save_at_end(Occasion::Restart).await;
+    }
+
+    async fn save_at_end(&self, occasion: Occasion) {
+        if let Some(saver) = self.inner.saver.get()
+            && let Err(error) = saver.writer.write(occasion).await
+        {
+            tracing::warn!(%error, "cannot save registrations for the restart");
+        }
+    }
+}

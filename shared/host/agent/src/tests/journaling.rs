@@ -1,0 +1,123 @@
+//! What the next process takes from the journal, and when it reads the registry instead.
+
+use std::fs;
+
+use super::{
+    acknowledgement::{kill, process, register},
+    *,
+};
+use crate::{
+    clock::Moment,
+    journal::{FILE_NAME, Header},
+};
+
+#[tokio::test(start_paused = true)]
+async fn health_outlives_only_a_restart_in_place_or_a_part_of_the_ttl() {
+    use Status::{Critical, Passing};
+    let web = service(&json!({"Name": "web", "Checks": [
+        {"CheckID": "ttl", "TTL": "20s", "Status": "passing"},
+        {"CheckID": "tcp", "TCP": "127.0.0.1:9", "Interval": "1h", "Status": "passing"}]}));
+    let stopped = Moment::now();
+    let shutdown = Some(Header { is_whole: true, restart: None });
+    let in_place = Some(Header { is_whole: true, restart: Some(stopped.time) });
+    // The header, the seconds until the next start, the statuses then, and the seconds that remain of the TTL.
+    let cases = [
+        (shutdown, 5, [Passing, Critical], Some(15)),
+        (shutdown, 25, [Critical, Critical], None),
+        (shutdown, -3600, [Passing, Critical], Some(20)),
+        (in_place, 25, [Passing, Passing], Some(20)),
+        (in_place, 3600, [Critical, Critical], None),
+        (None, 25, [Passing, Passing], Some(20)),
+    ];
+    for (header, pause, statuses, remaining) in cases {
+        for is_from_file in [false, true] {
+            let registry = Registry::new();
+            let [first, next] = [(); 2].map(|()| idle(&registry, false));
+            if is_from_file {
+                first.load_files(std::slice::from_ref(&web), &[]).unwrap();
+                next.load_files(std::slice::from_ref(&web), &[]).unwrap();
+            } else {
+                first.register_service(web.clone(), false, &Credential::none()).await.unwrap();
+            }
+            first.inner.local().adopt(&State::default(), stopped.instant);
+            let entries = first.inner.local().take_unjournaled(stopped);
+            let saved = entries.into_iter().map(|entry| (entry.group, entry.wanted.unwrap())).collect();
+
+            let now = Moment { time: Time(stopped.time.0.saturating_add_signed(pause * 1000)), ..stopped };
+            next.inner.local().restore(header, saved, now);
+            let found = ["ttl", "tcp"].map(|id| next.check(id).unwrap().status);
+            let left = next.inner.local().tick(now.instant).next.map(|end| (end - now.instant).as_secs());
+            assert_eq!((found, left), (statuses, remaining), "{header:?}, {pause} s, file: {is_from_file}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn registry_is_read_only_if_the_journal_is_not_whole() {
+    for (damage, expected) in [("", &["kept"][..]), ("a damaged line\n", &["kept", "retired"])] {
+        let registry = Registry::new();
+        let data_dir = tempfile::tempdir().unwrap();
+        let (agent, tasks) = process(&registry, data_dir.path());
+        agent.adopted().await;
+        register(&agent, &json!({"Name": "retired"})).await;
+        let retired = Service::clone(&agent.service("retired").unwrap());
+        agent.deregister_service(&retired.id).await.unwrap();
+        register(&agent, &json!({"Name": "kept", "Token": "own-token"})).await;
+        kill(&tasks);
+
+        registry.apply(&foreign(Some(retired), vec![]));
+        registry.apply(&Command::Deregister(Deregistration::Service("here".into(), "kept".into())));
+        let file = data_dir.path().join(FILE_NAME);
+        fs::write(&file, fs::read_to_string(&file).unwrap() + damage).unwrap();
+
+        let (agent, _tasks) = process(&registry, data_dir.path());
+        agent.adopted().await;
+        assert_eq!(agent.services().iter().map(|service| &*service.id).collect::<Vec<_>>(), expected);
+        assert_eq!(agent.inner.local().token(&Key::new("kept")).expose(), "own-token");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn journal_that_cannot_be_written_is_deleted_once_the_servers_have_its_changes() {
+    let registry = Registry::new();
+    let data_dir = tempfile::tempdir().unwrap();
+    registry.leads.store(false, Ordering::SeqCst);
+    let (agent, tasks) = process(&registry, data_dir.path());
+    register(&agent, &json!({"Name": "unconfirmed"})).await;
+    kill(&tasks);
+
+    // The file cannot be replaced while a directory has the name of its next version.
+    let file = data_dir.path().join(FILE_NAME);
+    let obstacle = file.with_extension("journal.new");
+    fs::create_dir(&obstacle).unwrap();
+    let (agent, _tasks) = process(&registry, data_dir.path());
+    let refused = agent.register_service(service(&json!({"Name": "web"})), false, &Credential::none()).await;
+    assert!(matches!(refused, Err(AgentError::NotSaved(_))) && file.exists(), "{refused:?}");
+
+    registry.leads.store(true, Ordering::SeqCst);
+    registry.base_shows("both", |state| state.node_services("here").count() == 2).await;
+    register(&agent, &json!({"Name": "committed"})).await;
+    assert!(!file.exists());
+
+    fs::remove_dir(&obstacle).unwrap();
+    register(&agent, &json!({"Name": "later"})).await;
+    assert!(fs::read_to_string(&file).unwrap().contains("unconfirmed"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn token_leaves_the_disk_after_its_registration() {
+    let registry = Registry::new();
+    let data_dir = tempfile::tempdir().unwrap();
+    let has_token = || fs::read_to_string(data_dir.path().join(FILE_NAME)).unwrap().contains("own-token");
+    let (agent, _tasks) = process(&registry, data_dir.path());
+    let by = Credential::new("own-token");
+    agent.register_service(service(&json!({"Name": "web"})), false, &by).await.unwrap();
+    agent.register_check(check(&json!({"Name": "disk", "TTL": "1h"})), &by).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(300)).await;
+    assert!(has_token());
+
+    agent.deregister_service(&"web".into()).await.unwrap();
+    agent.deregister_check(&"disk".into()).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(62)).await;
+    assert!(!has_token());
+}
