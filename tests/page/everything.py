@@ -18,6 +18,7 @@ import datacenters
 import edits
 import history
 import hostile
+import kept_fields
 import large
 import leader
 import live
@@ -83,6 +84,7 @@ def small(is_guarded, wanted):
             "weight": lambda: is_guarded or large.weight(page),
             "live": lambda: live.all_views(page, server, fixture, is_guarded),
             "edits": lambda: edits.all_edits(page, sidecar, fixture, is_guarded),
+            "kept": lambda: is_guarded and kept_fields.all_editors(page, sidecar),
             "history": lambda: history.all_views(page, server, fixture, is_guarded),
             "hostile": lambda: is_guarded and hostile.all_views(page, server, sidecar, fixture, is_guarded),
             "secrecy": lambda: is_guarded and secrecy.all_views(page, server, fixture, os.environ["LICTOR_SIDECAR"]),

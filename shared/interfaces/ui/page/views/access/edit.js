@@ -62,6 +62,7 @@ function fields(kind, draft, row, data, problem) {
     h("div", { class: "grid" }, pick("Policies", "policies"), kind === "tokens" && pick("Roles", "roles")),
     h("div", { class: "grid" }, many("services", "Service identities", "One per line: web, or web:dc1,dc2. Allows registering the service, and reading all services and nodes."),
       many("nodes", "Node identities", "One per line: host-1:dc1. Allows registering the node, and reading all services.")),
+    draft.templated && hint(`It keeps its templated policies: ${draft.templated}. Change them with lictor acl ${KINDS[kind].word} update.`),
     kind === "tokens" && !row && h("div", { class: "grid" }, text("life", "Expires after", { placeholder: "never" }, "A duration such as 8h, at most 24h."),
       h("label", { class: "tick" }, h("input", { type: "checkbox", checked: draft.isLocal, onChange: (event) => { draft.isLocal = event.target.checked; } }),
         "Valid in this datacenter only")),
@@ -102,12 +103,13 @@ export async function edit(kind, data, row = null) {
         // Compare the content, not the index: a write of the same content is no conflict.
         if (now.Hash !== seen.Hash) {
           seen = theirs = now;
+          draft.templated = drafted(now).templated;
           throw new Refusal(409, "Not saved: another client has changed it since you opened it. Both versions are shown below. Save again to overwrite the current version.");
         }
       }
       theirs = null;
       try {
-        return (await ask(row ? `${one}/${part(id)}` : one, { method: "PUT", query, body: body(kind, draft, row) })).body;
+        return (await ask(row ? `${one}/${part(id)}` : one, { method: "PUT", query, body: body(kind, draft, seen) })).body;
       } catch (error) {
         problem = kind === "policies" ? spot(error.message) : null;
         throw error;

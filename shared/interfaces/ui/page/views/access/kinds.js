@@ -31,12 +31,16 @@ export const some = (count, word, words = `${word}s`) => `${count} ${count === 1
 
 const service = (row) => row.ServiceName + (row.Datacenters?.length ? `:${row.Datacenters.join(",")}` : "");
 const node = (row) => `${row.NodeName}:${row.Datacenter}`;
+const template = (row) => [row.TemplateName, row.TemplateVariables?.Name && `for ${row.TemplateVariables.Name}`,
+  row.Datacenters?.length && `in ${row.Datacenters.join(",")}`].filter(Boolean).join(" ");
+const templates = (row) => (row.TemplatedPolicies ?? []).map(template);
 const lines = (text) => text.split("\n").map((line) => line.trim()).filter(Boolean);
 const names = (text) => text.split(/[\s,]+/).filter(Boolean);
 
 /// The permissions of a token or role, as short texts.
 export const gives = (row) => [...(row.Policies ?? []).map(({ Name }) => Name), ...(row.Roles ?? []).map(({ Name }) => `role ${Name}`),
-  ...(row.ServiceIdentities ?? []).map((each) => `service ${service(each)}`), ...(row.NodeIdentities ?? []).map((each) => `node ${node(each)}`)];
+  ...(row.ServiceIdentities ?? []).map((each) => `service ${service(each)}`), ...(row.NodeIdentities ?? []).map((each) => `node ${node(each)}`),
+  ...templates(row)];
 
 /// Links to policies, roles or tokens, up to `most`.
 export const links = (kind, rows, most = 100) => h("span", { class: "tags" },
@@ -52,6 +56,7 @@ export function grants(row, data) {
   const roles = (row.Roles ?? []).map((link) => data?.roles?.find(({ ID }) => ID === link.ID)).filter((role) => role && gives(role).length);
   const found = [["Policies", row.Policies && linked("policies", row.Policies)], ["Roles", row.Roles && linked("roles", row.Roles)],
     ...roles.map((role) => [`By role ${role.Name}`, gives(role).join(", ")]),
+    ["Templated policies", templates(row).join(" · ")],
     ["Services", row.ServiceIdentities && [row.ServiceIdentities.map(service).join(" · "), allowed("services and nodes")]],
     ["Nodes", row.NodeIdentities && [row.NodeIdentities.map(node).join(" · "), allowed("services")]]].filter(([, value]) => value);
   return found.length ? found : [["Permissions", "Only those of the default policy."]];
@@ -62,24 +67,34 @@ export const draft = (row = {}) => ({
   Name: row.Name ?? "", Description: row.Description ?? "", Rules: row.Rules ?? "", Datacenters: (row.Datacenters ?? []).join(", "),
   Policies: new Map(row.Policies?.map(({ ID, Name }) => [ID, Name])), Roles: new Map(row.Roles?.map(({ ID, Name }) => [ID, Name])),
   services: (row.ServiceIdentities ?? []).map(service).join("\n"), nodes: (row.NodeIdentities ?? []).map(node).join("\n"), isLocal: row.Local ?? false, life: "",
+  templated: templates(row).join(" · "),
 });
 
-/// The request body for the form fields. `row` is the existing object.
-export function body(kind, { Name, Description, Rules, Datacenters, Policies, Roles, services, nodes, isLocal, life }, row) {
+/// The fields that servers set or keep by themselves.
+const READ_ONLY = new Set(["SecretID", "SecretDigest", "ExpirationTime", "CreateTime", "Hash", "CreateIndex", "ModifyIndex"]);
+
+/// The request body. A write replaces the whole object, so it repeats every field of the existing `row` that the form lacks.
+export function body(kind, fields, row) {
+  const kept = Object.entries(row ?? {}).filter(([name]) => !READ_ONLY.has(name));
+  return { ...Object.fromEntries(kept), ...edited(kind, fields) };
+}
+
+/// The part of the request body that the form sets.
+function edited(kind, { Name, Description, Rules, Datacenters, Policies, Roles, services, nodes, isLocal, life }) {
   if (kind === "policies") return { Name, Description, Rules, Datacenters: names(Datacenters) };
   const ids = (map) => [...map.keys()].map((ID) => ({ ID }));
   const split = (line) => { const [name, ...rest] = line.split(":"); return [name.trim(), rest.join(":").trim()]; };
   const given = { Description, Policies: ids(Policies), ServiceIdentities: lines(services).map(split).map(([ServiceName, dcs]) => ({ ServiceName, Datacenters: names(dcs) })),
     NodeIdentities: lines(nodes).map(split).map(([NodeName, Datacenter]) => ({ NodeName, Datacenter })) };
   if (kind === "roles") return { Name, ...given };
-  return { ...given, Roles: ids(Roles), Local: isLocal, ...(row ? { AccessorID: row.AccessorID } : life.trim() && { ExpirationTTL: life.trim() }) };
+  return { ...given, Roles: ids(Roles), Local: isLocal, ...(life.trim() && { ExpirationTTL: life.trim() }) };
 }
 
 /// The form fields as text, for visual comparison.
-export function asText(kind, { Name, Description, Rules, Datacenters, Policies, Roles, services, nodes }) {
+export function asText(kind, { Name, Description, Rules, Datacenters, Policies, Roles, services, nodes, templated }) {
   const sorted = (map) => [...map.values()].sort().join(", ");
   const all = kind === "policies" ? [["Name", Name], ["Description", Description], ["Datacenters", Datacenters], ["", `\n${Rules}`]]
     : [["Name", Name], ["Description", Description], ["Policies", sorted(Policies)], ["Roles", sorted(Roles)],
-      ["Services", lines(services).join(" ")], ["Nodes", lines(nodes).join(" ")]];
+      ["Services", lines(services).join(" ")], ["Nodes", lines(nodes).join(" ")], ["Templated policies", templated]];
   return all.filter(([, value]) => value).map(([name, value]) => (name ? `${name}: ${value}` : value)).join("\n");
 }
