@@ -1,4 +1,5 @@
-//! Causes each finding of `lictor doctor`. Those about certificates and failing backups are with the tests of these features.
+//! Causes each finding of `lictor doctor`. Those about certificates and failing backups are with the tests of these features,
+//! and those about broken hosts in `probes`.
 
 use std::fs;
 
@@ -21,6 +22,11 @@ fn a_healthy_cluster_has_no_finding_until_it_loses_servers() {
     for agent in [&cluster.servers[2], &cluster.sidecars[0]] {
         doctor::wait_for(agent, &[("error leader", "of 3 servers alive")]);
     }
+    wait::until("the status of upgrades has a hint", LIMIT, || {
+        let (code, output) = run(&cluster.servers[2], "", "operator upgrade status");
+        wait::ensure(code == 1 && output.contains("With -stale"), || output)
+    });
+    wait_for_output(&cluster.servers[2], "", "operator upgrade status -stale", &["Level:"]);
     let (code, output) = run(&cluster.sidecars[0], "", "doctor");
     assert!(
         code == 3 && output.starts_with("ERROR    No leader") && output.contains("Examined 1 of"),

@@ -4,6 +4,7 @@ use std::{io, process::ExitCode, time::Duration};
 
 use clap::{Args, Subcommand};
 use lictor_api_client::{
+    client::ClientError,
     own_endpoints::explain,
     query::Query,
     target::{self, HttpFlags},
@@ -88,7 +89,13 @@ pub async fn run(command: UpgradeCommand, out: &mut impl io::Write) -> anyhow::R
         }
     };
     let others = flags.http.datacenter.as_ref().map(|name| format!("or those of {name:?} ")).unwrap_or_default();
-    let answer: Value = answer.map_err(|error| explain(error, &format!("{others}cannot report on upgrades")))?;
+    let stale_may_help = matches!(command, UpgradeCommand::Status(_)) && !flags.http.stale;
+    let answer: Value = answer.map_err(|error| match &error {
+        ClientError::Status { reason, .. } if stale_may_help && reason.starts_with("No cluster leader") => {
+            anyhow::anyhow!("{error}\nWith -stale, any running server answers with what it knows")
+        }
+        _ => explain(error, &format!("{others}cannot report on upgrades")),
+    })?;
 
     if flags.format.is_json() {
         write!(out, "{}", format::json(&answer)?)?;
