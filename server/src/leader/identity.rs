@@ -42,7 +42,9 @@ pub async fn may_add(
     }
     // Release 0.1.0 would be added to a cluster of level 2, and show its level only with its first response.
     if own.is_some() && !member.tags.contains_key(tags::CLUSTER) {
-        return refuse(&format_args!("server {} runs an earlier version than all others; upgrade it", member.name));
+        let reason = format!("server {} runs an earlier version than all others; upgrade it", member.name);
+        refusals::report_too_old(rpc, reason);
+        return false;
     }
     if !member.tags.contains_key(tags::FORMED) {
         return true;

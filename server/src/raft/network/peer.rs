@@ -45,7 +45,7 @@ use tonic::{
 };
 
 use super::{
-    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT,
+    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT, TOO_OLD,
     direct::{self, ConnectError, DirectConnection},
     frame::Frames,
     peer_log::PeerLog,
@@ -236,8 +236,8 @@ impl Peer {
             return Ok(());
         }
         let error = TooOld { address: self.address(), needed };
-        refusals::report(Protocol::Raft, &error.address, &error);
-        Err(CallError::Failed(Status::new(NOT_ADMITTED, error.to_string())))
+        refusals::report_too_old(&error.address, &error);
+        Err(CallError::Failed(Status::new(TOO_OLD, error.to_string())))
     }
 
     /// The level of the peer's program at its last response.
@@ -286,8 +286,10 @@ impl Peer {
     }
 
     fn response<A: DeserializeOwned>(&self, answer: Result<Bytes, Status>) -> Result<A, CallError> {
-        if let Some(refusal) = answer.as_ref().err().filter(|status| status.code() == NOT_ADMITTED) {
-            refusals::report(Protocol::Raft, self.address(), refusal.message());
+        match answer.as_ref().map_err(|status| (status.code(), status.message())) {
+            Err((NOT_ADMITTED, reason)) => refusals::report(Protocol::Raft, self.address(), reason),
+            Err((TOO_OLD, reason)) => refusals::report_too_old(&self.address(), reason),
+            _ => {}
         }
         let (response, trailer) = format::decode_response(&answer.map_err(CallError::Failed)?).map_err(internal)?;
         self.peers.admission.note_committed(trailer.log.flatten().map(Into::into));

@@ -15,6 +15,7 @@ use std::{
 use bytes::Bytes;
 use lictor_base::tasks::Tasks;
 use lictor_proto::connection::ConnectInfo;
+use lictor_registry::level::ClusterLevel;
 use lictor_telemetry::refusals::{self, Protocol};
 use openraft::{
     Raft, RaftState,
@@ -33,7 +34,9 @@ use tonic::{
     server::{ClientStreamingService, Grpc, NamedService, UnaryService},
 };
 
-use super::{MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, SERVICE, SNAPSHOT, direct::DirectService, frame::Frames};
+use super::{
+    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, SERVICE, SNAPSHOT, TOO_OLD, direct::DirectService, frame::Frames,
+};
 use crate::raft::{
     LogId, SnapshotMeta, TypeConfig, Vote,
     admission::Admission,
@@ -144,7 +147,7 @@ impl Server {
         self.admission
             .check((vote, sender), &members, entries.into_iter())
             .map_err(|error| not_admitted(&peer, error))?;
-        self.levels.check(trailer.levels, &peer).map_err(|error| not_admitted(&peer, error))?;
+        self.levels.check(trailer.levels, &peer).map_err(|error| too_old(&peer, trailer.levels, error))?;
 
         let theirs = sender.and_then(|sender| sender.history.cluster);
         let is_ours = self.admission.adopt(theirs).await;
@@ -171,7 +174,7 @@ impl Server {
         let peer = trailer.log.map(|sender| sender.address).unwrap_or_default();
         // The sender decides. The operator of this server must see the reason too.
         if let Err(error) = self.levels.check(trailer.levels, &peer) {
-            refusals::report(Protocol::Raft, peer, error);
+            refusals::report_too_old(&peer, error);
         }
         self.reply(&())
     }
@@ -286,6 +289,13 @@ fn checked(receiving: SnapshotReceiver, expected: &SnapshotMeta) -> Result<Snaps
 fn not_admitted(peer: &str, reason: impl Display) -> Status {
     refusals::report(Protocol::Raft, peer, &reason);
     Status::new(NOT_ADMITTED, reason.to_string())
+}
+
+fn too_old(peer: &str, claim: LevelClaim, reason: impl Display) -> Status {
+    refusals::report_too_old(peer, &reason);
+    // Release 0.2.0 logs the reason only for the status that it knows.
+    let code = if claim.program <= ClusterLevel::V2 { NOT_ADMITTED } else { TOO_OLD };
+    Status::new(code, reason.to_string())
 }
 
 fn rejected(error: SnapshotError) -> Status {

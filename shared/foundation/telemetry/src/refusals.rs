@@ -1,4 +1,5 @@
-//! Reports that this node and a peer refuse each other because they belong to different clusters or histories.
+//! Reports that this node and a peer refuse each other because they belong to different clusters or histories, or because one is
+//! too old.
 //!
 //! Both sides retry, some several times a second. So every refusal is counted, but each peer is logged only now and then.
 
@@ -18,6 +19,17 @@ const LOG_INTERVAL: Duration = Duration::from_secs(600);
 const MAX_PEERS: usize = 256;
 
 static LOGGED: Mutex<LoggedPeers> = Mutex::new(LoggedPeers(BTreeMap::new()));
+/// The latest refusal with each peer of another cluster or history.
+static LATEST: Mutex<BTreeMap<String, Refusal>> = Mutex::new(BTreeMap::new());
+
+/// A refused contact with another cluster or history.
+#[derive(Clone, Debug)]
+pub struct Refusal {
+    /// Its address, usually with the port.
+    pub peer: String,
+    pub reason: String,
+    pub at: Instant,
+}
 
 /// The protocol of a refused message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,6 +52,26 @@ pub fn report(protocol: Protocol, peer: impl Display, reason: impl Display) {
     if LOGGED.lock().add(protocol, &peer, Instant::now()) {
         let protocol = PROTOCOLS[protocol as usize];
         tracing::warn!(protocol, peer, %reason, "contact with another cluster refused");
+    }
+
+    let mut latest = LATEST.lock();
+    if latest.len() >= MAX_PEERS {
+        // Peers that still try return with their next attempt.
+        latest.clear();
+    }
+    latest.insert(peer.clone(), Refusal { peer, reason: reason.to_string(), at: Instant::now() });
+}
+
+/// The latest refusal with each peer that was [reported](report), sorted by peer.
+#[must_use]
+pub fn latest() -> Vec<Refusal> {
+    LATEST.lock().values().cloned().collect()
+}
+
+/// Logs that this server or its peer is below the level of their common cluster, unless the peer was logged recently.
+pub fn report_too_old(peer: &str, reason: impl Display) {
+    if LOGGED.lock().add(Protocol::Raft, peer, Instant::now()) {
+        tracing::warn!(peer, %reason, "server refused: its release is too old");
     }
 }
 

@@ -68,6 +68,7 @@ fn a_new_cluster_has_its_level_at_once_and_adds_no_older_server() {
     wait_for_log(&server, TOO_OLD);
     assert_eq!(status()["Agents"][1]["Role"], "not-admitted");
     doctor::wait_for(&server, &[("warning upgrade old", "too old")]);
+    assert!(!server.log().contains("another cluster"), "{}", server.log());
 
     upgrade(&mut old);
     wait::until("the server is added", LIMIT, || {
