@@ -9,7 +9,7 @@ use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
 use lictor_config::{Config, RoleConfig};
 use lictor_doctor::Notices;
 use lictor_net::tls::Tls;
-use lictor_node::{JoinTargets, NodeContext, Role, RoleError};
+use lictor_node::{ConnectionProbe, JoinTargets, NodeContext, Role, RoleError};
 use lictor_proto::{client::Client, origin::Origin, trace_spans::TracedService};
 use lictor_registry::view::Reader;
 use tokio::net::TcpListener;
@@ -75,6 +75,8 @@ struct Prepared {
 
 #[async_trait]
 impl Role for ServerRole {
+    const CONNECTION_PROBE: ConnectionProbe = lictor_proto::client::probe::connect;
+
     async fn prepare(&mut self, config: &Config, cluster: &OwnCluster) -> Result<Uuid, RoleError> {
         let address = SocketAddr::new(config.listen.bind, config.listen.server);
         let listener = grpc::listen(address).await.map_err(|reason| BindError { address, reason })?;

@@ -7,7 +7,7 @@ use lictor_backend::Backend;
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_config::Config;
 use lictor_gossip::{MemberStatus, Pool, tags};
-use lictor_node::{Enrolled, NodeContext, Role, RoleError};
+use lictor_node::{ConnectionProbe, Enrolled, NodeContext, Role, RoleError};
 use lictor_proto::{client::Client, origin::Origin};
 use rand::seq::IteratorRandom;
 use tokio::sync::{Notify, watch};
@@ -33,6 +33,8 @@ pub struct SidecarRole {
 
 #[async_trait]
 impl Role for SidecarRole {
+    const CONNECTION_PROBE: ConnectionProbe = lictor_proto::client::probe::connect;
+
     async fn enroll(&mut self, config: &Config) -> Result<Enrolled, RoleError> {
         self.enrollment = Enrollment::begin(config).await?;
         let Some(enrollment) = &self.enrollment else { return Ok(Enrolled::default()) };

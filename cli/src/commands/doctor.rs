@@ -30,6 +30,8 @@ const WARNINGS: u8 = 2;
 const ERRORS: u8 = 3;
 /// How long it waits for agents that have just started, or have a new leader.
 const PATIENCE: Duration = Duration::from_secs(6);
+/// The findings that end by themselves soon after that.
+const TRANSIENT: [Kind; 5] = [Kind::Silent, Kind::Connection, Kind::Write, Kind::Lookup, Kind::RemoteLookup];
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Flags of `doctor`.
@@ -58,7 +60,7 @@ pub async fn run(flags: DoctorFlags, out: &mut impl io::Write) -> anyhow::Result
             }
             Err(error) => return Err(explain(error, "cannot examine the cluster")),
         };
-        if Instant::now() >= end || found.findings.iter().all(|finding| finding.kind != Kind::Silent) {
+        if Instant::now() >= end || found.findings.iter().all(|finding| !TRANSIENT.contains(&finding.kind)) {
             break found;
         }
         sleep(PAUSE).await;

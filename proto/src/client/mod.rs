@@ -8,6 +8,7 @@
 mod connect;
 mod errors;
 mod fetch;
+pub mod probe;
 mod requests;
 mod writes;
 

@@ -46,7 +46,7 @@ use uuid::Uuid;
 
 pub use self::membership::join_targets::JoinTargets;
 pub use self::{
-    applications::BindError, handover::inherit_sockets, logging::file::LogFileError,
+    applications::BindError, checkups::ConnectionProbe, handover::inherit_sockets, logging::file::LogFileError,
     membership::server_addresses::server_addresses, run::run,
 };
 pub use lictor_http::TakeProfile;
@@ -94,6 +94,9 @@ pub struct Enrolled {
 /// The role-specific part of a node: server or sidecar.
 #[async_trait]
 pub trait Role: Send {
+    /// Tries a new connection to a server, for `lictor doctor`.
+    const CONNECTION_PROBE: ConnectionProbe;
+
     /// Gets the certificates and settings that the servers issue to this node, if it requests any. Waits for a server
     /// if necessary.
     ///

@@ -217,7 +217,8 @@ async fn start<R: Role>(
     first_contact::wait(&context.reads, has_inherited_sockets).await;
     let watches = start_watches(&config, &context, &tasks);
     let loops = sockets.serve(&config, &context, interface, &tls, &groups);
-    Examiner { config: config.clone(), context, tls: tls.clone(), loops, notices, link }.start(&tasks);
+    Examiner { config: config.clone(), context, tls: tls.clone(), loops, notices, link }
+        .start(R::CONNECTION_PROBE, &tasks);
     let started = config.clone();
     Ok(Running { flags, started, config, level, role, tls, authority, pool, wan, agent, containers, watches, groups })
 }

@@ -10,4 +10,4 @@ mod jwt;
 mod login;
 mod private_files;
 pub mod rules;
-mod tls;
+pub mod tls;

@@ -16,9 +16,11 @@ use crate::Symptom;
 
 /// The endpoint that takes checkups.
 pub const CHECKUP_PATH: &str = "/v1/lictor/doctor/checkup";
-/// An unchanged checkup is sent again after this time.
+/// An unchanged checkup is sent again after this time at the latest.
 pub const REPEAT: Duration = Duration::from_secs(60);
-/// An older checkup is forgotten.
+/// A checkup is forgotten after this many of its agent's intervals.
+const LIFETIME_INTERVALS: f64 = 2.5;
+/// An older checkup is forgotten in any case.
 const AGE_MAX: Duration = Duration::from_secs(150);
 /// Limit on the symptoms, and on the settings, of one checkup.
 const ENTRIES_MAX: usize = 24;
@@ -33,12 +35,19 @@ pub struct Checkup {
     pub symptoms: Vec<Symptom>,
     /// The settings that should be equal on all agents that have them.
     pub settings: BTreeMap<String, String>,
+    /// The agent sends the next one within this many seconds. Release 0.2.0 does not say it, and uses [`REPEAT`].
+    pub repeat_s: Option<u64>,
     /// The accessor ID of the token that it came with, which the leader adds. Without that token, the agent can report no change.
     #[serde(skip)]
     pub token: Option<Uuid>,
 }
 
 impl Checkup {
+    /// After this time without another checkup, its agent is silent.
+    fn lifetime(&self) -> Duration {
+        self.repeat_s.map_or(REPEAT, Duration::from_secs).min(REPEAT).mul_f64(LIFETIME_INTERVALS)
+    }
+
     /// Cuts it to the limits, and keeps errors first.
     #[must_use]
     pub fn bounded(mut self) -> Self {
@@ -59,12 +68,15 @@ impl Checkup {
 }
 
 /// The response to a checkup.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 #[schemars(rename = "CheckupReceipt")]
 pub struct Receipt {
     /// The server's clock, in milliseconds since 1970.
     pub time_ms: u64,
+    /// The datacenters that the server knows. Release 0.2.0 names none.
+    #[serde(default)]
+    pub datacenters: Vec<String>,
 }
 
 /// The latest checkup of each node: the agent's own, and on the leader those of all agents.
@@ -92,7 +104,7 @@ impl Records {
     #[must_use]
     pub fn of(&self, node: &str, now: Instant) -> Option<Arc<Checkup>> {
         let found = self.0.lock().checkups.get(&node.to_lowercase()).cloned();
-        found.filter(|(taken, _)| now.duration_since(*taken) <= AGE_MAX).map(|(_, checkup)| checkup)
+        found.filter(|(taken, checkup)| now.duration_since(*taken) <= checkup.lifetime()).map(|(_, checkup)| checkup)
     }
 }
 
@@ -102,12 +114,23 @@ mod tests {
     use crate::{Kind, Severity};
 
     #[test]
+    fn a_checkup_expires_by_the_interval_of_its_agent() {
+        for (repeat_s, lifetime_s) in [(None, 150), (Some(10), 25), (Some(u64::MAX), 150)] {
+            let records = Records::default();
+            let now = Instant::now();
+            records.take(Checkup { repeat_s, ..Checkup::default() }, now);
+            let is_kept = |age_s| records.of("", now + Duration::from_secs(age_s)).is_some();
+            assert!(is_kept(lifetime_s) && !is_kept(lifetime_s + 1), "{repeat_s:?}");
+        }
+    }
+
+    #[test]
     fn records_are_bounded_in_size_and_age() {
         let (records, now, long) = (Records::default(), Instant::now(), "é".repeat(1000));
         let mut symptoms = vec![Symptom::warning(Kind::Disk, &long, &long).with(&long); 100];
         symptoms.push(Symptom::error(Kind::Clock, "late", ""));
         let settings = (0..100).map(|number| (number.to_string(), long.clone())).collect();
-        records.take(Checkup { node: "Host".into(), symptoms, settings, token: None }, now);
+        records.take(Checkup { node: "Host".into(), symptoms, settings, ..Checkup::default() }, now);
         let kept = records.of("hosT", now + AGE_MAX).unwrap();
         assert_eq!((kept.symptoms.len(), kept.settings.len()), (ENTRIES_MAX, ENTRIES_MAX));
         assert_eq!((kept.symptoms[0].severity, kept.symptoms[1].detail.len()), (Severity::Error, TEXT_BYTES));

@@ -55,7 +55,7 @@ pub fn diagnose(cluster: &Cluster<'_>) -> Diagnosis {
         let symptoms = member.checkup.iter().flat_map(|checkup| checkup.symptoms.iter().cloned());
         symptoms.for_each(|symptom| findings.add(Some(member.name), symptom));
         if member.checkup.is_none() && cluster.servers.is_some() {
-            let remedy = "Look at their logs. They run an earlier release, cannot reach the servers, or lack a token that may write their node (`lictor invite -node=NAME` gives one)";
+            let remedy = "Look at their logs. They run an earlier release, cannot connect to the servers (check the network, their CA and their clock), or lack a token that may write their node (`lictor invite -node=NAME` gives one)";
             findings
                 .add(Some(member.name), Symptom::warning(Kind::Silent, "Agents do not report to the leader", remedy));
         }

@@ -181,6 +181,12 @@ impl Rights {
         names.uniform != Some(Level::Deny)
     }
 
+    /// Whether there is a name under which the caller may see a node.
+    #[must_use]
+    pub fn sees_any_node(&self) -> bool {
+        self.names[resource_index(Resource::Node)].uniform != Some(Level::Deny)
+    }
+
     /// Whether the caller may see all nodes and all services.
     #[must_use]
     pub fn sees_all_instances(&self) -> bool {

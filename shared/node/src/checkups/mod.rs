@@ -1,7 +1,10 @@
 //! This agent examines itself, and tells the leader the result (`lictor doctor`).
 
+mod clock;
 mod host;
+mod other_clusters;
 mod ports;
+mod probes;
 mod settings;
 
 use std::{sync::Arc, time::Duration};
@@ -16,14 +19,17 @@ use lictor_dns::LoopFinder;
 use lictor_doctor::{CHECKUP_PATH, Checkup, Kind, Notices, REPEAT, Receipt, Symptom};
 use lictor_http::Context;
 use lictor_net::tls::Tls;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
+pub use self::probes::ConnectionProbe;
+use self::probes::Probes;
 use super::leader_link::LeaderLink;
 
 /// The time between two examinations. Only a changed result is sent at once.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// A clock may differ from the leader's by this many seconds. Tokens, invitations and drains end by the clock.
-const SKEW_MAX_S: u64 = 5;
 
 /// The parts of a node that an examination needs.
 pub(super) struct Examiner {
@@ -36,20 +42,41 @@ pub(super) struct Examiner {
 }
 
 impl Examiner {
-    pub fn start(self, tasks: &Tasks) {
-        tasks.spawn_loop("checkups", self.run());
+    pub fn start(self, connect: ConnectionProbe, tasks: &Tasks) {
+        let (announced, datacenters) = watch::channel(Vec::new());
+        let probes = Probes {
+            config: self.config.clone(),
+            context: self.context.clone(),
+            backend: self.link.backend.clone(),
+            tls: self.tls.clone(),
+            connect,
+            datacenters,
+            notices: self.notices.clone(),
+        };
+        tasks.spawn_loop("probes", probes.run());
+        tasks.spawn_loop("checkups", self.run(announced));
     }
 
-    async fn run(mut self) {
-        let (mut last, mut due, mut failures) = (None, Instant::now(), 0);
+    async fn run(mut self, datacenters: watch::Sender<Vec<String>>) {
+        let mut last = None;
+        let mut due = Instant::now();
+        let mut failures = 0;
         loop {
             let checkup = self.examine().await;
             self.context.checkups.take(checkup.clone(), Instant::now().into_std());
+
             let current = self.link.backend.leader().map(|leader| (leader, checkup));
             if let Some((_, checkup)) = current.as_ref().filter(|_| current != last || Instant::now() >= due) {
-                failures = if self.send(checkup).await { 0 } else { failures + 1 };
-                due = Instant::now()
-                    + if failures == 0 { REPEAT } else { Backoff::new(INTERVAL / 8, REPEAT / 4).after(failures) };
+                let repeat = probes::interval(self.context.members.members().len()).min(REPEAT);
+                let checkup = Checkup { repeat_s: Some(repeat.as_secs()), ..checkup.clone() };
+                if let Some(receipt) = self.send(&checkup).await {
+                    datacenters.send_replace(receipt.datacenters);
+                    failures = 0;
+                    due = Instant::now() + repeat;
+                } else {
+                    failures += 1;
+                    due = Instant::now() + Backoff::new(INTERVAL / 8, repeat / 4).after(failures);
+                }
             }
             last = current;
             // With jitter, so that a new leader does not get all checkups at once.
@@ -57,14 +84,14 @@ impl Examiner {
         }
     }
 
-    /// Returns whether the leader has it.
-    async fn send(&self, checkup: &Checkup) -> bool {
+    /// Returns `None` unless the leader has it.
+    async fn send(&self, checkup: &Checkup) -> Option<Receipt> {
         let before = Time::now();
         let receipt = self.link.post::<Receipt>(CHECKUP_PATH, checkup).await;
         if let Ok(receipt) = &receipt {
-            self.notices.set(Kind::Clock, clock(before, Time(receipt.time_ms), Time::now()));
+            self.notices.set(Kind::Clock, clock::symptom(before, Time(receipt.time_ms), Time::now()));
         }
-        receipt.inspect_err(|error| tracing::debug!(error, "cannot report the checkup")).is_ok()
+        receipt.inspect_err(|error| tracing::debug!(error, "cannot report the checkup")).ok()
     }
 
     async fn examine(&mut self) -> Checkup {
@@ -72,7 +99,12 @@ impl Examiner {
         let mut symptoms = detached("checkup", move || host::symptoms(&config)).await.unwrap_or_default();
         let (config, context) = (&self.config, &self.context);
         symptoms.extend(ports::symptoms(config, context, &self.tls));
-        symptoms.extend(certificates(&self.tls));
+        let notices = self.notices.all();
+        // By such a clock, valid certificates seem to have expired.
+        if !notices.iter().any(clock::is_far_off) {
+            symptoms.extend(certificates(&self.tls));
+        }
+        symptoms.extend(other_clusters::symptom(context));
         symptoms.extend(refused(&context.agent.rejections()));
         if config.is_server() && config.backup.is_none() {
             let remedy = r#"Add backup { interval = "1h" } to their files, and restart them"#;
@@ -84,19 +116,10 @@ impl Examiner {
             let symptom = Symptom::error(Kind::Loop, "Recursors send queries back to the agent", remedy);
             symptoms.push(symptom.with(list(&looping)));
         }
-        symptoms.extend(self.notices.all());
-        Checkup { node: config.node_name.clone(), symptoms, settings: settings::compared(config), token: None }
+        symptoms.extend(notices);
+        Checkup { node: config.node_name.clone(), symptoms, settings: settings::compared(config), ..Checkup::default() }
             .bounded()
     }
-}
-
-/// Compares the leader's time with this agent's before the request and after the response.
-fn clock(before: Time, leader: Time, after: Time) -> Option<Symptom> {
-    let (ahead, behind) = (before.0.saturating_sub(leader.0) / 1000, leader.0.saturating_sub(after.0) / 1000);
-    let detail = if ahead > 0 { format!("{ahead} s ahead") } else { format!("{behind} s behind") };
-    let remedy = "Synchronize the clocks by NTP. If all other agents are named, the leader's clock is wrong";
-    (ahead.max(behind) >= SKEW_MAX_S)
-        .then(|| Symptom::warning(Kind::Clock, "Clocks differ from the leader's", remedy).with(detail))
 }
 
 fn certificates(tls: &Tls) -> Option<Symptom> {
@@ -121,22 +144,4 @@ fn refused(rejections: &[(String, String)]) -> Option<Symptom> {
 
 fn list(items: &[impl ToString]) -> String {
     items.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_slow_response_is_no_skew() {
-        for (before, leader, after, expected) in [
-            (100, 130, 160, None),
-            (104, 100, 104, None),
-            (107, 100, 130, Some("7 s ahead")),
-            (100, 190, 130, Some("60 s behind")),
-        ] {
-            let found = clock(Time(before * 1000), Time(leader * 1000), Time(after * 1000));
-            assert_eq!(found.map(|symptom| symptom.detail).as_deref(), expected);
-        }
-    }
 }

@@ -1,7 +1,7 @@
 //! TLS between real processes: a cluster that verifies all connections, the connections
 //! that it refuses and counts, and certificates that are renewed under load.
 
-mod authority;
+pub mod authority;
 mod call;
 mod enrollment;
 mod invitations;

@@ -65,5 +65,6 @@ pub(crate) async fn checkup(context: &Context, request: &Request) -> Result<Answ
     let token =
         context.authority.accessor(&request.token).filter(|id| context.reader.load().access_token(*id).is_some());
     context.checkups.take(Checkup { token, ..checkup }, Instant::now());
-    Ok(Answer::json(encode(&Receipt { time_ms: Time::now().0 }, false)))
+    let receipt = Receipt { time_ms: Time::now().0, datacenters: context.reads.known_datacenters() };
+    Ok(Answer::json(encode(&receipt, false)))
 }

@@ -1,0 +1,94 @@
+//! Tries what this agent's clients depend on: lookups, writes, and new connections to the servers.
+//!
+//! No probe adds a Raft entry, or counts as a request of this agent's clients. Each has its own loop, so that a server or a
+//! datacenter that does not answer delays neither the others nor the checkups.
+
+mod lookups;
+mod servers;
+
+use std::{sync::Arc, time::Duration};
+
+use lictor_backend::Backend;
+use lictor_config::Config;
+use lictor_doctor::{Kind, Notices, Symptom};
+use lictor_http::Context;
+use lictor_net::tls::Tls;
+use tokio::{sync::watch, time::sleep};
+
+pub use self::servers::ConnectionProbe;
+
+const SHORTEST_INTERVAL: Duration = Duration::from_secs(10);
+const LONGEST_INTERVAL: Duration = Duration::from_secs(300);
+/// Between these, the interval grows with the pool, so that the servers' load stays the same.
+const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(200);
+/// A probe runs this many times as often until it succeeds.
+const RETRY_SPEEDUP: u32 = 5;
+/// This many failures in a row are a symptom. Fewer also occur during a start or an election.
+const FAILURES_MIN: u32 = 3;
+/// The time for the response of a server.
+const RESPONSE_LIMIT: Duration = Duration::from_secs(5);
+
+/// The parts of a node that the probes need.
+pub(super) struct Probes {
+    pub config: Arc<Config>,
+    pub context: Arc<Context>,
+    /// Without the rate limit and the metrics of clients' requests.
+    pub backend: Arc<dyn Backend>,
+    pub tls: Arc<Tls>,
+    pub connect: ConnectionProbe,
+    /// The datacenters that the leader has named.
+    pub datacenters: watch::Receiver<Vec<String>>,
+    pub notices: Notices,
+}
+
+impl Probes {
+    /// Never returns.
+    pub async fn run(self) {
+        let paced = || interval(self.context.members.members().len());
+        tokio::join!(
+            // It costs the servers nothing.
+            self.repeat(Kind::Lookup, || SHORTEST_INTERVAL / 2, || self.lookup()),
+            self.repeat(Kind::RemoteLookup, paced, || self.remote_lookups()),
+            self.repeat(Kind::Write, paced, || self.write()),
+            self.repeat(Kind::Connection, paced, || self.connections()),
+        );
+    }
+
+    async fn repeat<F>(&self, kind: Kind, interval: impl Fn() -> Duration, probe: impl Fn() -> F)
+    where
+        F: Future<Output = Option<Symptom>>,
+    {
+        let mut failures = 0;
+        let mut pause = interval() / RETRY_SPEEDUP;
+        loop {
+            // With jitter, so that agents that start together do not probe together.
+            sleep(pause.mul_f64(rand::random_range(0.7..1.0))).await;
+            let symptom = probe().await;
+            failures = if symptom.is_some() { failures + 1 } else { 0 };
+            pause = if symptom.is_some() { interval() / RETRY_SPEEDUP } else { interval() };
+            self.notices.set(kind, symptom.filter(|_| failures >= FAILURES_MIN));
+        }
+    }
+
+    /// Without a leader, the diagnosis says so or calls this agent silent. Failures would only repeat that, and outlast it.
+    fn knows_leader(&self) -> bool {
+        self.backend.contact().known_leader
+    }
+}
+
+/// The time between two requests of one kind to the servers, in a pool of this size.
+pub(super) fn interval(members: usize) -> Duration {
+    (INTERVAL_PER_MEMBER * u32::try_from(members).unwrap_or(u32::MAX)).clamp(SHORTEST_INTERVAL, LONGEST_INTERVAL)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_interval_grows_with_the_pool() {
+        for (members, seconds) in [(0, 10), (50, 10), (1000, 200), (usize::MAX, 300)] {
+            assert_eq!(interval(members), Duration::from_secs(seconds), "{members} members");
+        }
+    }
+}
