@@ -8,6 +8,7 @@ use lictor_backend::{Backend, datacenters::Datacenters, tokens::ServerTokens};
 use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
 use lictor_config::{Config, RoleConfig};
 use lictor_doctor::Notices;
+use lictor_gossip::Pool;
 use lictor_net::tls::Tls;
 use lictor_node::{ConnectionProbe, JoinTargets, NodeContext, Role, RoleError};
 use lictor_proto::{client::Client, origin::Origin, trace_spans::TracedService};
@@ -19,7 +20,7 @@ use crate::{
     backend::{LocalServer, server_backend},
     backups::{ArchiveService, InitialTokens, scheduled},
     consensus::Consensus,
-    enrollment::EnrollmentService,
+    enrollment::{EnrollmentService, RemoteLookups},
     execute::Executor,
     fanout::Fanout,
     grpc::{self, DirectRaft, PeerAuthorization, RegistryService, ServerParts},
@@ -125,8 +126,8 @@ impl Role for ServerRole {
         let executor = start_executor(&config, timers.clone(), &raft, &reader, &authority, notices.clone(), &tasks)?;
         self.executor = Some(executor.clone());
         let enrollment = EnrollmentService::new(&config, &pool, &reader, &tls, &authority, &executor.consensus);
-        enrollment.iter().for_each(|enrollment| enrollment.start(&tasks));
-        let datacenters = Datacenters::new(wan.clone(), RemoteDatacenterClient::new(tls.clone(), wan), &tasks);
+        enrollment.iter().for_each(|enrollment| enrollment.start(&raft, &tasks));
+        let datacenters = start_datacenters(wan, &tls, &reader, &authority, &tasks);
         let own = LocalServer { executor: executor.clone(), address: rpc, datacenters, timeouts: config.rpc_timeouts };
         let backend = Arc::new(server_backend(own, own_client(), reader.clone(), &tasks));
         let issues_certificates = enrollment.is_some();
@@ -230,6 +231,19 @@ fn start_executor(
     executor.limiter.set(config.request_limits);
     executor.upgrades.clone().start(reader.clone(), notices, tasks);
     Ok(executor)
+}
+
+/// Starts to follow the servers of other datacenters.
+fn start_datacenters(
+    wan: Option<Pool>,
+    tls: &Arc<Tls>,
+    reader: &Reader,
+    authority: &Arc<Authority>,
+    tasks: &Tasks,
+) -> Datacenters {
+    let client = RemoteDatacenterClient::new(tls.clone(), wan.clone());
+    let lookups = RemoteLookups { client, reader: reader.clone(), authority: authority.clone() };
+    Datacenters::new(wan, lookups, tasks)
 }
 
 /// Starts the leader's tasks that remove what has expired.

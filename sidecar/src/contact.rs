@@ -2,7 +2,6 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use bytes::Bytes;
 use lictor_proto::internal::Heartbeat;
 use lictor_registry::{level::ClusterLevel, view::Contact};
 use parking_lot::{Mutex, MutexGuard};
@@ -15,7 +14,6 @@ pub struct ServerContact {
     silence_limit: Duration,
     /// The leader's RPC address from the last heartbeat.
     leader: watch::Sender<Option<String>>,
-    sidecar_authority: watch::Sender<Bytes>,
 }
 
 #[derive(Debug)]
@@ -51,18 +49,7 @@ impl ServerContact {
             level: ClusterLevel::V1,
             peers,
         };
-        Self {
-            heard: Mutex::new(heard),
-            silence_limit,
-            leader: watch::Sender::default(),
-            sidecar_authority: watch::Sender::default(),
-        }
-    }
-
-    /// Publishes the fingerprint of the sidecars' CA here.
-    #[must_use]
-    pub fn publishing(self, sidecar_authority: watch::Sender<Bytes>) -> Self {
-        Self { sidecar_authority, ..self }
+        Self { heard: Mutex::new(heard), silence_limit, leader: watch::Sender::default() }
     }
 
     /// Sets the age of a view loaded from disk: the time since the last contact with a leader.
@@ -86,10 +73,6 @@ impl ServerContact {
 
     /// Stores a heartbeat.
     pub fn record(&self, heartbeat: Heartbeat) {
-        if *self.sidecar_authority.borrow() != heartbeat.sidecar_authority {
-            // A copy, because the field shares the buffer of its message.
-            self.sidecar_authority.send_replace(Bytes::copy_from_slice(&heartbeat.sidecar_authority));
-        }
         let now = Instant::now();
         let mut heard = self.heard();
         heard.at = Some(now);

@@ -58,7 +58,7 @@ use self::{
     stream::Follow,
     stream_decoder::StreamDecoder,
 };
-pub use self::{copy_policy::CopyLimits, role::SidecarRole, state_saver::LastKnown};
+pub use self::{copy_policy::CopyLimits, enrollment::Announcement, role::SidecarRole, state_saver::LastKnown};
 
 #[derive(Clone, Debug)]
 pub struct SidecarSettings {
@@ -69,8 +69,8 @@ pub struct SidecarSettings {
     pub datacenter: String,
     /// The node's cluster. If it has none, it takes that of the server that it follows.
     pub cluster: OwnCluster,
-    /// Receives the fingerprint of the CA that issues the certificates of sidecars.
-    pub sidecar_authority: watch::Sender<bytes::Bytes>,
+    /// Receives what the followed server says about its CAs.
+    pub announcement: watch::Sender<Option<Announcement>>,
     /// How long requests to the servers wait.
     pub timeouts: Timeouts,
     /// How long a server may take to open the stream.
@@ -101,7 +101,7 @@ impl SidecarSettings {
             node_id: None,
             datacenter: datacenter.to_owned(),
             cluster: OwnCluster::default(),
-            sidecar_authority: watch::Sender::default(),
+            announcement: watch::Sender::default(),
             timeouts: Timeouts::default(),
             open_limit: Duration::from_secs(3),
             silence_limit: Duration::from_secs(4),
@@ -133,7 +133,7 @@ impl Sidecar {
         authority: Arc<Authority>,
         tasks: &Tasks,
     ) -> Arc<dyn Backend> {
-        let mut contact = ServerContact::new(settings.silence_limit).publishing(settings.sidecar_authority.clone());
+        let mut contact = ServerContact::new(settings.silence_limit);
         let (server_ids, last_uses) = (Arc::new(ServerIds::default()), LastUses::default());
         let policy = CopyPolicy::new(&settings.node, &settings.copy, settings.copy_limits, last_uses.clone());
         let mut decoder = StreamDecoder::new(writer);

@@ -10,12 +10,12 @@ use lictor_gossip::{MemberStatus, Pool, tags};
 use lictor_node::{ConnectionProbe, Enrolled, NodeContext, Role, RoleError};
 use lictor_proto::{client::Client, origin::Origin};
 use rand::seq::IteratorRandom;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use uuid::Uuid;
 
 use crate::{
     Sidecar, SidecarSettings,
-    enrollment::{Enrollment, RunningNode},
+    enrollment::{Enrollment, Renewals, RunningNode},
     identity, state_saver,
 };
 
@@ -27,8 +27,7 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub struct SidecarRole {
     enrollment: Option<Enrollment>,
-    /// Requests the renewal of an issued certificate.
-    renew: Option<Arc<Notify>>,
+    renewals: Option<Arc<Renewals>>,
 }
 
 #[async_trait]
@@ -67,17 +66,22 @@ impl Role for SidecarRole {
         settings.last_known = state_saver::last_known(&settings, max_age).await;
         let (node, datacenter) = (settings.node.clone(), settings.datacenter.clone());
         let (tls, authority) = (context.tls.clone(), context.authority.clone());
-        let origin = Origin { cluster: context.cluster.clone(), view: Some(context.reader) };
+        let origin = Origin { cluster: context.cluster.clone(), view: Some(context.reader.clone()) };
         let connect = move || {
             let authority = authority.clone();
             let client = Client::secured(tls.clone(), &datacenter).with_origin(origin.clone());
             client.of_node(node.clone(), move || authority.own_credential())
         };
-        let (current_authority, access) = (settings.sidecar_authority.subscribe(), context.authority.clone());
-        let backend =
-            Sidecar::start(settings, servers.clone(), context.writer, &connect, context.authority, &context.tasks);
+        let announcement = settings.announcement.subscribe();
+        let backend = Sidecar::start(
+            settings,
+            servers.clone(),
+            context.writer,
+            &connect,
+            context.authority.clone(),
+            &context.tasks,
+        );
         if let Some(enrollment) = self.enrollment.take() {
-            self.renew = Some(enrollment.renew.clone());
             let node = RunningNode {
                 config: context.config.clone(),
                 tls: context.tls,
@@ -85,16 +89,17 @@ impl Role for SidecarRole {
                 servers,
                 backend: backend.clone(),
                 cluster: context.cluster,
-                access,
-                current_authority,
+                reader: context.reader,
+                authority: context.authority,
+                announcement,
             };
-            enrollment.start(node, &context.tasks);
+            self.renewals = Some(Renewals::start(enrollment, node, &context.tasks));
         }
         Ok(backend)
     }
 
     fn reload(&mut self, _: &Config) {
-        self.renew.iter().for_each(|renew| renew.notify_one());
+        self.renewals.iter().for_each(|renewals| renewals.reloaded());
     }
 
     async fn hand_over(&mut self) {}

@@ -35,7 +35,7 @@ use tonic::{Status, Streaming};
 use tracing::{debug, error, info, warn};
 
 use crate::{
-    SidecarSettings,
+    Announcement, SidecarSettings,
     contact::ServerContact,
     copy_policy::CopyPolicy,
     refusal::follow_settings,
@@ -184,6 +184,7 @@ impl Follow {
                 continue;
             }
             self.contact.lose();
+            self.settings.announcement.send_replace(None);
             if matches!(ended, Ended::OtherHistory) {
                 if !self.has_deferred {
                     self.begin_round(Some(server));
@@ -368,6 +369,7 @@ impl Follow {
         // Servers that do not say how many there are only send everything.
         let wants_everything = self.decoder.writer.is_whole_required()
             || heartbeat.instances.is_none_or(|instances| self.policy.wants_everything(instances));
+        self.settings.announcement.send_replace(Some(Announcement::of(server.address, &heartbeat)));
         self.contact.record(heartbeat);
         if wants_everything != self.policy.copies_everything && theirs > Index(0) {
             return Err(Ended::Switched);

@@ -154,12 +154,16 @@ impl Agent {
 
     /// Changes the node name, from the next start on.
     pub fn rename(&mut self, name: &str) {
-        let (former, new) = (format!("-node={}", self.name), format!("-node={name}"));
-        self.arguments
-            .iter_mut()
-            .filter(|argument| **argument == former)
-            .for_each(|argument| argument.clone_from(&new));
+        self.change_flag("-node", name);
         self.name = name.into();
+    }
+
+    /// Gives a flag that the agent has another value, from its next start on.
+    pub fn change_flag(&mut self, flag: &str, value: &str) {
+        let prefix = format!("{flag}=");
+        for argument in self.arguments.iter_mut().filter(|argument| argument.starts_with(&prefix)) {
+            *argument = format!("{prefix}{value}");
+        }
     }
 
     /// The agent's address with this port.

@@ -35,7 +35,7 @@ pub struct JoinFlags {
 /// Flags of `force-leave`.
 #[derive(Args, Debug)]
 pub struct ForceLeaveFlags {
-    /// Remove the member from the list of members
+    /// Remove the member from the list of members. With acl:write, also delete the tokens of an invited host
     #[arg(long)]
     pub prune: bool,
     /// Remove a member of the WAN pool: NODE.DATACENTER

@@ -32,8 +32,8 @@ use self::{
 };
 use crate::{
     internal::{
-        DescribeRequest, EnrollRequest, Heartbeat, SubscribeEvent, SubscribeRequest, WatchEvent, WatchRequest,
-        WatchingRequest, enroll_reply, registry_client::RegistryClient,
+        DescribeRequest, EnrollRequest, Heartbeat, ProveAuthoritiesReply, ProveAuthoritiesRequest, SubscribeEvent,
+        SubscribeRequest, WatchEvent, WatchRequest, WatchingRequest, enroll_reply, registry_client::RegistryClient,
     },
     origin::{Origin, OriginChannel},
     trace_spans::TracedChannel,
@@ -83,6 +83,8 @@ type ServerChannel = OriginChannel<TracedChannel<Channel>>;
 struct Connection {
     channel: ServerChannel,
     writes: Arc<WriteBatches<Server>>,
+    /// [`Tls::renewals`] before it was opened. A server knows a peer only by the certificate of the handshake.
+    renewals: u64,
 }
 
 impl Client {
@@ -156,6 +158,15 @@ impl Client {
         reply.into_inner().reply.ok_or_else(|| missing("EnrollReply.reply"))
     }
 
+    /// Requests the servers' CAs from `server`, without a token.
+    pub async fn prove_authorities(
+        &self,
+        server: &str,
+        request: ProveAuthoritiesRequest,
+    ) -> Result<ProveAuthoritiesReply, AskError> {
+        Ok(self.registry(server)?.prove_authorities(request).await.map_err(refused)?.into_inner())
+    }
+
     /// Opens a watch stream at `server`. The caller must treat prolonged silence as a dead stream.
     ///
     /// # Errors
@@ -188,7 +199,8 @@ impl Client {
 
     fn connection(&self, server: &str) -> Result<Connection, AskError> {
         let mut connections = self.connections.lock();
-        if let Some(connection) = connections.get(server) {
+        let renewals = self.tls.renewals();
+        if let Some(connection) = connections.get(server).filter(|connection| connection.renewals == renewals) {
             return Ok(connection.clone());
         }
         let endpoint = Endpoint::from_shared(format!("http://{server}"))
@@ -209,7 +221,7 @@ impl Client {
         };
         let (service, origin) = (TracedChannel::new(channel, server), self.origin.clone());
         let channel = OriginChannel { service, origin, wants_relay: self.wants_relay, server: server.into() };
-        let connection = Connection { writes: WriteBatches::new(Server(channel.clone())), channel };
+        let connection = Connection { writes: WriteBatches::new(Server(channel.clone())), channel, renewals };
         connections.insert(server.to_owned(), connection.clone());
         Ok(connection)
     }

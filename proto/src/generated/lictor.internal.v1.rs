@@ -2062,6 +2062,42 @@ pub struct Enrolled {
     /// Absent without an introduction or an invitation.
     #[prost(message, optional, tag = "5")]
     pub settings: ::core::option::Option<NodeSettings>,
+    /// The server's time, in seconds since 1970. 0 before 0.3.0.
+    #[prost(int64, tag = "6")]
+    pub now: i64,
+    /// Only for a node that has got its settings from the servers, now or earlier. Absent before 0.3.0.
+    #[prost(message, optional, tag = "7")]
+    pub gossip: ::core::option::Option<GossipAccess>,
+}
+/// What a node needs to return to the LAN pool.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GossipAccess {
+    /// The keys in base64. The first one encrypts.
+    #[prost(string, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The gossip addresses of the servers that are alive.
+    #[prost(string, repeated, tag = "2")]
+    pub servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The sidecar cannot verify the server, so this has no secret.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProveAuthoritiesRequest {
+    /// The SHA-256 digest of the secret of the agent's issued token.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub token_digest: ::prost::bytes::Bytes,
+    /// 16 random bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub nonce: ::prost::bytes::Bytes,
+}
+/// The CAs of the servers' certificates.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProveAuthoritiesReply {
+    /// Certificates in DER format.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub authorities: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// An HMAC of the nonce and the certificates, whose key is the token's secret.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub proof: ::prost::bytes::Bytes,
 }
 /// The settings of a node, with the meaning of the same keys in a configuration file.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2625,6 +2661,9 @@ pub struct Heartbeat {
     /// The cluster's level. 0 before 0.3.0.
     #[prost(uint32, tag = "12")]
     pub level: u32,
+    /// The fingerprint of the CAs of servers. A sidecar to which others were issued renews its certificate. 0 if there are none.
+    #[prost(fixed64, tag = "13")]
+    pub server_authorities: u64,
 }
 /// The settings of access control that also hold at sidecars.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3251,6 +3290,33 @@ pub mod registry_client {
                 .insert(GrpcMethod::new("lictor.internal.v1.Registry", "Enroll"));
             self.inner.unary(req, path, codec).await
         }
+        /// The CAs of the servers' certificates, for a sidecar that has missed their replacement. Since 0.3.0.
+        pub async fn prove_authorities(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ProveAuthoritiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ProveAuthoritiesReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lictor.internal.v1.Registry/ProveAuthorities",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lictor.internal.v1.Registry", "ProveAuthorities"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3373,6 +3439,14 @@ pub mod registry_server {
             &self,
             request: tonic::Request<super::EnrollRequest>,
         ) -> std::result::Result<tonic::Response<super::EnrollReply>, tonic::Status>;
+        /// The CAs of the servers' certificates, for a sidecar that has missed their replacement. Since 0.3.0.
+        async fn prove_authorities(
+            &self,
+            request: tonic::Request<super::ProveAuthoritiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ProveAuthoritiesReply>,
+            tonic::Status,
+        >;
     }
     /// Provided by every server. Only the leader accepts writes, barriers and renewals.
     #[derive(Debug)]
@@ -4060,6 +4134,51 @@ pub mod registry_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = EnrollSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lictor.internal.v1.Registry/ProveAuthorities" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProveAuthoritiesSvc<T: Registry>(pub Arc<T>);
+                    impl<
+                        T: Registry,
+                    > tonic::server::UnaryService<super::ProveAuthoritiesRequest>
+                    for ProveAuthoritiesSvc<T> {
+                        type Response = super::ProveAuthoritiesReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProveAuthoritiesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Registry>::prove_authorities(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProveAuthoritiesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

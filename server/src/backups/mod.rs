@@ -1,6 +1,8 @@
 //! Saves the registry as an archive (`save`), and restores it from one (`restore`). Before a restore, `warnings` looks for
-//! signs of a wrong archive, and `previous` keeps the current state. The leader also saves archives at regular times (`scheduled`).
+//! signs of a wrong archive, `previous` keeps the current state, and `hosts` the tokens of hosts. The leader
+//! also saves archives at regular times (`scheduled`).
 
+mod hosts;
 mod initial_tokens;
 mod previous;
 mod restore;

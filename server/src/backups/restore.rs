@@ -19,13 +19,13 @@ use lictor_base::durable_files;
 use lictor_registry::{
     command::{Command, Outcome, RestoreCommand},
     model::{Index, timeline::Author},
-    state::{Record, State},
+    state::{AccessRow, Record, State},
 };
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::{
-    AHEAD, ArchiveService, PIECE_LIMIT, blocking, not_kept,
+    AHEAD, ArchiveService, PIECE_LIMIT, blocking, hosts, not_kept,
     warnings::{self, ArchiveSummary},
 };
 use crate::raft::fail_point::FailPoint;
@@ -34,6 +34,8 @@ use crate::raft::fail_point::FailPoint;
 const MAX_ARCHIVE_BYTES: u64 = 8 << 30;
 /// Size of the records at which a part is complete, in bytes: well below the limit of a log entry.
 const PART_BYTES: usize = 512 << 10;
+/// The number of kept tokens in a part.
+const PART_TOKENS: usize = 1024;
 
 impl ArchiveService {
     /// Replaces the registry by an archive.
@@ -53,8 +55,7 @@ impl ArchiveService {
         let previous = self.keep_current_state().await?;
         let location = previous.as_ref().map(|path| self.locate(path));
         let warnings = self.announce(&manifest, &tokens, location.as_ref());
-        let kept = self.initial_tokens.kept(&manifest, &tokens.digests, &self.reader.base());
-        let replaced = self.replace(file, &manifest, kept, author).await;
+        let replaced = self.replace(file, &manifest, tokens, author).await;
         if let Some(path) = previous {
             self.tidy(path, matches!(replaced, Ok(_) | Err(AskError::Unknown(_)))).await;
         }
@@ -108,7 +109,13 @@ impl ArchiveService {
         for reason in &found {
             tracing::warn!(snapshot = %manifest.id, %reason, "restoring a snapshot that may be the wrong one");
         }
-        found.extend(warnings::newer_consul(tokens, &self.reader.base()));
+        let present = self.reader.base();
+        let unknown = hosts::unknown(&tokens.nodes, &present).filter(|_| !tokens.tokens.is_empty());
+        for reason in hosts::cut_off(&tokens.tokens, &present, &self.datacenter).into_iter().chain(unknown) {
+            tracing::warn!(snapshot = %manifest.id, %reason, "restore may cut hosts off");
+            found.push(reason);
+        }
+        found.extend(warnings::newer_consul(tokens, &present));
         let server = &self.node_name;
         if let Some(PreviousArchive { path, .. }) = previous {
             tracing::info!(%server, %path, "saved the state before a restore");
@@ -132,17 +139,27 @@ impl ArchiveService {
         drop(tokio::task::spawn_blocking(tidy).await);
     }
 
-    /// Sends a verified archive through the log, after the `kept` rows of the present state. Returns the registry's new index.
+    /// Sends a verified archive through the log. Returns the registry's new index.
     async fn replace(
         &self,
         file: File,
         manifest: &Manifest,
-        kept: Vec<Record>,
+        summary: ArchiveSummary,
         author: Author,
     ) -> Result<Index, AskError> {
         let (sender, parts) = mpsc::channel(AHEAD);
         let present = manifest.is_consul().then(|| self.reader.base());
-        let reading = tokio::task::spawn_blocking(move || read_parts(file, kept, present.as_deref(), &sender));
+        let digests: Vec<_> = summary.tokens.iter().map(|token| token.secret.digest()).collect();
+        let mut kept = self.initial_tokens.kept(manifest, &digests, &self.reader.base());
+        let reader = self.reader.clone();
+        let reading = tokio::task::spawn_blocking(move || {
+            read_parts(file, present.as_deref(), &sender);
+            // Last, because hosts join while a large archive is restored.
+            kept.extend(hosts::memberships(&summary.tokens, &reader.base_with_keys()));
+            for part in kept.chunks(PART_TOKENS) {
+                drop(sender.blocking_send(Ok(part.into())));
+            }
+        });
         let id = Uuid::new_v4();
         let restored = self.propose_all(id, parts, Index(manifest.index), author).await;
         if let Err(error) = &restored
@@ -245,19 +262,15 @@ fn check(mut file: File) -> Result<Checked, AskError> {
     Ok(Checked { file, manifest, unused, tokens })
 }
 
-/// Reads a verified archive again and sends it in parts. Returns early if the receiver is closed. For an archive of
-/// Consul, `present` is the current state of the registry.
-fn read_parts(
-    file: impl Read,
-    kept: Vec<Record>,
-    present: Option<&State>,
-    sender: &mpsc::Sender<Result<Arc<[Record]>, ArchiveError>>,
-) {
-    let mut part = kept;
-    let mut part_bytes = 0;
+/// Reads a verified archive again and sends it in parts, without the tokens of hosts. Returns early if the receiver is closed.
+/// For an archive of Consul, `present` is the current state of the registry.
+fn read_parts(file: impl Read, present: Option<&State>, sender: &mpsc::Sender<Result<Arc<[Record]>, ArchiveError>>) {
+    let (mut part, mut part_bytes) = (Vec::new(), 0);
     let gone = || ArchiveError::Io(io::ErrorKind::BrokenPipe.into());
+    let is_membership =
+        |record: &Record| matches!(record, Record::Access(AccessRow::Token(token)) if hosts::is_membership(token));
     let all = read(file, |entry| {
-        let records = entry.records.into_iter();
+        let records = entry.records.into_iter().filter(|record| !is_membership(record));
         part.extend(records.map(|record| match present {
             Some(present) => consul::fit(record, present),
             None => record,

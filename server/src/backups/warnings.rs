@@ -2,22 +2,27 @@
 //!
 //! They do not prevent the restore: an operator may rename a datacenter, or fill a new cluster, on purpose.
 
+use std::{collections::HashSet, sync::Arc};
+
 use lictor_acl::login::{Method, MethodError};
 use lictor_archive::{Entry, Manifest};
 use lictor_backend::PreviousArchive;
 use lictor_base::consul_version;
 use lictor_registry::{
-    model::{ANONYMOUS, SERVER_SERVICE, SecretDigest, Service},
+    model::{ANONYMOUS, AccessToken, Key, SERVER_SERVICE, Service},
     state::{AccessRow, Record, State},
 };
+
+use super::hosts::is_membership;
 
 /// The most characters of a name from the archive that a warning repeats. It has to fit into an HTTP header.
 const MAX_NAME_CHARACTERS: usize = 128;
 
-/// The tokens of an archive, except the anonymous one, and the release of Consul that its servers report.
+/// The tokens of an archive, except the anonymous one, its nodes, and the release of Consul that its servers report.
 #[derive(Default)]
 pub struct ArchiveSummary {
-    pub(super) digests: Vec<SecretDigest>,
+    pub tokens: Vec<Arc<AccessToken>>,
+    pub nodes: HashSet<Key>,
     is_bootstrapped: bool,
     release: Option<(u32, u32)>,
 }
@@ -28,8 +33,9 @@ impl ArchiveSummary {
         for record in &entry.records {
             match record {
                 Record::Access(AccessRow::Token(token)) if token.accessor != ANONYMOUS => {
-                    self.digests.push(token.secret.digest());
+                    self.tokens.push(token.clone());
                 }
+                Record::Node(node, ..) => _ = self.nodes.insert(node.name.key()),
                 Record::Access(AccessRow::Bootstrapped(_)) => self.is_bootstrapped = true,
                 Record::Service(service) => self.release = self.release.max(server_release(service)),
                 _ => {}
@@ -57,10 +63,11 @@ pub fn other_datacenter(manifest: &Manifest, ours: &str) -> Option<String> {
     ))
 }
 
-/// A warning if no secret that works in `present` works after the restore.
+/// A warning if no secret that works in `present` works after the restore, other than those of hosts.
 pub fn all_tokens_removed(archived: &ArchiveSummary, present: &State) -> Option<String> {
-    let count = present.access_tokens().filter(|token| token.accessor != ANONYMOUS).count();
-    if count == 0 || archived.digests.iter().any(|digest| present.access_token_by_secret(*digest).is_some()) {
+    let count = present.access_tokens().filter(|token| token.accessor != ANONYMOUS && !is_membership(token)).count();
+    if count == 0 || archived.tokens.iter().any(|token| present.access_token_by_secret(token.secret.digest()).is_some())
+    {
         return None;
     }
     let advice = if archived.is_bootstrapped {
@@ -69,7 +76,7 @@ pub fn all_tokens_removed(archived: &ArchiveSummary, present: &State) -> Option<
         "In the primary datacenter, anybody can now run `lictor acl bootstrap`, unless acl.tokens.initial_management is \
          set: run it at once"
     };
-    let others = archived.digests.len();
+    let others = archived.tokens.len();
     Some(format!(
         "the restore removes all tokens: the snapshot has {others}, and none of the present {count}. {advice}"
     ))
@@ -91,10 +98,8 @@ pub fn with_remedy(warning: &str, previous: Option<&PreviousArchive>) -> String 
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use lictor_registry::{
-        model::{AccessToken, AuthMethod, Index, Secret},
+        model::{AuthMethod, Index, Secret},
         state::Loader,
     };
     use uuid::Uuid;

@@ -7,39 +7,49 @@
 //! - It has a valid invitation. Then the settings also have a token for DNS, and the servers' `consul_version`.
 //! - Access control is enabled, and its token has write permission for the node. This also applies to renewals.
 //! - Access control is disabled, and it has a valid certificate already or `auto_encrypt.allow_tls` is set.
+//!
+//! `invited` decides about invitations, and `settings` creates what a host gets. `remote_lookups` lets its token for DNS work in other
+//! datacenters, and `absence` ends the tokens of hosts that do not return.
 
+mod absence;
 mod authority;
+mod invited;
+mod remote_lookups;
+mod settings;
 mod trusted;
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use lictor_acl::{Authority, Credential, invitation::Invitee, login::LoginError};
+use lictor_acl::{
+    Authority, Credential, Denial,
+    host_token::{AuthoritiesProof, HostToken, Purpose},
+    login::LoginError,
+};
 use lictor_backend::forward::AskError;
 use lictor_base::{tasks::Tasks, time::Time};
 use lictor_config::Config;
-use lictor_gossip::{MemberStatus, Pool, tags};
+use lictor_gossip::Pool;
 use lictor_http::IntroductionVerifier;
 use lictor_net::tls::{Issued, Tls};
-use lictor_proto::internal::{EnrollRequest, Enrolled, NodeSettings};
+use lictor_proto::internal::{EnrollRequest, Enrolled, ProveAuthoritiesReply, ProveAuthoritiesRequest};
 use lictor_registry::{
-    command::{AccessCommand, Command, Named, Presence},
-    model::{AccessToken, Grants, NodeIdentity, Secret, SecretDigest},
-    state::{AccessRow, State, Topic},
+    command::{Command, Outcome},
+    model::{Secret, SecretDigest},
+    state::Topic,
     view::Reader,
 };
-use smol_str::{SmolStr, format_smolstr};
 use tokio::{
     sync::watch,
     time::{Instant, sleep_until},
 };
-use uuid::Uuid;
 
+pub use self::remote_lookups::RemoteLookups;
 use self::{
     authority::{CertificateAuthority, CertificateRequest},
     trusted::TrustedAuthorities,
 };
-use crate::consensus::Consensus;
+use crate::{consensus::Consensus, raft::RaftNode};
 
 /// How long a request waits for the CA of a server that has just started.
 const READY_LIMIT: Duration = Duration::from_secs(5);
@@ -94,8 +104,9 @@ impl EnrollmentService {
         })
     }
 
-    /// Starts to follow the secret from which the CA is derived.
-    pub fn start(self: &Arc<Self>, tasks: &Tasks) {
+    /// Starts to follow the secret from which the CA is derived, and the hosts that are absent.
+    pub fn start(self: &Arc<Self>, raft: &RaftNode, tasks: &Tasks) {
+        absence::start(self.config.clone(), raft.clone(), self.reader.clone(), tasks);
         let (this, stopping) = (self.clone(), tasks.stopping());
         tasks.spawn("the CA of sidecars", async move {
             stopping.run_until_cancelled(this.follow_secret()).await.unwrap_or(Ok(()))
@@ -144,11 +155,11 @@ impl EnrollmentService {
     /// [`AskError`]: `NotLeader` if only the leader can execute the request.
     pub async fn enroll(&self, request: EnrollRequest, caller: &Caller) -> Result<Enrolled, AskError> {
         let EnrollRequest { node, public_key, dns_names, ip_addresses, introduction, invitation } = request;
-        let is_invited = !invitation.is_empty();
-        match is_invited {
-            true => self.check_invitation(&node, &invitation).await?,
-            false => self.authorize(&node, &introduction, caller).await?,
-        }
+        let admission = match invitation.is_empty() {
+            true => self.authorize(&node, &introduction, caller).await.map(|()| None)?,
+            false => Some(self.check_invitation(&node, &invitation, caller).await?),
+        };
+
         let mut current = self.current.subscribe();
         let ready = tokio::time::timeout(READY_LIMIT, current.wait_for(Option::is_some)).await;
         let authority = ready.ok().and_then(Result::ok).and_then(|authority| authority.clone());
@@ -158,50 +169,22 @@ impl EnrollmentService {
         let certified =
             CertificateRequest { node: node.clone(), public_key: public_key.to_vec(), dns_names, ip_addresses };
         let (certificate, expires) = authority.issue(certified).map_err(AskError::Rejected)?;
-        let settings = match is_invited {
-            true => Some(self.settings_of_invited(&node).await?),
-            false if introduction.is_empty() => None,
-            false => Some(self.settings(&node).await?),
+
+        let settings = match admission {
+            Some(admission) => Some(self.admit(&node, admission).await?),
+            None if introduction.is_empty() => None,
+            None => Some(self.settings(&node).await?),
         };
         tracing::info!(node, with_settings = settings.is_some(), "certificate issued");
         Ok(Enrolled {
             certificate: certificate.to_vec().into(),
             authority: authority.certificate().to_vec().into(),
             expires,
-            server_authorities: self
-                .tls
-                .server_authorities()
-                .iter()
-                .map(|authority| authority.to_vec().into())
-                .collect(),
+            now: i64::try_from(Time::now().0 / 1000).unwrap_or_default(),
+            server_authorities: self.server_authorities(),
+            gossip: if settings.is_some() || self.is_host(caller, &node) { self.gossip_access() } else { None },
             settings,
         })
-    }
-
-    /// Only the leader decides, because a refusal ends the new agent.
-    async fn check_invitation(&self, node: &str, secret: &str) -> Result<(), AskError> {
-        self.reader.reach(self.consensus.read_index().await?).await;
-        let denied = |reason: String| Err(AskError::Denied(reason));
-        if !self.config.enrollment.accepts_invitations || !self.authority.is_enabled() {
-            return denied(
-                "the leader accepts no invitations (set auto_config.allow_invitations on all servers)".into(),
-            );
-        }
-        let state = self.reader.load();
-        let token = state.access_token_by_secret(SecretDigest::of(secret)).filter(|own| own.is_valid_at(Time::now()));
-        match token.and_then(|token| Invitee::of(token)) {
-            None => {
-                denied("the invitation has expired or was revoked (create another one with `lictor invite`)".into())
-            }
-            Some(Invitee::Node(invited)) if !invited.eq_ignore_ascii_case(node) => {
-                denied(format!("the invitation is for the node {invited:?} (set -node to that name)"))
-            }
-            Some(Invitee::AnyNewNode) if state.node(node).is_some() => denied(format!(
-                "a node named {node:?} exists (choose another name with -node, or replace that node with an invitation from \
-                 `lictor invite -node=NAME`)"
-            )),
-            Some(_) => Ok(()),
-        }
     }
 
     async fn authorize(&self, node: &str, introduction: &str, caller: &Caller) -> Result<(), AskError> {
@@ -220,8 +203,9 @@ impl EnrollmentService {
         }
         if self.authority.is_enabled() {
             let allowed = self.authority.authorize_node(&caller.credential, node).await;
-            return allowed.map_err(|denial| {
-                AskError::Denied(format!("{denial}: give the agent a token with write permission for its node"))
+            return allowed.map_err(|denial| match denial {
+                Denial::Unknown(_) => AskError::Unsent(denial.to_string()),
+                _ => AskError::Denied(format!("{denial}: give the agent a token with write permission for its node")),
             });
         }
         if caller.is_certified || self.config.enrollment.issues_certificates {
@@ -230,77 +214,43 @@ impl EnrollmentService {
         denied("a certificate requires an introduction (set auto_config, or auto_encrypt.allow_tls on the servers)")
     }
 
-    /// The settings for joining.
-    async fn settings(&self, node: &str) -> Result<NodeSettings, AskError> {
-        let Config { datacenter, gossip, acl, tls, .. } = &*self.config;
-        let members = self.pool.members();
-        let servers = members.iter().filter(|member| member.status == MemberStatus::Alive);
-        let servers = servers.filter(|member| tags::server_address(member, datacenter).is_some());
-        Ok(NodeSettings {
-            datacenter: datacenter.clone(),
-            primary_datacenter: acl.settings.primary_datacenter.to_string(),
-            retry_join: servers.map(|member| member.address.to_string()).collect(),
-            encrypt: self.pool.encryption_key().unwrap_or_default(),
-            encrypt_verify_incoming: gossip.verify_incoming,
-            encrypt_verify_outgoing: gossip.verify_outgoing,
-            verify_server_hostname: tls.verify_server_hostname,
-            acl_enabled: acl.settings.enabled,
-            acl_allows_by_default: acl.settings.allowed_otherwise,
-            acl_key_list_policy: acl.settings.key_list_policy,
-            agent_token: if acl.settings.enabled { self.agent_token(node).await? } else { String::new() },
-            ..NodeSettings::default()
-        })
+    /// The servers' CAs, with a proof for the host whose token has the digest.
+    ///
+    /// # Errors
+    /// No host has such a token, or this server lacks its secret, because it is from an archive.
+    pub fn prove_authorities(&self, request: &ProveAuthoritiesRequest) -> Result<ProveAuthoritiesReply, AskError> {
+        let state = self.reader.load();
+        let digest = request.token_digest[..].try_into().ok().map(SecretDigest);
+        let token = digest.and_then(|digest| state.access_token_by_secret(digest));
+        let secret = token.filter(|token| HostToken::of(token).is_some()).and_then(|token| token.secret.text());
+        let secret = secret.ok_or_else(|| AskError::Denied("this server does not have the agent's token".into()))?;
+
+        let authorities = self.server_authorities();
+        let proof = AuthoritiesProof::new(secret, &request.nonce, &authorities).sign().into();
+        Ok(ProveAuthoritiesReply { authorities, proof })
     }
 
-    async fn settings_of_invited(&self, node: &str) -> Result<NodeSettings, AskError> {
-        // A global token also answers questions about other datacenters.
-        let (description, is_local) = (
-            format_smolstr!("DNS of node {node}, issued by auto_config"),
-            self.config.acl.settings.has_other_primary(),
-        );
-        Ok(NodeSettings {
-            dns_token: self.token(description, lictor_acl::dns_grants(), is_local).await?,
-            consul_version: self.config.consul_version.name().into(),
-            verify_server_hostname: true,
-            ..self.settings(node).await?
-        })
+    fn server_authorities(&self) -> Vec<Bytes> {
+        self.tls.server_authorities().iter().map(|authority| authority.to_vec().into()).collect()
     }
 
-    async fn agent_token(&self, node: &str) -> Result<String, AskError> {
-        let identity =
-            NodeIdentity { node: node.to_lowercase().into(), datacenter: self.config.datacenter.as_str().into() };
-        let grants = Grants { nodes: vec![identity], ..Grants::default() };
-        self.token(format_smolstr!("Agent of node {node}, issued by auto_config"), grants, true).await
+    /// The fingerprint of the servers' CAs.
+    #[must_use]
+    pub fn server_authorities_fingerprint(&self) -> u64 {
+        self.tls.server_authorities_fingerprint()
     }
 
-    /// The secret of a token for a node. A node that is introduced again gets the same one.
-    async fn token(&self, description: SmolStr, grants: Grants, is_local: bool) -> Result<String, AskError> {
-        let secret = Uuid::new_v4().to_string();
-        let token = AccessToken {
-            description,
-            grants,
-            is_local,
-            ..AccessToken::new(Uuid::new_v4(), Secret::new(secret.as_str()))
-        };
-        self.reader.reach(self.consensus.read_index().await?).await;
-        if let Some(secret) = issued_before(&self.reader.load(), &token) {
-            return Ok(secret);
+    /// Whether the caller has the token that was issued to the agent of this node.
+    fn is_host(&self, caller: &Caller, node: &str) -> bool {
+        let state = self.reader.load();
+        let token = HostToken::presented(&state, &caller.credential);
+        token.is_some_and(|token| token.purpose == Purpose::Agent && token.node.eq_ignore_ascii_case(node))
+    }
+
+    async fn propose(&self, command: Command) -> Result<(), AskError> {
+        match self.consensus.propose(command).await?.outcome {
+            Outcome::Refused(refusal) => Err(AskError::Rejected(format!("cannot admit the node: {refusal}"))),
+            _ => Ok(()),
         }
-        let row = AccessRow::Token(Arc::new(token));
-        let command = AccessCommand::Put { row, named: Named::default(), presence: Presence::Absent };
-        let written = self.consensus.propose(Command::Access(command)).await?;
-        if !written.outcome.is_done() {
-            return Err(AskError::Rejected(format!("cannot create a token: {:?}", written.outcome)));
-        }
-        Ok(secret)
     }
-}
-
-/// The secret of a token that equals `new`, and that no operator has changed.
-fn issued_before(state: &State, new: &AccessToken) -> Option<String> {
-    let is_same = |token: &&Arc<AccessToken>| {
-        token.is_local == new.is_local && token.description == new.description && token.grants == new.grants
-    };
-    let valid = state.access_tokens().filter(is_same).filter(|token| token.is_valid_at(Time::now()));
-    valid.filter_map(|token| token.secret.text()).map(str::to_owned).next()
 }

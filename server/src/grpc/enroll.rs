@@ -2,18 +2,19 @@
 
 use lictor_backend::forward::AskError;
 use lictor_net::tls::Peer;
-use lictor_proto::internal::{EnrollReply, EnrollRequest, enroll_reply::Reply};
+use lictor_proto::internal::{
+    EnrollReply, EnrollRequest, ProveAuthoritiesReply, ProveAuthoritiesRequest, enroll_reply::Reply,
+};
 use tonic::{Request, Status};
 
 use super::{Inner, access, status};
-use crate::enrollment::Caller;
+use crate::enrollment::{Caller, EnrollmentService};
+
+const NONCE_BYTES: usize = 16;
 
 impl Inner {
     pub(super) async fn enroll(&self, request: Request<EnrollRequest>) -> Result<EnrollReply, Status> {
-        let Some(enrollment) = &self.enrollment else {
-            let problem = "this server issues no certificates (set auto_encrypt.allow_tls and its own certificate)";
-            return Err(Status::permission_denied(problem));
-        };
+        let enrollment = self.enrollment()?;
         // The reply contains secrets.
         if request.extensions().get::<Peer>().is_none_or(|peer| *peer == Peer::Plain) {
             return Err(Status::permission_denied("certificates are issued over TLS only"));
@@ -26,5 +27,17 @@ impl Inner {
             error => return Err(status(error)),
         };
         Ok(EnrollReply { reply: Some(reply) })
+    }
+
+    pub(super) fn prove_authorities(&self, request: &ProveAuthoritiesRequest) -> Result<ProveAuthoritiesReply, Status> {
+        if request.nonce.len() != NONCE_BYTES {
+            return Err(Status::invalid_argument(format!("ProveAuthoritiesRequest.nonce: not {NONCE_BYTES} bytes")));
+        }
+        self.enrollment()?.prove_authorities(request).map_err(|error| status::<()>(Err(error)))
+    }
+
+    fn enrollment(&self) -> Result<&EnrollmentService, Status> {
+        let problem = "this server issues no certificates (set auto_encrypt.allow_tls and its own certificate)";
+        self.enrollment.as_deref().ok_or_else(|| Status::permission_denied(problem))
     }
 }

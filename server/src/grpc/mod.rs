@@ -340,6 +340,13 @@ impl Registry for RegistryService {
         self.inner.finish_upgrade(&self.inner.caller(&request)).await.map(Response::new)
     }
 
+    async fn prove_authorities(
+        &self,
+        request: Request<internal::ProveAuthoritiesRequest>,
+    ) -> Result<Response<internal::ProveAuthoritiesReply>, Status> {
+        self.inner.prove_authorities(request.get_ref()).map(Response::new)
+    }
+
     async fn enroll(&self, request: Request<EnrollRequest>) -> Result<Response<EnrollReply>, Status> {
         self.inner.enroll(request).await.map(Response::new)
     }
@@ -409,6 +416,7 @@ impl Inner {
             level: self.reader.load().level().0,
             resumption: resumption.into(),
             sidecar_authority: self.enrollment.as_ref().map(|service| service.fingerprint()).unwrap_or_default(),
+            server_authorities: self.enrollment.as_ref().map_or(0, |service| service.server_authorities_fingerprint()),
         }
     }
 }

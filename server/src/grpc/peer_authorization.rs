@@ -40,7 +40,7 @@ enum Callers {
 }
 
 /// The methods that are not restricted to servers of this datacenter.
-const OPEN: [(&str, Callers); 13] = [
+const OPEN: [(&str, Callers); 14] = [
     ("/lictor.internal.v1.Registry/Write", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Barrier", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Describe", Callers::Nodes),
@@ -53,7 +53,8 @@ const OPEN: [(&str, Callers); 13] = [
     ("/lictor.internal.v1.Registry/FinishUpgrade", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Watch", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Subscribe", Callers::Nodes),
-    // A sidecar requests its certificate with this method.
+    // A sidecar requests its certificate with these methods.
+    ("/lictor.internal.v1.Registry/ProveAuthorities", Callers::NodesAndAnonymous),
     ("/lictor.internal.v1.Registry/Enroll", Callers::NodesAndAnonymous),
 ];
 

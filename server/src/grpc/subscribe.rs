@@ -220,6 +220,10 @@ impl Subscriber {
         if has_caught_up {
             // After the last subscription, so that every change is either in this state or tracked.
             let (state, changed) = self.tracker.take();
+            if self.sent.as_ref().is_none_or(|sent| sent.restored() != state.restored()) {
+                // A restored state may lack the host's tokens. Its former copy still answers its lookups.
+                self.inner.executor.authority.authorize_node(&self.token, &self.node).await?;
+            }
             let has_parts = self.add_parts(&mut event, &state, changed).await?;
             let has_reached = self.wanted_index > self.sent_index && state.index() >= self.wanted_index;
             if has_parts || has_reached || now >= self.progress_at {

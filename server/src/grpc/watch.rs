@@ -220,6 +220,8 @@ impl HeartbeatTask {
         // A state older than the view is sufficient if the ring still contains the changes after it.
         let least = self.inner.fanout.floor().max(floor);
         let whole = self.inner.whole.get(&self.inner.reader, least).await.ok_or(Ended::NoRecords)?;
+        // A restored state may lack the host's tokens. Its former copy still answers its lookups.
+        self.inner.executor.authority.authorize_node(&self.shown, &self.node).await?;
         debug!(index = whole.index.0, messages = whole.pieces.len(), "sending the whole state");
         self.send(Event::InitBegin(InitBegin {})).await?;
         for piece in whole.pieces.iter().chain(&whole.private_pieces(&Key::new(&self.node))) {

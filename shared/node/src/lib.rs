@@ -44,10 +44,13 @@ use lictor_net::tls::{Issued, Tls};
 use lictor_registry::view::{Reader, Writer};
 use uuid::Uuid;
 
-pub use self::membership::join_targets::JoinTargets;
 pub use self::{
-    applications::BindError, checkups::ConnectionProbe, handover::inherit_sockets, logging::file::LogFileError,
-    membership::server_addresses::server_addresses, run::run,
+    applications::BindError,
+    checkups::ConnectionProbe,
+    handover::inherit_sockets,
+    logging::file::LogFileError,
+    membership::{join_targets::JoinTargets, keyring::file as keyring_file, server_addresses::server_addresses},
+    run::run,
 };
 pub use lictor_http::TakeProfile;
 

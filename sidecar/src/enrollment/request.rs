@@ -1,32 +1,35 @@
-//! One request for a certificate and settings, to the servers in turn.
+//! Requests for a certificate and settings, to the servers in turn.
 
 use std::{net::SocketAddr, time::Duration};
 
-use lictor_acl::{Credential, invitation::Invitation};
+use lictor_acl::{Credential, host_token::AuthoritiesProof, invitation::Invitation};
 use lictor_backend::forward::AskError;
 use lictor_config::{Config, EnrollmentRequest, IntroToken, Proof};
 use lictor_net::tls::{Issued, Tls};
 use lictor_proto::{
     client::Client,
-    internal::{self, EnrollRequest, NodeSettings, enroll_reply::Reply},
+    internal::{self, EnrollRequest, NodeSettings, ProveAuthoritiesRequest, enroll_reply::Reply},
 };
+use lictor_registry::model::SecretDigest;
 use ring::{
-    digest::{SHA256, digest},
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair},
 };
+use rustls_pki_types::CertificateDer;
 use serde_json::{Value, json};
 
 use super::{
-    now,
-    stored::{Encoded, Enrolled},
+    Enrollment, now,
+    stored::{Encoded, Enrolled, digest_of},
 };
 
 /// Time limit for the response of a server. It may have to ask the issuer of introductions.
 pub const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
+/// A larger difference from the server's clock is logged.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
 /// Why no certificate was issued.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     /// The servers have decided against this node.
     #[error("{0}")]
@@ -42,74 +45,134 @@ impl From<String> for RequestError {
     }
 }
 
-/// Requests a certificate from the servers in turn. `is_new` nodes present their proof.
-pub async fn request(
-    config: &Config,
-    asked: &EnrollmentRequest,
-    servers: &[SocketAddr],
-    (mut certificates, token): (Issued, &Credential),
-    is_new: bool,
-) -> Result<Enrolled, RequestError> {
-    let (introduction, invitation) = match asked.proof.as_ref().filter(|_| is_new) {
-        Some(Proof::Introduction(introduction)) => (read_introduction(&introduction.token)?, None),
-        Some(Proof::Invitation(invitation)) => (String::new(), Some(invitation)),
-        None => (String::new(), None),
-    };
-    if let Some(invitation) = invitation {
-        certificates.server_authorities = invitation.authorities.iter().map(|der| der.clone().into()).collect();
-    }
-    let (key, public_key) = new_key()?;
-    let message = EnrollRequest {
-        node: config.node_name.clone(),
-        public_key: public_key.into(),
-        dns_names: asked.dns_names.clone(),
-        ip_addresses: asked.ip_addresses.iter().map(ToString::to_string).collect(),
-        introduction,
-        invitation: invitation.map(|own| own.secret.expose().to_owned()).unwrap_or_default(),
-    };
-    let tls = Tls::open_issued(&config.tls, certificates).map_err(|error| error.to_string())?;
-    let token = token.clone();
-    let client =
-        Client::secured(tls, &config.datacenter).of_node(config.node_name.as_str().into(), move || token.clone());
-    let (mut errors, mut refusal, mut has_leader) = (Vec::new(), None, true);
-    let mut remaining: Vec<String> = servers.iter().rev().map(ToString::to_string).collect();
-    let mut asked_leader = false;
-    while let Some(server) = remaining.pop() {
-        let response = tokio::time::timeout(RESPONSE_LIMIT, client.enroll(&server, message.clone())).await;
-        match response.unwrap_or_else(|_| Err(AskError::Unknown(format!("no response within {RESPONSE_LIMIT:?}")))) {
-            Ok(Reply::Enrolled(enrolled)) => return Ok(accept(config, key, enrolled, invitation)),
-            Ok(Reply::Leader(leader)) if !leader.is_empty() && !asked_leader => {
-                asked_leader = true;
-                remaining.push(leader);
-            }
-            Ok(Reply::Leader(leader)) => {
-                has_leader &= !leader.is_empty();
-                errors.push(format!("{server}: the servers have no leader"));
-            }
-            Err(AskError::Denied(reason)) if invitation.is_some() => refusal = Some(reason),
-            Err(error) => errors.push(format!("{server}: {error}")),
-        }
-    }
-    Err(refusal.filter(|_| has_leader).map_or_else(|| errors.join("; ").into(), RequestError::Refused))
+/// Sends the requests of a node.
+pub struct Requester<'a> {
+    pub config: &'a Config,
+    pub asked: &'a EnrollmentRequest,
+    pub servers: Vec<SocketAddr>,
+    pub token: Credential,
 }
 
-fn accept(config: &Config, key: Vec<u8>, enrolled: internal::Enrolled, invitation: Option<&Invitation>) -> Enrolled {
-    let internal::Enrolled { certificate, authority, expires, server_authorities, settings } = enrolled;
-    let settings = settings.map(|settings| match invitation {
+impl Requester<'_> {
+    /// Requests a certificate as a node that the servers know, by its token or its present certificate.
+    pub async fn with_token(&self, certificates: Issued) -> Result<Enrollment, RequestError> {
+        self.request(certificates, String::new(), None).await
+    }
+
+    /// Requests everything as a new node. If `certificates` has no CAs of servers, those of the invitation are trusted.
+    pub async fn with_proof(&self, mut certificates: Issued) -> Result<Enrollment, RequestError> {
+        match &self.asked.proof {
+            None => self.with_token(certificates).await,
+            Some(Proof::Introduction(introduction)) => {
+                self.request(certificates, read_introduction(&introduction.token)?, None).await
+            }
+            Some(Proof::Invitation(invitation)) => {
+                if certificates.server_authorities.is_empty() {
+                    certificates.server_authorities =
+                        invitation.authorities.iter().map(|der| der.clone().into()).collect();
+                }
+                self.request(certificates, String::new(), Some(invitation)).await
+            }
+        }
+    }
+
+    /// The CAs of the first server that proves that it has this token. The server is not verified, and learns no secret.
+    pub async fn proven_authorities(&self, token: &Credential) -> Option<Vec<CertificateDer<'static>>> {
+        let client = Client::secured(Tls::open(&self.config.tls).ok()?, &self.config.datacenter);
+        let nonce = ring::rand::generate::<[u8; 16]>(&SystemRandom::new()).ok()?.expose();
+        let token_digest = SecretDigest::of(token.expose()).0.to_vec().into();
+        let request = ProveAuthoritiesRequest { token_digest, nonce: nonce.to_vec().into() };
+
+        for server in &self.servers {
+            if let Ok(reply) = limited(client.prove_authorities(&server.to_string(), request.clone())).await
+                // Without a CA, the node would trust any server.
+                && !reply.authorities.is_empty()
+                && AuthoritiesProof::new(token.expose(), &nonce, &reply.authorities).accepts(&reply.proof)
+            {
+                return Some(reply.authorities.iter().map(|der| der.to_vec().into()).collect());
+            }
+        }
+        None
+    }
+
+    async fn request(
+        &self,
+        certificates: Issued,
+        introduction: String,
+        invitation: Option<&Invitation>,
+    ) -> Result<Enrollment, RequestError> {
+        let Self { config, asked, .. } = self;
+        let (key, public_key) = new_key()?;
+        let message = EnrollRequest {
+            node: config.node_name.clone(),
+            public_key: public_key.into(),
+            dns_names: asked.dns_names.clone(),
+            ip_addresses: asked.ip_addresses.iter().map(ToString::to_string).collect(),
+            introduction,
+            invitation: invitation.map(|own| own.secret.expose().to_owned()).unwrap_or_default(),
+        };
+
+        let tls = Tls::open_issued(&config.tls, certificates).map_err(|error| error.to_string())?;
+        let token = self.token.clone();
+        let client =
+            Client::secured(tls, &config.datacenter).of_node(config.node_name.as_str().into(), move || token.clone());
+        Ok(accept(config, key, self.ask_in_turn(&client, &message).await?, invitation))
+    }
+
+    async fn ask_in_turn(&self, client: &Client, message: &EnrollRequest) -> Result<internal::Enrolled, RequestError> {
+        let mut remaining: Vec<String> = self.servers.iter().rev().map(ToString::to_string).collect();
+        let mut errors = Vec::new();
+        let mut refusal = None;
+        let mut has_leader = true;
+        let mut asked_leader = false;
+        while let Some(server) = remaining.pop() {
+            match limited(client.enroll(&server, message.clone())).await {
+                Ok(Reply::Enrolled(enrolled)) => return Ok(enrolled),
+                Ok(Reply::Leader(leader)) if !leader.is_empty() && !asked_leader => {
+                    asked_leader = true;
+                    remaining.push(leader);
+                }
+                Ok(Reply::Leader(leader)) => {
+                    has_leader &= !leader.is_empty();
+                    errors.push(format!("{server}: the servers have no leader"));
+                }
+                Err(AskError::Denied(reason)) => refusal = Some(reason),
+                Err(error) => errors.push(format!("{server}: {error}")),
+            }
+        }
+        Err(refusal.filter(|_| has_leader).map_or_else(|| errors.join("; ").into(), RequestError::Refused))
+    }
+}
+
+async fn limited<T>(response: impl Future<Output = Result<T, AskError>>) -> Result<T, AskError> {
+    let response = tokio::time::timeout(RESPONSE_LIMIT, response).await;
+    response.unwrap_or_else(|_| Err(AskError::Unknown(format!("no response within {RESPONSE_LIMIT:?}"))))
+}
+
+fn accept(config: &Config, key: Vec<u8>, enrolled: internal::Enrolled, invitation: Option<&Invitation>) -> Enrollment {
+    let issued = now();
+    let ahead_s = if enrolled.now == 0 { 0 } else { issued.saturating_sub(enrolled.now) };
+    if ahead_s.unsigned_abs() > CLOCK_TOLERANCE.as_secs() {
+        tracing::warn!(ahead_s, "this host's clock differs from the server's; synchronize the clocks");
+    }
+
+    let settings = enrolled.settings.map(|settings| match invitation {
         Some(invitation) => invited_file(settings, &config.node_name, &invitation.domain),
         None => settings_file(settings),
     });
-    Enrolled {
+    let current = Enrolled {
         node: config.node_name.clone(),
         key: Encoded(key),
-        certificate: Encoded(certificate.to_vec()),
-        authority: Encoded(authority.to_vec()),
-        issued: now(),
-        expires,
-        server_authorities: server_authorities.into_iter().map(|authority| Encoded(authority.to_vec())).collect(),
+        certificate: Encoded(enrolled.certificate.to_vec()),
+        authority: Encoded(enrolled.authority.to_vec()),
+        issued,
+        expires: enrolled.expires.saturating_add(ahead_s),
+        server_authorities: enrolled.server_authorities.iter().map(|authority| Encoded(authority.to_vec())).collect(),
         settings,
         invitation: invitation.map(digest_of),
-    }
+        ..Enrolled::default()
+    };
+    Enrollment { current, gossip: enrolled.gossip }
 }
 
 /// The settings as in a configuration file. Only these keys are accepted from a server.
@@ -166,11 +229,6 @@ fn new_key() -> Result<(Vec<u8>, Vec<u8>), String> {
     let key = EcdsaKeyPair::generate_pkcs8(algorithm, &random).map_err(|_| "cannot create a key: no random numbers")?;
     let pair = EcdsaKeyPair::from_pkcs8(algorithm, key.as_ref(), &random).map_err(|error| error.to_string())?;
     Ok((key.as_ref().to_vec(), pair.public_key().as_ref().to_vec()))
-}
-
-/// Tells invitations apart, without their secrets.
-pub fn digest_of(invitation: &Invitation) -> Encoded {
-    Encoded(digest(&SHA256, invitation.secret.expose().as_bytes()).as_ref().to_vec())
 }
 
 #[cfg(test)]

@@ -3,11 +3,13 @@
 //! The file is private, because it contains the certificate's key, the gossip key and tokens. If it is missing or damaged,
 //! the sidecar requests everything again, for which an invited one needs a valid invitation.
 
-use std::{fmt, fs, io, path::Path};
+use std::{fmt, fs, io, net::SocketAddr, path::Path};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use lictor_acl::{Credential, invitation::Invitation};
 use lictor_base::durable_files;
 use lictor_net::tls::{Issued, OwnCertificate};
+use ring::digest::{SHA256, digest};
 use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 use serde_json::Value;
@@ -16,7 +18,7 @@ use serde_json::Value;
 const FILE: &str = "enrollment.json";
 
 /// The certificate and settings of this node. Certificates are in DER format.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Enrolled {
     /// The node's name.
     pub node: String,
@@ -26,9 +28,9 @@ pub struct Enrolled {
     pub certificate: Encoded,
     /// The CA that issued it.
     pub authority: Encoded,
-    /// When it was issued, in seconds since 1970.
+    /// When it was issued, in seconds since 1970 by this host's clock.
     pub issued: i64,
-    /// When it expires, in seconds since 1970.
+    /// When it expires, by the same clock.
     pub expires: i64,
     /// The CAs of the servers' certificates.
     pub server_authorities: Vec<Encoded>,
@@ -37,6 +39,12 @@ pub struct Enrolled {
     /// The digest of the invitation with which the node has joined, if any.
     #[serde(default)]
     pub invitation: Option<Encoded>,
+    /// The RPC addresses of the servers, when a leader was last known.
+    #[serde(default)]
+    pub servers: Vec<SocketAddr>,
+    /// The gossip addresses of some other sidecars, which know the servers if all of them are replaced.
+    #[serde(default)]
+    pub neighbors: Vec<SocketAddr>,
 }
 
 impl Enrolled {
@@ -62,6 +70,27 @@ impl Enrolled {
         durable_files::replace(&data_dir.join(FILE), serde_json::to_vec(self)?)
     }
 
+    /// Whether half of the certificate's life is over, or the clock was set back so that its age is unknown.
+    pub fn is_aged(&self, now: i64) -> bool {
+        !(self.issued..self.issued.midpoint(self.expires)).contains(&now)
+    }
+
+    pub fn has_used(&self, invitation: &Invitation) -> bool {
+        self.invitation == Some(digest_of(invitation))
+    }
+
+    pub fn agent_token(&self) -> Option<Credential> {
+        self.token("agent")
+    }
+
+    pub fn dns_token(&self) -> Option<Credential> {
+        self.token("dns")
+    }
+
+    fn token(&self, key: &str) -> Option<Credential> {
+        self.settings.as_ref()?["acl"]["tokens"][key].as_str().map(Credential::new)
+    }
+
     /// The certificates for handshakes. An expired one is omitted, because servers would reject the connection.
     pub fn certificates(&self, now: i64) -> Issued {
         let der = |encoded: &Encoded| CertificateDer::from(encoded.0.clone());
@@ -74,9 +103,20 @@ impl Enrolled {
     }
 }
 
+/// Tells invitations apart, without their secrets.
+pub fn digest_of(invitation: &Invitation) -> Encoded {
+    Encoded(digest(&SHA256, invitation.secret.expose().as_bytes()).as_ref().to_vec())
+}
+
 /// Bytes that a file contains in base64.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Encoded(pub Vec<u8>);
+
+impl AsRef<[u8]> for Encoded {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
 
 impl fmt::Debug for Encoded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -115,6 +155,8 @@ mod tests {
             server_authorities,
             settings,
             invitation: Some(bytes(6)),
+            servers: vec!["127.0.0.1:8300".parse().unwrap()],
+            neighbors: vec!["127.0.0.2:8301".parse().unwrap()],
         }
     }
 
@@ -127,6 +169,13 @@ mod tests {
         assert_eq!(Enrolled::load(&data_dir), Some(enrolled()));
         fs::write(data_dir.join(FILE), "{").unwrap();
         assert_eq!(Enrolled::load(&data_dir), None, "damaged");
+    }
+
+    #[test]
+    fn certificates_are_renewed_after_half_of_their_life() {
+        for (now, expected) in [(9, true), (10, false), (14, false), (15, true), (9000, true)] {
+            assert_eq!(enrolled().is_aged(now), expected, "{now}");
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod acl_datacenters;
 mod acl_replication;
 mod gossip_keys;
 mod guards;
+mod hosts;
 mod jwt;
 mod login;
 mod private_files;

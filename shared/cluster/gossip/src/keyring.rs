@@ -290,6 +290,21 @@ impl Keyring {
         })
     }
 
+    /// Replaces all keys by these, which are in the format of [`Keyring::reveal`].
+    ///
+    /// # Errors
+    /// The keyring or the list is empty, the list is invalid, or the file cannot be written. Nothing was changed.
+    pub fn replace(&self, texts: &[String]) -> Result<(), KeyringError> {
+        self.change(|keys| {
+            *keys = texts.iter().map(|text| GossipKey::parse(text)).collect::<Result<_, _>>()?;
+            match keys.len() {
+                0 => Err(KeyringError::Empty),
+                1..=MAX_KEYS => Ok(()),
+                _ => Err(KeyringError::Full),
+            }
+        })
+    }
+
     fn change(&self, change: impl FnOnce(&mut Vec<GossipKey>) -> Result<(), KeyringError>) -> Result<(), KeyringError> {
         let _changing = self.held.changing.lock();
         let before = self.held.keys.load_full();

@@ -128,6 +128,12 @@ impl Pool {
         self.shared.local_address
     }
 
+    /// The keys of this node alone.
+    #[must_use]
+    pub fn own_keyring(&self) -> &Keyring {
+        &self.shared.envelope.keyring
+    }
+
     /// The key that encrypts messages, in base64; `None` without encryption.
     #[must_use]
     pub fn encryption_key(&self) -> Option<String> {

@@ -8,6 +8,7 @@
 //! - `identity` has the rules of service and node identities, `template` those of templated policies.
 //! - `command` defines the permissions that each write requires.
 //! - `login` issues tokens to clients that an external issuer has authenticated, and `invitation` admits new hosts.
+//! - `host_token` has the tokens that such hosts get.
 //!
 //! The node that receives a read authorizes it, with its own copy of tokens and policies (a sidecar has digests of
 //! secrets, never secrets). The server that proposes a write authorizes it, whichever node forwarded it. The table of
@@ -16,6 +17,7 @@
 //! This module does no I/O itself: a [`TokenSource`] asks other nodes.
 
 mod command;
+pub mod host_token;
 mod identity;
 pub mod invitation;
 pub mod issuer;

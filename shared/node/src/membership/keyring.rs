@@ -1,10 +1,18 @@
 //! Opens the keyrings of this node's gossip pools, from the data directory or, without one, from the configuration.
 
+use std::path::{Path, PathBuf};
+
 use lictor_config::Config;
 use lictor_gossip::{Keyring, KeyringError};
 
 /// The subdirectory of the data directory for gossip files.
 pub(crate) const DIRECTORY: &str = "gossip";
+
+/// The file with the keys of the pool `lan` or `wan`.
+#[must_use]
+pub fn file(data_dir: &Path, pool: &str) -> PathBuf {
+    data_dir.join(DIRECTORY).join(format!("{pool}.keyring"))
+}
 
 /// Opens the keyring of the pool `lan` or `wan`.
 ///
@@ -13,7 +21,7 @@ pub(crate) const DIRECTORY: &str = "gossip";
 pub(crate) fn open(config: &Config, pool: &str) -> Result<Keyring, KeyringError> {
     let (settings, key) = (&config.gossip, config.gossip.key.clone());
     let keyring = match config.data_dir.as_deref().filter(|_| settings.keeps_keyring) {
-        Some(data_dir) => Keyring::open(&data_dir.join(DIRECTORY).join(format!("{pool}.keyring")), key)?,
+        Some(data_dir) => Keyring::open(&file(data_dir, pool), key)?,
         None => Keyring::in_memory(key.into_iter().collect()),
     };
     Ok(keyring.lenient(!settings.verify_incoming, settings.verify_outgoing))

@@ -172,7 +172,7 @@ fn a_host_needs_its_invitation_only_once() {
     assert!(host.http().json("/v1/catalog/nodes?stale").is_ok_and(|nodes| nodes == serde_json::json!([])));
     server.agent.start();
 
-    // A restore takes the host's tokens away, and a new invitation brings the host back.
+    // A new invitation also works after a restore.
     host.terminate();
     wait::until("the restore", LIMIT, || server.agent.http().require("PUT", "/v1/snapshot", &before_the_host));
     give(&host, &server.invite("-node=host").1);

@@ -15,7 +15,7 @@ use rustls::{
 use super::{
     Port,
     files::{self, Stamp, TlsError},
-    issued::{Issued, OwnCertificate, with_authorities},
+    issued::{Issued, OwnCertificate, set_fingerprint, with_authorities},
     names::Names,
     settings::{Interface, MinVersion, Pair, Settings, Source},
     validity::Validity,
@@ -39,6 +39,7 @@ pub struct TlsConfigs {
     pub rpc_verifies: bool,
     /// The CAs in the settings for that port.
     pub rpc_authorities: Vec<CertificateDer<'static>>,
+    pub rpc_fingerprint: u64,
     /// Verifies against those CAs alone, if the port also accepts the sidecars' CA.
     without_issued: Option<Arc<dyn ClientCertVerifier>>,
     /// For outgoing connections to servers.
@@ -134,6 +135,7 @@ impl TlsConfigs {
     fn read_rpc(&mut self, settings: &Settings, issued: &Issued) -> Result<(), TlsError> {
         let interface = &settings.internal_rpc;
         let files = self.authorities(RPC, interface)?;
+        self.rpc_fingerprint = set_fingerprint(&self.rpc_authorities);
         let own = self.own(RPC, interface, issued)?;
         self.rpc_verifies = interface.verify_incoming;
         if let Some((chain, key, source)) = &own {

@@ -57,6 +57,12 @@ pub fn fingerprint(authority: &[u8]) -> [u8; 8] {
     std::array::from_fn(|place| digest.as_ref()[place])
 }
 
+/// The same for several CAs, in any order. 0 for none.
+#[must_use]
+pub fn set_fingerprint(authorities: &[impl AsRef<[u8]>]) -> u64 {
+    authorities.iter().map(|authority| u64::from_be_bytes(fingerprint(authority.as_ref()))).fold(0, u64::wrapping_add)
+}
+
 /// Adds issued CAs to those of the files. A CA that this version cannot read is omitted.
 pub(super) fn with_authorities(
     files: Option<RootCertStore>,

@@ -29,7 +29,13 @@ mod validity;
 pub(crate) mod verify;
 mod watch;
 
-use std::{fmt, io, sync::Arc};
+use std::{
+    fmt, io,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use arc_swap::ArcSwap;
 use lictor_base::tasks::Tasks;
@@ -46,7 +52,7 @@ use self::{
 pub use self::{
     files::TlsError,
     incoming::IncomingConnection,
-    issued::{Issued, OwnCertificate, fingerprint},
+    issued::{Issued, OwnCertificate, fingerprint, set_fingerprint},
     peer::{Peer, PeerCell},
     rejections::TlsRejection,
     settings::Settings,
@@ -78,11 +84,13 @@ impl Port {
     }
 }
 
-/// The TLS state of a node.
+/// The TLS state of a node. The default has no TLS.
+#[derive(Default)]
 pub struct Tls {
     material: ArcSwap<TlsConfigs>,
     names: Names,
     read: Mutex<Read>,
+    renewals: AtomicU64,
 }
 
 /// The files as last read.
@@ -97,13 +105,6 @@ struct Read {
 impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Tls").field("names", &self.names).finish_non_exhaustive()
-    }
-}
-
-impl Default for Tls {
-    /// Without TLS.
-    fn default() -> Self {
-        Self { material: ArcSwap::default(), names: Names::default(), read: Mutex::default() }
     }
 }
 
@@ -138,7 +139,12 @@ impl Tls {
     pub fn open_issued(settings: &Settings, issued: Issued) -> Result<Arc<Self>, TlsError> {
         let Fresh { material, read } = Fresh::read(settings, Arc::new(issued))?;
         let names = Names::new(&read.settings);
-        Ok(Arc::new(Self { material: ArcSwap::from_pointee(material), names, read: Mutex::new(read) }))
+        Ok(Arc::new(Self {
+            material: ArcSwap::from_pointee(material),
+            names,
+            read: Mutex::new(read),
+            ..Self::default()
+        }))
     }
 
     /// Reads the files again without using them yet.
@@ -158,7 +164,14 @@ impl Tls {
         let mut read = self.last();
         let fresh = Fresh::read(&read.settings, Arc::new(issued))?;
         self.replace(&mut read, fresh);
+        self.renewals.fetch_add(u64::from(read.issued.own.is_some()), Ordering::Release);
         Ok(())
+    }
+
+    /// How often this node has got another issued certificate.
+    #[must_use]
+    pub fn renewals(&self) -> u64 {
+        self.renewals.load(Ordering::Acquire)
     }
 
     /// Uses these files for new handshakes. Interfaces with TLS keep it, and others do not get it.
@@ -240,6 +253,12 @@ impl Tls {
     #[must_use]
     pub fn server_authorities(&self) -> Vec<CertificateDer<'static>> {
         self.material.load().rpc_authorities.clone()
+    }
+
+    /// The [`set_fingerprint`] of these CAs.
+    #[must_use]
+    pub fn server_authorities_fingerprint(&self) -> u64 {
+        self.material.load().rpc_fingerprint
     }
 
     /// The name in the certificates of a datacenter's servers.

@@ -362,6 +362,8 @@ settings! {
             TEXT.shown("text", "\"lictor1.WyJ4IixudWxsLCJkYzEiLCJjb25zdWwiLFsiMTI3LjAuMC43OjgzMDAiXV0.Y2E.ijnq2xbV\""), RESTART;
         /// On a server: create invitations and admit hosts with them. Requires access control and TLS.
         accepts_invitations: Option<bool>, "auto_config.allow_invitations", SWITCH, RESTART, OFF;
+        /// On a server: delete the issued tokens of a host that has not been in the catalog for this long. 0: never.
+        forget_hosts_after: Option<Duration> = hours(30 * 24), "auto_config.forget_hosts_after", TIME, RESTART;
         /// On a server: accept introductions.
         accepts_introductions: Option<bool>, "auto_config.authorization.enabled", SWITCH, RESTART, OFF;
         /// Which introductions a server accepts: the fields of [`Config` of a `jwt` auth

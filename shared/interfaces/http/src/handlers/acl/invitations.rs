@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use lictor_acl::{
-    Credential,
+    Credential, Level, Resource, host_token,
     invitation::{Invitation, Invitee},
 };
 use lictor_base::time::{Time, moment};
@@ -109,4 +109,13 @@ pub(crate) async fn revoke(context: &Context, request: &Request) -> Result<Answe
     let unknown = || Failure::Conflict("There is no invitation with this ID: it may have expired".into());
     let id = Uuid::try_parse(&request.parameter).ok().filter(is_invitation).ok_or_else(unknown)?;
     write(context, request, AccessCommand::Remove(vec![AccessRow::TokenGone(id)]), done).await
+}
+
+/// Deletes the issued tokens of a host that was removed, if the caller may. Otherwise the leader does that after its time.
+pub(crate) async fn end_host_tokens(context: &Context, request: &Request, node: &str) -> Result<(), Failure> {
+    let removal = host_token::removal(&context.reader.load(), &context.authority.settings(), node);
+    match removal.filter(|_| request.caller.rights.allow(Resource::Acl, Level::Write, "")) {
+        Some(removal) => write(context, request, removal, done).await.map(drop),
+        None => Ok(()),
+    }
 }

@@ -24,7 +24,7 @@ use lictor_registry::{
     state::Topic,
 };
 
-use super::catalog::named;
+use super::{acl::invitations, catalog::named};
 use crate::{
     Context, Failure,
     answer::Answer,
@@ -71,6 +71,13 @@ pub(crate) async fn force_leave(context: &Context, request: &Request) -> Result<
     let name = named(&request.parameter, "Missing node name")?;
     let (pool, _) = pool(context, request)?;
     let left = pool.force_leave(name, request.query.has("prune"));
+    // Also if the pool has forgotten the member, so that a failed request can be repeated.
+    if request.query.has("prune")
+        && !wants_wan(request)
+        && !pool.members().iter().any(|member| member.name.eq_ignore_ascii_case(name))
+    {
+        invitations::end_host_tokens(context, request, name).await?;
+    }
     left.map_err(|error| Failure::Rejected(format!("agent: {error}")))?;
     Ok(Answer::empty())
 }

@@ -1,0 +1,95 @@
+//! Keeps a restore from changing which hosts belong to the cluster.
+//!
+//! The present tokens of hosts and the present invitations are added to the restored state. Those of the archive are restored too,
+//! as a new cluster needs them, unless the host has a newer token or the timeline has their deletion.
+
+use std::{
+    collections::{BTreeSet, HashMap, HashSet},
+    sync::Arc,
+};
+
+use lictor_acl::{
+    host_token::{HostToken, Purpose},
+    invitation::Invitee,
+};
+use lictor_registry::{
+    model::{
+        AccessToken, Index, Key, SERF_HEALTH,
+        timeline::{Action, Event, EventKind, Place},
+    },
+    state::{AccessRow, Record, State},
+};
+use uuid::Uuid;
+
+/// The most hosts that a warning names. It has to fit into an HTTP header.
+const MAX_NAMES: usize = 20;
+
+/// Whether this is the token of a host, or an invitation.
+pub fn is_membership(token: &AccessToken) -> bool {
+    HostToken::of(token).is_some() || Invitee::of(token).is_some()
+}
+
+/// The records of all such tokens after the restore. `present` must have its timeline. Blocks.
+pub fn memberships(archived: &[Arc<AccessToken>], present: &State) -> Vec<Record> {
+    let kept: Vec<_> = present.access_tokens().filter(|token| is_membership(token)).collect();
+    let created: HashMap<_, _> = kept.iter().filter_map(|token| Some((holder(token)?, token.created))).collect();
+    let is_replaced = |token: &AccessToken| {
+        let is_kept = present.access_token(token.accessor).is_some_and(|own| is_membership(own));
+        is_kept || holder(token).and_then(|holder| created.get(&holder)).is_some_and(|time| *time > token.created)
+    };
+
+    let mut restored: Vec<_> = archived.iter().filter(|token| is_membership(token) && !is_replaced(token)).collect();
+    if !restored.is_empty() {
+        let deleted = deleted_tokens(present);
+        restored.retain(|token| !deleted.contains(&token.accessor));
+    }
+    restored.into_iter().chain(kept).map(|token| Record::Access(AccessRow::Token(token.clone()))).collect()
+}
+
+/// A host in the primary datacenter may have the same name, but its token for DNS is not local.
+fn holder(token: &AccessToken) -> Option<(Key, Purpose, bool)> {
+    HostToken::of(token).map(|host| (Key::new(host.node), host.purpose, token.is_local))
+}
+
+fn deleted_tokens(state: &State) -> HashSet<Uuid> {
+    let is_deletion = |event: &Event| event.kind == EventKind::Token && event.action == Action::Removed;
+    state.events(Place::END, Index(0), is_deletion).filter_map(|entry| entry.event()?.id.parse().ok()).collect()
+}
+
+/// A warning that names the agents whose node identity is in a token that an operator has created after the archive.
+pub fn cut_off(archived: &[Arc<AccessToken>], present: &State, datacenter: &str) -> Option<String> {
+    let remaining: HashSet<_> = archived.iter().map(|token| token.secret.digest()).collect();
+    let lost =
+        present.access_tokens().filter(|token| !is_membership(token) && !remaining.contains(&token.secret.digest()));
+    let identities = lost.flat_map(|token| &token.grants.nodes);
+    let nodes = identities.filter(|identity| identity.datacenter.eq_ignore_ascii_case(datacenter));
+    let nodes = nodes.map(|identity| identity.node.as_str());
+    let names = named(&nodes.filter(|node| present.node_check(node, SERF_HEALTH).is_some()).collect())?;
+    Some(format!(
+        "the snapshot lacks a token of these nodes: {names}. An agent that uses it answers lookups from its last copy until it gets \
+         another one"
+    ))
+}
+
+/// A warning that names the agents in the pool that have never registered, and for which the archive has no node either. In a new
+/// cluster, they are those that have joined the former one after the archive.
+pub fn unknown(archived_nodes: &HashSet<Key>, present: &State) -> Option<String> {
+    let members = present.nodes().filter(|node| present.node_check(&node.name, SERF_HEALTH).is_some());
+    let refused =
+        members.filter(|node| node.tagged_addresses.is_empty() && present.node_services(&node.name).next().is_none());
+    let unknown = refused.filter(|node| !archived_nodes.contains(&node.name.key()));
+    let names = named(&unknown.map(|node| node.name.as_str()).collect())?;
+    Some(format!(
+        "these nodes have not registered, and the snapshot lacks them: {names}. They may need a new token, or an invitation from \
+         `lictor invite -node=NAME`"
+    ))
+}
+
+fn named(nodes: &BTreeSet<&str>) -> Option<String> {
+    let first = nodes.iter().copied().take(MAX_NAMES).collect::<Vec<_>>().join(", ");
+    match nodes.len() {
+        0 => None,
+        1..=MAX_NAMES => Some(first),
+        all => Some(format!("{first} and {} more", all - MAX_NAMES)),
+    }
+}

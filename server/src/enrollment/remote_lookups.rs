@@ -1,0 +1,54 @@
+//! Lets the invited hosts of a secondary datacenter look up names in other datacenters.
+//!
+//! Their tokens for DNS are local, so that joining and local lookups never depend on the primary datacenter. When a server forwards
+//! a lookup with such a token, it presents its own token for DNS instead, if that has the same permissions.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use lictor_acl::{Authority, Credential, host_token::HostToken};
+use lictor_backend::{Fetch, Fetched, datacenters::RemoteServers, forward::AskError};
+use lictor_reads::FAILOVER_PATH;
+use lictor_registry::{model::SecretDigest, view::Reader};
+
+use crate::remote_client::RemoteDatacenterClient;
+
+/// A client for other datacenters that replaces these tokens.
+pub struct RemoteLookups {
+    pub client: RemoteDatacenterClient,
+    pub reader: Reader,
+    pub authority: Arc<Authority>,
+}
+
+impl RemoteLookups {
+    fn replacement(&self, fetch: &Fetch) -> Option<Credential> {
+        let own = self.authority.own().dns.clone();
+        if own.is_none() || !is_lookup(&fetch.path_and_query) {
+            return None;
+        }
+        let state = self.reader.load();
+        let unchanged = |credential: &Credential| {
+            let token = state.access_token_by_secret(SecretDigest::of(credential.expose()));
+            token.filter(|token| token.grants == lictor_acl::dns_grants())
+        };
+        let is_of_host = unchanged(&fetch.token).is_some_and(|token| token.is_local && HostToken::of(token).is_some());
+        (is_of_host && unchanged(&own).is_some()).then_some(own)
+    }
+}
+
+/// Other routes must not get the servers' token: `acl/token/self` would return its secret.
+fn is_lookup(target: &str) -> bool {
+    ["/v1/health/", "/v1/catalog/", "/v1/query/", FAILOVER_PATH].iter().any(|route| target.starts_with(route))
+}
+
+#[async_trait]
+impl RemoteServers for RemoteLookups {
+    async fn fetch(&self, server: &str, fetch: &Fetch) -> Result<Fetched, AskError> {
+        let replaced = self.replacement(fetch).map(|token| Fetch { token, ..fetch.clone() });
+        self.client.fetch(server, replaced.as_ref().unwrap_or(fetch)).await
+    }
+
+    async fn is_there(&self, server: &str, datacenter: &str) -> bool {
+        self.client.is_there(server, datacenter).await
+    }
+}

@@ -1,0 +1,284 @@
+//! The task that keeps the issued credentials of a running sidecar current, and brings it back when it has missed their change.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use lictor_acl::Authority;
+use lictor_backend::Backend;
+use lictor_base::{
+    cluster::{ClusterId, OwnCluster},
+    tasks::Tasks,
+};
+use lictor_config::{Config, EnrollmentRequest, Proof};
+use lictor_gossip::Pool;
+use lictor_net::tls::{Issued, Tls, fingerprint, set_fingerprint};
+use lictor_node::server_addresses;
+use lictor_proto::internal::Heartbeat;
+use lictor_registry::view::Reader;
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, timeout},
+};
+
+use super::{
+    Enrollment, contacts, now,
+    request::{RequestError, Requester},
+    schedule::{Reason, Schedule},
+    store,
+    stored::Enrolled,
+    tokens::IssuedTokens,
+};
+
+/// The time between two comparisons.
+const TICK: Duration = Duration::from_secs(1);
+
+/// The fingerprints in a server's heartbeat. A server may have none, or be too old to send them.
+#[derive(Clone, Copy, Debug)]
+pub struct Announcement {
+    server: SocketAddr,
+    sidecar_authority: Option<[u8; 8]>,
+    server_authorities: Option<u64>,
+}
+
+impl Announcement {
+    pub(crate) fn of(server: SocketAddr, heartbeat: &Heartbeat) -> Self {
+        Self {
+            server,
+            sidecar_authority: heartbeat.sidecar_authority[..].try_into().ok(),
+            server_authorities: Some(heartbeat.server_authorities).filter(|fingerprint| *fingerprint != 0),
+        }
+    }
+
+    fn differs_from(&self, own: &Enrolled) -> bool {
+        self.sidecar_authority.is_some_and(|announced| announced != fingerprint(&own.authority.0))
+            || self.server_authorities.is_some_and(|announced| announced != set_fingerprint(&own.server_authorities))
+    }
+}
+
+/// The parts of a running sidecar that renewals use.
+pub struct RunningNode {
+    /// The configuration, with the issued settings.
+    pub config: Arc<Config>,
+    pub tls: Arc<Tls>,
+    pub pool: Pool,
+    /// The RPC addresses of the servers that are alive in the pool.
+    pub servers: watch::Receiver<Vec<SocketAddr>>,
+    pub backend: Arc<dyn Backend>,
+    pub reader: Reader,
+    pub cluster: OwnCluster,
+    pub authority: Arc<Authority>,
+    /// From the followed server.
+    pub announcement: watch::Receiver<Option<Announcement>>,
+}
+
+/// The handle of the task.
+pub struct Renewals {
+    tokens: Mutex<IssuedTokens>,
+    reloads: Notify,
+}
+
+impl Renewals {
+    pub fn start(enrollment: Enrollment, node: RunningNode, tasks: &Tasks) -> Arc<Self> {
+        let Enrollment { current, gossip } = enrollment;
+        // The settings have only one key, and a rotation may be in progress.
+        gossip.iter().for_each(|access| contacts::take_keys(&node.pool, access));
+
+        let tokens = Mutex::new(IssuedTokens::new(node.authority.clone(), &current));
+        let handle = Arc::new(Self { tokens, reloads: Notify::new() });
+        let task = RenewalTask {
+            issuing_cluster: node.cluster.get(),
+            current,
+            node,
+            handle: handle.clone(),
+            last_error: None,
+        };
+        tasks.spawn_loop("this node's credentials", task.run());
+        handle
+    }
+
+    /// The configuration was reloaded.
+    pub fn reloaded(&self) {
+        self.tokens.lock().reloaded();
+        self.reloads.notify_one();
+    }
+}
+
+struct RenewalTask {
+    current: Enrolled,
+    node: RunningNode,
+    handle: Arc<Renewals>,
+    issuing_cluster: Option<ClusterId>,
+    /// Each error is logged once.
+    last_error: Option<RequestError>,
+}
+
+impl RenewalTask {
+    async fn run(mut self) {
+        let config = self.node.config.clone();
+        let Some(asked) = &config.enrollment.request else { return };
+        let mut schedule = Schedule::new();
+        let mut members = self.node.pool.changes();
+        members.mark_changed();
+        let mut is_reloaded = false;
+        loop {
+            if self.node.servers.borrow_and_update().has_changed() {
+                schedule.servers_changed(Instant::now());
+            }
+            let reason = if is_reloaded { Some(Reason::Reload) } else { self.reason() };
+            if schedule.is_due(reason, Instant::now()) {
+                let has_succeeded = self.renew(asked).await;
+                schedule.asked(has_succeeded, Instant::now());
+            }
+
+            // A node that is cut off may know only a part of its cluster, or another one.
+            let has_other_members = !self.is_cut_off() && members.borrow_and_update().has_changed();
+            self.record_contacts(has_other_members);
+            is_reloaded = timeout(TICK, self.handle.reloads.notified()).await.is_ok();
+        }
+    }
+
+    fn reason(&mut self) -> Option<Reason> {
+        if self.current.is_aged(now()) {
+            return Some(Reason::Aged);
+        }
+        // The node's first cluster is no change.
+        let has_moved = self.node.cluster.get().is_some_and(|own| *self.issuing_cluster.get_or_insert(own) != own);
+        if has_moved || self.node.announcement.borrow().is_some_and(|announced| announced.differs_from(&self.current)) {
+            return Some(Reason::Outdated);
+        }
+        self.is_cut_off().then_some(Reason::CutOff)
+    }
+
+    fn is_cut_off(&self) -> bool {
+        !self.node.backend.contact().known_leader || self.node.reader.is_withheld() || !self.gossips_with_servers()
+    }
+
+    fn gossips_with_servers(&self) -> bool {
+        !self.node.servers.borrow().is_empty()
+    }
+
+    fn record_contacts(&mut self, has_other_members: bool) {
+        let RunningNode { config, pool, .. } = &self.node;
+        let has_other_key = contacts::record_key(&mut self.current, pool);
+        if (has_other_members && contacts::record_members(&mut self.current, pool, &config.datacenter)) || has_other_key
+        {
+            store(config, &self.current);
+        }
+    }
+
+    /// Returns whether a server has issued a certificate.
+    async fn renew(&mut self, asked: &EnrollmentRequest) -> bool {
+        let cluster = self.node.cluster.get();
+        match self.request(asked).await {
+            Ok(renewed) => {
+                self.issuing_cluster = cluster;
+                self.last_error = None;
+                self.install(renewed).await;
+                true
+            }
+            Err(error) => {
+                self.report(error);
+                if !self.gossips_with_servers() {
+                    contacts::rejoin(&self.node.pool, &self.current.neighbors).await;
+                }
+                false
+            }
+        }
+    }
+
+    /// Asks as a node that the servers know, and otherwise with its proof.
+    async fn request(&self, asked: &EnrollmentRequest) -> Result<Enrollment, RequestError> {
+        let token = self.node.authority.own_credential();
+        let requester = Requester { config: &self.node.config, asked, servers: self.servers().await?, token };
+        let error = match self.request_with_token(&requester).await {
+            Ok(renewed) => return Ok(renewed),
+            Err(error) => error,
+        };
+        tracing::debug!(%error, "request for a certificate failed");
+
+        let anonymous = Issued { own: None, ..self.current.certificates(now()) };
+        match (&asked.proof, &error) {
+            (Some(Proof::Introduction(_)), _) => requester.with_proof(anonymous).await,
+            (Some(Proof::Invitation(new)), _) if !self.current.has_used(new) => {
+                requester.with_proof(Issued::default()).await
+            }
+            // Only after a refusal, because it ends the node's tokens. It has usually expired, which is not the cause.
+            (Some(Proof::Invitation(_)), RequestError::Refused(_)) => {
+                requester.with_proof(anonymous).await.or(Err(error))
+            }
+            _ => Err(error),
+        }
+    }
+
+    /// Each further attempt assumes one more missed change: of the CA of sidecars, and of the CAs of servers.
+    async fn request_with_token(&self, requester: &Requester<'_>) -> Result<Enrollment, RequestError> {
+        let certificates = self.current.certificates(now());
+        let anonymous = Issued { own: None, ..certificates.clone() };
+        let has_certificate = certificates.own.is_some();
+
+        let mut result = requester.with_token(certificates).await;
+        if has_certificate && result.is_err() {
+            result = requester.with_token(anonymous.clone()).await;
+        }
+        if let Err(RequestError::Failed(_)) = result
+            && let Some(token) = self.current.agent_token()
+            && let Some(server_authorities) = requester.proven_authorities(&token).await
+            && server_authorities != anonymous.server_authorities
+        {
+            result = requester.with_token(Issued { server_authorities, ..anonymous }).await;
+        }
+        result
+    }
+
+    /// The servers to ask. The followed one is the first, because their CAs differ while an operator replaces them.
+    async fn servers(&self) -> Result<Vec<SocketAddr>, String> {
+        let mut servers = self.node.servers.borrow().clone();
+        if servers.is_empty() {
+            servers.clone_from(&self.current.servers);
+            match server_addresses(&self.node.config).await {
+                Ok(configured) => servers.extend(configured.iter().filter(|new| !self.current.servers.contains(new))),
+                Err(error) if servers.is_empty() => return Err(error),
+                Err(_) => {}
+            }
+        }
+        let followed = self.node.announcement.borrow().map(|announced| announced.server);
+        servers.sort_by_key(|server| Some(*server) != followed);
+        Ok(servers)
+    }
+
+    async fn install(&mut self, renewed: Enrollment) {
+        let former = std::mem::take(&mut self.current);
+        self.current = Enrolled {
+            settings: renewed.current.settings.or(former.settings),
+            invitation: renewed.current.invitation.or(former.invitation),
+            servers: former.servers,
+            neighbors: former.neighbors,
+            ..renewed.current
+        };
+        store(&self.node.config, &self.current);
+        match self.node.tls.set_issued(self.current.certificates(now())) {
+            Ok(()) => tracing::info!("certificate renewed"),
+            Err(error) => tracing::error!(%error, "cannot use the renewed certificate"),
+        }
+        self.handle.tokens.lock().renewed(&self.current);
+
+        // A member of the pool takes part in rotations, and may be a step ahead of the response.
+        if let Some(access) = renewed.gossip.filter(|_| !self.gossips_with_servers()) {
+            contacts::take_keys(&self.node.pool, &access);
+            let servers: Vec<_> = access.servers.iter().filter_map(|server| server.parse().ok()).collect();
+            contacts::rejoin(&self.node.pool, &servers).await;
+        }
+    }
+
+    fn report(&mut self, error: RequestError) {
+        if self.last_error.as_ref() == Some(&error) {
+            return;
+        }
+        let is_excluded = self.current.invitation.is_some() && matches!(error, RequestError::Refused(_));
+        let remedy = is_excluded
+            .then_some("restore a backup with this host, or invite it again with `lictor invite -node=NAME`");
+        let expires_in_s = self.current.expires - now();
+        tracing::warn!(%error, expires_in_s, remedy, "certificate not renewed; retrying");
+        self.last_error = Some(error);
+    }
+}
