@@ -2,14 +2,19 @@
 
 use std::time::Duration;
 
-use crate::{agent::Agent, wait};
+use crate::{agent::Agent, http, wait};
 
 /// Longest time until a finding appears, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// The findings at an agent, a line for each affected node: `SEVERITY KIND NODE: SUMMARY (DETAIL)`.
 pub fn findings(agent: &Agent) -> Result<Vec<String>, String> {
-    let diagnosis = agent.http().json("/v1/lictor/doctor")?;
+    findings_at(&agent.http())
+}
+
+/// The same for any agent that this client reaches.
+pub fn findings_at(client: &http::Client) -> Result<Vec<String>, String> {
+    let diagnosis = client.json("/v1/lictor/doctor")?;
     let mut lines = Vec::new();
     for finding in diagnosis["Findings"].as_array().into_iter().flatten() {
         let [severity, kind, summary] =

@@ -162,7 +162,7 @@ fn list<T: ValueEnum>(title: &str, describe: impl Fn(&T) -> Option<String>) {
 impl Options {
     fn runner(&self, is_used: impl Fn(Feature) -> bool) -> Result<Runner, String> {
         namespaces::possible()?;
-        if is_used(Feature::FakeClocks) {
+        if is_used(Feature::FakeClocks) || is_used(Feature::InitFiles) {
             lictor_tests::installed::fake_time_library()?;
         }
         if self.program.is_none() {
@@ -177,7 +177,7 @@ impl Options {
         let output = output.map_err(|error| format!("{}: {error}", self.output.display()))?;
         // Other campaigns may have results there, or run at the same time.
         let output = output.join(format!("{}-{}", timeline::now().as_secs(), std::process::id()));
-        Ok(Runner { programs: Programs { tested, previous }, output, jobs: self.jobs.get() })
+        Ok(Runner { programs: Programs::new(tested, previous)?, output, jobs: self.jobs.get() })
     }
 }
 

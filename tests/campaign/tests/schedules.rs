@@ -25,7 +25,7 @@ fn campaign(arguments: &[&str], may_use: impl Fn(&str) -> bool) -> Result<(), Fa
         skip("namespaces", &reason);
         return Ok(());
     }
-    if may_use("fake-clocks") && installed::find("faketime", "faketime").is_none() {
+    if (may_use("fake-clocks") || may_use("init-files")) && installed::find("faketime", "faketime").is_none() {
         return Ok(());
     }
 

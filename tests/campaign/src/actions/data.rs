@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{Outcome, Performed, disks, heal, settle};
 use crate::{
     installation::{Installation, LIMIT, Node},
-    oracles::{Oracle, Violation},
+    oracles::{Oracle, Violation, leader},
     schedule::Feature,
     timeline::{Rollback, Span, Time, Trouble, now},
 };
@@ -32,8 +32,29 @@ pub fn backup(installation: &mut Installation, datacenter: usize) -> Performed {
     Ok(Outcome::Done)
 }
 
-/// Runs an operation that may discard the writes since `from`, and waits for healthy servers.
+/// Runs an operation after which the servers may lack everything since `from`, also the tokens of hosts.
 pub fn roll_back(
+    installation: &mut Installation,
+    datacenter: usize,
+    from: Time,
+    operate: impl FnOnce(&mut Installation) -> Result<(), Violation>,
+) -> Performed {
+    discard_writes(installation, datacenter, from, |installation| {
+        operate(installation)?;
+        settle(installation, datacenter)?;
+        // As hosts.md says, a host whose tokens are gone needs a new invitation.
+        let has_lost_tokens = |node: &Node| node.invitation.as_ref().is_some_and(|(_, joined)| *joined >= from);
+        for at in installation.select(|node| node.datacenter == datacenter && has_lost_tokens(node)) {
+            heal(installation, |other| other == at)?;
+            installation.kill(&[at]);
+            installation.start_invited(at)?;
+        }
+        Ok(())
+    })
+}
+
+/// Runs an operation that may discard the writes since `from`, and waits for healthy servers.
+fn discard_writes(
     installation: &mut Installation,
     datacenter: usize,
     from: Time,
@@ -43,13 +64,6 @@ pub fn roll_back(
     operate(installation)?;
     settle(installation, datacenter)?;
     super::secrets::expect_new_certificates(installation, datacenter);
-    // As certificates.md says, a host whose tokens are gone needs a new invitation.
-    let has_lost_tokens = |node: &Node| node.invitation.as_ref().is_some_and(|(_, joined)| *joined >= from);
-    for at in installation.select(|node| node.datacenter == datacenter && has_lost_tokens(node)) {
-        heal(installation, |other| other == at)?;
-        installation.kill(&[at]);
-        installation.start_invited(at)?;
-    }
     // Other datacenters get their tokens from the primary one.
     let concerns_all = datacenter == 0 && installation.schedule.has(Feature::AccessControl);
     let mut timeline = installation.timeline();
@@ -76,13 +90,22 @@ fn send_backup(installation: &mut Installation, datacenter: usize) -> Result<(),
 pub fn restore(installation: &mut Installation, datacenter: usize) -> Performed {
     settle(installation, datacenter)?;
     let saved = installation.backups[&datacenter].1;
-    roll_back(installation, datacenter, saved, |installation| send_backup(installation, datacenter))
+    let operate = |installation: &mut Installation| send_backup(installation, datacenter);
+    match installation.schedule.has_returning_hosts() {
+        true => discard_writes(installation, datacenter, saved, operate),
+        false => roll_back(installation, datacenter, saved, operate),
+    }
 }
 
 pub fn rebuild(installation: &mut Installation, datacenter: usize) -> Performed {
     let (servers, saved) = (installation.servers(datacenter), installation.backups[&datacenter].1);
     heal(installation, |at| servers.contains(&at))?;
     installation.images.remove(&datacenter);
+    // A host that has missed a new CA could not learn it from the rebuilt servers (`hosts.md`).
+    if installation.ca_replaced > installation.calm_since {
+        super::gather(installation)?;
+    }
+    installation.was_rebuilt = true;
     roll_back(installation, datacenter, saved, |installation| {
         installation.kill(&servers);
         installation.timeline().record_ongoing(Trouble::Procedure(datacenter), now(), FAILURE_DETECTION);
@@ -90,18 +113,35 @@ pub fn rebuild(installation: &mut Installation, datacenter: usize) -> Performed 
             disks::replace(installation, at, None)?;
             installation.nodes[at].bootstrap_expect = Some(servers.len());
         }
-        servers.iter().try_for_each(|&at| installation.start(at))?;
+        start_new_cluster(installation, datacenter)?;
         correct_join_addresses(installation, datacenter)?;
         settle(installation, datacenter)?;
         send_backup(installation, datacenter)
     })
 }
 
+/// As backup.md says, one server goes first if they are no longer those that `lictor init` has counted.
+fn start_new_cluster(installation: &mut Installation, datacenter: usize) -> Result<(), Violation> {
+    let mut servers = installation.servers(datacenter);
+    let numbers = servers.iter().map(|&at| installation.nodes[at].number);
+    if installation.schedule.has(Feature::InitFiles)
+        && !numbers.eq(0..installation.schedule.datacenters[datacenter].servers)
+    {
+        let first = servers.remove(0);
+        installation.nodes[first].next_flags.push("-bootstrap-expect=1".into());
+        installation.start(first)?;
+        installation.retry(|installation| leader(installation, datacenter).map(drop))?;
+    }
+    Ok(servers.into_iter().try_for_each(|at| installation.start(at))?)
+}
+
 /// As backup.md requires, `retry_join` must lead to the servers of a new cluster. A restart writes their addresses.
 pub fn correct_join_addresses(installation: &mut Installation, datacenter: usize) -> Result<(), Violation> {
     let addresses: Vec<_> =
         installation.servers(datacenter).iter().map(|&at| installation.nodes[at].address()).collect();
-    let misled = installation.select(|node| node.datacenter == datacenter && !node.joins_any(&addresses));
+    let misled = installation.select(|node| {
+        node.datacenter == datacenter && installation.needs_retry_join(node) && !node.joins_any(&addresses)
+    });
     heal(installation, |at| misled.contains(&at))?;
     installation.kill(&misled);
     Ok(misled.iter().try_for_each(|&at| installation.start(at))?)

@@ -3,8 +3,10 @@
 //! An action records in the timeline whatever excuses an agent from working, before it causes that. It never breaks a rule
 //! of the manual: where the manual says to wait for healthy servers, it ends their faults and waits.
 
+mod authority;
 mod data;
 mod disks;
+mod hosts;
 mod network;
 mod processes;
 mod secrets;
@@ -50,6 +52,11 @@ pub fn perform(installation: &mut Installation, step: Step) -> Performed {
     let outcome = match action {
         Action::Heal | Action::Calm => heal(installation, |_| true).map(|()| Outcome::Done),
         Action::Kill => processes::kill(installation, step),
+        Action::ShutDown => hosts::shut_down(installation, step),
+        Action::DaysLater => hosts::days_later(installation, step),
+        Action::AddHost => hosts::add(installation, datacenter),
+        Action::RevokeHost => hosts::revoke(installation, step),
+        Action::ReplaceCa => authority::replace(installation),
         Action::Freeze => processes::freeze(installation, step),
         Action::CrashPoint => processes::crash_point(installation, step),
         Action::JumpClock => processes::jump_clock(installation, step),
@@ -128,6 +135,12 @@ fn settle(installation: &mut Installation, datacenter: usize) -> Result<(), Viol
     installation.retry(|installation| health::servers(installation, datacenter))?;
     installation.timeline().confirm_health(&installation.servers(datacenter));
     Ok(())
+}
+
+/// Ends all faults, and waits until all agents see each other.
+fn gather(installation: &mut Installation) -> Result<(), Violation> {
+    heal(installation, |_| true)?;
+    installation.datacenters().try_for_each(|datacenter| installation.retry(|all| health::members(all, datacenter)))
 }
 
 /// The agents of a step's target that have no fault yet.

@@ -49,7 +49,7 @@ pub fn thaw(installation: &mut Installation, at: usize) {
 }
 
 /// One of several variants of an action. The pause selects it, so that a kept schedule repeats it.
-fn variant<T: Copy>(step: Step, variants: &[T]) -> T {
+pub fn variant<T: Copy>(step: Step, variants: &[T]) -> T {
     variants[step.pause.subsec_millis() as usize / 100 % variants.len()]
 }
 

@@ -6,9 +6,9 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use lictor_tests::http;
 use serde_json::json;
 
-use super::{Outcome, Performed, heal, settle};
+use super::{Outcome, Performed, gather, heal, settle};
 use crate::{
-    installation::{Installation, tokens},
+    installation::{Fault, Installation, tokens},
     oracles::health,
     schedule::Feature,
     timeline::{Trouble, now},
@@ -16,7 +16,7 @@ use crate::{
 
 /// Changes of tokens are tried during faults, too. Whether they succeed does not matter: oracles compare with the leader.
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(3);
-/// A sidecar requests a certificate when it has reached no server for this long.
+/// A sidecar of the previous release requests a certificate when it has reached no server for this long.
 const CERTIFICATE_DELAY: Duration = Duration::from_secs(30);
 const NO_LEADER: Outcome = Outcome::Skipped("the primary datacenter did not accept it");
 
@@ -55,24 +55,33 @@ pub fn rotate_secret(installation: &mut Installation, datacenter: usize) -> Perf
 
 /// The servers have a new CA, and forget the former one when they restart.
 pub fn expect_new_certificates(installation: &Installation, datacenter: usize) {
-    if installation.schedule.has(Feature::AutoEncrypt) {
+    if installation.schedule.has(Feature::AutoEncrypt) && installation.schedule.has(Feature::PreviousRelease) {
         installation.timeline().record_ongoing(Trouble::Procedure(datacenter), now(), CERTIFICATE_DELAY);
     }
 }
 
 pub fn rotate_gossip_key(installation: &mut Installation) -> Performed {
-    // A member that misses a rotation is excluded for good.
-    heal(installation, |_| true)?;
-    for datacenter in installation.datacenters() {
-        installation.retry(|installation| health::members(installation, datacenter))?;
+    if installation.schedule.has_returning_hosts() {
+        // A member that cannot store a key stops the rotation, and a server must not miss it.
+        let full = installation.select(|node| node.fault == Some(Fault::FullDisk));
+        heal(installation, |at| full.contains(&at))?;
+        for datacenter in installation.datacenters() {
+            settle(installation, datacenter)?;
+            installation.retry(|installation| health::gossip_of_servers(installation, datacenter))?;
+        }
+    } else {
+        gather(installation)?;
     }
     let (old, new) = (installation.gossip_key.clone(), BASE64_STANDARD.encode(rand::random::<[u8; 32]>()));
     let server = installation.operator(0);
-    for (method, key) in [("POST", &new), ("PUT", &new), ("DELETE", &old)] {
-        let body = json!({"Key": key}).to_string();
-        installation.retry(|_| Ok(server.require(method, "/v1/operator/keyring", body.as_bytes())?))?;
-    }
-    installation.gossip_key = new;
+    // A member may return between two steps.
+    installation.retry(|_| {
+        for (method, key) in [("POST", &new), ("PUT", &new), ("DELETE", &old)] {
+            server.require(method, "/v1/operator/keyring", json!({"Key": key}).to_string().as_bytes())?;
+        }
+        Ok(())
+    })?;
+    installation.set_gossip_key(new)?;
     installation.images.clear();
     installation.stranger = None;
     Ok(Outcome::Done)

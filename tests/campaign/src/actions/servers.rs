@@ -8,7 +8,7 @@ use super::{Outcome, Performed, data::roll_back, disks, heal, one_server, one_ta
 use crate::{
     installation::{Installation, LIMIT, Node, RPC_PORT, node},
     oracles::Violation,
-    schedule::Step,
+    schedule::{Feature, Step},
     timeline::{Trouble, now},
 };
 
@@ -24,13 +24,19 @@ fn serves_mirror(installation: &Installation, agent: usize) -> bool {
     installation.mirror.as_ref().is_some_and(|mirror| mirror.agent == agent)
 }
 
+pub fn is_network_full(installation: &Installation) -> bool {
+    installation.select(|_| true).len() + RESERVED_HOSTS >= installation.network.hosts.len()
+}
+
 pub fn add(installation: &mut Installation, datacenter: usize) -> Performed {
-    let is_full = installation.select(|_| true).len() + RESERVED_HOSTS >= installation.network.hosts.len();
-    if is_full || installation.servers(datacenter).len() >= MOST_SERVERS {
+    if is_network_full(installation) || installation.servers(datacenter).len() >= MOST_SERVERS {
         return Ok(Outcome::Skipped("there are enough servers"));
     }
     settle(installation, datacenter)?;
     let at = installation.add(datacenter, true)?;
+    if installation.schedule.has(Feature::InitFiles) {
+        installation.add_folder(&installation.nodes[at])?;
+    }
     installation.images.remove(&datacenter);
     installation.start(at)?;
     Ok(Outcome::Done)
@@ -50,6 +56,9 @@ pub fn remove(installation: &mut Installation, step: Step) -> Performed {
     installation.nodes[at].http().with_time_out(LIMIT).put("/v1/agent/leave", &Value::Null)?;
     installation.wait_for_exit(at)?;
     installation.nodes[at].has_left = true;
+    if let Some(folder) = installation.folder(&installation.nodes[at]) {
+        fs::remove_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+    }
     installation.images.remove(&step.datacenter);
     Ok(Outcome::Done)
 }
@@ -58,6 +67,9 @@ pub fn change_address(installation: &mut Installation, step: Step) -> Performed 
     let at = one_target(installation, step);
     if serves_mirror(installation, at) {
         return Ok(SERVES_MIRROR);
+    }
+    if installation.folder(&installation.nodes[at]).is_some() {
+        return Ok(Outcome::Skipped("the server's files have its address"));
     }
     heal(installation, |other| other == at)?;
     let Some(place) = installation.free_place() else { return Ok(Outcome::Skipped("no host is free")) };
@@ -99,8 +111,15 @@ pub fn recover(installation: &mut Installation, step: Step) -> Performed {
         heal(installation, |_| false)?;
         installation.start(survivor)?;
         installation.retry(|installation| Ok(installation.leader(datacenter).ok_or("no leader".to_owned())?))?;
-        let mut lost = servers.iter().filter(|&&at| at != survivor);
-        Ok(lost.try_for_each(|&at| disks::start_empty(installation, at))?)
+        let joining =
+            format!(r#"-hcl=bootstrap_expect = 0 retry_join = ["{}"]"#, installation.nodes[survivor].address());
+        for &at in servers.iter().filter(|&&at| at != survivor) {
+            if installation.schedule.has(Feature::InitFiles) {
+                installation.nodes[at].next_flags.push(joining.clone());
+            }
+            disks::start_empty(installation, at)?;
+        }
+        Ok(())
     })
 }
 

@@ -9,7 +9,7 @@ use std::{
 use rand::{Rng, seq::IndexedRandom};
 use serde_json::{Value, json};
 
-use super::{Workload, caller::Caller, history::agents_of, locked};
+use super::{Workload, caller::Caller, history::agents_of, locked, registrations::TTL};
 use crate::{
     installation::{Installation, Node, tokens},
     oracles::{Oracle, Violation, read_at_leader},
@@ -82,7 +82,7 @@ impl Drains {
             2 => (format!("check/fail/service:{id}"), String::new()),
             _ => {
                 let meta = json!({"lookup-prefer": prefer, "lookup-when-unhealthy": when_unhealthy});
-                let (port, check) = (1000 + caller.unique() % 60_000, json!({"TTL": "1h", "Status": "passing"}));
+                let (port, check) = (1000 + caller.unique() % 60_000, json!({"TTL": TTL, "Status": "passing"}));
                 (
                     "service/register".into(),
                     json!({"ID": id, "Name": "steered", "Port": port, "Meta": meta, "Check": check}).to_string(),

@@ -132,6 +132,8 @@ pub struct Shared {
     demands: Demands,
     seed: u64,
     datacenters: usize,
+    /// Whether the tokens for DNS lack private services. Those of `lictor init` read all.
+    restricts_dns: bool,
     /// The pauses of a thread that reads and of one that writes.
     pauses: [Duration; 2],
     mirrored: OnceLock<http::Client>,
@@ -160,6 +162,7 @@ impl Shared {
             demands: Demands::default(),
             seed: schedule.seed,
             datacenters: schedule.datacenters.len(),
+            restricts_dns: !schedule.has(Feature::InitFiles),
             pauses: [READS_PER_SECOND, writes].map(|rate| Duration::from_secs_f64(agents as f64 / rate)),
             mirrored: OnceLock::new(),
             is_paused: AtomicBool::new(true),

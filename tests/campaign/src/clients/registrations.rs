@@ -10,13 +10,15 @@ use super::{Workload, caller::Caller, locked, taken};
 use crate::{
     installation::{Installation, tokens},
     oracles::{Oracle, Violation, read_at_leader},
-    schedule::Feature,
+    schedule::{Action, Feature},
     timeline::{Span, Time, Timeline, Trouble},
 };
 
 /// After each stop of their agent, clients use the next set of IDs. Otherwise they would overwrite a lost registration.
 const SETS_OF_IDS: usize = 5;
 const IDS_PER_SET: usize = 3;
+/// Longer than all days that a schedule skips.
+pub(super) const TTL: &str = "100000h";
 
 /// An instance's port, which only one registration uses, or `None` if it is not registered.
 type Port = Option<u64>;
@@ -65,7 +67,7 @@ impl Workload for Registrations {
             (2, Some(_)) => (format!("check/fail/service:{id}"), String::new(), known.acknowledged, Some("critical")),
             _ => {
                 let port = 1000 + caller.unique() % 60_000;
-                let body = json!({"ID": id, "Name": "app", "Port": port, "Check": {"TTL": "1h", "Status": "passing"}});
+                let body = json!({"ID": id, "Name": "app", "Port": port, "Check": {"TTL": TTL, "Status": "passing"}});
                 ("service/register".into(), body.to_string(), Some(port), None)
             }
         };
@@ -116,14 +118,7 @@ impl Workload for Registrations {
         let (mut all, mut judged) = (locked(&self.known), 0);
         for at in installation.select(|_| true) {
             let (node, in_catalog) = (&installation.nodes[at], in_catalog(installation, at)?);
-            // After a commit, only the registry and the agent's memory have a registration.
-            let stops = timeline.times(Trouble::Down(at));
-            // An agent that has crashed does not have the tokens that it needs to leave and return with its registrations.
-            let may_lack_tokens =
-                installation.schedule.has(Feature::AccessControl) && timeline.times(Trouble::Impaired(at)) > 0;
-            let may_be_lost = timeline.times(Trouble::Replaced(at)) > 0
-                || stops > 0
-                    && (may_lack_tokens && !node.is_server || timeline.rollbacks_in(node.datacenter).next().is_some());
+            let may_be_lost = may_be_lost(installation, timeline, at);
             for ((_, id), known) in all.iter_mut().filter(|((agent, _), _)| *agent == at) {
                 let (port, status) = in_catalog.get(id).cloned().unwrap_or_default();
                 let has_status = known.status.is_none_or(|known| known == status) || !known.uncertain.is_empty();
@@ -137,6 +132,22 @@ impl Workload for Registrations {
         }
         Ok(judged)
     }
+}
+
+/// Whether the manual allows that an agent has lost registrations.
+fn may_be_lost(installation: &Installation, timeline: &Timeline, agent: usize) -> bool {
+    let schedule = &installation.schedule;
+    let node = &installation.nodes[agent];
+    let may_lack_journal = schedule.has(Feature::PreviousRelease)
+        || installation.programs.lacks_levels
+        || schedule.steps.iter().any(|step| step.action == Action::FillDisk);
+    let has_forgotten = may_lack_journal && timeline.times(Trouble::Down(agent)) > 0;
+
+    // It then lacks the tokens to leave and return with its registrations.
+    let may_have_left =
+        !node.is_server && schedule.has(Feature::AccessControl) && timeline.times(Trouble::Impaired(agent)) > 0;
+    let is_rolled_back = timeline.rollbacks_in(node.datacenter).next().is_some();
+    timeline.times(Trouble::Replaced(agent)) > 0 || (has_forgotten && (may_have_left || is_rolled_back))
 }
 
 /// The port and the status of each instance of an agent, by ID.

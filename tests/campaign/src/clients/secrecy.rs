@@ -47,7 +47,7 @@ impl Secrecy {
 
 impl Workload for Secrecy {
     fn read(&self, caller: &mut Caller) {
-        if caller.random.random_bool(0.1) {
+        if caller.shared.restricts_dns && caller.random.random_bool(0.1) {
             let found = dns::Client::at((caller.address, DNS_PORT).into()).ports("private.service.consul");
             return self.record(
                 caller,

@@ -1,5 +1,6 @@
 //! The running agents of a schedule, each on its own host. Every start and stop is recorded in the timeline.
 
+pub mod init_files;
 mod mirror;
 pub mod node;
 pub mod settings;
@@ -47,6 +48,14 @@ pub struct Installation {
     pub mirror: Option<mirror::Mirror>,
     pub shared: Arc<Shared>,
     pub gossip_key: String,
+    /// The operator's token, which also works in a rebuilt cluster.
+    pub admin_token: &'static str,
+    /// How many days all clocks are ahead.
+    pub days_passed: u32,
+    /// Whether servers may have the tokens of hosts only from a backup.
+    pub was_rebuilt: bool,
+    /// When the CA was last replaced.
+    pub ca_replaced: Time,
     /// The last snapshot of each datacenter, and when it was requested.
     pub backups: BTreeMap<usize, (Vec<u8>, Time)>,
     /// When the data directories of a datacenter's servers were copied, if the copies can still be used.
@@ -162,6 +171,8 @@ impl Installation {
             process: None,
             engine: self.schedule.clients.contains(&Kind::Containers).then(|| Arc::new(MockEngine::start())),
             invitation: None,
+            admin_token: self.admin_token,
+            next_flags: Vec::new(),
         };
         node.mount_disk()?;
         node::write(&node.directory.join("clock"), "+0")?;
@@ -200,7 +211,11 @@ impl Installation {
             let offset = ("FAKETIME_TIMESTAMP_FILE", node.directory.join("clock").display().to_string());
             environment.extend(installed::fake_clock(offset)?);
         }
-        let command = self.programs.agent(node)?;
+        if self.days_passed > 0 {
+            environment.extend(installed::fake_clock(("FAKETIME", format!("+{}d", self.days_passed)))?);
+        }
+        let mut command = self.programs.agent(node)?;
+        command.extend(self.folder(node).into_iter().flat_map(|folder| ["-config-dir".into(), folder]));
         self.timeline().members[at].address = (node.fault != Some(Fault::ForeignDisk)).then(|| node.address());
         self.nodes[at].start(&command, &environment);
         self.timeline().end(|trouble| [Trouble::Down(at), Trouble::Frozen(at)].contains(&trouble));

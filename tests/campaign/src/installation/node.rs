@@ -14,7 +14,7 @@ use lictor_tests::{
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::{DNS_PORT, HTTP_PORT, tokens};
+use super::{DNS_PORT, HTTP_PORT};
 use crate::timeline::Time;
 
 /// Size of a data directory's file system while it is not full.
@@ -41,6 +41,9 @@ pub struct Node {
     pub engine: Option<Arc<MockEngine>>,
     /// Its latest invitation, and when it had joined with it.
     pub invitation: Option<(String, Time)>,
+    pub admin_token: &'static str,
+    /// What a procedure of the manual adds to its next start.
+    pub next_flags: Vec<String>,
     /// For its configuration, its log and its data directory.
     pub directory: PathBuf,
 }
@@ -61,7 +64,7 @@ impl Node {
 
     /// A client with the management token.
     pub fn http(&self) -> http::Client {
-        http::Client::at((self.address(), HTTP_PORT).into()).showing(Some(tokens::MANAGEMENT))
+        http::Client::at((self.address(), HTTP_PORT).into()).showing(Some(self.admin_token))
     }
 
     pub fn dns(&self) -> dns::Client {
@@ -121,6 +124,7 @@ impl Node {
         inside.arg(format!("--net={}", self.host.namespace)).args(["--", "env"]);
         inside.args(environment.iter().map(|(name, value)| format!("{name}={value}")));
         inside.args(command).arg("-config-file").arg(self.directory.join("settings.json"));
+        inside.args(self.next_flags.drain(..));
         self.process = Some(Process::start(&self.name, &self.directory, &mut inside));
     }
 

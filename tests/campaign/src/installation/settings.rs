@@ -12,43 +12,77 @@ const HISTORY_BYTES: u64 = 4 << 20;
 
 impl Installation {
     pub fn settings(&self, node: &Node) -> Value {
-        let servers = || self.nodes.iter().filter(|other| other.is_server && !other.has_left);
-        let addresses = |is_local: bool| -> Vec<String> {
-            let servers = servers().filter(|other| (other.datacenter == node.datacenter) == is_local);
-            servers.map(|server| server.address().to_string()).collect()
-        };
         let check = json!({
             "http": format!("http://{}:{HTTP_PORT}/v1/event/list", node.address()),
             "header": {"X-Credential": [format!("{CHECK_CREDENTIAL}{}", node.name)]},
             "interval": "2s",
         });
         let mut settings = json!({
-            "node_name": node.name, "datacenter": datacenter_name(node.datacenter), "primary_datacenter": "dc1",
-            "data_dir": node.data_directory(), "bind_addr": node.address(), "client_addr": node.address(),
-            "server": node.is_server, "ports": {"grpc": GRPC_PORT}, "log_level": "info",
-            "retry_join": addresses(true), "retry_interval": "1s",
+            "node_name": node.name, "data_dir": node.data_directory(), "client_addr": node.address(),
+            "ports": {"grpc": GRPC_PORT}, "log_level": "info",
             "services": [{"name": "host", "port": 22, "check": check}],
         });
         if node.is_server {
-            merge(&mut settings, json!({"retry_join_wan": addresses(false), "retry_interval_wan": "1s"}));
             settings["history"] = json!({"max_bytes": HISTORY_BYTES});
             settings["backup"] = json!({"interval": "10s", "retain": 2});
         }
         if let Some(engine) = &node.engine {
             settings["docker"] = json!({"enabled": true, "socket": engine.socket(), "token": tokens::WRITER});
         }
-        if let Some(servers) = node.bootstrap_expect {
-            settings["bootstrap_expect"] = servers.into();
+        if self.schedule.has(Feature::InitFiles) {
+            settings["services"][0]["token"] = tokens::HOST.into();
         }
+        merge(&mut settings, self.membership(node));
         for feature in &self.schedule.features {
             merge(&mut settings, self.feature_settings(*feature, node));
         }
         settings
     }
 
+    /// The agent's role, and how it finds the others.
+    fn membership(&self, node: &Node) -> Value {
+        let addresses = |is_local: bool| -> Vec<String> {
+            let servers = self.select(|other| other.is_server && (other.datacenter == node.datacenter) == is_local);
+            servers.into_iter().map(|at| self.nodes[at].address().to_string()).collect()
+        };
+        if self.schedule.has(Feature::InitFiles) {
+            return match node.is_server {
+                true => json!({}),
+                false if self.needs_retry_join(node) => {
+                    json!({"bind_addr": node.address(), "retry_join": addresses(true)})
+                }
+                false => json!({"bind_addr": node.address()}),
+            };
+        }
+
+        let mut settings = json!({
+            "datacenter": datacenter_name(node.datacenter), "primary_datacenter": "dc1", "server": node.is_server,
+            "bind_addr": node.address(), "retry_join": addresses(true), "retry_interval": "1s",
+        });
+        if node.is_server {
+            merge(&mut settings, json!({"retry_join_wan": addresses(false), "retry_interval_wan": "1s"}));
+        }
+        if let Some(servers) = node.bootstrap_expect {
+            settings["bootstrap_expect"] = servers.into();
+        }
+        settings
+    }
+
+    /// With the files of `init`, only a sidecar that may have missed the replacement of all servers does (`hosts.md`).
+    pub fn needs_retry_join(&self, node: &Node) -> bool {
+        let timeline = self.timeline();
+        let is_set_up = timeline.members[0].is_established;
+        let are_all_new = self.servers(node.datacenter).iter().all(|&at| !timeline.members[at].is_established);
+        !self.schedule.has(Feature::InitFiles) || (!node.is_server && is_set_up && are_all_new)
+    }
+
     fn feature_settings(&self, feature: Feature, node: &Node) -> Value {
         let is_sidecar = !node.is_server;
         match feature {
+            Feature::Invitations if is_sidecar => {
+                json!({"auto_config": {"invitation": node.invitation.as_ref().map(|(text, _)| text)}})
+            }
+            _ if self.schedule.has(Feature::InitFiles) && feature.is_of_init() => json!({}),
             // The servers issue these settings. The tokens of DNS and of the file's service remain the host's own.
             Feature::AccessControl if node.invitation.is_some() => {
                 json!({"acl": {"tokens": {"config_file_service_registration": tokens::AGENT, "dns": tokens::DNS}}})
@@ -58,10 +92,7 @@ impl Installation {
             {
                 json!({})
             }
-            Feature::Invitations => match &node.invitation {
-                Some((invitation, _)) => json!({"auto_config": {"invitation": invitation}}),
-                None => json!({"auto_config": {"allow_invitations": true}}),
-            },
+            Feature::Invitations => json!({"auto_config": {"allow_invitations": true}}),
             Feature::AccessControl => self.access_control(node),
             Feature::TokenReplication => json!({"acl": {"enable_token_replication": true}}),
             Feature::GossipKey => json!({"encrypt": self.gossip_key}),
@@ -95,6 +126,7 @@ impl Installation {
             }
             // These are not settings.
             Feature::LaxSidecar
+            | Feature::InitFiles
             | Feature::Mirror
             | Feature::PreviousRelease
             | Feature::FakeClocks

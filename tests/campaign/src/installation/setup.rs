@@ -49,6 +49,10 @@ impl Installation {
             stranger: None,
             mirror: None,
             gossip_key: BASE64_STANDARD.encode(rand::random::<[u8; 32]>()),
+            admin_token: tokens::MANAGEMENT,
+            days_passed: 0,
+            was_rebuilt: false,
+            ca_replaced: Time::ZERO,
             backups: BTreeMap::new(),
             images: BTreeMap::new(),
             finished: BTreeSet::new(),
@@ -57,9 +61,6 @@ impl Installation {
     }
 
     pub fn set_up(&mut self) -> Result<(), Violation> {
-        if self.schedule.has(Feature::Tls) {
-            self.create_certificates()?;
-        }
         let is_previous = self.schedule.has(Feature::PreviousRelease);
         for (datacenter, size) in self.schedule.datacenters.clone().into_iter().enumerate() {
             for number in 0..size.servers + size.sidecars {
@@ -68,6 +69,12 @@ impl Installation {
                 self.nodes[at].runs_previous_release = is_previous;
             }
         }
+        if self.schedule.has(Feature::InitFiles) {
+            self.write_init_files()?;
+        } else if self.schedule.has(Feature::Tls) {
+            self.create_certificates()?;
+        }
+
         self.servers(0).into_iter().try_for_each(|server| self.start(server))?;
         if self.schedule.has(Feature::AccessControl) {
             self.create_tokens()?;
@@ -120,6 +127,9 @@ impl Installation {
     fn create_tokens(&mut self) -> Result<(), Violation> {
         for (name, rules) in tokens::POLICIES {
             self.put(0, "/v1/acl/policy", &json!({"Name": name, "Rules": rules}))?;
+        }
+        if self.admin_token != tokens::MANAGEMENT {
+            self.put(0, "/v1/acl/token", &tokens::creation(tokens::MANAGEMENT, "global-management"))?;
         }
         let mut bodies = tokens::TOKENS.iter().map(|(secret, policy)| tokens::creation(secret, policy));
         bodies.try_for_each(|body| self.put(0, "/v1/acl/token", &body))

@@ -14,13 +14,16 @@ pub const PROMOTED: &str = "5ec2e700-0000-4000-8000-000000000005";
 pub const READER: &str = "5ec2e700-0000-4000-8000-000000000006";
 /// Reads only public data, and is sometimes deleted.
 pub const GUEST: &str = "5ec2e700-0000-4000-8000-000000000007";
+/// Registers the service `host`, and nothing else.
+pub const HOST: &str = "5ec2e700-0000-4000-8000-000000000008";
 /// The start of every secret.
 pub const SECRET_PREFIX: &str = "5ec2e700-";
 /// A part of the name of every private key and of the content of every private service.
 pub const PRIVATE_MARK: &str = "classified";
 
 /// The names and rules of the policies.
-pub const POLICIES: [(&str, &str); 3] = [
+pub const POLICIES: [(&str, &str); 4] = [
+    ("host", r#"service "host" { policy = "write" }"#),
     (
         "writer",
         r#"key_prefix "" { policy = "write" } service_prefix "" { policy = "write" }
@@ -35,7 +38,8 @@ pub const POLICIES: [(&str, &str); 3] = [
 ];
 
 /// The tokens and their policy at the start.
-pub const TOKENS: [(&str, &str); 6] = [
+pub const TOKENS: [(&str, &str); 7] = [
+    (HOST, "host"),
     (AGENT, "writer"),
     (WRITER, "writer"),
     (DNS, "public"),

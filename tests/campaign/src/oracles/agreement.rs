@@ -85,11 +85,14 @@ fn nodes(installation: &Installation, selected: impl Fn(&Node) -> bool) -> Vec<&
 
 /// Every agent can write. The value is always the same, so that nothing changes.
 pub fn writes(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
-    for agent in nodes(installation, |node| node.datacenter == datacenter) {
-        let written = agent.http().showing(Some(tokens::WRITER)).put("/v1/kv/calm", &true.into());
-        written.map_err(|error| Oracle::Availability.violated(format!("{} without any fault: {error}", agent.name)))?;
-    }
-    Ok(())
+    nodes(installation, |node| node.datacenter == datacenter).into_iter().try_for_each(write_at)
+}
+
+pub fn write_at(agent: &Node) -> Result<(), Violation> {
+    let written = agent.http().showing(Some(tokens::WRITER)).put("/v1/kv/calm", &true.into());
+    written
+        .map(drop)
+        .map_err(|error| Oracle::Availability.violated(format!("{} without any fault: {error}", agent.name)))
 }
 
 pub fn reads(installation: &Installation, datacenter: usize) -> Result<(), Violation> {

@@ -53,22 +53,11 @@ pub fn servers(installation: &Installation, datacenter: usize) -> Result<(), Vio
     })
 }
 
-/// `lictor doctor` finds no lost or silent agent, and no failing backup.
-pub fn doctor(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
-    let may_be_mixed = !installation.select(|node| node.runs_previous_release).is_empty();
-    let leader = leader(installation, datacenter)?;
-    let findings = report(leader, "/v1/lictor/doctor")?["Findings"].take();
-    let is_fault = |kind: &String| {
-        ["leader", "server", "silent", "refused"].contains(&kind.as_str()) || (kind == "versions" && !may_be_mixed)
-    };
-    let is_failing = |summary: &String| summary.starts_with("Backups fail");
-    let is_well =
-        !texts(&findings, "/Kind").iter().any(is_fault) && !texts(&findings, "/Summary").iter().any(is_failing);
-    ensure(is_well, leader, || format!("has the findings {findings}"))
-}
-
 /// An upgrade waits exactly while a server is older, and is complete afterwards unless it is held.
 pub fn upgrade(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
+    if installation.programs.lacks_levels {
+        return Ok(());
+    }
     let expected: &[&str] = if !installation.older_servers(datacenter).is_empty() {
         &["waiting"]
     } else if !installation.schedule.has(Feature::HeldUpgrade) {
@@ -88,25 +77,35 @@ pub fn upgrade(installation: &Installation, datacenter: usize) -> Result<(), Vio
     })
 }
 
+fn alive(node: &Node, path: &str) -> Result<Vec<String>, Violation> {
+    let members = report(node, path)?;
+    let alive: Value =
+        members.as_array().into_iter().flatten().filter(|member| member["Status"] == ALIVE).cloned().collect();
+    Ok(texts(&alive, "/Name"))
+}
+
+/// Every server sees the servers of its datacenter in the LAN pool, and all servers in the WAN pool.
+pub fn gossip_of_servers(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
+    let expected = names(installation, |node| node.datacenter == datacenter && node.is_server);
+    for node in installation.servers(datacenter).into_iter().map(|at| &installation.nodes[at]) {
+        let lan = alive(node, "/v1/agent/members")?;
+        ensure(expected.iter().all(|name| lan.contains(name)), node, || format!("sees the members {lan:?}"))?;
+        let wan = alive(node, "/v1/agent/members?wan=1")?;
+        ensure(wan.len() == installation.select(|node| node.is_server).len(), node, || {
+            format!("sees the servers {wan:?}")
+        })?;
+    }
+    Ok(())
+}
+
 /// Every agent sees all others of its datacenter as alive, every server sees all servers, and the catalog agrees.
 pub fn members(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
     let expected = names(installation, |node| node.datacenter == datacenter);
-    let alive = |node: &Node, path: &str| -> Result<Vec<String>, Violation> {
-        let members = report(node, path)?;
-        let alive: Value =
-            members.as_array().into_iter().flatten().filter(|member| member["Status"] == ALIVE).cloned().collect();
-        Ok(texts(&alive, "/Name"))
-    };
+    gossip_of_servers(installation, datacenter)?;
     let mut clusters = BTreeSet::new();
     for node in installation.agents(datacenter).into_iter().map(|at| &installation.nodes[at]) {
         let found = alive(node, "/v1/agent/members")?;
         ensure(found == expected, node, || format!("sees the members {found:?} instead of {expected:?}"))?;
-        if node.is_server {
-            let found = alive(node, "/v1/agent/members?wan=1")?;
-            ensure(found.len() == installation.select(|node| node.is_server).len(), node, || {
-                format!("sees the servers {found:?}")
-            })?;
-        }
         clusters.insert(report(node, "/v1/status/cluster")?["ClusterID"].as_str().map(str::to_owned));
     }
     let leader = leader(installation, datacenter)?;

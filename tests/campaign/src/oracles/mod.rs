@@ -1,6 +1,7 @@
 //! The oracles, and the calm period in which they are consulted. Those that need the records of clients are in `clients/`.
 
 mod agreement;
+pub mod doctor;
 pub mod health;
 pub mod resources;
 
@@ -28,6 +29,7 @@ pub enum Oracle {
     Availability,
     Lookups,
     Health,
+    Doctor,
     History,
     Steering,
     Containers,
@@ -80,6 +82,7 @@ pub fn wait_for_convergence(installation: &mut Installation) -> Vec<Violation> {
     };
     let mut violations = vec![first];
     if violations[0].oracle != Oracle::Processes {
+        violations.extend(doctor::names_broken_hosts(installation).err());
         violations.extend(unconverged(installation));
     }
     violations.dedup_by_key(|violation| violation.oracle);
@@ -91,7 +94,7 @@ fn unconverged(installation: &Installation) -> impl Iterator<Item = Violation> {
     let checks = [
         health::servers,
         health::members,
-        health::doctor,
+        doctor::is_content,
         health::upgrade,
         agreement::writes,
         agreement::reads,

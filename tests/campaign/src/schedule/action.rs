@@ -14,6 +14,8 @@ pub enum Action {
 
     /// SIGKILL
     Kill,
+    /// SIGTERM to a sidecar, which stays off (needs init-files)
+    ShutDown,
     /// SIGSTOP
     Freeze,
     /// Restart a server, which then aborts at a critical point of its storage (debug builds only)
@@ -50,9 +52,9 @@ pub enum Action {
     OlderDisks,
     /// Restart the target with an empty data directory
     EmptyDisk,
-    /// Restart a server with the data directory of another cluster
+    /// Restart a server with the data directory of another cluster (not with init-files)
     ForeignDisk,
-    /// Tell the target to join another cluster that has the same name and keys
+    /// Tell the target to join another cluster that has the same name and keys (not with init-files)
     ForeignJoin,
     /// Restart the target at another address
     ChangeAddress,
@@ -61,7 +63,7 @@ pub enum Action {
     Restart,
     /// The same with the program under test (needs previous-release)
     Upgrade,
-    /// The same with the previous release, while the manual allows that (needs previous-release)
+    /// The same with the previous release, while the manual allows that (needs previous-release; not with init-files)
     RollBack,
     /// Upgrade all servers, and end the hold (needs held-upgrade)
     FinishUpgrade,
@@ -69,6 +71,14 @@ pub enum Action {
     RestartInPlace,
     /// Reload the configuration
     Reload,
+    /// Cut the power of all agents for four days. Sidecars start a pause before the servers (needs init-files and libfaketime)
+    DaysLater,
+    /// Invite a further sidecar (needs init-files)
+    AddHost,
+    /// Delete a token of a sidecar, wait until `doctor` names it, and invite it again (needs init-files)
+    RevokeHost,
+    /// Replace the CA of the servers (needs init-files)
+    ReplaceCa,
     /// Add a server
     AddServer,
     /// Let a server leave
@@ -101,7 +111,13 @@ impl Action {
         match self {
             Self::JumpClock => schedule.has(Feature::FakeClocks),
             Self::CutDatacenter => schedule.datacenters.len() > 1,
-            Self::Upgrade | Self::RollBack => schedule.has(Feature::PreviousRelease),
+            Self::ShutDown | Self::DaysLater | Self::AddHost | Self::RevokeHost | Self::ReplaceCa => {
+                schedule.has(Feature::InitFiles)
+            }
+            // `lictor init` gives no two clusters the same keys.
+            Self::ForeignDisk | Self::ForeignJoin => !schedule.has(Feature::InitFiles),
+            Self::Upgrade => schedule.has(Feature::PreviousRelease),
+            Self::RollBack => schedule.has(Feature::PreviousRelease) && !schedule.has(Feature::InitFiles),
             Self::FinishUpgrade => schedule.has(Feature::HeldUpgrade),
             Self::ChangePolicy | Self::DeleteToken | Self::RotateSecret => schedule.has(Feature::AccessControl),
             Self::RotateGossipKey => schedule.has(Feature::GossipKey),
@@ -114,11 +130,12 @@ impl Action {
     pub(super) fn is_fault(self) -> bool {
         use Action::{
             ClosePort, CrashPoint, CutDatacenter, CutFromServers, CutOneWay, CutPair, FillDisk, ForeignDisk, Freeze,
-            Isolate, JumpClock, Kill, LosePackets, Reset, Split,
+            Isolate, JumpClock, Kill, LosePackets, Reset, ShutDown, Split,
         };
         matches!(
             self,
-            Kill | Freeze
+            Kill | ShutDown
+                | Freeze
                 | CrashPoint
                 | FillDisk
                 | JumpClock

@@ -14,6 +14,17 @@ const ROUNDS: usize = 2;
 const STEPS: std::ops::RangeInclusive<usize> = 3..=7;
 /// Number of different actions in a schedule.
 const ACTIONS: usize = 7;
+/// Schedules with the files of `lictor init` have some of these in addition.
+const LIFECYCLE: [Action; 8] = [
+    Action::ShutDown,
+    Action::DaysLater,
+    Action::AddHost,
+    Action::RevokeHost,
+    Action::ReplaceCa,
+    Action::RotateGossipKey,
+    Action::RotateSecret,
+    Action::Restore,
+];
 
 impl Schedule {
     pub fn generate(seed: u64) -> Self {
@@ -25,7 +36,13 @@ impl Schedule {
         let features = Feature::value_variants().iter().copied();
         let features = features.filter(|feature| random.random_bool(probability(*feature))).collect();
         let clients = Kind::value_variants().iter().copied().filter(|_| random.random_bool(0.7)).collect();
-        let mut schedule = Self { seed, datacenters, features, clients, steps: Vec::new() }.without_misfits();
+        let mut schedule = Self { seed, datacenters, features, clients, steps: Vec::new() };
+        if seed.is_multiple_of(2) {
+            schedule.features.insert(Feature::InitFiles);
+            schedule.features.remove(&Feature::LaxSidecar);
+            schedule.complete();
+        }
+        let mut schedule = schedule.without_misfits();
 
         let possible = Action::value_variants().iter().copied();
         let possible: Vec<_> = possible
@@ -35,9 +52,17 @@ impl Schedule {
         // These actions belong to features that few schedules have.
         let rare = [Action::Upgrade, Action::RollBack, Action::FinishUpgrade, Action::JumpClock];
         actions.extend(rare.into_iter().filter(|action| action.fits(&schedule)));
+        if schedule.has(Feature::InitFiles) {
+            actions.extend(LIFECYCLE.choose_multiple(random, ACTIONS / 2));
+        }
         if schedule.has(Feature::PreviousRelease) {
             // Until then, the program under test does not run.
-            schedule.steps.push(step(random, Action::Upgrade, 1));
+            let mut upgrade = step(random, Action::Upgrade, 1);
+            if schedule.has(Feature::InitFiles) {
+                // The previous release needs repairs that the manual does not have.
+                upgrade.target = Target::Agents;
+            }
+            schedule.steps.push(upgrade);
         }
         for _ in 0..ROUNDS {
             for _ in 0..random.random_range(STEPS) {
@@ -57,6 +82,8 @@ fn probability(feature: Feature) -> f64 {
     match feature {
         Feature::AccessControl | Feature::TokenReplication | Feature::Invitations | Feature::HeldUpgrade => 0.65,
         Feature::Mirror | Feature::FakeClocks | Feature::PreviousRelease => 0.3,
+        // Every second seed has it.
+        Feature::InitFiles => 0.0,
         Feature::LaxSidecar => 0.15,
         Feature::BusyClients => 0.1,
         Feature::SlowLines => 0.04,
@@ -85,6 +112,11 @@ fn pick<T: Copy>(random: &mut SmallRng, values: &[T]) -> T {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn half_of_the_seeds_use_the_files_of_init() {
+        assert_eq!((0..300).filter(|seed| Schedule::generate(*seed).has(Feature::InitFiles)).count(), 150);
+    }
 
     #[test]
     fn every_feature_client_and_action_occurs() {

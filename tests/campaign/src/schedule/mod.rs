@@ -74,7 +74,7 @@ pub enum Feature {
     StayOnTerminate,
     /// `lictor mirror -both` connects the primary datacenter with another registry (not with access-control)
     Mirror,
-    /// All agents start with the previous release
+    /// All agents start with the previous release (with init-files: only one datacenter)
     PreviousRelease,
     /// Upgraded servers have `upgrade.hold` (needs previous-release)
     HeldUpgrade,
@@ -90,9 +90,20 @@ pub enum Feature {
     ShortHistory,
     /// Sidecars join with invitations (needs access-control and auto-encrypt; not with lax-sidecar)
     Invitations,
+    /// Servers run the unchanged files of `lictor init`, and no agent gets a further token. Implies what these files have
+    InitFiles,
 }
 
 impl Feature {
+    /// What the files of `lictor init` have.
+    const OF_INIT: [Self; 6] =
+        [Self::AccessControl, Self::GossipKey, Self::Tls, Self::AutoEncrypt, Self::CurrentConsul, Self::Invitations];
+
+    /// Whether these files decide about the feature.
+    pub fn is_of_init(self) -> bool {
+        Self::OF_INIT.contains(&self) || self == Self::TokenReplication
+    }
+
     /// Whether the feature has a meaning together with the others.
     fn fits(self, schedule: &Schedule) -> bool {
         let is_federated = schedule.datacenters.len() > 1;
@@ -103,6 +114,12 @@ impl Feature {
             Self::Invitations => {
                 schedule.has(Self::AccessControl) && schedule.has(Self::AutoEncrypt) && !schedule.has(Self::LaxSidecar)
             }
+            Self::InitFiles => {
+                Self::OF_INIT.iter().all(|feature| schedule.has(*feature))
+                    && schedule.has(Self::TokenReplication) == is_federated
+            }
+            // Its invited hosts cannot look up the primary datacenter.
+            Self::PreviousRelease => !(is_federated && schedule.has(Self::InitFiles)),
             Self::RemoteCopies => is_federated,
             Self::HeldUpgrade => schedule.has(Self::PreviousRelease),
             // The program that delays packets needs much processor time.
@@ -125,6 +142,19 @@ impl Schedule {
     /// Whether other datacenters must ask the primary one about tokens.
     pub fn depends_on_primary(&self) -> bool {
         self.has(Feature::AccessControl) && !self.has(Feature::TokenReplication)
+    }
+
+    /// Whether sidecars return by themselves after a restore, and after a rotation that they have missed.
+    pub fn has_returning_hosts(&self) -> bool {
+        self.has(Feature::InitFiles) || (self.has(Feature::Invitations) && !self.has(Feature::PreviousRelease))
+    }
+
+    /// Adds the features that others imply.
+    fn complete(&mut self) {
+        if self.has(Feature::InitFiles) {
+            self.features.extend(Feature::OF_INIT);
+            self.features.extend((self.datacenters.len() > 1).then_some(Feature::TokenReplication));
+        }
     }
 
     /// Removes the features, clients and steps that the rest of the schedule makes impossible.
@@ -190,6 +220,7 @@ impl FromStr for Schedule {
         if schedule.datacenters.is_empty() {
             return Err("no datacenter: add a line such as `datacenter 3 servers 2 sidecars`".into());
         }
+        schedule.complete();
         let possible = schedule.clone().without_misfits();
         let misfit = (schedule.features.difference(&possible.features).map(name))
             .chain(schedule.clients.difference(&possible.clients).map(name))

@@ -1,0 +1,93 @@
+//! The life of invited hosts: they join, are switched off, return days later, and lose their tokens.
+
+use std::thread;
+
+use lictor_tests::agent::texts;
+use rustix::process::Signal;
+
+use super::{Outcome, Performed, gather, processes::variant, servers, settle};
+use crate::{
+    installation::{Fault, Installation},
+    oracles::doctor,
+    schedule::{Step, Target},
+    timeline::{Trouble, now},
+};
+
+/// More than the life of a sidecar's certificate, and less than `server_rejoin_age_max`.
+const DAYS: u32 = 4;
+const NO_SIDECAR: Outcome = Outcome::Skipped("there is no such sidecar without a fault");
+
+/// The step's target if that is a sidecar, or else the first one.
+fn intact_sidecar(installation: &Installation, step: Step) -> Option<usize> {
+    let target = if matches!(step.target, Target::Sidecar(_)) { step.target } else { Target::Sidecar(0) };
+    installation.resolve(step.datacenter, target).pop().filter(|&at| installation.nodes[at].fault.is_none())
+}
+
+pub fn add(installation: &mut Installation, datacenter: usize) -> Performed {
+    if servers::is_network_full(installation) {
+        return Ok(Outcome::Skipped("there are enough hosts"));
+    }
+    settle(installation, datacenter)?;
+    let at = installation.add(datacenter, false)?;
+    installation.start_invited(at)?;
+    Ok(Outcome::Done)
+}
+
+pub fn shut_down(installation: &mut Installation, step: Step) -> Performed {
+    let Some(at) = intact_sidecar(installation, step) else { return Ok(NO_SIDECAR) };
+    installation.wait_for_http(at)?;
+    installation.timeline().begin(Trouble::Down(at));
+    installation.timeline().begin(Trouble::Impaired(at));
+    installation.nodes[at].signal(Signal::TERM);
+    installation.wait_for_exit(at)?;
+    installation.nodes[at].fault = Some(Fault::Killed);
+    Ok(Outcome::Done)
+}
+
+/// Sidecars with a fault stay off until it ends.
+pub fn days_later(installation: &mut Installation, step: Step) -> Performed {
+    installation.datacenters().try_for_each(|datacenter| settle(installation, datacenter))?;
+    installation.kill(&installation.select(|_| true));
+    for node in installation.nodes.iter_mut().filter(|node| node.fault.is_some()) {
+        node.set_disk_full(false)?;
+        node.fault = Some(Fault::Killed);
+    }
+    installation.days_passed += DAYS;
+    // A server refuses a data directory that is too old.
+    installation.images.clear();
+
+    let sidecars = installation.select(|node| !node.is_server && node.fault.is_none());
+    sidecars.into_iter().try_for_each(|at| installation.start(at))?;
+    thread::sleep(step.pause);
+    installation.select(|node| node.is_server).into_iter().try_for_each(|at| installation.start(at))?;
+    Ok(Outcome::Done)
+}
+
+pub fn revoke(installation: &mut Installation, step: Step) -> Performed {
+    // Otherwise `doctor` may name the host for another reason.
+    gather(installation)?;
+    installation.retry(|installation| doctor::is_content(installation, step.datacenter))?;
+    let Some(at) = intact_sidecar(installation, step) else { return Ok(NO_SIDECAR) };
+
+    let start = now();
+    let server = installation.operator(step.datacenter);
+    let description = format!("{} of node {},", variant(step, &["Agent", "DNS"]), installation.nodes[at].name);
+    installation.retry(|_| {
+        for id in texts(&server.json("/v1/lictor/invitations")?, "/ID") {
+            server.require("DELETE", &format!("/v1/lictor/invitations/{id}"), b"")?;
+        }
+        for token in server.json("/v1/acl/tokens")?.as_array().into_iter().flatten() {
+            let [id, text] = ["AccessorID", "Description"].map(|key| token[key].as_str().unwrap_or_default());
+            if text.starts_with(&description) {
+                server.require("DELETE", &format!("/v1/acl/token/{id}"), b"")?;
+            }
+        }
+        Ok(())
+    })?;
+    installation.retry(|installation| doctor::names(installation, &installation.nodes[at]))?;
+
+    installation.kill(&[at]);
+    installation.start_invited(at)?;
+    installation.timeline().record(Trouble::Impaired(at), start);
+    Ok(Outcome::Done)
+}
