@@ -89,6 +89,23 @@ fn a_restore_changes_nothing_on_a_host_that_is_down() {
 }
 
 #[test]
+fn an_alias_check_returns_without_servers() {
+    let mut cluster = cluster_with_token(1);
+    register(&cluster.sidecars[0], "target", &ttl());
+    register(&cluster.sidecars[0], "alias", &json!({"AliasService": "target"}));
+    wait_for_passing(&cluster, &["alias", "target"]);
+    cluster.kill_servers();
+
+    let host = &mut cluster.sidecars[0];
+    host.terminate();
+    host.start();
+    wait::until("the alias passes", LIMIT, || {
+        let checks = host.http().json("/v1/agent/checks")?;
+        wait::ensure(checks["service:alias"]["Status"] == "passing", || checks.to_string())
+    });
+}
+
+#[test]
 fn a_host_that_returns_runs_its_checks_first() {
     let mut cluster = cluster_with_token(1);
     let host = &mut cluster.sidecars[0];

@@ -35,6 +35,8 @@ pub(super) struct Header {
     pub(super) is_whole: bool,
     /// When the process ended for a restart in place.
     pub(super) restart: Option<Time>,
+    /// A checksum of the kernel's boot ID.
+    pub(super) boot: Option<u32>,
 }
 
 /// A line of the file.
@@ -150,9 +152,12 @@ impl Journal {
         }
     }
 
-    /// Makes the next write replace the file, which drops its outdated lines.
+    /// Drops the outdated lines, after a successful write. If that fails, the file is current nevertheless.
     pub(super) fn compact(&mut self) {
-        self.file = None;
+        if self.file.is_some() && self.replace().is_err() {
+            // The name may belong to the new file by now.
+            self.file = self.open_for_appending().ok();
+        }
     }
 
     /// Whether the last write has failed.
@@ -206,18 +211,25 @@ impl Journal {
                 self.bytes += appended.len();
                 self.file = Some(file);
             }
-            _ => {
-                let content = self.content()?;
-                if let Some(directory) = self.path.parent() {
-                    durable_files::create_directory(directory)?;
-                }
-                durable_files::replace(&self.path, &content)?;
-                self.file = Some(durable_files::options().append(true).open(&self.path)?);
-                self.bytes = content.len();
-            }
+            _ => self.replace()?,
         }
         self.is_behind = false;
         Ok(())
+    }
+
+    fn replace(&mut self) -> io::Result<()> {
+        let content = self.content()?;
+        if let Some(directory) = self.path.parent() {
+            durable_files::create_directory(directory)?;
+        }
+        durable_files::replace(&self.path, &content)?;
+        self.file = Some(self.open_for_appending()?);
+        self.bytes = content.len();
+        Ok(())
+    }
+
+    fn open_for_appending(&self) -> io::Result<File> {
+        durable_files::options().append(true).open(&self.path)
     }
 
     fn content(&self) -> io::Result<Vec<u8>> {

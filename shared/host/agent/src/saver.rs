@@ -4,9 +4,9 @@
 //! registry instead of an outdated file, and a full disk does not stop registrations.
 
 use std::{
-    io,
+    fs, io,
     path::PathBuf,
-    sync::{Arc, Weak},
+    sync::{Arc, LazyLock, Weak},
     time::Duration,
 };
 
@@ -29,6 +29,10 @@ use crate::{
 const BACKGROUND_DELAY: Duration = Duration::from_secs(1);
 /// How long outdated lines stay in the file. They may have the tokens of deregistered services.
 const COMPACTION_DELAY: Duration = Duration::from_secs(60);
+
+/// Tells a crash of the agent, which containers outlive, from one of the host.
+static BOOT: LazyLock<Option<u32>> =
+    LazyLock::new(|| fs::read("/proc/sys/kernel/random/boot_id").ok().map(|id| crc32fast::hash(&id)));
 
 /// Why the journal lacks a change.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -122,21 +126,21 @@ impl SharedRequest for Writer {
 }
 
 fn write_changes(agent: &Inner, journal: &mut Journal, occasion: Occasion) -> Result<(), SaveError> {
-    match occasion {
-        Occasion::Compaction | Occasion::Stop => journal.compact(),
-        Occasion::Change | Occasion::Restart => {}
-    }
-
     // A cancelled write may run after the last one, and must not undo that.
     let restart =
         (occasion == Occasion::Restart).then(Time::now).or(journal.header().and_then(|header| header.restart));
     let mut local = agent.local();
     let entries = local.take_unjournaled(Moment::now());
-    journal.set_header(Header { is_whole: local.is_whole, restart });
+    journal.set_header(Header { is_whole: local.is_whole, restart, boot: *BOOT });
     drop(local);
 
     let has_failed_before = journal.has_failed();
-    let Err(error) = journal.write(&entries) else { return Ok(()) };
+    let Err(error) = journal.write(&entries) else {
+        if matches!(occasion, Occasion::Compaction | Occasion::Stop) {
+            journal.compact();
+        }
+        return Ok(());
+    };
     if !has_failed_before {
         tracing::warn!(%error, "cannot write the registration journal; retrying");
     }
@@ -170,7 +174,12 @@ impl Agent {
         if groups > 0 {
             tracing::info!(groups, "restored unconfirmed registrations");
         }
-        self.change(|local| local.restore(journal.header(), wanted, Moment::now()));
+        self.change(|local| {
+            local.restore(journal.header(), wanted, Moment::now());
+            if journal.header().is_some_and(|header| header.boot != *BOOT) {
+                local.suspend_containers();
+            }
+        });
         journal.set_header(Header::default());
 
         let writer = Writer { agent: Arc::downgrade(&self.inner), journal: Arc::new(Mutex::new(journal)) };

@@ -44,8 +44,11 @@ impl CheckKind for Alias {
 /// Updates the runner's check whenever the node that it refers to changes. Never returns.
 async fn follow(runner: &Runner) {
     let inner = &runner.agent.inner;
-    // Before adoption the view may be empty.
-    runner.agent.adopted().await;
+    // Adoption needs a leader. A whole journal and a stored view suffice too.
+    let is_whole = inner.local().is_whole;
+    if !is_whole || inner.reader.base().node(&inner.node.name).is_none() {
+        runner.agent.adopted().await;
+    }
     let own = inner.node.name.as_str();
     let node = if runner.definition.alias_node.is_empty() { own } else { &runner.definition.alias_node };
     let itself = (Key::new(own), runner.key.clone());

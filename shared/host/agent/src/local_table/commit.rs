@@ -1,6 +1,6 @@
 //! Tracks which changes the servers have committed, the callers that wait for a commit, and the changes that only the journal has.
 
-use lictor_registry::model::Key;
+use lictor_registry::model::{Key, Origin};
 use tokio::sync::oneshot;
 
 use super::{CommitOutcome, Local};
@@ -28,7 +28,9 @@ impl Local {
         self.only_journaled.remove(group);
         self.rejections.remove(group);
         self.uncommitted.remove(group);
-        if self.is_deregistered(group) {
+        let is_bare_node =
+            group.as_str().is_empty() && self.checks_of(group).all(|check| check.row.origin != Origin::Agent);
+        if self.is_deregistered(group) || is_bare_node {
             self.refreshed.insert(group.clone());
             self.tokens.remove(group);
         }

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     clock::Moment,
-    journal::{FILE_NAME, Header},
+    journal::{Entry, FILE_NAME, Header, Journal},
 };
 
 #[tokio::test(start_paused = true)]
@@ -18,8 +18,8 @@ async fn health_outlives_only_a_restart_in_place_or_a_part_of_the_ttl() {
         {"CheckID": "ttl", "TTL": "20s", "Status": "passing"},
         {"CheckID": "tcp", "TCP": "127.0.0.1:9", "Interval": "1h", "Status": "passing"}]}));
     let stopped = Moment::now();
-    let shutdown = Some(Header { is_whole: true, restart: None });
-    let in_place = Some(Header { is_whole: true, restart: Some(stopped.time) });
+    let shutdown = Some(Header { is_whole: true, restart: None, boot: None });
+    let in_place = Some(Header { is_whole: true, restart: Some(stopped.time), boot: None });
     // The header, the seconds until the next start, the statuses then, and the seconds that remain of the TTL.
     let cases = [
         (shutdown, 5, [Passing, Critical], Some(15)),
@@ -118,6 +118,47 @@ async fn token_leaves_the_disk_after_its_registration() {
 
     agent.deregister_service(&"web".into()).await.unwrap();
     agent.deregister_check(&"disk".into()).await.unwrap();
+    agent.register_check(check(&json!({"Name": "load", "TTL": "1h"})), &Credential::none()).await.unwrap();
     tokio::time::sleep(Duration::from_secs(62)).await;
     assert!(!has_token());
+}
+
+#[tokio::test(start_paused = true)]
+async fn current_journal_outlives_a_failed_compaction() {
+    let registry = Registry::new();
+    let data_dir = tempfile::tempdir().unwrap();
+    let (agent, _tasks) = process(&registry, data_dir.path());
+    agent.adopted().await;
+    register(&agent, &json!({"Name": "before"})).await;
+
+    let file = data_dir.path().join(FILE_NAME);
+    fs::create_dir(file.with_extension("journal.new")).unwrap();
+    tokio::time::sleep(Duration::from_secs(62)).await;
+    register(&agent, &json!({"Name": "after"})).await;
+    let content = fs::read_to_string(file).unwrap();
+    assert!(content.contains("before") && content.contains("after"), "{content}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn health_of_a_container_outlives_a_crash_but_no_reboot() {
+    for (has_rebooted, expected) in [(false, Status::Passing), (true, Status::Critical)] {
+        let registry = Registry::new();
+        let data_dir = tempfile::tempdir().unwrap();
+        let (agent, tasks) = process(&registry, data_dir.path());
+        agent.adopted().await;
+        register(&agent, &json!({"Name": "web", "Check": {"CheckID": "c", "TTL": "1h", "Status": "passing"}})).await;
+        kill(&tasks);
+
+        let (mut journal, mut groups) = Journal::open(data_dir.path().into()).unwrap();
+        let (group, mut web) = groups.pop().unwrap();
+        web.checks[0].kind = crate::containers::CHECK_KIND.into();
+        web.checks[0].runs = None;
+        if has_rebooted {
+            journal.set_header(Header { boot: Some(0), ..journal.header().unwrap() });
+        }
+        journal.write(&[Entry { group, wanted: Some(web), header: None }]).unwrap();
+
+        let (agent, _tasks) = process(&registry, data_dir.path());
+        assert_eq!(agent.check("c").unwrap().status, expected);
+    }
 }
