@@ -1,5 +1,6 @@
 //! The life of invited hosts in a cluster of `lictor init`: what they miss, restores, and names that are used again.
 
+mod datacenters;
 mod names;
 mod restores;
 mod returning;

@@ -127,3 +127,27 @@ fn a_host_that_has_missed_every_rotation_returns_unless_it_is_excluded() {
     wait_until_working(excluded);
     assert!(!excluded.log().contains("update the configuration"), "{}", excluded.log());
 }
+
+/// Adds a server, and lets the only other one leave.
+fn replace_server(cluster: &mut Cluster) {
+    cluster.add_server();
+    admin(cluster, &["leave"]);
+    cluster.servers.remove(0).wait_for_end();
+}
+
+#[test]
+fn hosts_find_new_servers_through_a_neighbor_or_their_own_join_address() {
+    let mut cluster = Cluster::init(1, 2);
+    let from_template = cluster.files().invite("from-template");
+    let mut absent = cluster.sidecars.remove(0);
+    wait::until("it knows its neighbor", LIMIT, || {
+        wait::ensure(stored(&absent)["neighbors"][0].is_string(), || "it has stored none".into())
+    });
+    absent.terminate();
+    replace_server(&mut cluster);
+
+    absent.start();
+    wait_until_working(&absent);
+    let successor = cluster.servers[0].address(0).ip();
+    wait_until_working(&from_template.argument(format!("-retry-join={successor}")).started());
+}
