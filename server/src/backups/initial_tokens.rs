@@ -25,6 +25,8 @@ impl InitialTokens {
     /// The tokens of `present` to add to an archive that has the tokens `archived`.
     pub(super) fn kept(&self, manifest: &Manifest, archived: &[SecretDigest], present: &State) -> Vec<Record> {
         let was_configured = |secret| match &manifest.initial_tokens {
+            // The same files, from which the operator had removed the deleted token.
+            Some(configured) if !configured.is_empty() && configured.iter().all(|other| self.0.contains(other)) => true,
             Some(configured) => configured.contains(secret),
             // Release 0.2.0 does not list them. Its `init` creates both together, so one of them proves the other.
             None => !manifest.is_consul() && self.0.iter().any(|secret| archived.contains(secret)),
@@ -53,6 +55,8 @@ mod tests {
         for (case, format, configured, archived, present, expected) in [
             ("both are archived", "lictor", Some("admin dns"), "admin dns", "admin dns", 0),
             ("both were deleted before a rebuild", "lictor", Some("admin dns"), "", "admin dns", 0),
+            ("deleted, and removed from the files", "lictor", Some("dns"), "dns", "admin dns", 0),
+            ("no initial tokens", "lictor", Some(""), "a", "admin dns", 2),
             ("other files", "lictor", Some("a b"), "a b", "admin dns", 2),
             ("a new secret in the files", "lictor", Some("a dns"), "dns", "admin dns", 1),
             ("0.2.0, deleted before a rebuild", "lictor", None, "dns", "admin dns", 0),

@@ -15,10 +15,15 @@ pub struct Space {
 impl Space {
     /// How many of the backups with these `sizes` to remove, the oldest first. The aim is twice the necessary space, so that the
     /// registry can grow. The newest backup always stays, and none is removed in vain.
+    ///
+    /// Backups that together are smaller than the reserve stay too. Otherwise any growing file would displace them one by one.
     pub fn surplus(&self, sizes: &[u64]) -> usize {
         let necessary = self.reserve + self.next;
+        let total = |sizes: &[u64]| sizes.iter().sum::<u64>();
+        let removable = (0..sizes.len()).take_while(|oldest| total(&sizes[*oldest..]) > self.reserve).count();
         let removals = |aim: u64, kept: usize| {
-            (0..=sizes.len().saturating_sub(kept)).find(|count| self.free + sizes[..*count].iter().sum::<u64>() > aim)
+            let most = removable.min(sizes.len().saturating_sub(kept));
+            (0..=most).find(|count| self.free + total(&sizes[..*count]) > aim)
         };
         removals(2 * necessary, PREFERRED_MINIMUM).or_else(|| removals(necessary, 1)).unwrap_or(0)
     }
@@ -36,6 +41,8 @@ mod tests {
             ("room for the next one only", 25, 3, 15, 1),
             ("the only backup", 25, 1, 15, 0),
             ("other files fill the disk", 5, 10, 1, 0),
+            ("another file has just taken the room to grow", 42, 10, 1, 0),
+            ("another file has just reached the reserve", 21, 10, 1, 0),
             ("no backup", 0, 0, 0, 0),
         ] {
             assert_eq!(Space { free, reserve: 20, next: size }.surplus(&vec![size; count]), expected, "{case}");
