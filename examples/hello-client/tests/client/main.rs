@@ -243,20 +243,22 @@ async fn an_agent_that_answers_nonsense_is_not_asked_in_a_busy_loop() {
         (no_index, None, 2000),
     ] {
         let agent = Agent::start(answer).await;
+        // The client counts from when it sends a query, and the first one may arrive late.
+        let start = std::time::Instant::now();
         let mut client = Client::start(&agent);
         let first = timeout(LIMIT, client.events.recv()).await.unwrap().unwrap().to_string();
         assert!(complaint.is_none_or(|complaint| first.contains(complaint)), "{first}");
         let times = timeout(LIMIT, async {
             loop {
                 let queries = agent.queries();
-                if let [(one, _), _, (three, _), ..] = &queries[..] {
-                    break three.duration_since(*one);
+                if let [_, _, (three, _), ..] = &queries[..] {
+                    break three.duration_since(start);
                 }
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         });
         let elapsed = times.await.unwrap();
-        assert!(elapsed >= Duration::from_millis(at_least_ms - 20), "{complaint:?}: three queries in {elapsed:?}");
+        assert!(elapsed >= Duration::from_millis(at_least_ms), "{complaint:?}: three queries in {elapsed:?}");
         agent.set(good.clone());
         client.until(is_answer).await;
         client.stop().await;
