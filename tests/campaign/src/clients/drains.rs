@@ -59,8 +59,8 @@ impl Drains {
         let wanted = [Drain::None, Drain::Removed, Drain::Weighted][caller.random.random_range(0..3)];
         let (method, more) = match wanted {
             Drain::None => ("DELETE", String::new()),
-            Drain::Removed => ("PUT", "&force&for=24h&reason=campaign".into()),
-            Drain::Weighted => ("PUT", format!("&force&for=24h&reason=campaign&weight={WEIGHT}")),
+            Drain::Removed => ("PUT", "&force&for=8760h&reason=campaign".into()),
+            Drain::Weighted => ("PUT", format!("&force&for=8760h&reason=campaign&weight={WEIGHT}")),
         };
         let reply = caller.send(Some(tokens::WRITER), method, &format!("{DRAINS}?id=s{}{more}", caller.agent), "");
         let mut all = locked(&self.0);
