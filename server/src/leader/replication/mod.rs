@@ -80,11 +80,18 @@ impl Replicator {
     /// Runs rounds until it is cancelled.
     async fn replicate(&self, report: &mut Replication) {
         let mut memory = Memory::default();
+        let mut logged = None;
         loop {
             let restored = self.reader.base().restored();
             let outcome = Round::run(self, &mut memory, report).await;
             let limit = if outcome.problem.is_some() { PAUSE } else { WAIT };
-            self.publish(report, outcome.problem);
+            let lasting = self.publish(report, outcome.problem);
+            match &lasting {
+                _ if lasting == logged => {}
+                Some(reason) => tracing::warn!(reason, "ACL replication from the primary datacenter failed; retrying"),
+                None => tracing::info!("ACL replication works again"),
+            }
+            logged = lasting;
             tokio::select! {
                 () = self.wait_for_primary(outcome.index, limit) => {}
                 () = self.wait_for_restore(restored) => {}
@@ -117,26 +124,22 @@ impl Replicator {
         }
     }
 
-    fn publish(&self, report: &mut Replication, problem: Option<String>) {
+    /// Returns the problem if the former round had one too.
+    fn publish(&self, report: &mut Replication, problem: Option<String>) -> Option<String> {
         // A single failure is normal at a start, and during an election in the primary datacenter.
         let repeated = problem.clone().filter(|_| !report.error.is_empty());
         let summary = "Tokens and policies are not replicated from the primary datacenter";
         let remedy = "Remove the cause that the leader names. Until then, deleted tokens may stay valid here";
-        let symptom = repeated.map(|reason| Symptom::warning(Kind::Replication, summary, remedy).with(reason));
+        let symptom = repeated.clone().map(|reason| Symptom::warning(Kind::Replication, summary, remedy).with(reason));
         self.notices.set(Kind::Replication, symptom);
 
         if let Some(reason) = problem {
-            if report.error != reason {
-                tracing::warn!(reason, "ACL replication from the primary datacenter failed; retrying");
-            }
             (report.last_error, report.error) = (Time::now(), reason);
         } else {
-            if !report.error.is_empty() {
-                tracing::info!("ACL replication works again");
-            }
             (report.last_success, report.error) = (Time::now(), String::new());
         }
         self.authority.set_replication(report.clone());
+        repeated
     }
 
     fn primary(&self) -> Primary<'_> {
