@@ -23,7 +23,8 @@ pub fn join_file(server: &Address) -> String {
 pub fn files(existing: &Existing, server: &Address) -> anyhow::Result<Vec<Entry>> {
     ensure!(
         !existing.has_folder(server),
-        "-add-server: the folder {server} already exists (a new host or disk at this address can use it unchanged)"
+        "-add-server: the folder {server} already exists (start a new host or disk at this address with it, and with \
+         -hcl='bootstrap_expect = 0')"
     );
     existing.check_reachable(server)?;
 
