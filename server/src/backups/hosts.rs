@@ -12,9 +12,10 @@ use lictor_acl::{
     host_token::{HostToken, Purpose},
     invitation::Invitee,
 };
+use lictor_base::time::Time;
 use lictor_registry::{
     model::{
-        AccessToken, Index, Key, SERF_HEALTH,
+        AccessToken, Grants, Index, Key, SERF_HEALTH,
         timeline::{Action, Event, EventKind, Place},
     },
     state::{AccessRow, Record, State},
@@ -56,12 +57,45 @@ fn deleted_tokens(state: &State) -> HashSet<Uuid> {
     state.events(Place::END, Index(0), is_deletion).filter_map(|entry| entry.event()?.id.parse().ok()).collect()
 }
 
+/// The grants of the tokens that an operator has created after the archive.
+fn lost_grants<'a>(archived: &[Arc<AccessToken>], present: &'a State) -> impl Iterator<Item = &'a Grants> {
+    let remaining: HashSet<_> = archived.iter().map(|token| token.secret.digest()).collect();
+    let tokens = present.access_tokens().filter(|token| !is_membership(token));
+    tokens.filter(move |token| !remaining.contains(&token.secret.digest())).map(|token| &token.grants)
+}
+
+/// A warning that names the registered services whose identity is in such a token.
+pub fn services_without_token(archived: &[Arc<AccessToken>], present: &State) -> Option<String> {
+    let identities = lost_grants(archived, present).flat_map(|grants| &grants.services);
+    let services = identities.map(|identity| identity.service.as_str());
+    let names = named(&services.filter(|service| present.instances(service).next().is_some()).collect())?;
+    Some(format!(
+        "the snapshot lacks a token of these services: {names}. Register the instances that use it again, with another one"
+    ))
+}
+
+/// The accessor IDs of the archived tokens that `present` lacks.
+pub fn archived_only(archived: &[Arc<AccessToken>], present: &State) -> Vec<Uuid> {
+    archived.iter().map(|token| token.accessor).filter(|id| present.access_token(*id).is_none()).collect()
+}
+
+/// A warning that names the hosts which these tokens admit after the restore. A new cluster cannot know which were excluded since.
+pub fn readmitted(archived_only: &[Uuid], restored: &State) -> Option<String> {
+    let new = archived_only.iter().filter_map(|id| restored.access_token(*id));
+    let holders = new.filter(|token| token.is_valid_at(Time::now())).filter_map(|token| match HostToken::of(token) {
+        Some(host) => Some(host.node),
+        None => Invitee::of(token).map(|_| "(open invitations)"),
+    });
+    let names = named(&holders.collect())?;
+    Some(format!(
+        "the snapshot admits these hosts again: {names}. Repeat the exclusions since the snapshot. In a minute, `lictor doctor` \
+         names newer hosts, which need an invitation"
+    ))
+}
+
 /// A warning that names the agents whose node identity is in a token that an operator has created after the archive.
 pub fn cut_off(archived: &[Arc<AccessToken>], present: &State, datacenter: &str) -> Option<String> {
-    let remaining: HashSet<_> = archived.iter().map(|token| token.secret.digest()).collect();
-    let lost =
-        present.access_tokens().filter(|token| !is_membership(token) && !remaining.contains(&token.secret.digest()));
-    let identities = lost.flat_map(|token| &token.grants.nodes);
+    let identities = lost_grants(archived, present).flat_map(|grants| &grants.nodes);
     let nodes = identities.filter(|identity| identity.datacenter.eq_ignore_ascii_case(datacenter));
     let nodes = nodes.map(|identity| identity.node.as_str());
     let names = named(&nodes.filter(|node| present.node_check(node, SERF_HEALTH).is_some()).collect())?;

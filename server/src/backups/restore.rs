@@ -54,7 +54,8 @@ impl ArchiveService {
         self.reader.reach(index).await;
         let previous = self.keep_current_state().await?;
         let location = previous.as_ref().map(|path| self.locate(path));
-        let warnings = self.announce(&manifest, &tokens, location.as_ref());
+        let mut warnings = self.announce(&manifest, &tokens, location.as_ref());
+        let archived_only = hosts::archived_only(&tokens.tokens, &self.reader.base());
         let replaced = self.replace(file, &manifest, tokens, author).await;
         if let Some(path) = previous {
             self.tidy(path, matches!(replaced, Ok(_) | Err(AskError::Unknown(_)))).await;
@@ -71,6 +72,11 @@ impl ArchiveService {
         }
         for (auth_method, error) in warnings::unusable_auth_methods(&self.reader.base()) {
             tracing::warn!(auth_method, %error, "restored auth method denies every login");
+        }
+        self.reader.reach(index).await;
+        if let Some(reason) = hosts::readmitted(&archived_only, &self.reader.base()) {
+            tracing::warn!(snapshot = %manifest.id, %reason, "restore has admitted hosts");
+            warnings.push(reason);
         }
         Ok(Restored { index, warnings, previous: location })
     }
@@ -111,7 +117,9 @@ impl ArchiveService {
         }
         let present = self.reader.base();
         let unknown = hosts::unknown(&tokens.nodes, &present).filter(|_| !tokens.tokens.is_empty());
-        for reason in hosts::cut_off(&tokens.tokens, &present, &self.datacenter).into_iter().chain(unknown) {
+        let cut_off = hosts::cut_off(&tokens.tokens, &present, &self.datacenter);
+        for reason in [cut_off, unknown, hosts::services_without_token(&tokens.tokens, &present)].into_iter().flatten()
+        {
             tracing::warn!(snapshot = %manifest.id, %reason, "restore may cut hosts off");
             found.push(reason);
         }

@@ -53,6 +53,7 @@ fn hosts_that_lose_a_token_of_their_own_are_named_and_keep_answering() {
     let hosts = ["all", "used"].map(|mode| {
         let grants = json!({
             "NodeIdentities": [{"NodeName": mode, "Datacenter": "dc1"}],
+            "ServiceIdentities": [{"ServiceName": "api"}, {"ServiceName": "unused"}],
             "TemplatedPolicies": [{"TemplateName": "builtin/dns"}],
         });
         let token: Value =
@@ -63,8 +64,11 @@ fn hosts_that_lose_a_token_of_their_own_are_named_and_keep_answering() {
         host.started()
     });
     keep_answering(&hosts.each_ref());
+    hosts[0].http().put("/v1/agent/service/register", &json!({"Name": "api"})).unwrap();
+    wait::until("the service", LIMIT, || finds(&cluster.servers[0], "api.service.consul"));
 
     let warnings = restore(&cluster, &snapshot);
+    assert!(warnings.contains("lacks a token of these services: api."), "{warnings}");
     assert!(warnings.contains("lacks a token of these nodes: all, used."), "{warnings}");
     hosts.iter().for_each(|host| wait_for_log(host, "server rejects this node"));
     keep_answering(&hosts.each_ref());
@@ -87,6 +91,7 @@ fn after_a_rebuild_a_newer_host_returns_with_an_invitation_of_the_snapshot() {
 
     let warnings = restore(&cluster, &snapshot);
     assert!(warnings.contains("the snapshot lacks them: newer."), "{warnings}");
+    assert!(warnings.contains("admits these hosts again: (open invitations), sidecar-1."), "{warnings}");
     wait_until_working(&cluster.sidecars[0]);
     wait_until_working(&newer);
 
