@@ -99,7 +99,9 @@ async fn request_as_new(
 ) -> Result<Enrollment, RequestError> {
     let servers = server_addresses(config).await?;
     let configured = config.acl.tokens.agent.or(&config.acl.tokens.default);
-    let token = former.and_then(Enrolled::agent_token).unwrap_or(configured);
+    // At another address, this may be the copy of a running host, whose tokens would end.
+    let same_host = former.filter(|former| former.address.is_none_or(|address| address == config.advertise));
+    let token = same_host.and_then(Enrolled::agent_token).unwrap_or(configured);
     let enrollment = Requester { config, asked, servers, token }.with_proof(Issued::default()).await?;
     tracing::info!("the servers have issued this node's certificate");
 

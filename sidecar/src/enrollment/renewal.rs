@@ -275,8 +275,8 @@ impl RenewalTask {
             return;
         }
         let is_excluded = self.current.invitation.is_some() && matches!(error, RequestError::Refused(_));
-        let remedy = is_excluded
-            .then_some("restore a backup with this host, or invite it again with `lictor invite -node=NAME`");
+        let remedy =
+            is_excluded.then_some("unless the servers wait for a restore, this host needs `lictor invite -node=NAME`");
         let expires_in_s = self.current.expires - now();
         tracing::warn!(%error, expires_in_s, remedy, "certificate not renewed; retrying");
         self.last_error = Some(error);

@@ -162,6 +162,7 @@ fn accept(config: &Config, key: Vec<u8>, enrolled: internal::Enrolled, invitatio
     });
     let current = Enrolled {
         node: config.node_name.clone(),
+        address: Some(config.advertise),
         key: Encoded(key),
         certificate: Encoded(enrolled.certificate.to_vec()),
         authority: Encoded(enrolled.authority.to_vec()),

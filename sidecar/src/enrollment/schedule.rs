@@ -89,7 +89,14 @@ mod tests {
     /// The number of requests in these seconds after `start`.
     fn requests(schedule: &mut Schedule, reason: Reason, succeeds: bool, start: Instant, seconds: Range<u64>) -> usize {
         let times = seconds.map(|second| start + Duration::from_secs(second));
-        times.filter_map(|now| schedule.is_due(Some(reason), now).then(|| schedule.asked(succeeds, now))).count()
+        let mut count = 0;
+        for now in times {
+            if schedule.is_due(Some(reason), now) {
+                schedule.asked(succeeds, now);
+                count += 1;
+            }
+        }
+        count
     }
 
     #[test]

@@ -3,7 +3,11 @@
 //! The file is private, because it contains the certificate's key, the gossip key and tokens. If it is missing or damaged,
 //! the sidecar requests everything again, for which an invited one needs a valid invitation.
 
-use std::{fmt, fs, io, net::SocketAddr, path::Path};
+use std::{
+    fmt, fs, io,
+    net::{IpAddr, SocketAddr},
+    path::Path,
+};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use lictor_acl::{Credential, invitation::Invitation};
@@ -22,6 +26,9 @@ const FILE: &str = "enrollment.json";
 pub struct Enrolled {
     /// The node's name.
     pub node: String,
+    /// The node's address when the certificate was issued. Release 0.2.0 stores none.
+    #[serde(default)]
+    pub address: Option<IpAddr>,
     /// The private key (PKCS #8).
     pub key: Encoded,
     /// The node's certificate.
@@ -147,6 +154,7 @@ mod tests {
         let (key, certificate, authority) = (bytes(1), bytes(2), bytes(3));
         Enrolled {
             node: "a".into(),
+            address: Some([127, 0, 0, 3].into()),
             key,
             certificate,
             authority,

@@ -27,6 +27,7 @@ pub enum Kind {
     Failed,
     Silent,
     OtherCluster,
+    Duplicate,
     Connection,
     Write,
     Lookup,

@@ -78,6 +78,12 @@ impl Pool {
         self.shared.lock().knows_server()
     }
 
+    /// The nodes that this one has rejected within `period` because their name or ID is in use, with the reasons.
+    #[must_use]
+    pub fn rejections(&self, period: Duration) -> Vec<(SocketAddr, String)> {
+        self.shared.with(|protocol, now| protocol.rejections(now, period))
+    }
+
     async fn join_all(&self, addresses: &[SocketAddr]) -> Vec<(SocketAddr, ExchangeError)> {
         let attempt = |address| async move { Some((address, self.join_one(address).await.err()?)) };
         let attempts = stream::iter(addresses.to_vec()).map(attempt).buffered(MAX_JOINS_AT_ONCE);

@@ -1,6 +1,7 @@
 //! This agent examines itself, and tells the leader the result (`lictor doctor`).
 
 mod clock;
+mod duplicates;
 mod host;
 mod other_clusters;
 mod ports;
@@ -105,6 +106,7 @@ impl Examiner {
             symptoms.extend(certificates(&self.tls));
         }
         symptoms.extend(other_clusters::symptom(context));
+        symptoms.extend(duplicates::symptom(&context.members));
         symptoms.extend(refused(&context.agent.rejections()));
         if config.is_server() && config.backup.is_none() {
             let remedy = r#"Add backup { interval = "1h" } to their files, and restart them"#;

@@ -1,6 +1,8 @@
 //! Names and images that are used again, and the end of a host's tokens.
 
-use lictor_tests::{binary, child, cluster::Cluster, containers::succeeded, wait};
+use std::fs;
+
+use lictor_tests::{binary, child, cluster::Cluster, containers::succeeded, doctor, wait};
 use serde_json::json;
 
 use super::{LIMIT, admin, secrets, valid, wait_until_working};
@@ -37,6 +39,22 @@ fn a_copied_data_directory_with_a_new_name_is_a_new_node() {
     cluster.sidecars[0].start();
     wait_until_working(&copy);
     wait_until_working(&cluster.sidecars[0]);
+}
+
+#[test]
+fn a_copy_with_the_name_of_a_running_host_is_reported_and_takes_nothing_from_it() {
+    let cluster = Cluster::init(1, 1);
+    let original = &cluster.sidecars[0];
+    let mut copy = cluster.files().invite("sidecar-1");
+    fs::create_dir_all(copy.data_directory()).unwrap();
+    for file in ["enrollment.json", "node-id"] {
+        fs::copy(original.data_directory().join(file), copy.data_directory().join(file)).unwrap();
+    }
+    copy.start();
+
+    doctor::wait_for(&cluster.servers[0], &[("warning duplicate server-1", &copy.address(0).ip().to_string())]);
+    assert_eq!(valid(&cluster, &secrets(original)).len(), 2);
+    wait_until_working(original);
 }
 
 #[test]

@@ -40,6 +40,8 @@ struct Conflict {
     since: Duration,
     seen: Duration,
     logged: bool,
+    /// Why the claimant's join was rejected.
+    rejection: Option<String>,
 }
 
 impl Conflicts {
@@ -50,7 +52,7 @@ impl Conflicts {
         let mut conflict = match self.by_claimant.remove(&claimant) {
             Some(conflict) if conflict.holder == holder => conflict,
             _ if self.by_claimant.len() >= MAX_CONFLICTS => return false,
-            _ => Conflict { holder, since: now, seen: now, logged: false },
+            _ => Conflict { holder, since: now, seen: now, logged: false, rejection: None },
         };
         let logs = !conflict.logged && (certain || now.saturating_sub(conflict.since) >= PATIENCE);
         conflict.logged |= logs;
@@ -94,7 +96,15 @@ impl Protocol {
         if self.conflicts.note(now, holder, address, true) {
             tracing::warn!(%reason, "node rejected");
         }
+        self.conflicts.by_claimant.entry(address).and_modify(|conflict| conflict.rejection = Some(reason.clone()));
         Some(reason)
+    }
+
+    /// The claimants that were rejected within `period`, with the reasons.
+    pub(crate) fn rejections(&self, now: Duration, period: Duration) -> Vec<(SocketAddr, String)> {
+        let recent =
+            self.conflicts.by_claimant.iter().filter(|(_, conflict)| now.saturating_sub(conflict.seen) < period);
+        recent.filter_map(|(claimant, conflict)| Some((*claimant, conflict.rejection.clone()?))).collect()
     }
 
     /// Records that gossip shows two alive members with the same name.
