@@ -116,7 +116,11 @@ impl Pool {
         let acquaintances: Vec<SocketAddr> = {
             let protocol = self.shared.lock();
             let failed = protocol.table.members().filter(|member| member.status == MemberStatus::Failed);
-            let servers = failed.filter(tags::is_server).map(|member| member.address);
+            // A server of a new cluster may have entered the table before it had an ID.
+            let is_own = |address: &SocketAddr| {
+                protocol.table.record_at(*address).is_none_or(|server| server.cluster() == former)
+            };
+            let servers = failed.filter(tags::is_server).map(|member| member.address).filter(is_own);
             servers.chain(protocol.rejoin.iter().chain(&protocol.former_members).copied()).collect()
         };
         let has_own = self.servers_known_at(&acquaintances).await.iter().any(|pool| pool.cluster == former);
