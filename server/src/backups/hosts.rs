@@ -22,6 +22,8 @@ use lictor_registry::{
 };
 use uuid::Uuid;
 
+use crate::enrollment::is_unregistered;
+
 /// The most hosts that a warning names. It has to fit into an HTTP header.
 const MAX_NAMES: usize = 20;
 
@@ -109,8 +111,7 @@ pub fn cut_off(archived: &[Arc<AccessToken>], present: &State, datacenter: &str)
 /// cluster, they are those that have joined the former one after the archive.
 pub fn unknown(archived_nodes: &HashSet<Key>, present: &State) -> Option<String> {
     let members = present.nodes().filter(|node| present.node_check(&node.name, SERF_HEALTH).is_some());
-    let refused =
-        members.filter(|node| node.tagged_addresses.is_empty() && present.node_services(&node.name).next().is_none());
+    let refused = members.filter(|node| is_unregistered(present, node));
     let unknown = refused.filter(|node| !archived_nodes.contains(&node.name.key()));
     let names = named(&unknown.map(|node| node.name.as_str()).collect())?;
     Some(format!(

@@ -48,15 +48,15 @@ impl ArchiveService {
         // Refuse early, before a client uploads gigabytes to a server that cannot restore them.
         self.consensus.read_index().await?;
         let file = self.receive(pieces).await?;
-        let Checked { file, manifest, unused, tokens } = blocking(move || check(file)).await?;
+        let Checked { file, manifest, unused, summary } = blocking(move || check(file)).await?;
         // The upload may have taken long, and the state to keep must have all writes until now.
         let index = self.consensus.read_index().await?;
         self.reader.reach(index).await;
         let previous = self.keep_current_state().await?;
         let location = previous.as_ref().map(|path| self.locate(path));
-        let mut warnings = self.announce(&manifest, &tokens, location.as_ref());
-        let archived_only = hosts::archived_only(&tokens.tokens, &self.reader.base());
-        let replaced = self.replace(file, &manifest, tokens, author).await;
+        let mut warnings = self.announce(&manifest, &summary, location.as_ref());
+        let archived_only = hosts::archived_only(&summary.tokens, &self.reader.base());
+        let replaced = self.replace(file, &manifest, summary, author).await;
         if let Some(path) = previous {
             self.tidy(path, matches!(replaced, Ok(_) | Err(AskError::Unknown(_)))).await;
         }
@@ -103,12 +103,12 @@ impl ArchiveService {
     fn announce(
         &self,
         manifest: &Manifest,
-        tokens: &ArchiveSummary,
+        summary: &ArchiveSummary,
         previous: Option<&PreviousArchive>,
     ) -> Vec<String> {
         let found = [
             warnings::other_datacenter(manifest, &self.datacenter),
-            warnings::all_tokens_removed(tokens, &self.reader.base()),
+            warnings::all_tokens_removed(summary, &self.reader.base()),
         ];
         let mut found: Vec<_> =
             found.iter().flatten().map(|warning| warnings::with_remedy(warning, previous)).collect();
@@ -116,14 +116,14 @@ impl ArchiveService {
             tracing::warn!(snapshot = %manifest.id, %reason, "restoring a snapshot that may be the wrong one");
         }
         let present = self.reader.base();
-        let unknown = hosts::unknown(&tokens.nodes, &present).filter(|_| !tokens.tokens.is_empty());
-        let cut_off = hosts::cut_off(&tokens.tokens, &present, &self.datacenter);
-        for reason in [cut_off, unknown, hosts::services_without_token(&tokens.tokens, &present)].into_iter().flatten()
+        let unknown = hosts::unknown(&summary.nodes, &present).filter(|_| !summary.tokens.is_empty());
+        let cut_off = hosts::cut_off(&summary.tokens, &present, &self.datacenter);
+        for reason in [cut_off, unknown, hosts::services_without_token(&summary.tokens, &present)].into_iter().flatten()
         {
             tracing::warn!(snapshot = %manifest.id, %reason, "restore may cut hosts off");
             found.push(reason);
         }
-        found.extend(warnings::newer_consul(tokens, &present));
+        found.extend(warnings::newer_consul(summary, &present));
         let server = &self.node_name;
         if let Some(PreviousArchive { path, .. }) = previous {
             tracing::info!(%server, %path, "saved the state before a restore");
@@ -253,21 +253,22 @@ struct Checked {
     file: File,
     manifest: Manifest,
     unused: UnusedRecords,
-    tokens: ArchiveSummary,
+    summary: ArchiveSummary,
 }
 
 fn check(mut file: File) -> Result<Checked, AskError> {
     let rewind = |file: &mut File| file.rewind().map_err(|error| refused(&error.into()));
     rewind(&mut file)?;
-    let (mut unused, mut tokens) = (UnusedRecords::default(), ArchiveSummary::default());
+    let mut unused = UnusedRecords::default();
+    let mut summary = ArchiveSummary::default();
     let checked = read(&file, |entry| {
         unused.add(&entry);
-        tokens.add(&entry);
+        summary.add(&entry);
         Ok(())
     });
     let manifest = checked.map_err(|error| refused(&error))?;
     rewind(&mut file)?;
-    Ok(Checked { file, manifest, unused, tokens })
+    Ok(Checked { file, manifest, unused, summary })
 }
 
 /// Reads a verified archive again and sends it in parts, without the tokens of hosts. Returns early if the receiver is closed.

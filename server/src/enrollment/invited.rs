@@ -9,7 +9,7 @@ use lictor_base::time::Time;
 use lictor_proto::internal::NodeSettings;
 use lictor_registry::{
     command::{Command, Deregistration},
-    model::{SERF_HEALTH, SERVER_SERVICE, SecretDigest, Status},
+    model::{Node, SERF_HEALTH, SERVER_SERVICE, SecretDigest, Status},
     state::State,
 };
 
@@ -65,9 +65,7 @@ impl EnrollmentService {
         let is_server = state.node_service(name, SERVER_SERVICE).is_some();
         let gossip = state.node_check(name, SERF_HEALTH).filter(|_| !is_server)?;
         if host_token::of_node(state, &self.config.acl.settings, name).is_empty() {
-            // Every agent adds tagged addresses. Without them, only gossip knows the host, as after a restore into a new cluster.
-            let is_unowned = node.tagged_addresses.is_empty() && state.node_services(name).next().is_none();
-            return is_unowned.then_some(Admission::Continues);
+            return is_unregistered(state, node).then_some(Admission::Continues);
         }
         (gossip.status == Status::Critical).then_some(Admission::Replaces)
     }
@@ -92,4 +90,9 @@ impl EnrollmentService {
         }
         Ok(settings)
     }
+}
+
+/// Whether only gossip has added this member to the catalog, as in a rebuilt cluster. Every agent adds tagged addresses.
+pub(crate) fn is_unregistered(state: &State, member: &Node) -> bool {
+    member.tagged_addresses.is_empty() && state.node_services(&member.name).next().is_none()
 }

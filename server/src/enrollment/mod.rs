@@ -44,6 +44,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
+pub(crate) use self::invited::is_unregistered;
 pub use self::remote_lookups::RemoteLookups;
 use self::{
     authority::{CertificateAuthority, CertificateRequest},
@@ -180,7 +181,7 @@ impl EnrollmentService {
             certificate: certificate.to_vec().into(),
             authority: authority.certificate().to_vec().into(),
             expires,
-            now: i64::try_from(Time::now().0 / 1000).unwrap_or_default(),
+            now: Time::now().seconds(),
             server_authorities: self.server_authorities(),
             gossip: if settings.is_some() || self.is_host(caller, &node) { self.gossip_access() } else { None },
             settings,

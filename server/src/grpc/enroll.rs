@@ -1,5 +1,6 @@
 //! Passes the requests of sidecars for certificates to the enrollment service.
 
+use lictor_acl::host_token::AuthoritiesProof;
 use lictor_backend::forward::AskError;
 use lictor_net::tls::Peer;
 use lictor_proto::internal::{
@@ -9,8 +10,6 @@ use tonic::{Request, Status};
 
 use super::{Inner, access, status};
 use crate::enrollment::{Caller, EnrollmentService};
-
-const NONCE_BYTES: usize = 16;
 
 impl Inner {
     pub(super) async fn enroll(&self, request: Request<EnrollRequest>) -> Result<EnrollReply, Status> {
@@ -30,8 +29,9 @@ impl Inner {
     }
 
     pub(super) fn prove_authorities(&self, request: &ProveAuthoritiesRequest) -> Result<ProveAuthoritiesReply, Status> {
-        if request.nonce.len() != NONCE_BYTES {
-            return Err(Status::invalid_argument(format!("ProveAuthoritiesRequest.nonce: not {NONCE_BYTES} bytes")));
+        let size = AuthoritiesProof::NONCE_BYTES;
+        if request.nonce.len() != size {
+            return Err(Status::invalid_argument(format!("ProveAuthoritiesRequest.nonce: not {size} bytes")));
         }
         self.enrollment()?.prove_authorities(request).map_err(|error| status::<()>(Err(error)))
     }

@@ -49,7 +49,9 @@ pub use self::{
     checkups::ConnectionProbe,
     handover::inherit_sockets,
     logging::file::LogFileError,
-    membership::{join_targets::JoinTargets, keyring::file as keyring_file, server_addresses::server_addresses},
+    membership::{
+        join_targets::JoinTargets, keyring::file as keyring_file, rejoin::rejoin, server_addresses::server_addresses,
+    },
     run::run,
 };
 pub use lictor_http::TakeProfile;

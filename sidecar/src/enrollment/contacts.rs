@@ -58,14 +58,6 @@ pub(super) fn take_keys(pool: &Pool, access: &GossipAccess) {
     }
 }
 
-pub(super) async fn rejoin(pool: &Pool, addresses: &[SocketAddr]) {
-    match pool.rejoin(addresses).await {
-        Ok(0) => {}
-        Ok(members) => tracing::info!(members, pool = "LAN", "joined"),
-        Err(error) => tracing::debug!(%error, pool = "LAN", "cannot join"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -165,5 +165,5 @@ fn store(config: &Config, enrolled: &Enrolled) {
 }
 
 fn now() -> i64 {
-    i64::try_from(Time::now().0 / 1000).unwrap_or(i64::MAX)
+    Time::now().seconds()
 }

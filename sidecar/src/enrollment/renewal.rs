@@ -11,7 +11,7 @@ use lictor_base::{
 use lictor_config::{Config, EnrollmentRequest, Proof};
 use lictor_gossip::Pool;
 use lictor_net::tls::{Issued, Tls, fingerprint, set_fingerprint};
-use lictor_node::server_addresses;
+use lictor_node::{rejoin, server_addresses};
 use lictor_proto::internal::Heartbeat;
 use lictor_registry::view::Reader;
 use parking_lot::Mutex;
@@ -179,7 +179,7 @@ impl RenewalTask {
             Err(error) => {
                 self.report(error);
                 if !self.gossips_with_servers() {
-                    contacts::rejoin(&self.node.pool, &self.current.neighbors).await;
+                    rejoin(&self.node.pool, &self.current.neighbors).await;
                 }
                 false
             }
@@ -231,13 +231,13 @@ impl RenewalTask {
     }
 
     /// The servers to ask. The followed one is the first, because their CAs differ while an operator replaces them.
-    async fn servers(&self) -> Result<Vec<SocketAddr>, String> {
+    async fn servers(&self) -> Result<Vec<SocketAddr>, RequestError> {
         let mut servers = self.node.servers.borrow().clone();
         if servers.is_empty() {
             servers.clone_from(&self.current.servers);
             match server_addresses(&self.node.config).await {
                 Ok(configured) => servers.extend(configured.iter().filter(|new| !self.current.servers.contains(new))),
-                Err(error) if servers.is_empty() => return Err(error),
+                Err(error) if servers.is_empty() => return Err(RequestError::Failed(error)),
                 Err(_) => {}
             }
         }
@@ -266,7 +266,7 @@ impl RenewalTask {
         if let Some(access) = renewed.gossip.filter(|_| !self.gossips_with_servers()) {
             contacts::take_keys(&self.node.pool, &access);
             let servers: Vec<_> = access.servers.iter().filter_map(|server| server.parse().ok()).collect();
-            contacts::rejoin(&self.node.pool, &servers).await;
+            rejoin(&self.node.pool, &servers).await;
         }
     }
 

@@ -79,7 +79,7 @@ impl Requester<'_> {
     /// The CAs of the first server that proves that it has this token. The server is not verified, and learns no secret.
     pub async fn proven_authorities(&self, token: &Credential) -> Option<Vec<CertificateDer<'static>>> {
         let client = Client::secured(Tls::open(&self.config.tls).ok()?, &self.config.datacenter);
-        let nonce = ring::rand::generate::<[u8; 16]>(&SystemRandom::new()).ok()?.expose();
+        let nonce = ring::rand::generate::<[u8; AuthoritiesProof::NONCE_BYTES]>(&SystemRandom::new()).ok()?.expose();
         let token_digest = SecretDigest::of(token.expose()).0.to_vec().into();
         let request = ProveAuthoritiesRequest { token_digest, nonce: nonce.to_vec().into() };
 

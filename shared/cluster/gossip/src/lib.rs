@@ -177,6 +177,12 @@ impl Pool {
         self.shared.lock().members()
     }
 
+    /// The number of [`Pool::members`], without copying them.
+    #[must_use]
+    pub fn member_count(&self) -> usize {
+        self.shared.lock().table.all().filter(|record| !record.facts.pruned).count()
+    }
+
     /// As [`Pool::members`], including members hidden by [`Pool::force_leave`], which have the status `left`.
     #[must_use]
     pub fn known(&self) -> Vec<Member> {

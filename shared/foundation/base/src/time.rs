@@ -16,6 +16,12 @@ impl Time {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
     }
+
+    /// Whole seconds since 1970, as in certificates.
+    #[must_use]
+    pub fn seconds(self) -> i64 {
+        i64::try_from(self.0 / 1000).unwrap_or(i64::MAX)
+    }
 }
 
 /// Formats a time as RFC 3339 in UTC, in whole seconds. Times after the year 9999 become its last second.

@@ -95,8 +95,8 @@ pub(super) async fn run(agent: Agent) {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Occasion {
     Change,
+    /// Also at a stop.
     Compaction,
-    Stop,
     Restart,
 }
 
@@ -136,7 +136,7 @@ fn write_changes(agent: &Inner, journal: &mut Journal, occasion: Occasion) -> Re
 
     let has_failed_before = journal.has_failed();
     let Err(error) = journal.write(&entries) else {
-        if matches!(occasion, Occasion::Compaction | Occasion::Stop) {
+        if occasion == Occasion::Compaction {
             journal.compact();
         }
         return Ok(());
@@ -198,7 +198,7 @@ impl Agent {
         }
 
         self.inner.local().suspend_containers();
-        match saver.writer.write(Occasion::Stop).await {
+        match saver.writer.write(Occasion::Compaction).await {
             Err(error) if self.inner.local().has_registrations() => {
                 tracing::error!(%error, "not leaving the pool: cannot save registrations");
                 false
@@ -210,7 +210,7 @@ impl Agent {
     /// Saves the table of a node that stops without leaving. Call it after the agent's tasks have ended.
     pub async fn keep_for_next_start(&self) {
         self.inner.local().suspend_containers();
-        self.save_at_end(Occasion::Stop).await;
+        self.save_at_end(Occasion::Compaction).await;
     }
 
     /// Saves the table for a restart in place, after which checks keep their status. Call it after the agent's tasks have ended.

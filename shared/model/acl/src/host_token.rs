@@ -112,6 +112,8 @@ pub struct AuthoritiesProof {
 }
 
 impl AuthoritiesProof {
+    pub const NONCE_BYTES: usize = 16;
+
     /// The host chooses `nonce`, so that nobody can replay the proof of a CA that was removed since.
     #[must_use]
     pub fn new(secret: &str, nonce: &[u8], authorities: &[impl AsRef<[u8]>]) -> Self {

@@ -68,7 +68,7 @@ impl Examiner {
 
             let current = self.link.backend.leader().map(|leader| (leader, checkup));
             if let Some((_, checkup)) = current.as_ref().filter(|_| current != last || Instant::now() >= due) {
-                let repeat = probes::interval(self.context.members.members().len()).min(REPEAT);
+                let repeat = probes::interval(self.context.members.member_count()).min(REPEAT);
                 let checkup = Checkup { repeat_s: Some(repeat.as_secs()), ..checkup.clone() };
                 if let Some(receipt) = self.send(&checkup).await {
                     datacenters.send_replace(receipt.datacenters);

@@ -28,13 +28,13 @@ pub(crate) fn start(node: NodeName, pool: Pool, backend: Arc<dyn Backend>, autho
     let stopping = tasks.stopping();
     tasks.spawn("coordinate", async move {
         let mut reported: Option<Coordinate> = None;
-        let mut pause = stagger(interval(pool.members().len()));
+        let mut pause = stagger(interval(pool.member_count()));
         loop {
             tokio::select! {
                 () = stopping.cancelled() => return Ok::<(), String>(()),
                 () = tokio::time::sleep(pause) => {}
             }
-            pause = interval(pool.members().len()).mul_f64(rand::random_range(0.9..1.1));
+            pause = interval(pool.member_count()).mul_f64(rand::random_range(0.9..1.1));
             let coordinate = pool.coordinate();
             if reported.is_some_and(|reported| !has_moved(&reported, &coordinate)) {
                 continue;

@@ -1,7 +1,7 @@
 //! Uses the join targets again when a node has lost all servers: they may be back at other addresses, or a new cluster may
 //! have replaced them.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::{join, join_all};
 use lictor_backend::Backend;
@@ -61,10 +61,15 @@ impl Rejoin {
         let (mut addresses, _) = resolve_all(targets, self.config.listen.serf_lan).await;
         let own = self.pool.own().address;
         addresses.retain(|address| *address != own);
-        match self.pool.rejoin(&addresses).await {
-            Ok(0) => {}
-            Ok(members) => tracing::info!(members, pool = "LAN", "joined"),
-            Err(error) => tracing::debug!(%error, pool = "LAN", "cannot join"),
-        }
+        rejoin(&self.pool, &addresses).await;
+    }
+}
+
+/// Makes one attempt to return to the LAN pool, and logs the result.
+pub async fn rejoin(pool: &Pool, addresses: &[SocketAddr]) {
+    match pool.rejoin(addresses).await {
+        Ok(0) => {}
+        Ok(members) => tracing::info!(members, pool = "LAN", "joined"),
+        Err(error) => tracing::debug!(%error, pool = "LAN", "cannot join"),
     }
 }

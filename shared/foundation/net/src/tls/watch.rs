@@ -66,7 +66,7 @@ impl Tls {
 }
 
 fn now() -> i64 {
-    i64::try_from(Time::now().0 / 1000).unwrap_or(i64::MAX)
+    Time::now().seconds()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

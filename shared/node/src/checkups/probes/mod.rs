@@ -44,7 +44,7 @@ pub(super) struct Probes {
 impl Probes {
     /// Never returns.
     pub async fn run(self) {
-        let paced = || interval(self.context.members.members().len());
+        let paced = || interval(self.context.members.member_count());
         tokio::join!(
             // It costs the servers nothing.
             self.repeat(Kind::Lookup, || SHORTEST_INTERVAL / 2, || self.lookup()),
