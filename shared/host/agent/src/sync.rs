@@ -165,8 +165,8 @@ impl Sync {
         let inner = self.agent.inner.clone();
         let own_node = inner.reader.wait_for(&Topic::Node(inner.node.name.key()));
         let access = inner.authority.changes();
-        let registry = wait_for_current_view(&self.agent);
-        tokio::pin!(registry);
+        let current_view = wait_for_current_view(&self.agent);
+        tokio::pin!(current_view);
         self.adopt_last_known();
         loop {
             let (view_changed, token_changed) = (own_node.next(), access.next());
@@ -182,8 +182,17 @@ impl Sync {
                 () = view_changed => self.next_pass = self.next_pass.min(Instant::now() + PASS_DELAY),
                 () = inner.reader.reach(self.floor), if behind => {}
                 () = tokio::time::sleep_until(wake_at) => {}
-                () = &mut registry, if !self.adopted => self.adopt(),
-                Some(done) = self.writes.join_next() => self.finish(done),
+                () = &mut current_view, if !self.adopted || behind => {
+                    // A current view that lacks the last write will never get it: the servers have lost it.
+                    self.floor = Index(0);
+                    if !self.adopted {
+                        self.adopt();
+                    }
+                }
+                Some(done) = self.writes.join_next() => {
+                    self.finish(done);
+                    current_view.set(wait_for_current_view(&self.agent));
+                }
             }
         }
     }
@@ -229,6 +238,10 @@ impl Sync {
         }
         self.show_due |= base.index() != self.seen;
         self.seen = base.index();
+        if self.seen < self.floor {
+            // The write may be lost, so all groups are compared when the view has caught up.
+            self.next_pass = now;
+        }
         self.look_for_leader(now);
         self.show_due |= !inner.overdue().is_empty();
         let mut local = inner.local();

@@ -16,10 +16,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use lictor_acl::{Authority, Credential};
-use lictor_backend::{BackendError, Request, Response};
+use lictor_backend::{BackendError, Request, Response, forward::REACH_LIMIT};
 use lictor_base::time::Time;
 use lictor_registry::{
-    command::{Command, Deregistration, Registration, Written},
+    command::{Command, Deregistration, Outcome, Registration, Written},
     model::Index,
     state::{State, Topic},
     view::{self, Contact, Writer},
@@ -37,6 +37,8 @@ struct Registry {
     stuck: AtomicBool,
     /// Writes take five seconds.
     is_slow: AtomicBool,
+    /// The next write is committed, but the servers return to older disks before the view has it.
+    loses_next_write: AtomicBool,
     /// Writes with another token are denied.
     required_token: Mutex<Option<Credential>>,
 }
@@ -50,6 +52,7 @@ impl Registry {
             leads: AtomicBool::new(true),
             stuck: AtomicBool::new(false),
             is_slow: AtomicBool::new(false),
+            loses_next_write: AtomicBool::new(false),
             required_token: Mutex::default(),
         })
     }
@@ -105,6 +108,11 @@ impl Backend for Registry {
         match request {
             Request::Write(_) if self.required_token.lock().as_ref().is_some_and(|required| required != token) => {
                 Err(BackendError::Denied("Permission denied".into()))
+            }
+            Request::Write(_) if self.loses_next_write.swap(false, Ordering::SeqCst) => {
+                let index = Index(self.index().0 + 1000);
+                tokio::time::sleep(REACH_LIMIT).await;
+                Ok(Response::Written(Written { index, outcome: Outcome::Done }))
             }
             Request::Write(command) => {
                 tokio::task::yield_now().await;

@@ -185,3 +185,23 @@ async fn another_token_ends_the_delay_of_a_rejected_service() {
         assert!(registry.reader.base().node_service("here", "web").is_some(), "{is_of_agent}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_the_servers_have_lost_is_repeated() {
+    for has_diverged in [true, false] {
+        let registry = Registry::new();
+        let (agent, _tasks) = started(&registry).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+
+        registry.loses_next_write.store(true, Ordering::SeqCst);
+        agent.load_files(&[service(&json!({"Name": "web"}))], &[]).unwrap();
+        tokio::time::sleep(REACH_LIMIT / 2).await;
+        if has_diverged {
+            registry.writer.lock().begin_anew(State::clone(&registry.reader.base()));
+        }
+
+        tokio::time::sleep(REACH_LIMIT).await;
+        let what = format!("the service is registered (has_diverged: {has_diverged})");
+        registry.base_shows(&what, |state| state.node_service("here", "web").is_some()).await;
+    }
+}
