@@ -85,6 +85,7 @@ impl Run {
     fn calm(&mut self) -> Result<(), Vec<Violation>> {
         let installation = &mut self.installation;
         installation.shared.pause();
+        actions::register_again(installation)?;
         let unconverged = oracles::wait_for_convergence(installation);
         let (mut violations, summary) = installation.shared.judge(installation);
         violations.extend(resources::judge(installation, now() - self.start));

@@ -4,17 +4,20 @@ use std::thread;
 
 use lictor_tests::agent::texts;
 use rustix::process::Signal;
+use serde_json::json;
 
 use super::{Outcome, Performed, gather, processes::variant, servers, settle};
 use crate::{
-    installation::{Fault, Installation},
-    oracles::doctor,
-    schedule::{Step, Target},
+    installation::{Fault, Installation, Node, tokens},
+    oracles::{Violation, doctor},
+    schedule::{Feature, Step, Target},
     timeline::{Trouble, now},
 };
 
 /// More than the life of a sidecar's certificate, and less than `server_rejoin_age_max`.
 const DAYS: u32 = 4;
+/// The services that clients register by HTTP.
+const OF_CLIENTS: [&str; 2] = ["app", "steered"];
 const NO_SIDECAR: Outcome = Outcome::Skipped("there is no such sidecar without a fault");
 
 /// The step's target if that is a sidecar, or else the first one.
@@ -63,9 +66,40 @@ pub fn days_later(installation: &mut Installation, step: Step) -> Performed {
     Ok(Outcome::Done)
 }
 
+/// As hosts.md says, a host without its journal lacks the tokens of its services until they are registered again.
+/// Call it while the clients pause.
+pub fn register_again(installation: &mut Installation) -> Result<(), Violation> {
+    // The other agents' own token may write every service.
+    let needs_tokens = |node: &Node| node.invitation.is_some() || installation.schedule.has(Feature::InitFiles);
+    for at in installation.select(needs_tokens) {
+        let timeline = installation.timeline().clone();
+        if timeline.times(Trouble::Replaced(at)) == 0 && !installation.may_have_lost_journal(&timeline, at) {
+            continue;
+        }
+
+        let agent = installation.nodes[at].http().showing(Some(tokens::WRITER));
+        installation.retry(|_| {
+            let services = agent.json("/v1/agent/services")?;
+            let services = services.as_object().into_iter().flatten();
+            for (id, service) in
+                services.filter(|(_, service)| OF_CLIENTS.iter().any(|name| service["Service"] == *name))
+            {
+                let body =
+                    json!({"ID": id, "Name": service["Service"], "Port": service["Port"], "Meta": service["Meta"]});
+                agent.put("/v1/agent/service/register", &body)?;
+            }
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
 pub fn revoke(installation: &mut Installation, step: Step) -> Performed {
     // Otherwise `doctor` may name the host for another reason.
     gather(installation)?;
+    installation.shared.pause();
+    register_again(installation)?;
+    installation.shared.resume();
     installation.retry(|installation| doctor::is_content(installation, step.datacenter))?;
     let Some(at) = intact_sidecar(installation, step) else { return Ok(NO_SIDECAR) };
 

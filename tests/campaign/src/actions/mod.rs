@@ -15,6 +15,7 @@ mod upgrades;
 
 use std::{fmt, thread};
 
+pub use self::hosts::register_again;
 use crate::{
     installation::{Fault, Installation},
     oracles::{Violation, health},

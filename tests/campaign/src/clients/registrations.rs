@@ -10,7 +10,7 @@ use super::{Workload, caller::Caller, locked, taken};
 use crate::{
     installation::{Installation, tokens},
     oracles::{Oracle, Violation, read_at_leader},
-    schedule::{Action, Feature},
+    schedule::Feature,
     timeline::{Span, Time, Timeline, Trouble},
 };
 
@@ -138,10 +138,7 @@ impl Workload for Registrations {
 fn may_be_lost(installation: &Installation, timeline: &Timeline, agent: usize) -> bool {
     let schedule = &installation.schedule;
     let node = &installation.nodes[agent];
-    let may_lack_journal = schedule.has(Feature::PreviousRelease)
-        || installation.programs.lacks_levels
-        || schedule.steps.iter().any(|step| step.action == Action::FillDisk);
-    let has_forgotten = may_lack_journal && timeline.times(Trouble::Down(agent)) > 0;
+    let has_forgotten = installation.may_have_lost_journal(timeline, agent);
 
     // It then lacks the tokens to leave and return with its registrations.
     let may_have_left =

@@ -22,7 +22,7 @@ use crate::{
     clients::{Kind, Shared},
     oracles::{Oracle, Violation},
     programs::Programs,
-    schedule::{Feature, Schedule, Target},
+    schedule::{Action, Feature, Schedule, Target},
     timeline::{Member, Time, Timeline, Trouble},
 };
 
@@ -256,5 +256,13 @@ impl Installation {
             Err(ended) => Ok(Err(ended)),
         });
         result?
+    }
+
+    /// Whether an agent has restarted on its own disk, and may have found no journal with all registrations and their tokens.
+    pub fn may_have_lost_journal(&self, timeline: &Timeline, at: usize) -> bool {
+        let may_lack_journal = self.schedule.has(Feature::PreviousRelease)
+            || self.programs.lacks_levels
+            || self.schedule.steps.iter().any(|step| step.action == Action::FillDisk);
+        may_lack_journal && timeline.times(Trouble::Down(at)) > 0
     }
 }
