@@ -470,6 +470,15 @@ impl Agent {
         self.process.as_ref().map(|process| process.log() + &process.output()).unwrap_or_default()
     }
 
+    /// Waits until [`Agent::log`] contains the text.
+    ///
+    /// # Panics
+    /// If that takes longer than `limit`.
+    pub fn wait_for_log(&self, text: &str, limit: Duration) {
+        let has_text = || wait::ensure(self.log().contains(text), || self.log());
+        wait::until(&format!("{} logs {text:?}", self.name), limit, has_text);
+    }
+
     /// Runs `lictor` with these arguments and this agent's `-http-addr`.
     ///
     /// # Panics

@@ -141,8 +141,7 @@ impl RenewalTask {
         if self.current.is_aged(now()) {
             return Some(Reason::Aged);
         }
-        // The node's first cluster is no change.
-        let has_moved = self.node.cluster.get().is_some_and(|own| *self.issuing_cluster.get_or_insert(own) != own);
+        let has_moved = has_moved(&mut self.issuing_cluster, self.node.cluster.get());
         if has_moved || self.node.announcement.borrow().is_some_and(|announced| announced.differs_from(&self.current)) {
             return Some(Reason::Outdated);
         }
@@ -280,5 +279,24 @@ impl RenewalTask {
         let expires_in_s = self.current.expires - now();
         tracing::warn!(%error, expires_in_s, remedy, "certificate not renewed; retrying");
         self.last_error = Some(error);
+    }
+}
+
+/// Whether the node is in another cluster than the one that has issued its certificate. If that is unknown, it is the first one.
+fn has_moved(issuing: &mut Option<ClusterId>, own: Option<ClusterId>) -> bool {
+    own.is_some_and(|own| *issuing.get_or_insert(own) != own)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_another_cluster_is_a_change() {
+        let first = Some(ClusterId::random());
+        let mut issuing = None;
+        for (own, is_change) in [(None, false), (first, false), (first, false), (Some(ClusterId::random()), true)] {
+            assert_eq!(has_moved(&mut issuing, own), is_change, "{own:?}");
+        }
     }
 }

@@ -39,10 +39,6 @@ fn wait_until_working(host: &Agent) {
     });
 }
 
-fn wait_for_log(agent: &Agent, text: &str) {
-    wait::until(text, LIMIT, || wait::ensure(agent.log().contains(text), || agent.log()));
-}
-
 fn stored(host: &Agent) -> Value {
     serde_json::from_slice(&fs::read(host.data_directory().join("enrollment.json")).unwrap()).unwrap()
 }

@@ -5,7 +5,7 @@ use std::{fs, time::Duration};
 use lictor_tests::{agent::Agent, cluster::Cluster, wait};
 use serde_json::{Value, json};
 
-use super::{LIMIT, admin, delete_tokens, finds, secrets, valid, wait_for_log, wait_until_working};
+use super::{LIMIT, admin, delete_tokens, finds, secrets, valid, wait_until_working};
 
 fn save(cluster: &Cluster) -> Vec<u8> {
     cluster.servers[0].http().require("GET", "/v1/snapshot", b"").unwrap().body
@@ -70,7 +70,7 @@ fn hosts_that_lose_a_token_of_their_own_are_named_and_keep_answering() {
     let warnings = restore(&cluster, &snapshot);
     assert!(warnings.contains("lacks a token of these services: api."), "{warnings}");
     assert!(warnings.contains("lacks a token of these nodes: all, used."), "{warnings}");
-    hosts.iter().for_each(|host| wait_for_log(host, "server rejects this node"));
+    hosts.iter().for_each(|host| host.wait_for_log("server rejects this node", LIMIT));
     keep_answering(&hosts.each_ref());
 }
 

@@ -9,7 +9,7 @@ use lictor_tests::{
     installed, tier, wait,
 };
 
-use super::{LIMIT, admin, delete_tokens, stored, wait_for_log, wait_until_working};
+use super::{LIMIT, admin, delete_tokens, stored, wait_until_working};
 
 fn start_four_days_later(agent: &mut Agent) {
     agent.set_environment(&installed::fake_clock(("FAKETIME", "+4d".into())).unwrap());
@@ -59,7 +59,7 @@ fn hosts_with_expired_certificates_work_with_every_server() {
     cluster.kill_servers();
 
     cluster.sidecars.iter_mut().for_each(start_four_days_later);
-    cluster.sidecars.iter().for_each(|host| wait_for_log(host, "certificate not renewed"));
+    cluster.sidecars.iter().for_each(|host| host.wait_for_log("certificate not renewed", LIMIT));
     cluster.servers.iter_mut().for_each(start_four_days_later);
     cluster.sidecars.iter().for_each(wait_until_working);
 
@@ -75,7 +75,7 @@ fn a_wrong_clock_is_named_and_causes_few_requests() {
     let mut cluster = Cluster::init(1, 1);
     cluster.sidecars[0].terminate();
     start_four_days_later(&mut cluster.sidecars[0]);
-    wait_for_log(&cluster.sidecars[0], "this host's clock differs");
+    cluster.sidecars[0].wait_for_log("this host's clock differs", LIMIT);
     wait::hold("few certificates", Duration::from_secs(3), || {
         let count = cluster.servers[0].log().matches("certificate issued").count();
         wait::ensure(count <= 5, || format!("{count} certificates"))
@@ -114,7 +114,7 @@ fn a_host_that_has_missed_every_rotation_returns_unless_it_is_excluded() {
 
     cluster.agents_mut().for_each(Agent::start);
     wait_until_working(&cluster.sidecars[0]);
-    wait_for_log(&cluster.sidecars[1], "certificate not renewed");
+    cluster.sidecars[1].wait_for_log("certificate not renewed", LIMIT);
     let has_key =
         |host: &Agent| fs::read_to_string(host.data_directory().join("gossip/lan.keyring")).unwrap().contains(&key);
     assert_eq!(cluster.sidecars.iter().map(has_key).collect::<Vec<_>>(), [true, false]);

@@ -55,10 +55,6 @@ fn wait_for_another(host: &Agent, field: &str, before: &Value) {
     wait::until(&format!("another {field}"), LIMIT, is_new);
 }
 
-fn wait_for_log(agent: &Agent, text: &str) {
-    wait::until(text, LIMIT, || wait::ensure(agent.log().contains(text), || agent.log()));
-}
-
 fn agent_tokens(server: &Agent) -> Vec<Value> {
     let tokens = server.http().json("/v1/acl/tokens").unwrap();
     tokens.as_array().unwrap().iter().filter(|token| token["NodeIdentities"].is_array()).cloned().collect()
@@ -78,12 +74,12 @@ fn a_host_without_its_token_gets_neither_certificates_nor_changes() {
 
     let path = format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap());
     assert_eq!(server.http().send("DELETE", &path, &[], b"").unwrap().status, 200);
-    wait_for_log(&host, "server rejects this node");
+    host.wait_for_log("server rejects this node", LIMIT);
     let later = json!({"Node": "n", "Address": "192.0.2.1", "Service": {"Service": "later"}});
     server.http().put("/v1/catalog/register", &later).unwrap();
     let last = issued(&host, "certificate");
     host.signal(Signal::HUP);
-    wait_for_log(&host, "certificate not renewed");
+    host.wait_for_log("certificate not renewed", LIMIT);
     assert_eq!(issued(&host, "certificate"), last);
     assert_eq!(host.http().json("/v1/catalog/service/later?stale").unwrap(), json!([]));
 

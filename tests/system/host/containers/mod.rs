@@ -28,7 +28,3 @@ fn wait_for_count(agent: &Agent, service: &str, expected: usize) {
         wait::ensure(rows.as_array().map(Vec::len) == Some(expected), || rows.to_string())
     });
 }
-
-fn wait_for_log(agent: &Agent, words: &str) {
-    wait::until(&format!("the log has {words:?}"), LIMIT, || wait::ensure(agent.log().contains(words), || agent.log()));
-}

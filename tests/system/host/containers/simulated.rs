@@ -9,7 +9,7 @@ use lictor_tests::{
 };
 use serde_json::{Value, json};
 
-use super::{wait_for_count, wait_for_log, wait_for_passing};
+use super::{LIMIT, wait_for_count, wait_for_passing};
 
 const MANAGEMENT: &str = "5ca1ab1e-0000-4000-8000-00000000000a";
 const CONTAINERS: &str = "5ca1ab1e-0000-4000-8000-00000000000b";
@@ -68,11 +68,11 @@ fn restarts_amid_changes_leave_nothing_stale() {
     // Neither an outage of the engine nor a restart of the agent during it writes anything.
     let before = indexes(&server).unwrap();
     engine.set_down(true);
-    wait_for_log(&host, UNREACHABLE);
+    host.wait_for_log(UNREACHABLE, LIMIT);
     host.kill();
     host.start();
     let warnings = || host.log().matches(UNREACHABLE).count();
-    wait::until("the second process warns", super::LIMIT, || wait::ensure(warnings() >= 2, || host.log()));
+    wait::until("the second process warns", LIMIT, || wait::ensure(warnings() >= 2, || host.log()));
     wait::hold("the services stay", WATCHED, || {
         wait::ensure(indexes(&server)? == before, || "they have changed".into())
     });
@@ -91,7 +91,7 @@ fn restarts_amid_changes_leave_nothing_stale() {
     remove(30..40);
     run(130..140);
     engine.set_down(false);
-    wait_for_log(&host, "broken on purpose");
+    host.wait_for_log("broken on purpose", LIMIT);
     wait_for_passing(&server, "web", &names(40..140));
     engine.set_broken(&[]);
     wait_for_passing(&server, "web", &names(41..140));
@@ -124,14 +124,14 @@ fn other_services_and_containers_are_unaffected() {
         engine.run(id, &labels("web", id));
     }
     wait_for_passing(&agent, "web", &["good"]);
-    wait_for_log(&agent, "lictor.check.args: a container cannot make the agent run a command");
+    agent.wait_for_log("lictor.check.args: a container cannot make the agent run a command", LIMIT);
     let meta = agent.http().json("/v1/agent/service/good").unwrap()["Meta"].take();
     put(&agent, "service/register", json!({"Name": "other", "ID": "copy", "Meta": meta}));
     // The agent undoes this at its next attempt for the refused containers.
     put(&agent, "service/deregister/good", Value::Null);
     engine.set_health("script", "healthy");
     wait_for_passing(&agent, "web", &["good"]);
-    wait::until("each refused container has one warning", super::LIMIT, || {
+    wait::until("each refused container has one warning", LIMIT, || {
         wait::ensure(agent.log().matches("container not registered").count() == 5, || agent.log())
     });
 
@@ -139,7 +139,7 @@ fn other_services_and_containers_are_unaffected() {
     engine.set_health("good", "healthy");
     agent.kill();
     agent.start();
-    wait_for_log(&agent, "following the container engine");
+    agent.wait_for_log("following the container engine", LIMIT);
     wait_for_passing(&agent, "other", &["by-http", "copy", "from-file"]);
     put(&agent, "service/deregister/by-http", Value::Null);
     wait_for_passing(&agent, "web", &["by-http"]);
@@ -167,12 +167,12 @@ fn the_token_limits_what_containers_register() {
     let acl = format!(r#"-hcl=acl {{ enabled = true default_policy = "deny" {tokens} }}"#);
     let agent = Agent::dev("host").with_config_directory().argument(acl).shown(MANAGEMENT).started();
     let token = json!({"SecretID": CONTAINERS, "ServiceIdentities": [{"ServiceName": "web"}]});
-    wait::until("the token is created", super::LIMIT, || agent.http().put("/v1/acl/token", &token));
+    wait::until("the token is created", LIMIT, || agent.http().put("/v1/acl/token", &token));
     reload(&agent, &engine.stanza(&format!("token = {CONTAINERS:?}")));
     engine.run("allowed", &labels("web", "allowed"));
     engine.run("denied", &labels("vault", "denied"));
     wait_for_passing(&agent, "web", &["allowed"]);
-    wait_for_log(&agent, "docker.token may not write the service");
+    agent.wait_for_log("docker.token may not write the service", LIMIT);
     lictor_tests::doctor::wait_for(&agent, &[("error containers host", "denied: docker.token")]);
     wait_for_count(&agent, "vault", 0);
     assert!(!agent.log().contains(CONTAINERS));
@@ -200,14 +200,14 @@ fn an_unknown_token_registers_nothing_without_servers() {
     let (engine, mut server) = (MockEngine::start(), crate::access::rules::server());
     let stanza = engine.stanza(&format!("token = {CONTAINERS:?}"));
     let host = crate::access::rules::sidecar("host", &server).argument(format!("-hcl={stanza}")).started();
-    wait_for_log(&host, "following the container engine");
+    host.wait_for_log("following the container engine", LIMIT);
     server.kill();
-    wait::until("the host has no leader", super::LIMIT, || {
+    wait::until("the host has no leader", LIMIT, || {
         let answer = host.http().get("/v1/catalog/nodes?stale")?;
         wait::ensure(answer.header("x-consul-knownleader") == Some("false"), || answer.text())
     });
     engine.run("intruder", &labels("vault", "intruder"));
-    wait_for_log(&host, "or is unknown");
+    host.wait_for_log("or is unknown", LIMIT);
     assert_eq!(host.http().json("/v1/catalog/service/vault?stale"), Ok(json!([])));
 }
 
@@ -219,7 +219,7 @@ fn containers_are_followed_after_a_restart_without_servers() {
     let mut host = Agent::sidecar("host").joining([&server.ports]).argument(stanza).started();
     wait_for_passing(&server, "web", &["before"]);
     let stored = host.data_directory().join("last-good.state");
-    wait::until("the state is stored", super::LIMIT, || wait::ensure(stored.exists(), String::new));
+    wait::until("the state is stored", LIMIT, || wait::ensure(stored.exists(), String::new));
     // The stored state lacks this service, so a container can take its ID.
     host.http().put("/v1/agent/service/register", &json!({"Name": "other", "ID": "taken"})).unwrap();
     wait_for_passing(&server, "other", &["taken"]);
@@ -228,12 +228,12 @@ fn containers_are_followed_after_a_restart_without_servers() {
     engine.remove("before");
     ["during", "taken"].into_iter().for_each(|id| engine.run(id, &labels("web", id)));
     host.start();
-    wait::until("the host serves the running containers", super::LIMIT, || {
+    wait::until("the host serves the running containers", LIMIT, || {
         let ids = texts(&host.http().json("/v1/health/service/web?passing&stale")?, "/Service/ID");
         wait::ensure(ids.contains(&"during".into()) && !ids.contains(&"before".into()), || format!("{ids:?}"))
     });
     server.start();
     wait_for_passing(&server, "web", &["during"]);
-    wait_for_log(&host, "another service of this agent has the ID");
+    host.wait_for_log("another service of this agent has the ID", LIMIT);
     wait_for_passing(&server, "other", &["taken"]);
 }

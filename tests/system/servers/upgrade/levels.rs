@@ -9,12 +9,6 @@ use super::{HOLD, LIMIT, operate, upgrade, wait_for_status};
 
 const TOO_OLD: &str = "too old for its cluster, which needs level 3 (Lictor 0.3.0)";
 
-fn wait_for_log(agent: &Agent, text: &str) {
-    wait::until(&format!("{} logs {text:?}", agent.name), LIMIT, || {
-        wait::ensure(agent.log().contains(text), || agent.log())
-    });
-}
-
 fn copy(from: &Path, to: &Path) {
     succeeded(child::command("cp").arg("--archive").args([from, to]));
 }
@@ -41,14 +35,14 @@ fn the_level_rises_after_the_last_server_and_then_refuses_the_older_program() {
     copy(&data, &new_disk);
     server.roll_back(&former);
     server.start();
-    wait_for_log(server, "use the version of Lictor that wrote it");
+    server.wait_for_log("use the version of Lictor that wrote it", LIMIT);
     assert_eq!(server.wait_for_end().code(), Some(1));
     succeeded(child::command("diff").arg("--recursive").args([&data, &new_disk]));
 
     fs::remove_dir_all(&data).unwrap();
     copy(&old_disk, &data);
     server.start();
-    wait_for_log(server, TOO_OLD);
+    server.wait_for_log(TOO_OLD, LIMIT);
     doctor::wait_for(&cluster.servers[0], &[("error server server-3", "do not follow")]);
 
     upgrade(&mut cluster.servers[2]);
@@ -65,7 +59,7 @@ fn a_new_cluster_has_its_level_at_once_and_adds_no_older_server() {
 
     let mut old = Agent::server("old", 3).of_program(&former).joining([&server.ports]);
     old.start();
-    wait_for_log(&server, TOO_OLD);
+    server.wait_for_log(TOO_OLD, LIMIT);
     assert_eq!(status()["Agents"][1]["Role"], "not-admitted");
     doctor::wait_for(&server, &[("warning upgrade old", "too old")]);
     assert!(!server.log().contains("another cluster"), "{}", server.log());
