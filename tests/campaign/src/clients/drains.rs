@@ -127,13 +127,17 @@ impl Workload for Drains {
 
     fn converged(&self, installation: &Installation) -> Result<(), Violation> {
         for datacenter in installation.datacenters() {
-            let agents = agents_of(installation, datacenter);
-            let Some(first) = agents.first() else { continue };
             let drains = drains(installation, datacenter)?;
-            for agent in &agents {
+            for agent in agents_of(installation, datacenter) {
                 compare(agent, &drains)
                     .map_err(|wrong| Oracle::Steering.violated(format!("{}: {wrong}", agent.name)))?;
             }
+        }
+
+        // These may have been the agents' first lookups. All datacenters report them before the next attempt.
+        for datacenter in installation.datacenters() {
+            let agents = agents_of(installation, datacenter);
+            let Some(first) = agents.first() else { continue };
             let usage = first.http().json("/v1/lictor/usage/consumers/steered")?;
             if let Some(agent) =
                 agents.iter().find(|agent| rows(&usage["Consumers"]).all(|row| row["Node"] != agent.name))
