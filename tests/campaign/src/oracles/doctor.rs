@@ -28,10 +28,8 @@ pub fn is_content(installation: &Installation, datacenter: usize) -> Result<(), 
 }
 
 pub fn names(installation: &Installation, broken: &Node) -> Result<(), Violation> {
-    let found = faults(installation, broken.datacenter, &["failed", "other-cluster"])?;
-    // The servers know a host of another cluster only by its address.
-    let names = [format!(" {}: ", broken.name), format!("{}:", broken.address())];
-    match found.iter().any(|line| names.iter().any(|name| line.contains(name))) {
+    let found = faults(installation, broken.datacenter, &["failed"])?;
+    match found.iter().any(|line| line.contains(&format!(" {}: ", broken.name))) {
         true => Ok(()),
         false => Err(Oracle::Doctor.violated(format!("{} stays broken, but it finds only {found:?}", broken.name))),
     }
