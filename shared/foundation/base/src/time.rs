@@ -26,8 +26,7 @@ impl Time {
 
 /// Formats a time as RFC 3339 in UTC, in whole seconds. Times after the year 9999 become its last second.
 pub fn moment(time: Time) -> String {
-    let seconds = i64::try_from(time.0 / 1000).unwrap_or(i64::MAX);
-    let utc = UtcDateTime::from_unix_timestamp(seconds).unwrap_or(UtcDateTime::MAX);
+    let utc = UtcDateTime::from_unix_timestamp(time.seconds()).unwrap_or(UtcDateTime::MAX);
     let (hour, minute, second) = utc.as_hms();
     format!("{}T{hour:02}:{minute:02}:{second:02}Z", utc.date())
 }

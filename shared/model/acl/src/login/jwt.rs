@@ -103,7 +103,7 @@ impl Jwt {
     pub fn identify(&self, token: &str, published: &KeySet, now: Time) -> Result<Identity, LoginError> {
         let keys = if let KeySource::Fixed(keys) = &self.source { keys } else { published };
         let claims = signature::verified(token, keys.keys(), &self.algorithms)?;
-        claims::check_time(&claims, self.leeways, i64::try_from(now.0 / 1000).unwrap_or(i64::MAX))?;
+        claims::check_time(&claims, self.leeways, now.seconds())?;
         claims::check_issuer(&claims, &self.issuer)?;
         // Tokens of OpenID Connect always have an audience. As in Consul, it need not be configured for them.
         if !(self.audiences.is_empty() && matches!(self.source, KeySource::Discovery { .. })) {
