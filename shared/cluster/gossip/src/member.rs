@@ -63,6 +63,9 @@ pub struct Member {
     pub incarnation: u64,
 }
 
+/// The revision of a record whose name and tags are those of the previous process at its address. Any description replaces it.
+pub(super) const INHERITED: u64 = 0;
+
 /// The data about a member that is sent in table exchanges and, by the member itself, in broadcasts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
@@ -70,7 +73,7 @@ pub(super) struct Record {
     pub identity: Identity,
     #[serde(deserialize_with = "bounded_tags")]
     pub tags: BTreeMap<String, String>,
-    /// The version of the tags within this process run.
+    /// The version of the tags within this process run, from 1. See also [`INHERITED`].
     pub revision: u64,
     pub facts: DepartureFacts,
     /// Age of the facts in seconds. With a relative time, all members can remove the record at the

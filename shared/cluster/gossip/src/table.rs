@@ -22,7 +22,7 @@ use std::{
 use super::{
     identity::Identity,
     limits::MAX_MEMBERS,
-    member::{DepartureFacts, Member, MemberStatus, Record},
+    member::{DepartureFacts, INHERITED, Member, MemberStatus, Record},
 };
 
 /// The result of merging a record.
@@ -143,9 +143,9 @@ impl Table {
 
     /// Whether the same process run is known by another name. A process cannot change its name.
     fn has_another_name(&self, incoming: &Record) -> bool {
-        self.at(incoming.identity.address).is_some_and(|held| {
-            held.record.identity.generation == incoming.identity.generation && held.record.name != incoming.name
-        })
+        let described = self.record_at(incoming.identity.address).filter(|held| held.revision != INHERITED);
+        described
+            .is_some_and(|held| held.identity.generation == incoming.identity.generation && held.name != incoming.name)
     }
 
     /// Assigns `address` to the later of two members that claim it. The other one is down.
@@ -180,6 +180,8 @@ impl Table {
             Ordering::Less if !facts.down => return false,
             Ordering::Less => {
                 held.record.identity = identity;
+                held.record.revision = INHERITED;
+                held.noticed = INHERITED;
                 held.record.facts.down = true;
             }
         }
@@ -204,7 +206,8 @@ impl Table {
     /// Whether the latest announced description of the process at this address is stored.
     pub fn describes(&self, identity: Identity) -> bool {
         self.at(identity.address).is_some_and(|held| {
-            held.record.identity.generation >= identity.generation && held.record.revision >= held.noticed
+            let Record { identity: Identity { generation, .. }, revision, .. } = held.record;
+            generation >= identity.generation && revision != INHERITED && revision >= held.noticed
         })
     }
 

@@ -110,6 +110,26 @@ fn a_pruned_member_is_hidden_until_its_next_life() {
 }
 
 #[test]
+fn a_process_that_failed_before_its_description_arrived_gets_its_own_name_and_tags() {
+    let built = |build: &str, record: Record| Record { tags: [("build".into(), build.into())].into(), ..record };
+    for name in ["a", "b"] {
+        let mut table = Table::new(REAP, REAP / 3);
+        table.merge(Record { revision: 3, ..built("old", record("a", 1, 1)) }, Duration::ZERO);
+        let mut next = built("new", record(name, 1, 2));
+        table.observe(next.identity, DepartureFacts { down: true, ..DepartureFacts::default() }, Duration::ZERO);
+
+        next.identity.renewal = 1;
+        table.observe(next.identity, DepartureFacts::default(), Duration::ZERO);
+        assert!(!table.describes(next.identity), "{name}");
+
+        table.merge(next.clone(), Duration::ZERO);
+        assert!(table.describes(next.identity), "{name}");
+        let alive: Vec<_> = table.members().filter(|member| member.status == MemberStatus::Alive).collect();
+        assert_eq!(alive, [next.member()]);
+    }
+}
+
+#[test]
 fn the_table_has_a_limit() {
     let mut table = Table::new(REAP, REAP / 3);
     for index in 0..MAX_MEMBERS {

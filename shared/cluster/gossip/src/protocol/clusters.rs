@@ -21,7 +21,7 @@ use super::{Presence, Protocol};
 use crate::{
     identity::{CheckedCodec, Identity},
     limits::MAX_MEMBERS,
-    member::{DepartureFacts, Record},
+    member::{DepartureFacts, INHERITED, Record},
     tags,
     wire::Knowledge,
 };
@@ -53,7 +53,7 @@ impl Expelled {
 
 impl Record {
     pub(crate) fn cluster(&self) -> Option<ClusterId> {
-        self.tags.get(tags::CLUSTER)?.parse().ok()
+        self.tags.get(tags::CLUSTER).filter(|_| self.revision != INHERITED)?.parse().ok()
     }
 
     fn datacenter(&self) -> &str {
@@ -206,8 +206,11 @@ impl Protocol {
         self.expelled.0.insert(identity.address, identity.generation);
         self.table.remove(identity);
         let Some(held) = self.foca_identity(identity) else { return };
-        // A former member at this address is down.
-        self.table.observe(held, DepartureFacts { down: true, ..DepartureFacts::default() }, now);
+        // A former member at this address is down. The expelled process is not, and may be accepted later.
+        let former = self.table.record_at(identity.address).map(|former| former.identity);
+        if let Some(former) = former.filter(|former| former.generation < identity.generation) {
+            self.table.observe(former, DepartureFacts { down: true, ..DepartureFacts::default() }, now);
+        }
         let removed = self.foca.apply_many([Update::down(held)].into_iter(), false, &mut self.events);
         if let Err(error) = removed.and_then(|()| self.foca.handle_timer(Timer::RemoveDown(held), &mut self.events)) {
             tracing::debug!(%error, "cannot remove identity");

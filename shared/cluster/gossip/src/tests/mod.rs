@@ -1,4 +1,5 @@
 //! Tests of a whole pool: with sockets, and in simulated time.
 
+mod clusters;
 mod pool;
 mod simulation;

@@ -28,7 +28,7 @@ impl Network {
     }
 
     /// Advances the time until `holds` is true, which is checked every 10 ms. Panics after `limit`.
-    fn until(&mut self, what: &str, limit: Duration, holds: impl Fn(&Self) -> bool) {
+    pub(super) fn until(&mut self, what: &str, limit: Duration, holds: impl Fn(&Self) -> bool) {
         let from = self.now;
         while !holds(self) {
             assert!(self.now < from + limit, "{what}: not within {limit:?}\n{}", self.report());
