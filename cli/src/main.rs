@@ -12,13 +12,11 @@ mod consul_syntax;
 mod container;
 mod help;
 
-use std::{
-    io::{self, Write},
-    process::ExitCode,
-};
+use std::{io, process::ExitCode};
 
 use arguments::Command;
 use lictor_api_client::permission_advice;
+use lictor_terminal::warning::warn;
 use tikv_jemallocator::Jemalloc;
 
 /// Servers free most memory on another thread than they allocated it, which takes the C library a quarter of the time of
@@ -28,7 +26,7 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 
 fn main() -> ExitCode {
     if let Err(error) = container::enter() {
-        let _ = writeln!(io::stderr(), "{error:#}");
+        warn(&format!("{error:#}"));
         return ExitCode::FAILURE;
     }
     command_line()
@@ -56,10 +54,9 @@ async fn command_line() -> ExitCode {
 
 /// Prints an error, and how to avoid it if that is known.
 async fn print_error(error: &anyhow::Error) {
-    // Ignored: there is no other place to report an error.
-    let _ = writeln!(io::stderr(), "{error:#}");
+    warn(&format!("{error:#}"));
     if let Some(advice) = permission_advice::advice(error).await {
-        let _ = writeln!(io::stderr(), "{advice}.");
+        warn(&format!("{advice}."));
     }
 }
 

@@ -2,11 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    io::{self, Write},
     time::{Duration, Instant},
 };
 
 use lictor_registry::history::Position;
+use lictor_terminal::warning::warn_line;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{
@@ -28,8 +28,7 @@ impl Default for Progress {
 
 /// Prints a line on standard error.
 pub fn say(line: &str) {
-    // Ignored: there is no other place for messages.
-    let _ = writeln!(io::stderr(), "{line}");
+    warn_line(line);
 }
 
 /// The progress of all kinds of objects.

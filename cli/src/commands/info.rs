@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, io, process::ExitCode};
 use anyhow::Context;
 use clap::Args;
 use lictor_api_client::target::{self, HttpFlags};
-use lictor_terminal::format::{FormatFlags, json};
+use lictor_terminal::{
+    format::{FormatFlags, json},
+    text::field,
+};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -42,7 +45,7 @@ fn text(sections: &BTreeMap<String, BTreeMap<String, Value>>) -> String {
         text.push_str(&format!("{section}:\n"));
         for (key, value) in values {
             let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            text.push_str(&format!("\t{key} = {value}\n"));
+            text.push_str(&format!("\t{key} = {}\n", field(&value)));
         }
     }
     text

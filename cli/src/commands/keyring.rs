@@ -10,6 +10,7 @@ use lictor_api_client::{
     target::{self, HttpFlags},
 };
 use lictor_gossip::GossipKey;
+use lictor_terminal::text::field;
 use serde::Deserialize;
 
 const PATH: &str = "/v1/operator/keyring";
@@ -124,7 +125,7 @@ enum KeyFilter {
 fn listed(pools: &[Pool], which: KeyFilter) -> String {
     let mut text = String::new();
     for pool in pools {
-        let name = if pool.wan { "WAN".into() } else { format!("{} (LAN)", pool.datacenter) };
+        let name = if pool.wan { "WAN".into() } else { format!("{} (LAN)", field(&pool.datacenter)) };
         text.push_str(&format!("\n{name}:\n"));
         for (key, count) in if which == KeyFilter::Primary { &pool.primary_keys } else { &pool.keys } {
             text.push_str(&format!("  {key} [{count}/{}]\n", pool.num_nodes));

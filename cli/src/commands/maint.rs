@@ -13,6 +13,7 @@ use lictor_api_client::{
 use lictor_registry::model::{Drain, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use lictor_terminal::{
     format::{FormatFlags, json},
+    text::field,
     warning::warn,
 };
 use serde::{Deserialize, Serialize};
@@ -112,8 +113,8 @@ struct Maintained {
 
 impl Maintained {
     fn text(&self) -> String {
-        let field = if self.kind == "Node" { "Name:  " } else { "ID:    " };
-        format!("{}:\n  {field} {}\n  Reason: {}\n\n", self.kind, self.name, self.reason)
+        let label = if self.kind == "Node" { "Name:  " } else { "ID:    " };
+        format!("{}:\n  {label} {}\n  Reason: {}\n\n", self.kind, field(&self.name), field(&self.reason))
     }
 }
 

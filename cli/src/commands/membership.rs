@@ -1,9 +1,6 @@
 //! `join`, `leave`, `force-leave` and `reload`: each sends one request and prints Consul's message.
 
-use std::{
-    io::{self, Write},
-    process::ExitCode,
-};
+use std::{io, process::ExitCode};
 
 use anyhow::Context;
 use clap::{Args, builder::NonEmptyStringValueParser};
@@ -11,6 +8,7 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
+use lictor_terminal::warning::warn;
 
 const JOIN_EXAMPLES: &str = "\
 Examples:
@@ -67,7 +65,7 @@ pub async fn join(flags: JoinFlags, out: &mut impl io::Write) -> anyhow::Result<
         anyhow::bail!(errors.join("\n"));
     }
     for error in errors {
-        writeln!(io::stderr(), "{error}")?;
+        warn(&error);
     }
     writeln!(out, "Successfully joined cluster by contacting {joined} nodes.")?;
     Ok(ExitCode::SUCCESS)

@@ -8,6 +8,7 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
+use lictor_terminal::text::{self, paragraph};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -44,7 +45,7 @@ pub async fn run(flags: MonitorFlags, out: &mut impl io::Write) -> anyhow::Resul
             stopped = tokio::signal::ctrl_c() => return Ok(stopped.map(|()| ExitCode::SUCCESS)?),
         };
         let Ok(Some(lines)) = piece else { break };
-        out.write_all(&lines)?;
+        out.write_all(&text::bytes(&lines, paragraph))?;
         out.flush()?;
     }
     writeln!(out, "\nRemote side ended the monitor! This usually means that the\nremote side has exited or crashed.")?;

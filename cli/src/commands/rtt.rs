@@ -9,6 +9,7 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
+use lictor_terminal::text::field;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -97,7 +98,12 @@ pub async fn run(flags: RttFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
         }
     };
     let milliseconds = between(&entries, &nodes[0], &nodes[1])? * 1000.0;
-    writeln!(out, "Estimated {} <-> {} rtt: {milliseconds:.3} ms (using {pool} coordinates)", nodes[0], nodes[1])?;
+    writeln!(
+        out,
+        "Estimated {} <-> {} rtt: {milliseconds:.3} ms (using {pool} coordinates)",
+        field(&nodes[0]),
+        field(&nodes[1])
+    )?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -3,11 +3,7 @@
 //! This module contains only the flags. `lictor_watch` implements watches, also for those in an agent's
 //! configuration. Without a handler the command prints the current state and exits, as in Consul.
 
-use std::{
-    io::{self, Write},
-    process::ExitCode,
-    time::Duration,
-};
+use std::{io, process::ExitCode, time::Duration};
 
 use anyhow::{Context, anyhow};
 use clap::Args;
@@ -16,7 +12,7 @@ use lictor_api_client::{
     target::{self, HttpFlags},
 };
 use lictor_net::outbound::Outbound;
-use lictor_terminal::format::indented;
+use lictor_terminal::{format::indented, warning::warn};
 use lictor_watch::{Changes, Handler, HandlerError, Post, Seen, Source, Subject, WAIT_MINUTES, Wanted, shell};
 use serde_json::Value;
 
@@ -126,9 +122,8 @@ pub async fn run(flags: WatchFlags, out: &mut impl io::Write) -> anyhow::Result<
     }
 }
 
-/// Ignored: there is no other place to report an error.
 fn complain(sentence: String) {
-    let _ = writeln!(io::stderr(), "{sentence}");
+    warn(&sentence);
 }
 
 fn wanted(flags: &WatchFlags) -> Wanted {

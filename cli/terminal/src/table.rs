@@ -1,4 +1,9 @@
-//! Text tables with columns as wide as their widest field, for all commands that print tables.
+//! Text tables with columns as wide as their widest field, for all commands that print tables. Control
+//! characters are escaped if standard output is a terminal.
+
+use std::borrow::Cow;
+
+use crate::text;
 
 /// The gap between two columns.
 const GAP: &str = "  ";
@@ -12,11 +17,13 @@ pub fn aligned(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> 
 
 /// Formats a table without a header, with `gap` between the columns. The last column is not padded.
 pub fn lines(rows: &[Vec<String>], gap: &str) -> String {
+    let rows: Vec<Vec<Cow<'_, str>>> =
+        rows.iter().map(|row| row.iter().map(|field| text::field(field)).collect()).collect();
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width_of = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|field| width(field)).max();
     let widths: Vec<usize> = (0..columns).map(|column| width_of(column).unwrap_or(0)).collect();
     let mut text = String::new();
-    for row in rows {
+    for row in &rows {
         for (column, (field, width)) in row.iter().zip(&widths).enumerate() {
             if column + 1 == row.len() {
                 text.push_str(field);

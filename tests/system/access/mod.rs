@@ -11,4 +11,5 @@ mod jwt;
 mod login;
 mod private_files;
 pub mod rules;
+mod terminal;
 pub mod tls;

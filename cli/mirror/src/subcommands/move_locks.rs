@@ -10,6 +10,7 @@ use anyhow::{Context, bail};
 use futures_util::future::try_join_all;
 use lictor_api_client::keys::{Entry, path};
 use lictor_base::duration;
+use lictor_terminal::text::field;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
@@ -58,7 +59,7 @@ pub async fn run(flags: MoveLocksFlags, out: &mut impl io::Write) -> anyhow::Res
     let moves = try_join_all(held.iter().map(|(key, copy)| move_lock(&registries, &session, key, copy)));
     timeout(limit, moves).await.context("not all locks were free in time; run this again")??;
     for (key, _) in held {
-        writeln!(out, "{key}")?;
+        writeln!(out, "{}", field(&key))?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -6,7 +6,10 @@ use std::{fmt::Write, io};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::Args;
-use lictor_terminal::format::{FormatFlags, indented};
+use lictor_terminal::{
+    format::{FormatFlags, indented},
+    text::{field, paragraph},
+};
 use serde_json::Value;
 
 /// How to print.
@@ -75,7 +78,7 @@ impl Lines {
 
     /// Adds a line with the value of a field.
     fn of(self, label: &str, row: &Value, key: &str) -> Self {
-        self.line(label, &plain(&row[key]))
+        self.line(label, &field(&plain(&row[key])))
     }
 
     /// Adds a line with the value of a field, unless it is empty.
@@ -126,14 +129,14 @@ impl Lines {
         }
         let _ = writeln!(self.text, "{}{title}:", self.indent);
         for thing in things {
-            let _ = writeln!(self.text, "{}   {}", self.indent, text(thing));
+            let _ = writeln!(self.text, "{}   {}", self.indent, field(&text(thing)));
         }
     }
 
     fn block(mut self, label: &str, text: &str) -> Self {
         let _ = writeln!(self.text, "{}{label}:", self.indent);
         for line in text.lines() {
-            let _ = writeln!(self.text, "{}{line}", self.indent);
+            let _ = writeln!(self.text, "{}{}", self.indent, paragraph(line));
         }
         self
     }
@@ -149,8 +152,9 @@ pub fn policy(row: &Value, meta: bool) -> String {
 /// A policy template. The flag adds the schema of its variables.
 pub fn template(row: &Value, meta: bool) -> String {
     let lines = Lines::new("", 18).of("Name", row, "TemplateName").of("Description", row, "Description");
-    let lines = lines.line("Input variables", if plain(&row["Schema"]).is_empty() { "none" } else { "name" });
-    let lines = if meta { lines.maybe("Schema", row, "Schema") } else { lines };
+    let schema = plain(&row["Schema"]);
+    let lines = lines.line("Input variables", if schema.is_empty() { "none" } else { "name" });
+    let lines = if meta && !schema.is_empty() { lines.line("Schema", &paragraph(&schema)) } else { lines };
     lines.block("Rules", &plain(&row["Template"])).text
 }
 
@@ -185,12 +189,12 @@ pub fn expanded_token(row: &Value, meta: bool) -> String {
     let mut text = token(row, meta);
     for role in list(&row["ExpandedRoles"]) {
         let lines = Lines::new("      ", 14).of("ID", role, "ID").of("Description", role, "Description");
-        let _ = write!(text, "Role {}:\n{}", plain(&role["Name"]), lines.grants(role).text);
+        let _ = write!(text, "Role {}:\n{}", field(&plain(&role["Name"])), lines.grants(role).text);
     }
     for policy in list(&row["ExpandedPolicies"]) {
         let lines = Lines::new("      ", 14).of("ID", policy, "ID").of("Description", policy, "Description");
         let lines = lines.maybe("Datacenters", policy, "Datacenters").block("Rules", &plain(&policy["Rules"]));
-        let _ = write!(text, "Policy {}:\n{}", plain(&policy["Name"]), lines.text);
+        let _ = write!(text, "Policy {}:\n{}", field(&plain(&policy["Name"])), lines.text);
     }
     let lines = Lines::new("", 18).of("Default Policy", row, "AgentACLDefaultPolicy");
     let lines = lines.of("Down Policy", row, "AgentACLDownPolicy").of("Resolved By", row, "ResolvedByAgent");
@@ -230,7 +234,7 @@ fn rule_lines(lines: Lines, row: &Value, meta: bool) -> Lines {
 }
 
 fn entry(row: &Value, lines: Lines) -> String {
-    format!("{}:\n{}", plain(&row["Name"]), lines.text)
+    format!("{}:\n{}", field(&plain(&row["Name"])), lines.text)
 }
 
 /// A value without quotes. List items are separated by commas.

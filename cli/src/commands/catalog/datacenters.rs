@@ -8,7 +8,10 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
-use lictor_terminal::format::{FormatFlags, json};
+use lictor_terminal::{
+    format::{FormatFlags, json},
+    text::field,
+};
 
 /// Flags of `catalog datacenters`.
 #[derive(Args, Debug)]
@@ -32,7 +35,7 @@ pub async fn run(flags: DatacentersFlags, out: &mut impl io::Write) -> anyhow::R
         return Ok(ExitCode::SUCCESS);
     }
     for name in names {
-        writeln!(out, "{name}")?;
+        writeln!(out, "{}", field(&name))?;
     }
     Ok(ExitCode::SUCCESS)
 }

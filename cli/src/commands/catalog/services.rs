@@ -11,6 +11,7 @@ use lictor_api_client::{
 use lictor_terminal::{
     format::{FormatFlags, json},
     table,
+    text::field,
 };
 use serde::Deserialize;
 
@@ -74,7 +75,7 @@ pub async fn run(flags: ServicesFlags, out: &mut impl io::Write) -> anyhow::Resu
             let rows: Vec<Vec<String>> = services.into_iter().map(|(name, tags)| vec![name, tags.join(",")]).collect();
             table::lines(&rows, TAGS_GAP)
         }
-        (false, false) => services.into_keys().map(|name| name + "\n").collect(),
+        (false, false) => services.into_keys().map(|name| format!("{}\n", field(&name))).collect(),
     };
     write!(out, "{text}")?;
     Ok(ExitCode::SUCCESS)

@@ -30,6 +30,7 @@ use lictor_api_client::{
     target::{self, HttpFlags},
 };
 use lictor_base::duration;
+use lictor_terminal::text::field;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use self::{
@@ -132,7 +133,7 @@ pub async fn run(mut flags: DebugFlags, out: &mut impl io::Write) -> anyhow::Res
         };
         let follow = async { timeout(flags.duration, follow).await.map_or(Ok(()), |ended| ended.map(|_| ())) };
         let ((), line) = tokio::try_join!(follow, take_profile(&agent, profile.as_mut(), span))?;
-        line.map_or(Ok(()), |line| Ok(writeln!(out, "  {line}")?))
+        line.map_or(Ok(()), |line| Ok(writeln!(out, "  {}", field(&line))?))
     };
     let ended = tokio::select! {
         ended = capture => ended.map(|()| false),
@@ -202,7 +203,7 @@ async fn ask(
             if matches!(error, ClientError::NoAnswer { .. }) && bundle.is_empty() {
                 return Err(error.into());
             }
-            writeln!(out, "  {}: {error}", question.file)?;
+            writeln!(out, "  {}: {}", question.file, field(&error.to_string()))?;
             bundle.refuse(*capture, path, error);
         }
     }
@@ -270,7 +271,7 @@ async fn look(
             }
             Err(error) => {
                 let is_refused = matches!(error, ClientError::Status { .. });
-                writeln!(out, "  {}: {error}", METRICS.file)?;
+                writeln!(out, "  {}: {}", METRICS.file, field(&error.to_string()))?;
                 into.lacks(error);
                 if is_refused {
                     break;

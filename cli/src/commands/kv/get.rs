@@ -13,7 +13,11 @@ use lictor_api_client::{
     keys::{Entry, entries, path},
     target::{self, HttpFlags},
 };
-use lictor_terminal::{table, warning::warn};
+use lictor_terminal::{
+    table,
+    text::{self, field},
+    warning::warn,
+};
 
 use super::named;
 
@@ -70,7 +74,7 @@ pub async fn run(flags: GetFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
         let query = query.pair("keys", "").pair("separator", &flags.separator).read(&flags.http);
         let answer = agent.find(query.as_str()).await?;
         let keys: Vec<String> = if answer.found { agent.decode(query.as_str(), &answer.body)? } else { Vec::new() };
-        keys.iter().try_for_each(|key| writeln!(out, "{key}"))?;
+        keys.iter().try_for_each(|key| writeln!(out, "{}", field(key)))?;
         return Ok(ExitCode::SUCCESS);
     }
     let query = if flags.recurse { query.pair("recurse", "") } else { query };
@@ -95,8 +99,8 @@ pub async fn run(flags: GetFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
             }
             continue;
         }
-        write!(out, "{}:", entry.key)?;
-        out.write_all(&value(&flags, entry)?)?;
+        write!(out, "{}:", field(&entry.key))?;
+        out.write_all(&text::bytes(&value(&flags, entry)?, field))?;
         writeln!(out)?;
     }
     Ok(ExitCode::SUCCESS)

@@ -8,7 +8,7 @@ use lictor_api_client::{
     keys::path,
     target::{self, HttpFlags},
 };
-use lictor_terminal::input;
+use lictor_terminal::{input, text::field};
 
 use super::export_format;
 
@@ -47,7 +47,7 @@ pub async fn run(flags: ImportFlags, out: &mut impl io::Write) -> anyhow::Result
         let query = path(&key).pair("flags", &entry.flags.to_string()).maybe("ns", entry.namespace.as_deref());
         let written = agent.put(query.in_datacenter(&flags.http).as_str(), entry.value).await;
         written.with_context(|| format!("Error! Failed writing data for key {key}"))?;
-        writeln!(out, "Imported: {key}")?;
+        writeln!(out, "Imported: {}", field(&key))?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -8,6 +8,7 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
+use lictor_terminal::text::field;
 
 use super::file;
 
@@ -47,7 +48,7 @@ pub async fn run(flags: DeregisterFlags, out: &mut impl io::Write) -> anyhow::Re
     for id in ids {
         let query = Query::of("/v1/agent/service/deregister", &id);
         agent.put(query.as_str(), "").await.with_context(|| format!("Error deregistering service {id:?}"))?;
-        writeln!(out, "Deregistered service: {id}")?;
+        writeln!(out, "Deregistered service: {}", field(&id))?;
     }
     Ok(ExitCode::SUCCESS)
 }

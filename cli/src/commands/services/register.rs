@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, io, path::PathBuf, process::ExitCode};
 use anyhow::{Context, bail};
 use clap::Args;
 use lictor_api_client::target::{self, HttpFlags};
+use lictor_terminal::text::field;
 use serde_json::{Map, Value, json};
 
 use super::file;
@@ -87,7 +88,7 @@ pub async fn run(flags: RegisterFlags, out: &mut impl io::Write) -> anyhow::Resu
     for (name, body) in services {
         let answer = agent.put("/v1/agent/service/register", body.to_string()).await;
         answer.with_context(|| format!("Error registering service {name:?}"))?;
-        writeln!(out, "Registered service: {name}")?;
+        writeln!(out, "Registered service: {}", field(&name))?;
     }
     Ok(ExitCode::SUCCESS)
 }

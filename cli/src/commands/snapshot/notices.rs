@@ -1,8 +1,7 @@
 //! Prints what the servers tell the operator in the headers of a saved or restored snapshot.
 
-use std::io::{self, Write};
-
 use hyper::{HeaderMap, header::HeaderValue};
+use lictor_terminal::warning::warn;
 
 const WARNING: &str = "x-lictor-warning";
 const PREVIOUS_SERVER: &str = "x-lictor-previous-server";
@@ -17,6 +16,6 @@ pub fn print(headers: &HeaderMap) {
     let previous = previous
         .map(|(path, server)| format!("The previous state is saved in {} on the server {}", text(path), text(server)));
     for line in warnings.chain(previous) {
-        let _ = writeln!(io::stderr(), "{line}");
+        warn(&line);
     }
 }
