@@ -3,6 +3,8 @@
 //! After the preface, HTTP/2 limits the peer: the streams per connection, the size of headers (16 KiB)
 //! and messages, and the number of streams that it may open and reset before the connection is closed
 //! (20, against "rapid reset" attacks). These are h2's defaults, which the ports set explicitly.
+//!
+//! Where the servers' port requires a certificate, a peer without one can only request one. Its connection ends after a short time.
 
 use std::{
     io,
@@ -10,12 +12,13 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use futures_util::{Stream, stream};
 use lictor_net::{
-    limits::{Acceptor, ConnectionPermit},
-    tls::{IncomingConnection, PeerCell, Port, Tls},
+    limits::{Acceptor, Claimant, Lease, Paced},
+    tls::{IncomingConnection, Peer, PeerCell, Port, Tls},
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
@@ -46,10 +49,15 @@ pub fn bounded_server() -> Server {
 
 /// The length of the HTTP/2 preface (RFC 9113, section 3.4). After it, pings detect a dead peer.
 const PREFACE_BYTES: usize = 24;
+/// The lifetime of a connection without the required certificate.
+const ANONYMOUS_LIMIT: Duration = Duration::from_secs(30);
 
 /// An accepted connection and its permit.
 pub struct Connection {
-    stream: Either<TcpStream, Box<IncomingConnection>>,
+    stream: Paced<Either<TcpStream, Box<IncomingConnection>>>,
+    seen: PeerCell,
+    /// The end of the connection, while it lacks a required certificate.
+    expiry: Option<Pin<Box<Sleep>>>,
     remote: Option<SocketAddr>,
     /// A byte that was read ahead by [`Connection::first_byte`].
     ahead: Option<u8>,
@@ -57,7 +65,7 @@ pub struct Connection {
     awaited: Option<(usize, Pin<Box<Sleep>>)>,
     closed: CancellationToken,
     _closes: DropGuard,
-    _seat: ConnectionPermit,
+    _seat: Lease,
 }
 
 /// The peer of a connection, available to its requests.
@@ -71,7 +79,15 @@ pub struct ConnectInfo {
     pub closed: CancellationToken,
 }
 
-/// Accepts connections from `listener` within the limits of `door`, with TLS if given. The stream never ends.
+impl ConnectInfo {
+    /// The peer of a call.
+    #[must_use]
+    pub fn claimant(extensions: &http::Extensions) -> Claimant {
+        Claimant::client(extensions.get::<Self>().and_then(|info| info.remote).map(|address| address.ip()))
+    }
+}
+
+/// Accepts connections from `listener` within the limits of `acceptor`, with TLS if given. The stream never ends.
 pub fn accept(
     listener: TcpListener,
     tls: Option<(Arc<Tls>, Port)>,
@@ -86,11 +102,33 @@ pub fn accept(
             None => Either::Left(stream),
             Some((tls, port)) => Either::Right(Box::new(IncomingConnection::new(stream, tls.clone(), *port))),
         };
+        let seen = match &stream {
+            Either::Left(_) => PeerCell::default(),
+            Either::Right(secured) => secured.seen(),
+        };
+
+        let needs_certificate = matches!(&tls, Some((tls, Port::Rpc)) if tls.rpc_verifies());
+        let expiry = needs_certificate.then(|| Box::pin(sleep(ANONYMOUS_LIMIT)));
+        let mut stream = Paced::new(stream);
+        if acceptor.is_for_nodes() && !needs_certificate {
+            stream.trust();
+        }
+
         let awaited = Some((PREFACE_BYTES, Box::pin(sleep(acceptor.first_words()))));
         let closed = CancellationToken::new();
         let _closes = closed.clone().drop_guard();
         Some((
-            Ok(Connection { stream, remote, ahead: None, awaited, closed, _closes, _seat: connection_permit }),
+            Ok(Connection {
+                stream,
+                seen,
+                expiry,
+                remote,
+                ahead: None,
+                awaited,
+                closed,
+                _closes,
+                _seat: connection_permit,
+            }),
             (listener, tls, acceptor),
         ))
     })
@@ -106,17 +144,24 @@ impl Connection {
         self.ahead = Some(first);
         Ok(first)
     }
+
+    fn check_expiry(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        let Some(expiry) = &mut self.expiry else { return Ok(()) };
+        if matches!(self.seen.peer(), Peer::Server { .. } | Peer::Client { .. }) {
+            self.expiry = None;
+            self.stream.trust();
+        } else if expiry.as_mut().poll(cx).is_ready() {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        Ok(())
+    }
 }
 
 impl Connected for Connection {
     type ConnectInfo = ConnectInfo;
 
     fn connect_info(&self) -> ConnectInfo {
-        let seen = match &self.stream {
-            Either::Left(_) => PeerCell::default(),
-            Either::Right(arrival) => arrival.seen(),
-        };
-        ConnectInfo { remote: self.remote, seen, closed: self.closed.clone() }
+        ConnectInfo { remote: self.remote, seen: self.seen.clone(), closed: self.closed.clone() }
     }
 }
 
@@ -128,6 +173,7 @@ impl AsyncRead for Connection {
             buffer.put_slice(&[first]);
             return Poll::Ready(Ok(()));
         }
+        self.check_expiry(cx)?;
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
         let Some((missing, limit)) = &mut self.awaited else { return read };
@@ -143,6 +189,7 @@ impl AsyncRead for Connection {
 
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.check_expiry(cx)?;
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 
@@ -151,6 +198,7 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         pieces: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.check_expiry(cx)?;
         Pin::new(&mut self.stream).poll_write_vectored(cx, pieces)
     }
 
@@ -159,6 +207,7 @@ impl AsyncWrite for Connection {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.check_expiry(cx)?;
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 

@@ -3,7 +3,8 @@
 //! The `.proto` files are in `proto/`, by package. The generated code is committed in `src/generated/` (see
 //! `tests/generated.rs`), so builds do not need protoc. Only `convert` uses the generated model types; other
 //! code uses `encode_command` and its counterparts. `client` sends requests to servers, `connection` accepts
-//! connections on a port, `frames` is the format of state files, `levels` finds the level that a message needs, `origin` adds the caller's cluster to requests, and
+//! connections on a port, `metering` counts the memory of their calls, `frames` is the format of state files,
+//! `levels` finds the level that a message needs, `origin` adds the caller's cluster to requests, and
 //! `trace_spans` creates spans for them.
 //!
 //! Applications only need [`v1`]. Everything else requires the feature `node`.
@@ -18,6 +19,8 @@ pub mod convert;
 pub mod frames;
 #[cfg(feature = "node")]
 pub mod levels;
+#[cfg(feature = "node")]
+pub mod metering;
 #[cfg(feature = "node")]
 pub mod origin;
 #[cfg(feature = "node")]

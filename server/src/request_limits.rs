@@ -67,7 +67,9 @@ impl RequestLimiter {
 impl Limiters {
     fn sheds(&self, limiter: Option<&RateLimiter>, refusal: ExceededLimit) -> bool {
         let is_excess = limiter.is_some_and(|limiter| limiter.take(Instant::now()).is_err());
-        if is_excess {
+        if is_excess && self.settings.is_enforced {
+            refusal.report(None);
+        } else if is_excess {
             refusal.count();
         }
         is_excess && self.settings.is_enforced

@@ -11,7 +11,7 @@ use lictor_doctor::Notices;
 use lictor_gossip::Pool;
 use lictor_net::tls::Tls;
 use lictor_node::{ConnectionProbe, JoinTargets, NodeContext, Role, RoleError};
-use lictor_proto::{client::Client, origin::Origin, trace_spans::TracedService};
+use lictor_proto::{client::Client, metering::Metered, origin::Origin, trace_spans::TracedService};
 use lictor_registry::view::Reader;
 use tokio::net::TcpListener;
 use uuid::Uuid;
@@ -23,7 +23,7 @@ use crate::{
     enrollment::{EnrollmentService, RemoteLookups},
     execute::Executor,
     fanout::Fanout,
-    grpc::{self, DirectRaft, PeerAuthorization, RegistryService, ServerParts},
+    grpc::{self, CallMemory, DirectRaft, PeerAuthorization, RegistryService, ServerParts},
     last_seen,
     leader::{
         Duties, drains, leaving, reachability,
@@ -306,7 +306,9 @@ fn serve(
     tls: &Arc<Tls>,
     tasks: &Tasks,
 ) {
-    let registry = PeerAuthorization::new(TracedService::nodes(registry.into_server()), tls, &config.datacenter);
+    let policy = CallMemory::new(config.http_limits.memory_per_client);
+    let registry = Metered { service: TracedService::nodes(registry.into_server()), policy };
+    let registry = PeerAuthorization::new(registry, tls, &config.datacenter);
     let raft = raft.service();
     let direct = DirectRaft::new(raft.direct(), tls, &config.datacenter);
     let raft = PeerAuthorization::new(raft, tls, &config.datacenter);

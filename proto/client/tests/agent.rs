@@ -106,6 +106,7 @@ impl Registry {
             tasks: tasks.clone(),
             connections: Connections::default(),
             streams_per_client: usize::MAX,
+            memory_per_client: usize::MAX,
         });
         tasks
     }

@@ -1,6 +1,7 @@
 //! A client for the servers' internal Registry service that uses the types of a node.
 //!
-//! The client keeps one connection per server and reconnects as needed. It does not know the leader and does not retry:
+//! The client keeps one connection per server, more for many blocking queries, and reconnects as needed.
+//! It does not know the leader and does not retry:
 //! `lictor_backend::forward` does both. `requests` sends the requests of a node's backend, `writes` sends its batched
 //! writes, `fetch` reads long responses, `errors` maps error responses, and `connect` establishes connections with and
 //! without TLS.
@@ -47,6 +48,8 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// The most cached connections. A client talks to a handful of servers in a handful of
 /// datacenters, so beyond this number most connections are to former addresses.
 const MAX_CONNECTIONS: usize = 128;
+/// The most HTTP requests on one connection: half of what a server accepts, so that other calls never wait for a stream.
+const FETCHES_OF_CONNECTION: usize = 1024;
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 /// An idle connection whose peer has disappeared is closed after the sum of these two times.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -66,7 +69,7 @@ type TokenProvider = Arc<dyn Fn() -> Credential + Send + Sync>;
 /// A client with one connection per server.
 #[derive(Default)]
 pub struct Client {
-    connections: Mutex<HashMap<String, Connection>>,
+    connections: Mutex<HashMap<String, Vec<Connection>>>,
     /// The name of this node, and its token.
     own: Option<(NodeName, TokenProvider)>,
     origin: Option<Origin>,
@@ -85,6 +88,8 @@ struct Connection {
     writes: Arc<WriteBatches<Server>>,
     /// [`Tls::renewals`] before it was opened. A server knows a peer only by the certificate of the handshake.
     renewals: u64,
+    /// Has a clone for each open HTTP request.
+    users: Arc<()>,
 }
 
 impl Client {
@@ -198,21 +203,36 @@ impl Client {
     }
 
     fn connection(&self, server: &str) -> Result<Connection, AskError> {
+        self.connection_with_fewer(usize::MAX, server)
+    }
+
+    /// The first connection with fewer than this many users.
+    fn connection_with_fewer(&self, users: usize, server: &str) -> Result<Connection, AskError> {
         let mut connections = self.connections.lock();
         let renewals = self.tls.renewals();
-        if let Some(connection) = connections.get(server).filter(|connection| connection.renewals == renewals) {
-            return Ok(connection.clone());
+        if let Some(open) = connections.get_mut(server) {
+            open.retain(|connection| connection.renewals == renewals);
+            if let Some(free) = open.iter().find(|connection| Arc::strong_count(&connection.users) <= users) {
+                return Ok(free.clone());
+            }
         }
+
+        if connections.len() >= MAX_CONNECTIONS {
+            // Requests in progress keep their connections. Current servers are connected again.
+            connections.clear();
+        }
+        let connection = self.connect(server, renewals)?;
+        connections.entry(server.to_owned()).or_default().push(connection.clone());
+        Ok(connection)
+    }
+
+    fn connect(&self, server: &str, renewals: u64) -> Result<Connection, AskError> {
         let endpoint = Endpoint::from_shared(format!("http://{server}"))
             .map_err(|error| AskError::Unsent(format!("invalid server address {server:?}: {error}")))?
             .connect_timeout(CONNECT_LIMIT)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_LIMIT)
             .keep_alive_while_idle(true);
-        if connections.len() >= MAX_CONNECTIONS {
-            // Requests in progress keep their connections. Current servers are connected again.
-            connections.clear();
-        }
         let connector = connect::plain(Some(UNACKNOWLEDGED_LIMIT));
         let channel = if self.tls.asks_by_tls() {
             endpoint.connect_with_connector_lazy(Secured::new(connector, self.tls.clone(), &self.datacenter))
@@ -221,9 +241,7 @@ impl Client {
         };
         let (service, origin) = (TracedChannel::new(channel, server), self.origin.clone());
         let channel = OriginChannel { service, origin, wants_relay: self.wants_relay, server: server.into() };
-        let connection = Connection { writes: WriteBatches::new(Server(channel.clone())), channel, renewals };
-        connections.insert(server.to_owned(), connection.clone());
-        Ok(connection)
+        Ok(Connection { writes: WriteBatches::new(Server(channel.clone())), channel, renewals, users: Arc::default() })
     }
 }
 

@@ -23,9 +23,9 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::{
-    Client, by,
+    Client, Connection, FETCHES_OF_CONNECTION, by,
     errors::{missing, refused, unreadable},
-    fetch,
+    fetch, registry,
 };
 use crate::internal::{
     self, BarrierRequest, ChangeServersReply, ChangeServersRequest, FetchRequest, FinishUpgradeRequest, RenewRequest,
@@ -90,8 +90,12 @@ impl Client {
     /// # Errors
     /// [`AskError`]. `Unsent` if the server is not ready.
     pub async fn fetch(&self, server: &str, fetch: &Fetch) -> Result<Fetched, AskError> {
-        let reply = self.registry(server)?.fetch(FetchRequest::from(fetch)).await.map_err(refused)?;
-        fetch::answer(reply.into_inner()).await
+        let Connection { channel, users, .. } = self.connection_with_fewer(FETCHES_OF_CONNECTION, server)?;
+        let reply = registry(channel).fetch(FetchRequest::from(fetch)).await.map_err(refused)?;
+        let replies = reply.into_inner().inspect(move |_| {
+            let _until_the_end = &users;
+        });
+        fetch::answer(replies).await
     }
 
     /// Renews a session at `server`. Returns whether it exists.

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
 use lictor_acl::Credential;
 use lictor_backend::{Fetch, Fetched};
+use lictor_net::limits::Claimant;
 use uuid::Uuid;
 
 use super::{
@@ -25,12 +26,13 @@ impl From<&Fetch> for FetchRequest {
             once: fetch.once,
             crossed: fetch.crossed,
             sender: fetch.sender.as_ref().map(Into::into),
+            claimant: fetch.claimant.number(),
         }
     }
 }
 
 impl From<FetchRequest> for Fetch {
-    /// The server sets no time limit: the caller cancels the request by dropping it.
+    /// The server sets no time limit: the caller cancels the request by dropping it. The claimant depends on the connection.
     fn from(request: FetchRequest) -> Self {
         Self {
             method: request.method,
@@ -43,6 +45,7 @@ impl From<FetchRequest> for Fetch {
             once: request.once,
             crossed: request.crossed,
             sender: request.sender.map(Into::into),
+            claimant: Claimant::AGENT,
         }
     }
 }

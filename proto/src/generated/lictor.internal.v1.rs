@@ -2349,6 +2349,9 @@ pub struct FetchRequest {
     /// Where a write has entered the cluster.
     #[prost(message, optional, tag = "8")]
     pub sender: ::core::option::Option<Sender>,
+    /// Separates the clients of the sending node, so that each has its own share. 1 to 4 are duties of the cluster.
+    #[prost(fixed64, tag = "9")]
+    pub claimant: u64,
 }
 /// The response. The first message has all fields, the following ones only the next part of the body.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -18,7 +18,6 @@ impl Inner {
         if request.extensions().get::<Peer>().is_none_or(|peer| *peer == Peer::Plain) {
             return Err(Status::permission_denied("certificates are issued over TLS only"));
         }
-        let _place = self.requests.try_acquire().map_err(|_| Status::resource_exhausted("too many requests"))?;
         let caller = Caller { is_certified: self.is_certified(&request), credential: access::shown(&request) };
         let reply = match enrollment.enroll(request.into_inner(), &caller).await {
             Ok(enrolled) => Reply::Enrolled(enrolled),

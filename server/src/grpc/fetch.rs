@@ -13,7 +13,6 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use lictor_backend::{ByteStream, Fetched};
 use lictor_proto::internal::FetchReply;
-use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 
 /// The most bytes of a body in one message.
@@ -24,15 +23,14 @@ pub struct FetchStream {
     head: Option<FetchReply>,
     body: Bytes,
     rest: Option<ByteStream>,
-    _place: OwnedSemaphorePermit,
 }
 
 impl FetchStream {
-    pub(super) fn new(mut fetched: Fetched, place: OwnedSemaphorePermit) -> Self {
+    pub(super) fn new(mut fetched: Fetched) -> Self {
         let rest = fetched.rest.take();
         let mut head = FetchReply::from(fetched);
         let body = mem::take(&mut head.body);
-        Self { head: Some(head), body, rest, _place: place }
+        Self { head: Some(head), body, rest }
     }
 }
 
@@ -62,11 +60,8 @@ impl Stream for FetchStream {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use futures_util::stream;
     use lictor_backend::BackendError;
-    use tokio::sync::Semaphore;
 
     use super::*;
 
@@ -75,13 +70,11 @@ mod tests {
         for (length, messages) in
             [(0, 1), (1, 1), (PIECE_BYTES, 1), (PIECE_BYTES + 1, 2), (3 * PIECE_BYTES, 3), (20 << 20, 80)]
         {
-            let places = Arc::new(Semaphore::new(1));
             let body: Bytes = (0..length).map(|place| u8::try_from(place % 251).unwrap()).collect::<Vec<_>>().into();
             let fetched = Fetched { status: 200, body: body.clone(), ..Fetched::default() };
-            let stream = FetchStream::new(fetched, places.clone().try_acquire_owned().unwrap());
-            assert_eq!(places.available_permits(), 0, "its slot is reserved until it ends");
+            let stream = FetchStream::new(fetched);
             let replies: Vec<FetchReply> = stream.map(Result::unwrap).collect().await;
-            assert_eq!((replies.len(), places.available_permits()), (messages, 1), "{length}");
+            assert_eq!(replies.len(), messages, "{length}");
             assert_eq!((replies[0].status, replies[0].body_bytes), (200, length as u64));
             assert!(replies.iter().all(|reply| reply.body.len() <= PIECE_BYTES));
             assert!(replies.iter().flat_map(|reply| &reply.body).eq(&body), "{length}");
@@ -90,7 +83,6 @@ mod tests {
 
     #[tokio::test]
     async fn forwarded_stream_ends_like_its_source() {
-        let place = || Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
         let fetched = |rest: Vec<Result<Bytes, BackendError>>| Fetched {
             status: 200,
             body: "ab".into(),
@@ -98,11 +90,11 @@ mod tests {
             rest_bytes: 3,
             ..Fetched::default()
         };
-        let whole = FetchStream::new(fetched(vec![Ok("c".into()), Ok(Bytes::new()), Ok("de".into())]), place());
+        let whole = FetchStream::new(fetched(vec![Ok("c".into()), Ok(Bytes::new()), Ok("de".into())]));
         let replies: Vec<FetchReply> = whole.map(Result::unwrap).collect().await;
         assert_eq!(replies[0].body_bytes, 5);
         assert_eq!(replies.iter().map(|reply| &reply.body[..]).collect::<Vec<_>>().concat(), b"abcde");
-        let broken = FetchStream::new(fetched(vec![Ok("c".into()), Err(BackendError::NoServers)]), place());
+        let broken = FetchStream::new(fetched(vec![Ok("c".into()), Err(BackendError::NoServers)]));
         let replies: Vec<_> = broken.collect().await;
         assert_eq!(replies.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, true, false]);
     }

@@ -8,7 +8,7 @@
 //! - `watch` is a stream with everything, `encoded_state` its initial state, and `subscribe` a stream of some services
 //!   and nodes, made of `encoded_parts`. `resumption` decides where they begin. `watchers` tracks which nodes hold one.
 //! - [`listen`] opens the port for this service and Raft's, and [`serve`] serves it; `direct` separates Raft's
-//!   connections. With TLS, `peer_authorization` restricts which methods a connection may call. `access` checks
+//!   connections. With TLS, `peer_authorization` restricts which methods a connection may call, and `memory` how much it may hold. `access` checks
 //!   permissions, and `same_history` the caller's cluster. `renaming` moves the rows of a renamed host before its stream begins.
 
 mod access;
@@ -17,6 +17,7 @@ mod encoded_parts;
 mod encoded_state;
 mod enroll;
 mod fetch;
+mod memory;
 mod operator;
 mod peer_authorization;
 mod renaming;
@@ -43,7 +44,8 @@ use lictor_net::{
 };
 use lictor_proto::{
     client::{MAX_MESSAGE_BYTES, PROTOCOL_VERSION},
-    connection, encode_cluster,
+    connection::{self, ConnectInfo},
+    encode_cluster,
     internal::{
         self, BarrierReply, BarrierRequest, ChangeServersReply, ChangeServersRequest, DescribeRequest, EnrollReply,
         EnrollRequest, FetchRequest, FinishUpgradeRequest, Heartbeat, NotLeader, Rejected, RenewReply, RenewRequest,
@@ -52,6 +54,7 @@ use lictor_proto::{
         registry_server::{Registry, RegistryServer},
         renew_reply, servers_reply,
     },
+    metering::{self, Meter},
 };
 use lictor_registry::{model::NodeName, view::Reader};
 use tokio::{net::TcpListener, sync::Semaphore, time::timeout};
@@ -64,15 +67,14 @@ use uuid::Uuid;
 
 use self::watchers::WatcherEntry;
 pub use self::{
-    direct::DirectRaft, fetch::FetchStream, operator::ArchiveStream, peer_authorization::PeerAuthorization,
-    same_history::SameHistory, subscribe::SubscribeStream, watch::HEARTBEAT, watch::WatchStream, watchers::Watchers,
+    direct::DirectRaft, fetch::FetchStream, memory::CallMemory, operator::ArchiveStream,
+    peer_authorization::PeerAuthorization, same_history::SameHistory, subscribe::SubscribeStream, watch::HEARTBEAT,
+    watch::WatchStream, watchers::Watchers,
 };
 use crate::{backend::ServerBackend, enrollment::EnrollmentService, execute::Executor, fanout::Fanout};
 
-/// The most concurrent writes and barriers. Further ones are rejected; the client retries.
-pub const MAX_REQUESTS: usize = 4096;
-/// The most concurrent requests to the HTTP API. Most of them are blocking queries that wait for a change.
-pub const MAX_FETCHES: usize = 16_384;
+/// The memory of a command in progress without its content, in bytes.
+const COMMAND_BYTES: usize = 2048;
 /// The most watch streams.
 pub const MAX_STREAMS: usize = 10_000;
 /// The most connections. Further ones are closed immediately. A sidecar has two.
@@ -80,7 +82,7 @@ pub const MAX_CONNECTIONS: usize = 2 * MAX_STREAMS;
 /// The most watch streams that receive an initial state at the same time. Others wait.
 pub const MAX_INITS: usize = 32;
 
-/// The most concurrent requests of one connection. Another server sends those of all its clients on one.
+/// The most concurrent requests of one connection.
 const MAX_REQUESTS_OF_CONNECTION: u32 = 2048;
 /// An idle connection whose peer has disappeared is closed after the sum of these two times.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -133,8 +135,6 @@ struct Inner {
     pool: Option<Pool>,
     watchers: Arc<Watchers>,
     datacenter: String,
-    requests: Semaphore,
-    fetches: Arc<Semaphore>,
     inits: Semaphore,
     whole: encoded_state::EncodedStateCache,
     parts: encoded_parts::EncodedPartCache,
@@ -158,8 +158,6 @@ impl RegistryService {
             pool,
             watchers: Arc::new(Watchers::new(MAX_STREAMS)),
             datacenter: datacenter.to_owned(),
-            requests: Semaphore::new(MAX_REQUESTS),
-            fetches: Arc::new(Semaphore::new(MAX_FETCHES)),
             inits: Semaphore::new(MAX_INITS),
             whole: encoded_state::EncodedStateCache::default(),
             parts: encoded_parts::EncodedPartCache::default(),
@@ -242,16 +240,13 @@ impl Registry for RegistryService {
     type WatchStream = WatchStream;
 
     async fn write(&self, request: Request<WriteRequest>) -> Result<Response<WriteReply>, Status> {
+        Meter::of(request.extensions()).hold(request.get_ref().commands.len() * COMMAND_BYTES)?;
         let (relays, WriteRequest { commands, tokens }) = (self.inner.relays(&request), request.into_inner());
-        let places =
-            u32::try_from(commands.len()).ok().and_then(|count| self.inner.requests.try_acquire_many(count).ok());
-        let _places = places.ok_or_else(|| Status::resource_exhausted("too many requests"))?;
         Ok(Response::new(WriteReply { outcomes: self.inner.propose(commands, &tokens, relays).await }))
     }
 
     async fn barrier(&self, request: Request<BarrierRequest>) -> Result<Response<BarrierReply>, Status> {
         self.inner.authorize_node(&request).await?;
-        let _place = self.inner.requests.try_acquire().map_err(|_| Status::resource_exhausted("too many requests"))?;
         let reply = match self.inner.execute(backend::Request::Barrier, &self.inner.caller(&request)).await {
             Ok(backend::Response::Index(index)) => barrier_reply::Reply::Index(index.0),
             Err(AskError::NotLeader { leader }) => barrier_reply::Reply::NotLeader(not_leader(leader)),
@@ -272,9 +267,11 @@ impl Registry for RegistryService {
     }
 
     async fn fetch(&self, request: Request<FetchRequest>) -> Result<Response<FetchStream>, Status> {
-        let place = self.inner.fetches.clone().try_acquire_owned();
-        let place = place.map_err(|_| Status::resource_exhausted("too many requests"))?;
-        let fetch = backend::Fetch::from(request.into_inner());
+        // The HTTP interface counts the request, for the client behind the calling node.
+        Meter::of(request.extensions()).release();
+        let claimant = ConnectInfo::claimant(request.extensions()).behind(request.get_ref().claimant);
+        let fetch = backend::Fetch { claimant, ..request.into_inner().into() };
+
         let is_repeatable = !fetch.once;
         let fetched = match self.inner.executor.limiter.sheds_read(&fetch) {
             true => Some(backend::Fetched { status: 429, body: SHED.into(), ..backend::Fetched::default() }),
@@ -285,7 +282,7 @@ impl Registry for RegistryService {
         if fetched.status >= 500 && is_repeatable && self.inner.tasks.stopping().is_cancelled() {
             return Err(Status::unavailable("this server is stopping"));
         }
-        Ok(Response::new(FetchStream::new(fetched, place)))
+        Ok(Response::new(FetchStream::new(fetched)))
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewReply>, Status> {
@@ -301,7 +298,6 @@ impl Registry for RegistryService {
 
     async fn watching(&self, request: Request<WatchingRequest>) -> Result<Response<WatchingReply>, Status> {
         self.inner.authorize_node(&request).await?;
-        let _place = self.inner.requests.try_acquire().map_err(|_| Status::resource_exhausted("too many requests"))?;
         let mut nodes = request.into_inner().nodes;
         nodes.retain(|node| self.inner.watchers.watching(&NodeName::from(node.as_str())));
         Ok(Response::new(WatchingReply { nodes }))
@@ -379,8 +375,9 @@ impl Inner {
         self.authorize_token_of(&begin.node, &shown).await?;
         self.refuse(begin)?;
         self.complete_rename(begin, &shown).await?;
-        let held = self.watchers.enter(&begin.node);
-        Ok((shown, held.ok_or_else(|| Status::resource_exhausted("too many watch streams at this server"))?))
+        let held = self.watchers.enter(&begin.node).map_err(metering::refusal)?;
+        Meter::of(caller.extensions()).release();
+        Ok((shown, held))
     }
 
     fn refuse(&self, request: &WatchRequest) -> Result<(), Status> {

@@ -2,14 +2,16 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use lictor_net::limits::{Capacity, Claimant, Exhausted, Lease};
 use lictor_registry::model::{Key, NodeName};
+use lictor_telemetry::metrics::ExceededLimit;
 use parking_lot::{Mutex, MutexGuard};
 
 /// The nodes that hold a watch stream.
 #[derive(Debug)]
 pub struct Watchers {
     streams: Mutex<HashMap<Key, usize>>,
-    places: Arc<tokio::sync::Semaphore>,
+    places: Capacity,
 }
 
 /// A watch stream's entry, removed on drop.
@@ -17,12 +19,12 @@ pub struct Watchers {
 pub(super) struct WatcherEntry {
     watchers: Arc<Watchers>,
     node: Key,
-    _place: tokio::sync::OwnedSemaphorePermit,
+    _place: Lease,
 }
 
 impl Watchers {
     pub(super) fn new(max_streams: usize) -> Self {
-        Self { streams: Mutex::default(), places: Arc::new(tokio::sync::Semaphore::new(max_streams)) }
+        Self { streams: Mutex::default(), places: Capacity::new(ExceededLimit::RpcStreams, max_streams, max_streams) }
     }
 
     /// Whether `node` holds a stream here.
@@ -43,12 +45,12 @@ impl Watchers {
         self.len() == 0
     }
 
-    /// Registers a stream of `node`. `None` if the limit is reached.
-    pub(super) fn enter(self: &Arc<Self>, node: &str) -> Option<WatcherEntry> {
-        let place = self.places.clone().try_acquire_owned().ok()?;
+    /// Registers a stream of `node`. Each node has a share.
+    pub(super) fn enter(self: &Arc<Self>, node: &str) -> Result<WatcherEntry, Exhausted> {
         let node = Key::new(node);
+        let place = self.places.take(Claimant::AGENT.part(&node), 1)?;
         *self.streams().entry(node.clone()).or_default() += 1;
-        Some(WatcherEntry { watchers: self.clone(), node, _place: place })
+        Ok(WatcherEntry { watchers: self.clone(), node, _place: place })
     }
 
     fn streams(&self) -> MutexGuard<'_, HashMap<Key, usize>> {
@@ -76,12 +78,12 @@ mod tests {
     fn a_node_is_watching_while_it_holds_a_stream() {
         let watchers = Arc::new(Watchers::new(2));
         let (first, second) = (watchers.enter("Web-1").unwrap(), watchers.enter("web-1").unwrap());
-        assert!(watchers.enter("other").is_none(), "all places are taken");
+        assert!(watchers.enter("other").is_err(), "all places are taken");
         assert!(watchers.watching(&"web-1".into()) && !watchers.watching(&"other".into()));
         drop(first);
         assert!(watchers.watching(&"WEB-1".into()));
         drop(second);
         assert!(watchers.is_empty());
-        assert!(watchers.enter("other").is_some());
+        assert!(watchers.enter("other").is_ok());
     }
 }

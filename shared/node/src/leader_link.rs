@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use lictor_acl::Authority;
 use lictor_backend::{Backend, Fetch, LocalInterface};
+use lictor_net::limits::{Claimant, Duty};
 use serde::{Serialize, de::DeserializeOwned};
 
 /// The time for the response to a report.
@@ -27,6 +28,7 @@ impl LeaderLink {
             body: serde_json::to_vec(report).map_err(|error| error.to_string())?.into(),
             token: self.authority.own_credential(),
             limit: RESPONSE_LIMIT,
+            claimant: Claimant::AGENT.on(Duty::Health),
             ..Fetch::default()
         };
         let fetched = match &self.interface {

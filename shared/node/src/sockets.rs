@@ -69,6 +69,7 @@ impl Sockets {
             tasks: tasks.clone(),
             connections: config.grpc_limits,
             streams_per_client: config.grpc_streams_per_client,
+            memory_per_client: config.http_limits.memory_per_client,
         });
         lictor_dns::serve(self.dns, config.dns.clone(), context.reads.clone(), &groups.dns)
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use lictor_acl::{Authority, Denial};
 use lictor_backend::{Backend, BackendError, Fetch};
 use lictor_base::query::encode;
+use lictor_net::limits::{Claimant, Duty};
 use lictor_registry::{history::History, model::Index};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -90,6 +91,7 @@ impl Primary<'_> {
             token: self.authority.own().replication.clone(),
             limit,
             datacenter: self.authority.settings().primary_datacenter.to_string(),
+            claimant: Claimant::AGENT.on(Duty::Replication),
             ..Fetch::default()
         };
         let fetched = self.backend.fetch(fetch).await?;

@@ -12,6 +12,7 @@ use futures_util::{Stream, StreamExt, stream, stream::BoxStream};
 use http::HeaderMap;
 use lictor_acl::Credential;
 use lictor_base::time::Time;
+use lictor_net::limits::Claimant;
 use lictor_registry::{
     level::LevelRise,
     model::{Index, NodeName, timeline::Sender},
@@ -78,6 +79,8 @@ pub struct Fetch {
     pub crossed: bool,
     /// Where a write has entered the cluster.
     pub sender: Option<Sender>,
+    /// The party against whose share the request counts, at every node on its way.
+    pub claimant: Claimant,
 }
 
 impl Fetch {

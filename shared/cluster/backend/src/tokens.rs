@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use lictor_acl::{Credential, TokenRows, TokenSource};
+use lictor_net::limits::Claimant;
 use lictor_registry::view::{Contact, Reader};
 use tokio::time::timeout;
 
@@ -51,7 +52,12 @@ impl TokenSource for ServerTokens {
         caught_up.map_err(|error| error.to_string())
     }
 
-    async fn look_up(&self, datacenter: &str, secrets: &[Credential]) -> Result<Vec<Option<TokenRows>>, String> {
+    async fn look_up(
+        &self,
+        datacenter: &str,
+        secrets: &[Credential],
+        claimant: Claimant,
+    ) -> Result<Vec<Option<TokenRows>>, String> {
         let texts: Vec<&str> = secrets.iter().map(Credential::expose).collect();
         let body = serde_json::to_vec(&texts).map_err(|error| error.to_string())?;
         // A server may have to ask the primary datacenter in turn.
@@ -63,6 +69,7 @@ impl TokenSource for ServerTokens {
             datacenter: datacenter.to_owned(),
             any_server: true,
             limit,
+            claimant,
             ..Fetch::default()
         };
         let answered = async {

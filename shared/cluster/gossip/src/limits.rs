@@ -17,8 +17,10 @@ pub(super) const MAX_PACKET_BYTES: usize = 1400;
 pub(super) const MAX_BROADCAST_BYTES: usize = 800;
 /// Size of a frame on a stream in bytes.
 pub(super) const MAX_FRAME_BYTES: usize = 16 << 20;
-/// Incoming streams served concurrently; further ones wait in the listener's backlog.
+/// Incoming streams served concurrently, a quarter of them for one address.
 pub(super) const MAX_INCOMING_STREAMS: usize = 16;
+/// Accepted streams; further ones wait in the listener's backlog. One address may have half of them.
+pub(super) const MAX_ACCEPTED_STREAMS: usize = 128;
 /// Concurrent exchanges started by this node, not counting joins.
 pub(super) const MAX_EXCHANGES: usize = 8;
 /// Addresses of one `join` that are tried concurrently.

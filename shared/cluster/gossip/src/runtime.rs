@@ -13,17 +13,24 @@ use std::{
 };
 
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
-use lictor_telemetry::metrics::consul::{GOSSIP_SENDING, GOSSIP_TCP_ACCEPT, GOSSIP_UDP_RECEIVED, GOSSIP_UDP_SENT};
+use lictor_net::limits::{Capacity, Claimant, Turns};
+use lictor_telemetry::metrics::{
+    ExceededLimit,
+    consul::{GOSSIP_SENDING, GOSSIP_TCP_ACCEPT, GOSSIP_UDP_RECEIVED, GOSSIP_UDP_SENT},
+};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     net::{TcpListener, TcpStream, UdpSocket},
-    sync::{Notify, OwnedSemaphorePermit, Semaphore, broadcast, watch},
-    time::{Instant, sleep, sleep_until},
+    sync::{Notify, Semaphore, broadcast, watch},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use super::{
     envelope::Envelope,
-    limits::{MAX_CLAIMS, MAX_INCOMING_STREAMS, MAX_PACKETS_PER_TURN, MAX_WAITING_EVENTS},
+    limits::{
+        FIRST_BYTES_LIMIT, MAX_ACCEPTED_STREAMS, MAX_CLAIMS, MAX_INCOMING_STREAMS, MAX_PACKETS_PER_TURN,
+        MAX_WAITING_EVENTS,
+    },
     protocol::{Output, Protocol},
     transport,
     user_event::UserEvent,
@@ -207,7 +214,9 @@ async fn run_packets(shared: Arc<Shared>, socket: Arc<UdpSocket>) -> io::Result<
 /// Accepts streams, up to the limit on concurrent ones.
 async fn run_streams(shared: Arc<Shared>, listener: TcpListener) -> Result<(), Infallible> {
     let stopping = shared.tasks.stopping();
-    let permits = Arc::new(Semaphore::new(MAX_INCOMING_STREAMS));
+    let permits = Arc::new(Semaphore::new(MAX_ACCEPTED_STREAMS));
+    let shares = Capacity::new(ExceededLimit::GossipConnections, usize::MAX, MAX_ACCEPTED_STREAMS / 2);
+    let turns = Arc::new(Turns::new(MAX_INCOMING_STREAMS, MAX_INCOMING_STREAMS / 4));
     loop {
         let accepted = async {
             let permit = Arc::clone(&permits).acquire_owned().await.map_err(io::Error::other)?;
@@ -219,12 +228,11 @@ async fn run_streams(shared: Arc<Shared>, listener: TcpListener) -> Result<(), I
             accepted = accepted => match accepted {
                 Ok((permit, stream, peer)) => {
                     GOSSIP_TCP_ACCEPT.increment();
-                    let (shared, stopping) = (Arc::clone(&shared), stopping.clone());
-                    shared.tasks.clone().spawn_short(async move {
-                        tokio::select! {
-                            () = stopping.cancelled() => {}
-                            () = serve(shared, stream, peer, permit) => {}
-                        }
+                    let Ok(share) = shares.take(Claimant::client(peer.ip()), 1) else { continue };
+                    let serving = serve(shared.clone(), stream, peer, turns.clone());
+                    shared.tasks.spawn_cancellable(async move {
+                        serving.await;
+                        drop((permit, share));
                     });
                 }
                 Err(error) => {
@@ -236,7 +244,13 @@ async fn run_streams(shared: Arc<Shared>, listener: TcpListener) -> Result<(), I
     }
 }
 
-async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: SocketAddr, _permit: OwnedSemaphorePermit) {
+async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: SocketAddr, turns: Arc<Turns>) {
+    // A silent peer gets no turn.
+    if timeout(FIRST_BYTES_LIMIT, stream.readable()).await.is_err() {
+        return;
+    }
+    let _turn = turns.wait(Claimant::client(peer.ip())).await;
+
     let shared = &shared;
     let answer = |request| async move {
         shared.settle_claim(&request).await;

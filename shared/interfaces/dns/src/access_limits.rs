@@ -65,7 +65,7 @@ impl QueryLimiter {
         if buckets.take(&masked(asker, V4_BITS, V6_BITS), now).is_ok() {
             return QueryAction::Yes;
         }
-        ExceededLimit::DnsResponses.count();
+        ExceededLimit::DnsResponses.report(Some(asker));
         if self.has_slipped.fetch_xor(true, Relaxed) { QueryAction::No } else { QueryAction::ByTcp }
     }
 

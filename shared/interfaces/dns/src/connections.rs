@@ -6,7 +6,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use lictor_base::tasks::run_with_grace;
 use lictor_net::{
-    limits::{PermitPool, Port, share},
+    limits::{Capacity, Claimant, Port, share},
     tls::{self, IncomingConnection, Tls},
 };
 use lictor_telemetry::metrics::ExceededLimit;
@@ -22,6 +22,10 @@ use super::{handler::Transport, https, server::Responder, streams};
 const MAX_PLAIN: usize = 512;
 /// The same for encrypted connections. Clients keep them open, because a new one costs a handshake.
 const MAX_ENCRYPTED: usize = 16 * 1024;
+/// The most connections of one client to either kind of port. An unfinished handshake can hold 100 kB.
+const MAX_OF_CLIENT: usize = 1024;
+/// The most open queries of one client over HTTPS and QUIC, where each has buffers of its own.
+const STREAMS_OF_CLIENT: usize = 2048;
 /// Pause after accepting a connection has failed, usually because no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -38,22 +42,29 @@ pub(super) enum Protocol {
 
 /// The limits on the connections of all ports.
 pub(super) struct ConnectionLimits {
-    plain: PermitPool,
-    encrypted: PermitPool,
+    plain: Capacity,
+    encrypted: Capacity,
+    /// The open queries over HTTPS and QUIC.
+    pub streams: Capacity,
 }
 
 impl ConnectionLimits {
     pub fn new() -> Self {
-        let pool = |places: usize| PermitPool::new(places, (places / 4).max(1));
-        Self { plain: pool(share(Port::Dns, MAX_PLAIN)), encrypted: pool(share(Port::EncryptedDns, MAX_ENCRYPTED)) }
+        let pool =
+            |places: usize| Capacity::new(ExceededLimit::DnsConnections, places, (places / 4).clamp(1, MAX_OF_CLIENT));
+        Self {
+            plain: pool(share(Port::Dns, MAX_PLAIN)),
+            encrypted: pool(share(Port::EncryptedDns, MAX_ENCRYPTED)),
+            streams: Capacity::new(ExceededLimit::DnsQueries, MAX_ENCRYPTED, STREAMS_OF_CLIENT),
+        }
     }
 
-    fn of(&self, protocol: &Protocol) -> &PermitPool {
+    fn of(&self, protocol: &Protocol) -> &Capacity {
         if matches!(protocol, Protocol::Tcp) { &self.plain } else { &self.encrypted }
     }
 
     /// The limit for encrypted connections.
-    pub fn encrypted(&self) -> &PermitPool {
+    pub fn encrypted(&self) -> &Capacity {
         &self.encrypted
     }
 }
@@ -74,20 +85,19 @@ pub(super) async fn accept_all(
                 continue;
             }
         };
-        let Ok(connection_permit) = limits.of(protocol).connection_permit(Some(client.ip())) else {
-            ExceededLimit::DnsConnections.count();
-            tracing::debug!(%client, "DNS: too many connections");
+        let Ok(connection_permit) = limits.of(protocol).take(Claimant::client(client.ip()), 1) else {
             continue;
         };
         let (responder, protocol) = (responder.clone(), protocol.clone());
+        let open_queries = limits.streams.clone();
         responder.tasks.clone().spawn_short(async move {
-            serve(stream, protocol, responder, client.ip()).await;
+            serve(stream, protocol, responder, open_queries, client.ip()).await;
             drop(connection_permit);
         });
     }
 }
 
-async fn serve(stream: TcpStream, protocol: Protocol, responder: Responder, client: IpAddr) {
+async fn serve(stream: TcpStream, protocol: Protocol, responder: Responder, open_queries: Capacity, client: IpAddr) {
     let stopping = responder.tasks.stopping();
     // In boxes, because a task would otherwise have space for all of them, and twice for one that can be cancelled.
     let ended = match protocol {
@@ -102,7 +112,7 @@ async fn serve(stream: TcpStream, protocol: Protocol, responder: Responder, clie
             run_with_grace(&stopping, serving).await
         }
         Protocol::Https(tls) => {
-            Box::pin(https::serve(encrypted(stream, tls, tls::Port::DnsHttps), responder, client)).await;
+            Box::pin(https::serve(encrypted(stream, tls, tls::Port::DnsHttps), responder, open_queries, client)).await;
             None
         }
     };

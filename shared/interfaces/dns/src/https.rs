@@ -26,7 +26,10 @@ use hyper_util::{
     server::conn::auto::Builder,
 };
 use lictor_base::{query::Query, tasks::grace_ended};
-use lictor_net::tls::IncomingConnection;
+use lictor_net::{
+    limits::{Capacity, Claimant, Paced},
+    tls::IncomingConnection,
+};
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -43,22 +46,27 @@ const DNS_MESSAGE: HeaderValue = HeaderValue::from_static("application/dns-messa
 const HEADERS_BYTES: u32 = 16 * 1024;
 
 /// Serves a connection until it ends.
-pub(super) async fn serve(stream: IncomingConnection, responder: Responder, client: IpAddr) {
+pub(super) async fn serve(stream: IncomingConnection, responder: Responder, open_queries: Capacity, client: IpAddr) {
     let stopping = responder.tasks.stopping();
     let requests = Arc::new(RequestCount::default());
     let (responder, counted) = (Arc::new(responder), requests.clone());
     let service = service_fn(move |request| {
         let (responder, request_in_progress) = (responder.clone(), RequestInProgress::new(&counted));
+        let admitted = open_queries.take(Claimant::client(client), 1).map(|lease| (request, lease));
         async move {
-            let response = respond(&responder, request, client).await.unwrap_or_else(refusal);
+            let response = match admitted {
+                // Boxed, so that a refused request does not have the size of its future.
+                Ok((request, _lease)) => Box::pin(respond(&responder, request, client)).await.unwrap_or_else(refusal),
+                Err(_) => refusal((StatusCode::TOO_MANY_REQUESTS, "too many open queries: wait for their responses")),
+            };
             drop(request_in_progress);
             Ok::<_, Infallible>(response)
         }
     });
     let mut builder = Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(IDLE_ENCRYPTED);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(IDLE_ENCRYPTED).max_buf_size(HEADERS_BYTES as usize);
     builder.http2().max_concurrent_streams(MAX_WAITING).max_header_list_size(HEADERS_BYTES);
-    let connection = builder.serve_connection(TokioIo::new(stream), service);
+    let connection = builder.serve_connection(TokioIo::new(Paced::new(stream)), service);
     tokio::pin!(connection);
     let stopped = async {
         stopping.cancelled().await;

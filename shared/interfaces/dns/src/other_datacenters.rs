@@ -1,6 +1,6 @@
 //! DNS queries that need a server: for other datacenters, and for data that this node's view lacks.
 //!
-//! At most [`MAX_WAITING`] of them run at a time; further ones get SERVFAIL immediately. An unreachable datacenter results
+//! At most [`MAX_WAITING`] of one client run at a time; further ones get SERVFAIL immediately. An unreachable datacenter results
 //! in SERVFAIL, an unknown one in NXDOMAIN.
 
 use std::{sync::Arc, time::Duration};
@@ -8,15 +8,14 @@ use std::{sync::Arc, time::Duration};
 use lictor_acl::Credential;
 use lictor_config::dns::Settings;
 use lictor_consul_json::remote::RemoteRows;
+use lictor_net::limits::{Capacity, Claimant, Lease};
 use lictor_reads::{Lookup, LookupError, Reads};
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::timeout,
-};
+use lictor_telemetry::metrics::ExceededLimit;
+use tokio::time::timeout;
 
 use super::handler::PendingRemoteQuery;
 
-/// Limit on concurrent lookups.
+/// Limit on the concurrent lookups of one client. All together get twice as many.
 const MAX_WAITING: usize = 512;
 /// Timeout of one query.
 const LIMIT: Duration = Duration::from_secs(3);
@@ -25,23 +24,23 @@ const LIMIT: Duration = Duration::from_secs(3);
 #[derive(Clone)]
 pub(super) struct RemoteLookups {
     reads: Arc<Reads>,
-    permits: Arc<Semaphore>,
+    permits: Capacity,
 }
 
 /// A permit for the lookups of one query.
 pub(super) struct LookupPermit {
     pub reads: Arc<Reads>,
-    _permit: OwnedSemaphorePermit,
+    _permit: Lease,
 }
 
 impl RemoteLookups {
     pub fn new(reads: Arc<Reads>) -> Self {
-        Self { reads, permits: Arc::new(Semaphore::new(MAX_WAITING)) }
+        Self { reads, permits: Capacity::new(ExceededLimit::DnsQueries, 2 * MAX_WAITING, MAX_WAITING) }
     }
 
     /// Acquires a permit; `None` if too many queries are waiting.
-    pub fn query_permit(&self) -> Option<LookupPermit> {
-        Some(LookupPermit { _permit: self.permits.clone().try_acquire_owned().ok()?, reads: self.reads.clone() })
+    pub fn query_permit(&self, claimant: Claimant) -> Option<LookupPermit> {
+        Some(LookupPermit { _permit: self.permits.take(claimant, 1).ok()?, reads: self.reads.clone() })
     }
 }
 

@@ -8,8 +8,10 @@ use std::{
 };
 
 use hickory_proto::rr::rdata::opt::EdnsCode;
-use lictor_net::tls::Tls;
-use lictor_telemetry::metrics::ExceededLimit;
+use lictor_net::{
+    limits::{Capacity, Claimant},
+    tls::Tls,
+};
 use quinn::{
     Connection, Endpoint, EndpointConfig, Incoming, RecvStream, SendStream, ServerConfig, TokioRuntime,
     TransportConfig, VarInt, crypto::rustls::QuicServerConfig,
@@ -28,6 +30,7 @@ use super::{
 /// Codes for the end of a connection (RFC 9250, section 8.4).
 const NO_ERROR: VarInt = VarInt::from_u32(0);
 const PROTOCOL_ERROR: VarInt = VarInt::from_u32(2);
+const EXCESSIVE_LOAD: VarInt = VarInt::from_u32(4);
 /// Timeout for a handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The data of a connection that may be in memory: queries that were not read yet, and responses that the client has not
@@ -57,15 +60,15 @@ pub(super) async fn serve(
             certificate = current;
         }
         let client = incoming.remote_address();
-        let Ok(connection_permit) = limits.encrypted().connection_permit(Some(client.ip())) else {
-            ExceededLimit::DnsConnections.count();
-            tracing::debug!(%client, "DNS: too many connections");
+        let Ok(connection_permit) = limits.encrypted().take(Claimant::client(client.ip()), 1) else {
             incoming.refuse();
             continue;
         };
         let (responder, config, stopping) = (responder.clone(), config.clone(), stopping.clone());
+        let open_queries = limits.streams.clone();
         responder.tasks.clone().spawn_short(async move {
-            if let Some(Err(error)) = stopping.run_until_cancelled(accept(incoming, config, &responder)).await {
+            let serving = accept(incoming, config, &responder, &open_queries);
+            if let Some(Err(error)) = stopping.run_until_cancelled(serving).await {
                 tracing::debug!(%client, %error, "DNS: the connection ended");
             }
             drop(connection_permit);
@@ -93,7 +96,12 @@ fn configuration(tls: &rustls::ServerConfig) -> io::Result<Arc<ServerConfig>> {
     Ok(Arc::new(config))
 }
 
-async fn accept(incoming: Incoming, config: Option<Arc<ServerConfig>>, responder: &Responder) -> io::Result<()> {
+async fn accept(
+    incoming: Incoming,
+    config: Option<Arc<ServerConfig>>,
+    responder: &Responder,
+    open_queries: &Capacity,
+) -> io::Result<()> {
     let Some(config) = config else {
         incoming.refuse();
         return Ok(());
@@ -103,9 +111,14 @@ async fn accept(incoming: Incoming, config: Option<Arc<ServerConfig>>, responder
     let client = connection.remote_address().ip();
     loop {
         let (to, from) = connection.accept_bi().await?;
+        let Ok(lease) = open_queries.take(Claimant::client(client), 1) else {
+            connection.close(EXCESSIVE_LOAD, b"too many open queries");
+            return Ok(());
+        };
         let (connection, responder) = (connection.clone(), responder.clone());
         responder.tasks.clone().spawn_short(async move {
             let answered = timeout(IDLE_ENCRYPTED, answer(&connection, from, to, &responder, client)).await;
+            drop(lease);
             if let Ok(Err(error)) = answered {
                 tracing::debug!(%client, %error, "DNS: the stream ended");
             }

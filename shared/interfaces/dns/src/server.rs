@@ -15,6 +15,7 @@ use hickory_proto::rr::rdata::opt::EdnsCode;
 use lictor_acl::{Authority, Credential, Denial, Rights};
 use lictor_base::tasks::Tasks;
 use lictor_config::dns::Settings;
+use lictor_net::limits::Claimant;
 use lictor_net::{listeners::Listeners, tls::Tls};
 use lictor_reads::Reads;
 use lictor_registry::{state::State, view::Reader};
@@ -153,7 +154,7 @@ pub(super) struct PendingReply {
 
 /// The server that answers it.
 enum UpstreamServer {
-    Recursors(Arc<Recursors>, Wait, Transport),
+    Recursors(Arc<Recursors>, Wait, Transport, Claimant),
     RemoteQuery(LookupPermit, Box<PendingRemoteQuery>, Arc<Settings>, Credential),
     /// A server of this datacenter, for data that this node does not have. With the client's address.
     MissingData(LookupPermit, Box<IncompleteAnswer>, Responder, Transport, Option<IpAddr>),
@@ -173,7 +174,9 @@ impl PendingReply {
 impl UpstreamServer {
     async fn reply(self) -> Option<Vec<u8>> {
         match self {
-            Self::Recursors(recursors, wait, transport) => Self::ask(&recursors, wait, transport).await,
+            Self::Recursors(recursors, wait, transport, claimant) => {
+                Self::ask(&recursors, wait, transport, claimant).await
+            }
             Self::RemoteQuery(asking, question, settings, by) => asking.reply(*question, &settings, by).await,
             Self::MissingData(asking, incomplete, responder, transport, asker) => {
                 responder.complete_data(&asking, *incomplete, transport, asker).await
@@ -181,17 +184,17 @@ impl UpstreamServer {
         }
     }
 
-    async fn ask(recursors: &Arc<Recursors>, wait: Wait, transport: Transport) -> Option<Vec<u8>> {
-        let Some(_place) = recursors.query_permit() else { return wait.give_up() };
+    async fn ask(recursors: &Arc<Recursors>, wait: Wait, transport: Transport, claimant: Claimant) -> Option<Vec<u8>> {
+        let Some(_place) = recursors.query_permit(claimant) else { return wait.give_up() };
         match wait {
-            Wait::Forward(forward) => match recursors.resolve(&forward.asked, transport).await {
+            Wait::Forward(forward) => match recursors.resolve(&forward.asked, transport, claimant).await {
                 Some(kept) => Some(forward.pass_on(kept.reply(&forward.asked, forward.limit))),
                 None => forward.fail(),
             },
             Wait::Follow(follow) => {
                 let questions = follow.questions();
                 let responses = questions.iter().map(async |asked| {
-                    let kept = recursors.resolve(asked, transport).await?;
+                    let kept = recursors.resolve(asked, transport, claimant).await?;
                     Some(kept.reply(asked, u16::MAX))
                 });
                 let responses: Vec<Vec<u8>> = join_all(responses).await.into_iter().flatten().collect();
@@ -323,15 +326,16 @@ impl Responder {
         let wait = match step {
             None => return Outcome::Now(None),
             Some(Step::Reply(reply)) => return Outcome::Now(Some(reply.message)),
-            Some(Step::Wait(Wait::RemoteQuery(question))) => return self.query_datacenter(question),
+            Some(Step::Wait(Wait::RemoteQuery(question))) => return self.query_datacenter(question, asker()),
             Some(Step::Wait(Wait::MissingData(incomplete))) => {
                 return self.query_server(incomplete, transport, asker());
             }
             Some(Step::Wait(wait)) => wait,
         };
         let Some(recursors) = &self.recursors else { return Outcome::Now(wait.give_up()) };
+        let asker = asker();
         let has_no_recursor = matches!(&wait, Wait::Forward(forward) if !recursors.covers(&forward.asked));
-        if has_no_recursor || !self.gate.recurses_for(asker()) {
+        if has_no_recursor || !self.gate.recurses_for(asker) {
             return Outcome::Now(wait.refuse());
         }
         if let Wait::Forward(forward) = &wait
@@ -339,19 +343,23 @@ impl Responder {
         {
             return Outcome::Now(Some(forward.pass_on(kept.reply(&forward.asked, forward.limit))));
         }
-        let whom = UpstreamServer::Recursors(recursors.clone(), wait, transport);
+        let whom = UpstreamServer::Recursors(recursors.clone(), wait, transport, Claimant::client(asker));
         Outcome::PendingReply(PendingReply { whom, timer: DNS_SECONDS.time(), is_padded: false })
     }
 
-    fn query_datacenter(&self, question: Box<PendingRemoteQuery>) -> Outcome {
-        let Some(asking) = self.lookups.query_permit() else { return Outcome::Now(question.fail()) };
+    fn query_datacenter(&self, question: Box<PendingRemoteQuery>, asker: Option<IpAddr>) -> Outcome {
+        let Some(asking) = self.lookups.query_permit(Claimant::client(asker)) else {
+            return Outcome::Now(question.fail());
+        };
         let whom =
             UpstreamServer::RemoteQuery(asking, question, self.settings.clone(), self.authority.dns_credential());
         Outcome::PendingReply(PendingReply { whom, timer: DNS_SECONDS.time(), is_padded: false })
     }
 
     fn query_server(&self, incomplete: Box<IncompleteAnswer>, transport: Transport, asker: Option<IpAddr>) -> Outcome {
-        let Some(asking) = self.lookups.query_permit() else { return Outcome::Now(incomplete.fail()) };
+        let Some(asking) = self.lookups.query_permit(Claimant::client(asker)) else {
+            return Outcome::Now(incomplete.fail());
+        };
         let whom = UpstreamServer::MissingData(asking, incomplete, self.clone(), transport, asker);
         Outcome::PendingReply(PendingReply { whom, timer: DNS_SECONDS.time(), is_padded: false })
     }

@@ -8,10 +8,15 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use lictor_acl::Credential;
 use lictor_backend::{Fetch, LocalInterface};
 use lictor_base::query;
-use lictor_proto::consul::{
-    Feature, FeatureSupport, FeaturesRequest, FeaturesResponse, LoginRequest, LoginResponse, LoginToken, LogoutRequest,
-    LogoutResponse, Server, WatchServersRequest, WatchServersResponse, acl_service_server::AclService,
-    dataplane_service_server::DataplaneService, server_discovery_service_server::ServerDiscoveryService,
+use lictor_net::limits::Claimant;
+use lictor_proto::{
+    connection::ConnectInfo,
+    consul::{
+        Feature, FeatureSupport, FeaturesRequest, FeaturesResponse, LoginRequest, LoginResponse, LoginToken,
+        LogoutRequest, LogoutResponse, Server, WatchServersRequest, WatchServersResponse,
+        acl_service_server::AclService, dataplane_service_server::DataplaneService,
+        server_discovery_service_server::ServerDiscoveryService,
+    },
 };
 use lictor_registry::{
     model::{self, ANONYMOUS, Key, SERVER_SERVICE},
@@ -34,7 +39,14 @@ pub(crate) struct ConsulServices {
 
 impl ConsulServices {
     /// Executes a request of the HTTP interface, and returns the body of a successful response.
-    async fn post(&self, path: &str, datacenter: &str, body: &Value, token: Credential) -> Result<Value, Status> {
+    async fn post(
+        &self,
+        path: &str,
+        datacenter: &str,
+        body: &Value,
+        token: Credential,
+        claimant: Claimant,
+    ) -> Result<Value, Status> {
         let fetch = Fetch {
             method: "POST".into(),
             path_and_query: format!("{path}?dc={}", query::encode(datacenter)),
@@ -46,6 +58,7 @@ impl ConsulServices {
             once: true,
             crossed: false,
             sender: None,
+            claimant,
         };
         let answer =
             self.interface.answer(fetch).await.ok_or_else(|| Status::unavailable("this server is starting"))?;
@@ -68,20 +81,22 @@ impl ConsulServices {
 #[tonic::async_trait]
 impl AclService for ConsulServices {
     async fn login(&self, request: Request<LoginRequest>) -> Result<Response<LoginResponse>, Status> {
+        let claimant = ConnectInfo::claimant(request.extensions());
         let LoginRequest { auth_method, bearer_token, meta, datacenter } = request.into_inner();
         let body = json!({"AuthMethod": auth_method, "BearerToken": bearer_token, "Meta": meta});
-        let token = self.post("/v1/acl/login", &datacenter, &body, Credential::none()).await?;
+        let token = self.post("/v1/acl/login", &datacenter, &body, Credential::none(), claimant).await?;
         let [accessor_id, secret_id] =
             ["AccessorID", "SecretID"].map(|key| token[key].as_str().unwrap_or_default().to_owned());
         Ok(Response::new(LoginResponse { token: Some(LoginToken { accessor_id, secret_id }) }))
     }
 
     async fn logout(&self, request: Request<LogoutRequest>) -> Result<Response<LogoutResponse>, Status> {
+        let claimant = ConnectInfo::claimant(request.extensions());
         let LogoutRequest { token, datacenter } = request.into_inner();
         if token.is_empty() {
             return Err(Status::invalid_argument("token is required"));
         }
-        match self.post("/v1/acl/logout", &datacenter, &Value::Null, Credential::new(&token)).await {
+        match self.post("/v1/acl/logout", &datacenter, &Value::Null, Credential::new(&token), claimant).await {
             Err(status) if status.code() != Code::Unauthenticated => Err(status),
             _ => Ok(Response::new(LogoutResponse {})),
         }

@@ -9,7 +9,7 @@
 //!
 //! `xds` is another API on the same port, for proxies and gRPC clients. `consul` has a few calls of Consul's own API.
 //!
-//! `selection` defines what each method selects, `service` implements the methods, and
+//! `selection` defines what each method selects, `service` implements the methods, `memory` limits their calls, and
 //! `lictor_proto::connection` limits connections.
 //!
 //! `lictor.v1` never changes the registry and answers without network requests.
@@ -17,6 +17,7 @@
 mod chunks;
 mod consul;
 mod feed;
+mod memory;
 mod selection;
 mod sent_set;
 mod service;
@@ -52,6 +53,7 @@ use tonic_health::{ServingStatus, server::HealthReporter};
 
 use self::{
     consul::ConsulServices,
+    memory::CallMemory,
     xds::{DiscoveryService, ServiceLists},
 };
 pub use self::{
@@ -67,6 +69,8 @@ pub const MAX_STREAMS_OF_CONNECTION: u32 = 256;
 /// The largest request, in bytes. Larger than the longest name, tags and filter together.
 pub const MAX_REQUEST_BYTES: usize = 64 << 10;
 
+/// The most bytes of requests that a connection holds before they are read.
+const WINDOW_BYTES: u32 = 256 << 10;
 /// A connection whose peer has disappeared is closed after the sum of these two times.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_LIMIT: Duration = Duration::from_secs(5);
@@ -95,6 +99,8 @@ pub struct Applications {
     pub connections: Connections,
     /// Limit on concurrent watch streams per client.
     pub streams_per_client: usize,
+    /// Limit on the bytes for the open calls of a client.
+    pub memory_per_client: usize,
 }
 
 /// Serves applications until the tasks of the node stop.
@@ -111,11 +117,12 @@ pub fn serve(applications: Applications) {
     let discovery = DiscoveryService { registry: registry.clone(), domain, lists: ServiceLists::default(), reads };
     let consul = interface.map(|interface| ConsulServices { registry: registry.clone(), interface });
     let acceptor = Arc::new(Acceptor::new(Port::Grpc, MAX_CONNECTIONS, connections));
+    let memory = CallMemory::new(applications.memory_per_client);
     let health = HealthReporter::new();
     tasks.spawn("gRPC health", report(health.clone(), reader, tasks.stopping()));
     for listener in listeners {
         let services = (registry.clone(), discovery.clone(), consul.clone(), health.clone());
-        let serving = listen(listener, services, acceptor.clone(), tasks.stopping());
+        let serving = listen(listener, services, acceptor.clone(), memory.clone(), tasks.stopping());
         tasks.spawn("gRPC", serving);
     }
 }
@@ -126,6 +133,7 @@ async fn listen(
     (listener, tls): (TcpListener, Option<Arc<Tls>>),
     (registry, discovery, consul, health): (RegistryService, DiscoveryService, Option<ConsulServices>, HealthReporter),
     acceptor: Arc<Acceptor>,
+    memory: CallMemory,
     stopping: CancellationToken,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let reflection = || {
@@ -133,30 +141,21 @@ async fn listen(
             .register_encoded_file_descriptor_set(V1_DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
-    let registry = RegistryServer::new(registry).max_decoding_message_size(MAX_REQUEST_BYTES);
-    let discovery = cfg!(feature = "xds")
-        .then(|| AggregatedDiscoveryServiceServer::new(discovery).max_decoding_message_size(xds::MAX_REQUEST_BYTES));
+    let discovery = cfg!(feature = "xds").then(|| memory.meter(AggregatedDiscoveryServiceServer::new(discovery)));
     let health = tonic_health::server::HealthService::from_health_reporter(health);
     let router = connection::bounded_server()
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_LIMIT))
         .max_concurrent_streams(MAX_STREAMS_OF_CONNECTION)
-        .add_service(TracedService::applications(registry))
+        .initial_connection_window_size(WINDOW_BYTES)
+        .add_service(memory.meter(TracedService::applications(RegistryServer::new(registry))))
         .add_optional_service(discovery)
-        .add_optional_service(
-            consul.clone().map(|own| AclServiceServer::new(own).max_decoding_message_size(MAX_REQUEST_BYTES)),
-        )
-        .add_optional_service(
-            consul.clone().map(|own| DataplaneServiceServer::new(own).max_decoding_message_size(MAX_REQUEST_BYTES)),
-        )
-        .add_optional_service(
-            consul.map(|own| ServerDiscoveryServiceServer::new(own).max_decoding_message_size(MAX_REQUEST_BYTES)),
-        )
-        .add_service(
-            tonic_health::pb::health_server::HealthServer::new(health).max_decoding_message_size(MAX_REQUEST_BYTES),
-        )
-        .add_service(reflection().build_v1()?.max_decoding_message_size(MAX_REQUEST_BYTES))
-        .add_service(reflection().build_v1alpha()?.max_decoding_message_size(MAX_REQUEST_BYTES));
+        .add_optional_service(consul.clone().map(|own| memory.meter(AclServiceServer::new(own))))
+        .add_optional_service(consul.clone().map(|own| memory.meter(DataplaneServiceServer::new(own))))
+        .add_optional_service(consul.map(|own| memory.meter(ServerDiscoveryServiceServer::new(own))))
+        .add_service(memory.meter(tonic_health::pb::health_server::HealthServer::new(health)))
+        .add_service(memory.meter(reflection().build_v1()?))
+        .add_service(memory.meter(reflection().build_v1alpha()?));
     let drained = async {
         stopping.cancelled().await;
         tokio::time::sleep(DRAIN_LIMIT).await;

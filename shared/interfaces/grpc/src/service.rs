@@ -1,14 +1,15 @@
 //! The methods of `lictor.v1.Registry`. Each validates its request, checks the limits, and
 //! starts a watch or returns an answer.
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
 use lictor_acl::{Authority, Credential, Denial, Level, Resource, Rights};
 use lictor_backend::Backend;
 use lictor_base::tasks::Tasks;
-use lictor_net::limits::{ClientPermit, PermitsByClient};
+use lictor_net::limits::{Capacity, Claimant, Lease};
 use lictor_proto::{
     connection::ConnectInfo,
+    metering,
     v1::{
         self, ResolveRequest, ResolveResponse, WatchNodeRequest, WatchNodeResponse, WatchServiceRequest,
         WatchServiceResponse, WatchServicesRequest, WatchServicesResponse, registry_server::Registry,
@@ -24,7 +25,6 @@ use lictor_telemetry::metrics::{ExceededLimit, GRPC_WATCHING_CLIENTS};
 use lictor_usage::{Interface, Usage, Watching};
 use prost::Message;
 use rand::seq::SliceRandom;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
@@ -46,8 +46,7 @@ const MAX_RESOLVED_BYTES: usize = 1 << 20;
 
 /// The permits of a watch, released on drop.
 pub struct StreamPermits {
-    _of_all: OwnedSemaphorePermit,
-    _of_client: ClientPermit,
+    _place: Lease,
     /// Counts it as a consumer of its service.
     _watching: Watching,
 }
@@ -66,9 +65,7 @@ struct Inner {
     datacenter: String,
     asker: Asker,
     tasks: Tasks,
-    places: Arc<Semaphore>,
-    clients: PermitsByClient,
-    streams_per_client: usize,
+    places: Capacity,
     services: Feeds<ServiceSubject>,
     nodes: Feeds<NodeSubject>,
     names: Feeds<NamesSubject>,
@@ -78,6 +75,9 @@ impl RegistryService {
     /// Creates the service of a node.
     #[must_use]
     pub fn new(reads: &Reads, streams_per_client: usize, tasks: &Tasks) -> Self {
+        let per_client = streams_per_client.min(MAX_STREAMS);
+        // A client gets what is configured for it, although it must leave a quarter to others.
+        let total = MAX_STREAMS.max(per_client + per_client / 3);
         let inner = Inner {
             reader: reads.reader.clone(),
             backend: reads.backend.clone(),
@@ -86,9 +86,7 @@ impl RegistryService {
             datacenter: reads.settings.datacenter.clone(),
             asker: reads.settings.asker.clone(),
             tasks: tasks.clone(),
-            places: Arc::new(Semaphore::new(MAX_STREAMS)),
-            clients: PermitsByClient::measured(&GRPC_WATCHING_CLIENTS),
-            streams_per_client,
+            places: Capacity::measured(ExceededLimit::GrpcStreams, total, per_client, &GRPC_WATCHING_CLIENTS),
             services: Feeds::default(),
             nodes: Feeds::default(),
             names: Feeds::default(),
@@ -105,9 +103,9 @@ impl RegistryService {
     }
 
     /// The permissions of a token.
-    pub(crate) async fn permit(&self, shown: Credential) -> Result<Permit, Status> {
+    pub(crate) async fn permit(&self, shown: Credential, claimant: Claimant) -> Result<Permit, Status> {
         let authority = self.inner.authority.clone();
-        let rights = authority.identify(&shown).await.map_err(denied)?.rights.clone();
+        let rights = authority.identify_for(&shown, claimant).await.map_err(denied)?.rights.clone();
         Ok(Permit { authority, shown, rights })
     }
 
@@ -134,7 +132,7 @@ impl RegistryService {
     /// The number of watches.
     #[must_use]
     pub fn streams(&self) -> usize {
-        MAX_STREAMS - self.inner.places.available_permits()
+        self.inner.places.used()
     }
 }
 
@@ -144,8 +142,7 @@ const WITHHELD: &str =
 
 /// The caller's identity, from `x-consul-token` or a bearer token. Without either, the node's default token applies.
 struct Caller {
-    /// The caller's IP address.
-    client: Option<IpAddr>,
+    client: Claimant,
     shown: Credential,
     accessor: Option<Uuid>,
     rights: Arc<Rights>,
@@ -163,8 +160,8 @@ impl Inner {
         };
         let shown = Credential::new(text(TOKEN).or_else(bearer).unwrap_or_default());
         let shown = shown.or(&self.authority.own().default);
-        let known = self.authority.identify(&shown).await.map_err(denied)?;
-        let client = request.extensions().get::<ConnectInfo>().and_then(|info| info.remote).map(|address| address.ip());
+        let client = ConnectInfo::claimant(request.extensions());
+        let known = self.authority.identify_for(&shown, client).await.map_err(denied)?;
         Ok(Caller { shown, accessor: known.accessor, rights: known.rights.clone(), client })
     }
 
@@ -179,19 +176,8 @@ impl Inner {
         )))
     }
 
-    fn stream_permits(&self, client: Option<IpAddr>, watching: Watching) -> Result<StreamPermits, Status> {
-        let full = |sentence: String| {
-            ExceededLimit::GrpcStreams.count();
-            Status::resource_exhausted(sentence)
-        };
-        let of_all = self.places.clone().try_acquire_owned().map_err(|_| {
-            full(format!("this agent has reached its limit of {MAX_STREAMS} watches (try again later)"))
-        })?;
-        let limit = self.streams_per_client;
-        let of_client = self.clients.enter(client, limit).ok_or_else(|| {
-            full(format!("this address has reached its limit of {limit} watches (limits.grpc_max_streams_per_client)"))
-        })?;
-        Ok(StreamPermits { _of_all: of_all, _of_client: of_client, _watching: watching })
+    fn stream_permits(&self, client: Claimant, watching: Watching) -> Result<StreamPermits, Status> {
+        Ok(StreamPermits { _place: self.places.take(client, 1).map_err(metering::refusal)?, _watching: watching })
     }
 
     fn watch<Q: Selection>(

@@ -64,7 +64,13 @@ pub(super) async fn authorize_request(
         return Ok(context.authority.nobody());
     }
     let resolving = context.authority.is_enabled().then(|| RESOLVE_TOKEN.time());
-    let known = context.authority.identify(&request.token).await?;
+    let known = match context.authority.recall(&request.token) {
+        Some(known) => known,
+        None => {
+            let _lease = context.memory.call(request, false)?;
+            context.authority.identify_for(&request.token, request.claimant).await?
+        }
+    };
     drop(resolving);
     let rights = &known.rights;
     let own = context.settings.identity.node_name.as_str();

@@ -42,6 +42,7 @@ use crate::{
         login::Authenticators,
     },
     listener::connection_limits::ConnectionLimiter,
+    memory::RequestMemory,
 };
 
 /// The identity of this node.
@@ -123,6 +124,8 @@ pub struct Context {
     pub reads: Arc<Reads>,
     /// The resources in use by clients, shared by all listeners of this node.
     pub connection_limiter: Arc<ConnectionLimiter>,
+    /// The memory of open requests.
+    pub(crate) memory: RequestMemory,
     /// Copies of the keys that clients read repeatedly.
     pub key_copies: KeyCopies,
     /// The forwarded reads in progress.
@@ -179,6 +182,7 @@ impl Context {
             wan: reads.wan.clone(),
             events: Events::start(&members, &agent, tasks),
             connection_limiter: Arc::new(ConnectionLimiter::new(&settings.limits)),
+            memory: RequestMemory::new(settings.limits.memory_per_client),
             key_copies: KeyCopies::new(tasks.clone()),
             shared_reads: SharedReads::new(tasks.clone()),
             answers: Arc::default(),

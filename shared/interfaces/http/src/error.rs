@@ -6,6 +6,7 @@ use lictor_agent::AgentError;
 use lictor_backend::BackendError;
 use lictor_consul_json::BodyError;
 use lictor_filter::FilterError;
+use lictor_net::limits::Exhausted;
 use lictor_registry::{
     command::{Refusal, sizes::TooLarge},
     fields::DefinitionError,
@@ -16,6 +17,8 @@ use super::answer::Answer;
 
 /// The value of `Retry-After` in seconds; an election takes less.
 const RETRY_AFTER_S: u64 = 5;
+/// The most bytes of an error's text, which may repeat a part of the request.
+const TEXT_BYTES: usize = 4096;
 
 /// Why a request failed. `Display` gives the body of the response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,9 +38,9 @@ pub enum Failure {
     /// The request is about the caller's token, and it has none: 401.
     #[error("Supplied token does not exist")]
     NoToken,
-    /// The caller has its share of all concurrent requests over HTTP/2, or there are no more: 429.
-    #[error("Too many concurrent requests over HTTP/2 (at most {0} at this agent, and three quarters for one address)")]
-    TooManyStreams(usize),
+    /// The caller has used up its share of a resource: 429. Or all callers have used up the total: 503.
+    #[error(transparent)]
+    Exhausted(#[from] Exhausted),
     /// The caller's token is invalid or lacks a permission: 403.
     #[error(transparent)]
     Denied(#[from] Denial),
@@ -82,12 +85,6 @@ pub enum Failure {
         /// The time until the next request is accepted, in seconds.
         retry_after_s: u64,
     },
-    /// The caller has reached this limit on concurrent blocking queries: 429.
-    #[error("This address has reached its limit of {0} blocking queries (limits.http_max_watches_per_client)")]
-    TooManyWatches(usize),
-    /// The bodies of concurrent requests have reached this limit in bytes: 503.
-    #[error("This agent has reached its memory limit for large requests, {0} bytes; try again")]
-    NoRoom(usize),
     /// The large responses that are being sent have reached this limit in bytes: 503.
     #[error("The memory limit for large responses, {0} bytes, is reached; try again, or ask for fewer rows")]
     TooManyLargeResponses(usize),
@@ -158,11 +155,10 @@ impl Failure {
             Self::LongTarget(_) => StatusCode::URI_TOO_LONG,
             Self::LargeHead(_) => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
             Self::TooOften { .. }
-            | Self::TooManyWatches(_)
-            | Self::TooManyStreams(_)
+            | Self::Exhausted(Exhausted { is_of_client: true, .. })
             | Self::Backend(BackendError::RateExceeded | BackendError::Shed) => StatusCode::TOO_MANY_REQUESTS,
             Self::NoProfiler | Self::NoSuchProfile => StatusCode::NOT_IMPLEMENTED,
-            Self::NoRoom(_)
+            Self::Exhausted(_)
             | Self::TooManyLargeResponses(_)
             | Self::ProfileUnderWay
             | Self::NoIssuer
@@ -198,7 +194,14 @@ impl From<DefinitionError> for Failure {
 
 impl From<Failure> for Answer {
     fn from(failure: Failure) -> Self {
-        let sentence = failure.to_string();
+        let mut sentence = failure.to_string();
+        if sentence.len() > TEXT_BYTES {
+            // The end often has the limit or the remedy.
+            let boundary = |from| (from..sentence.len()).find(|at| sentence.is_char_boundary(*at)).unwrap_or_default();
+            let start = &sentence[..boundary(TEXT_BYTES / 2)];
+            let end = &sentence[boundary(sentence.len() - TEXT_BYTES / 2)..];
+            sentence = format!("{start}...{end}");
+        }
         if sentence.is_empty() {
             return Self::empty().with_status(failure.status());
         }

@@ -1,7 +1,7 @@
 //! The HTTP interface: Consul's `/v1` API on hyper.
 //!
 //! - `listener` accepts connections and enforces their limits, `endpoints` has the table of all endpoints, `route` finds
-//!   them, and `admission` checks the caller's permission.
+//!   them, and `admission` checks the caller's permission. `memory` limits what a client's open requests hold.
 //! - `handlers` define what is asked. `read` answers it from the node's own view, optionally after waiting for a change, and
 //!   `scans` does that for large tables. `cache` keeps encoded responses.
 //! - `remote` forwards requests to a server, for data that this node does not hold, and to other datacenters.
@@ -24,6 +24,7 @@ pub mod json;
 mod listener;
 mod local_calls;
 mod log_interval;
+mod memory;
 mod openapi;
 pub mod params;
 mod partial_view;

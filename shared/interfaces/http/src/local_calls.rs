@@ -58,7 +58,7 @@ impl HttpInterface {
 
     /// Executes a request with its credential or, if that is empty, with the token in the query.
     async fn execute(&self, origin: Origin, method: Method, fetch: Fetch) -> Answer {
-        let Fetch { path_and_query: target, body, token, sender, .. } = fetch;
+        let Fetch { path_and_query: target, body, token, sender, claimant, .. } = fetch;
         let answer = async {
             let (path, query) = target.split_once('?').unwrap_or((&target, ""));
             let found = self.router.find(&method, path)?;
@@ -74,6 +74,7 @@ impl HttpInterface {
                 parameter: found.parameter,
                 body,
                 peer: None,
+                claimant,
                 client: None,
                 sender: Some(sender.unwrap_or_default()),
                 token,

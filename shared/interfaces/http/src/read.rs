@@ -292,12 +292,14 @@ async fn answer_from_view(
     let (reader, is_large_scan) =
         (&context.reader, context.reader.read_keys(|state| question.is_large_scan(state, rows)));
     let Some(dependencies) = &question.dependencies else {
-        return scans::run_if(is_large_scan, || reader.read_keys(encode)).await;
+        return scans::run_if(is_large_scan, request.claimant, || reader.read_keys(encode)).await;
     };
     let made_of = question.topics.iter().chain(dependencies).cloned();
     let key = question_key(request, &rows.caller);
     let (answer, slot) = match is_large_scan {
-        true => Box::pin(request.answers.answer_scan(&key, reader, made_of.collect(), &encode)).await?,
+        true => {
+            Box::pin(request.answers.answer_scan(&key, request.claimant, reader, made_of.collect(), &encode)).await?
+        }
         false => request.answers.answer(&key, reader, made_of, encode)?,
     };
     let is_stale = options.mode.allows_stale();
@@ -368,7 +370,7 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Read, 
             return true;
         }
         let is_scan = context.reader.read_keys(|state| question.is_index_a_scan(state));
-        let has_changed = scans::run_if(is_scan, || context.reader.read_keys(seen)).await;
+        let has_changed = scans::run_if(is_scan, request.claimant, || context.reader.read_keys(seen)).await;
         if has_waited {
             WAKE_UPS.count(usize::from(!has_changed));
         }

@@ -23,14 +23,15 @@ use lictor_backend::{Fetch, FetchHandler, Fetched, tokens};
 use lictor_base::tasks::grace_ended;
 use lictor_consul_json::translate::{has_addresses, translate};
 use lictor_doctor::CHECKUP_PATH;
+use lictor_net::limits::Lease;
 use lictor_reads::{FAILOVER_PATH, Mode};
 use lictor_usage::REPORT_PATH;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{
     Context, Failure, HttpInterface,
     answer::{Answer, WHOLE_BYTES},
     context::datacenter_asked,
+    memory,
     params::Options,
     partial_view,
     read::with_jitter,
@@ -49,10 +50,6 @@ const KEYS_LIMIT: Duration = Duration::from_secs(60);
 const SNAPSHOT_LIMIT: Duration = Duration::from_secs(120);
 /// Size limit in bytes of a snapshot to restore in another datacenter. It must fit into one message between servers.
 const RESTORE_BYTES: usize = 15 << 20;
-/// Limit on concurrent restores of this kind, because the sender's permission is not
-/// checked before the snapshot is received.
-const RESTORES: usize = 2;
-static RESTORE_PLACES: Semaphore = Semaphore::const_new(RESTORES);
 const SNAPSHOT: &str = "/v1/snapshot";
 const HISTORY: &str = "/v1/lictor/history/";
 const DOCTOR: &str = "/v1/lictor/doctor";
@@ -221,7 +218,8 @@ async fn ask(context: &Context, request: &Request, fetch: Fetch) -> Result<Answe
     } else {
         ANSWER_LIMIT
     };
-    let (body, _place) = whole_body(request).await?;
+    let mut lease = context.memory.call(request, !wait.is_zero())?;
+    let body = whole_body(request, &mut lease).await?;
     let target = if fetch.path_and_query.is_empty() { request.target.to_string() } else { fetch.path_and_query };
     let fetch = Fetch {
         method: request.method.to_string(),
@@ -230,6 +228,7 @@ async fn ask(context: &Context, request: &Request, fetch: Fetch) -> Result<Answe
         token: request.token.clone(),
         any_server: fetch.any_server || options.mode.allows_stale(),
         limit: wait + limit,
+        claimant: request.claimant,
         sender: (request.method != Method::GET).then(|| context.sender(request, &fetch.datacenter)),
         ..fetch
     };
@@ -246,19 +245,18 @@ async fn ask(context: &Context, request: &Request, fetch: Fetch) -> Result<Answe
     Ok(Answer::from(fetched))
 }
 
-/// Receives the complete body. If it is streamed, the permit must be held while the body is in memory.
-async fn whole_body(request: &Request) -> Result<(Bytes, Option<SemaphorePermit<'static>>), Failure> {
+/// Receives the complete body. If it is streamed, it is added to the lease.
+async fn whole_body(request: &Request, lease: &mut Lease) -> Result<Bytes, Failure> {
     let pieces = request.pieces.lock().take();
-    let Some(rest) = pieces else { return Ok((request.body.clone(), None)) };
-    let place = RESTORE_PLACES.try_acquire().map_err(|_| Failure::NoRoom(RESTORES * RESTORE_BYTES))?;
+    let Some(rest) = pieces else { return Ok(request.body.clone()) };
+    memory::count_body(lease, RESTORE_BYTES)?;
     let whole = Fetched { rest: Some(rest), ..Fetched::default() }.whole(RESTORE_BYTES).await;
-    let whole = whole.map_err(|_| {
+    whole.map_err(|_| {
         let problem = "A snapshot for another datacenter must be sent completely and have at most";
         Failure::BadRequest(format!(
             "{problem} {RESTORE_BYTES} bytes: send a larger one to an agent in that datacenter"
         ))
-    })?;
-    Ok((whole, Some(place)))
+    })
 }
 
 impl From<Fetched> for Answer {
@@ -273,6 +271,11 @@ impl FetchHandler for HttpInterface {
     async fn fetch(&self, fetch: Fetch) -> Option<Fetched> {
         let context = self.context();
         let is_ours = fetch.datacenter.is_empty() || context.is_own_datacenter(&fetch.datacenter);
+        let _lease = match context.memory.forwarded(&fetch, !is_ours) {
+            Ok(lease) => lease,
+            Err(exhausted) => return Answer::from(Failure::from(exhausted)).into_fetched(),
+        };
+
         if context.holds_keys() && !is_ours && may_cross_datacenters(&fetch.path_and_query) {
             if fetch.crossed {
                 return Answer::from(Failure::OtherDatacenter(fetch.datacenter)).into_fetched();
@@ -289,7 +292,7 @@ impl FetchHandler for HttpInterface {
                 .into_fetched();
         }
         if is_ours && context.holds_keys() && fetch.path_and_query == tokens::PATH {
-            let answer = foreign_tokens::answer(context, &fetch.body, fetch.crossed).await;
+            let answer = foreign_tokens::answer(context, &fetch).await;
             return answer.unwrap_or_else(Answer::from).into_fetched();
         }
         let is_allowed = |method: &Method| match fetch.datacenter.is_empty() {

@@ -16,6 +16,7 @@ use http::{HeaderValue, Method, StatusCode, header};
 use lictor_acl::{AuthenticatedCaller, Credential};
 use lictor_backend::ByteStream;
 use lictor_base::query::{Query, decode_path};
+use lictor_net::limits::Claimant;
 use lictor_registry::model::timeline::Sender;
 use lictor_telemetry::metrics::{Distribution, Durations, HTTP_REQUESTS, Series, as_f64};
 use parking_lot::Mutex;
@@ -27,7 +28,7 @@ use super::{
     answer::Answer,
     counting,
     endpoints::{ENDPOINTS, READS_ACL},
-    read, remote,
+    read, remote, scans,
 };
 use crate::cache::response_cache::ResponseCache;
 
@@ -58,6 +59,8 @@ pub(super) struct Request {
     pub body: Bytes,
     /// The address of the connection, to which limits apply. `None` on a unix socket and within this process.
     pub peer: Option<IpAddr>,
+    /// The party against whose share the request counts.
+    pub claimant: Claimant,
     /// The client's address, as given by the nearest proxy or by the connection. `None` on a
     /// unix socket and within this process.
     pub client: Option<IpAddr>,
@@ -197,6 +200,7 @@ async fn execute(context: &Context, request: &mut Request) -> Result<Answer, Fai
         }
         Err(denied) => return Err(denied),
     };
+    scans::pace_patterns(request).await;
     let _watching = counting::count_lookup(context, request);
     match handler(context, request).await {
         Err(Failure::OtherDatacenter(name)) => remote::pass_on(context, request, &name).await,

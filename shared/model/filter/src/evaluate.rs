@@ -1,11 +1,11 @@
 //! Binds an expression to a row type once, then evaluates it for each row. All errors are found
 //! while binding; evaluating a row cannot fail. `schema.rs` lists the fields of the row types.
 
-use regex::{Regex, RegexBuilder};
 use serde_json::Value;
 
 use super::{
-    Expression, FilterError, MAX_DEPTH, MAX_PATTERN_BYTES, MAX_PATTERNS, Match, Schema, Selector, Test,
+    Expression, FilterError, MAX_PATTERNS, Match, Schema, Selector, Test,
+    pattern::Pattern,
     schema::{Field, Kind},
 };
 
@@ -82,7 +82,7 @@ enum Check {
     HasElement(String),
     HasKey(String),
     Empty,
-    Pattern(Regex),
+    Pattern(Pattern),
 }
 
 impl Probe {
@@ -177,50 +177,13 @@ impl Binder<'_> {
         Ok(Probe { path, negated: *negated, check })
     }
 
-    fn pattern(&mut self, pattern: &str) -> Result<Regex, FilterError> {
+    fn pattern(&mut self, pattern: &str) -> Result<Pattern, FilterError> {
         self.patterns += 1;
         if self.patterns > MAX_PATTERNS {
             return Err(FilterError::TooManyPatterns);
         }
-        RegexBuilder::new(&with_ascii_classes(pattern))
-            .size_limit(MAX_PATTERN_BYTES)
-            .dfa_size_limit(MAX_PATTERN_BYTES)
-            .nest_limit(u32::try_from(MAX_DEPTH).unwrap_or(u32::MAX))
-            .build()
-            .map_err(|error| {
-                // The message of a syntax error spans several lines; the last one has the reason.
-                let drawn = error.to_string();
-                let reason = drawn.lines().last().unwrap_or_default().trim_start_matches("error: ").into();
-                FilterError::Pattern { pattern: pattern.into(), reason }
-            })
+        Pattern::new(pattern)
     }
-}
-
-/// Replaces `\d`, `\s`, `\w` and their opposites by the ASCII classes that they are in Go's regular
-/// expressions (RE2 syntax, "Perl character classes"). A class inside brackets adds its characters to them, so
-/// this works there too. The compiled expressions are also several times smaller than with Unicode classes.
-fn with_ascii_classes(pattern: &str) -> String {
-    let mut written_out = String::with_capacity(pattern.len());
-    let mut characters = pattern.chars();
-    while let Some(character) = characters.next() {
-        if character != '\\' {
-            written_out.push(character);
-            continue;
-        }
-        match characters.next() {
-            Some('d') => written_out.push_str("[0-9]"),
-            Some('D') => written_out.push_str("[^0-9]"),
-            Some('s') => written_out.push_str(r"[\t\n\f\r ]"),
-            Some('S') => written_out.push_str(r"[^\t\n\f\r ]"),
-            Some('w') => written_out.push_str("[0-9A-Za-z_]"),
-            Some('W') => written_out.push_str("[^0-9A-Za-z_]"),
-            other => {
-                written_out.push('\\');
-                written_out.extend(other);
-            }
-        }
-    }
-    written_out
 }
 
 /// Returns the steps to the field that a selector names, and the field's type.

@@ -19,6 +19,7 @@ mod error;
 mod evaluate;
 mod expression;
 mod parse;
+mod pattern;
 mod projection;
 pub mod schema;
 #[cfg(test)]

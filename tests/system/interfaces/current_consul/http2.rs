@@ -55,7 +55,7 @@ fn both_protocols_carry_large_bodies_and_tell_a_client_over_the_limit() {
             wait::ensure(printed.ends_with(&format!("per_client).\n {version} 429")), || format!("{printed:.200}"))
         });
     }
-    assert!(agent.log().contains("HTTP: refusing a client: too many connections"), "{}", agent.log());
+    assert!(agent.log().contains("refusing a client: too many connections"), "{}", agent.log());
 }
 
 #[tier(programs)]

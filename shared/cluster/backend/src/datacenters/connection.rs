@@ -1,22 +1,25 @@
-//! The connection to one datacenter: permits, the circuit breaker, the preferred server, and a request with retries.
+//! The connection to one datacenter: turns, the circuit breaker, the preferred server, and a request with retries.
 
-use std::{pin::pin, sync::Arc};
+use std::pin::pin;
 
+use lictor_net::limits::{Turn, Turns};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 
-use super::{MAX_REQUESTS, NOBODY_HOLDS, RemoteServers, SILENCE, breaker::Breaker, look};
+use super::{NOBODY_HOLDS, RemoteServers, SILENCE, breaker::Breaker, look};
 use crate::{BackendError, Fetch, Fetched, forward::AskError};
+
+/// The most requests of one client that neither a response nor a probe has confirmed. A probe behind a longer burst would time out, and
+/// open the breaker for everybody.
+pub(super) const UNCONFIRMED_OF_CLIENT: usize = 256;
+/// The same for all clients.
+const UNCONFIRMED: usize = 4 * UNCONFIRMED_OF_CLIENT;
 
 /// The state of the connection to one datacenter. See the module documentation.
 pub(super) struct DatacenterConnection {
     /// The datacenter's name in lower case.
     pub datacenter: String,
-    /// The permits for concurrent requests.
-    pub places: Arc<Semaphore>,
+    unconfirmed: Turns,
     breaker: Mutex<Breaker>,
     /// The server that answered the last request.
     preferred: Mutex<Option<String>>,
@@ -55,11 +58,16 @@ impl DatacenterConnection {
     pub fn new(datacenter: &str) -> Self {
         Self {
             datacenter: datacenter.to_owned(),
-            places: Arc::new(Semaphore::new(MAX_REQUESTS)),
+            unconfirmed: Turns::new(UNCONFIRMED, UNCONFIRMED_OF_CLIENT),
             breaker: Mutex::default(),
             preferred: Mutex::default(),
             seen: tokio::sync::Mutex::default(),
         }
+    }
+
+    /// Waits until a request may be sent. The short requests of a client do not wait for its blocking queries.
+    pub async fn turn(&self, fetch: &Fetch) -> Turn<'_> {
+        self.unconfirmed.wait(fetch.claimant.part(fetch.is_blocking())).await
     }
 
     pub fn breaker(&self) -> MutexGuard<'_, Breaker> {
@@ -76,7 +84,9 @@ impl DatacenterConnection {
         ask: &dyn RemoteServers,
         servers: &[String],
         fetch: &Fetch,
+        turn: Turn<'_>,
     ) -> Result<Result<Fetched, BackendError>, NoResponse> {
+        let mut turn = Some(turn);
         let mut left = servers.to_vec();
         let mut reason = String::new();
         loop {
@@ -86,7 +96,7 @@ impl DatacenterConnection {
                 return Err(NoResponse::Nobody(reason));
             }
             let server = left.remove(place);
-            let unanswered = match self.ask_one(ask, servers, &server, fetch).await {
+            let unanswered = match self.ask_one(ask, servers, &server, fetch, &mut turn).await {
                 Ok(answered) => {
                     *self.preferred() = Some(server);
                     return Ok(answered);
@@ -118,6 +128,7 @@ impl DatacenterConnection {
         servers: &[String],
         server: &str,
         fetch: &Fetch,
+        turn: &mut Option<Turn<'_>>,
     ) -> Result<Result<Fetched, BackendError>, RequestError> {
         let began = Instant::now();
         let mut asked = pin!(ask.fetch(server, fetch));
@@ -131,6 +142,7 @@ impl DatacenterConnection {
                 if !there.iter().any(|there| there == server) {
                     return Err(RequestError::Silent(there));
                 }
+                *turn = None;
                 asked.await
             }
         };

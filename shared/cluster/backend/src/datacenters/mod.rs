@@ -8,7 +8,7 @@
 //! during an election) are awaited while their server is alive. A request that must be executed at most once is
 //! retried only if it certainly did not arrive.
 //!
-//! **Isolation.** Each datacenter has its own `connection` with permits for [`MAX_REQUESTS`] requests, and a `breaker`
+//! **Isolation.** Each datacenter has its own `connection` at which clients take turns, and a `breaker`
 //! that rejects all requests while none of its servers answers. One task then probes the servers at increasing
 //! intervals until one answers. Nothing here depends on the local leader or quorum.
 //!
@@ -29,25 +29,20 @@ use std::{
 };
 
 use async_trait::async_trait;
-use futures_util::{StreamExt, future::join_all};
+use futures_util::future::join_all;
 use lictor_base::{backoff::Backoff, tasks::Tasks};
 use lictor_gossip::Pool;
 use lictor_telemetry::metrics::{DATACENTER_REQUESTS, UNREACHABLE_DATACENTERS};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::{
-    sync::OwnedSemaphorePermit,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 
 pub use self::distance::by_distance;
 use self::{
     connection::{DatacenterConnection, NoResponse},
     directory::Directory,
 };
-use crate::{BackendError, ByteStream, Fetch, Fetched, forward::AskError};
+use crate::{BackendError, Fetch, Fetched, forward::AskError};
 
-/// Limit on concurrent requests to one datacenter, most of which are blocking queries.
-pub const MAX_REQUESTS: usize = 1024;
 /// Time without a response after which the servers are probed.
 pub const SILENCE: Duration = Duration::from_millis(250);
 /// Timeout of a probe: an intercontinental round trip, including connection setup.
@@ -103,26 +98,22 @@ impl Datacenters {
     ///
     /// # Errors
     /// [`BackendError::NoPath`] if no server of the datacenter is known, [`BackendError::DatacenterUnavailable`] if
-    /// none answers or too many requests are in flight.
+    /// none answers.
     pub async fn fetch(&self, fetch: Fetch) -> Result<Fetched, BackendError> {
         let servers = self.inner.directory.servers(&fetch.datacenter);
         if servers.is_empty() {
             return Err(BackendError::NoPath);
         }
         let gate = self.inner.gate(&fetch.datacenter);
-        let refused = |reason| {
-            DATACENTER_REQUESTS.count(REFUSED);
-            BackendError::DatacenterUnavailable { datacenter: gate.datacenter.clone(), reason }
-        };
+        let turn = gate.turn(&fetch).await;
         if let Some(reason) = gate.breaker().refusal(Instant::now()) {
-            return Err(refused(reason));
+            DATACENTER_REQUESTS.count(REFUSED);
+            return Err(BackendError::DatacenterUnavailable { datacenter: gate.datacenter.clone(), reason });
         }
-        let place = gate.places.clone().try_acquire_owned();
-        let place =
-            place.map_err(|_| refused(format!("the limit of {MAX_REQUESTS} concurrent requests is reached")))?;
+
         let fetch = Fetch { crossed: true, ..fetch };
         let limit = fetch.limit;
-        match timeout(limit, gate.fetch(&*self.inner.ask, &servers, &fetch)).await {
+        match timeout(limit, gate.fetch(&*self.inner.ask, &servers, &fetch, turn)).await {
             Err(_) => Err(self.inner.failed(&gate, format!("no response within {limit:?}"))),
             Ok(Err(NoResponse::Open(reason))) => Err(self.inner.failed(&gate, reason)),
             Ok(Err(NoResponse::Nobody(reason))) => {
@@ -135,7 +126,7 @@ impl Datacenters {
             Ok(Ok(answered)) => {
                 gate.breaker().succeeded();
                 DATACENTER_REQUESTS.count(ANSWERED);
-                Ok(holding(answered?, place))
+                answered
             }
         }
     }
@@ -189,17 +180,6 @@ impl Inner {
             return;
         }
     }
-}
-
-/// Keeps the permit until the whole response was read.
-fn holding(fetched: Fetched, place: OwnedSemaphorePermit) -> Fetched {
-    let rest = fetched.rest.map(|rest| {
-        ByteStream::new(rest.map(move |piece| {
-            let _held = &place;
-            piece
-        }))
-    });
-    Fetched { rest, ..fetched }
 }
 
 /// Probes all servers and returns those that answer.

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, sync::atomic::AtomicUsize, sync::atomic::Ordering::Relaxed};
 
-use futures_util::stream;
 use lictor_gossip::{Member, MemberStatus, tags};
+use lictor_net::limits::Claimant;
 use uuid::Uuid;
 
 use super::*;
@@ -183,27 +183,17 @@ async fn probes_back_off_until_the_datacenter_returns() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn concurrent_requests_are_limited() {
+async fn a_burst_of_one_client_is_paced_and_delays_no_other() {
     let world = World::default();
     let datacenters = world.datacenters(&[(1, ServerBehavior::Slow(Duration::from_secs(30)))]);
-    let mut all: Vec<_> = (0..MAX_REQUESTS).map(|_| Box::pin(datacenters.fetch(read()))).collect();
-    for request in &mut all {
-        assert!(futures_util::poll!(request).is_pending());
+    let mut burst = tokio::task::JoinSet::new();
+    for datacenters in std::iter::repeat_n(datacenters.clone(), 5000) {
+        burst.spawn(async move { timed(&datacenters, Fetch { claimant: Claimant::client(None), ..read() }).await });
     }
-    let (result, took) = timed(&datacenters, read()).await;
-    assert!(is_unavailable(&result) && took.is_zero());
-    drop(all);
-    assert!(timed(&datacenters, read()).await.0.is_ok());
-}
+    sleep(SILENCE / 2).await;
+    assert_eq!(world.asked(), connection::UNCONFIRMED_OF_CLIENT);
 
-#[tokio::test(start_paused = true)]
-async fn a_long_answer_has_its_place_until_it_is_taken() {
-    let gate = DatacenterConnection::new("dc2");
-    let place = gate.places.clone().try_acquire_owned().unwrap();
-    let fetched =
-        Fetched { rest: Some(ByteStream::new(stream::iter([Ok("x".into())]))), rest_bytes: 1, ..Fetched::default() };
-    let held = holding(fetched, place);
-    assert_eq!(gate.places.available_permits(), MAX_REQUESTS - 1);
-    drop(held);
-    assert_eq!(gate.places.available_permits(), MAX_REQUESTS);
+    assert_eq!(timed(&datacenters, read()).await, (Ok("10.0.0.1:1".into()), Duration::from_secs(30)));
+    assert_eq!(world.asked(), 5001, "a confirmed request keeps no turn");
+    assert!(burst.join_all().await.iter().all(|(result, _)| result.is_ok()));
 }

@@ -3,19 +3,16 @@
 //! everything that the view has, including this node's writes.
 //!
 //! If a server does not answer, the request is sent to another one. Because it may be a long blocking query, its own
-//! timeout applies, not that of a write, and the number of such requests is limited. A request that must be executed at
+//! timeout applies, not that of a write. A request that must be executed at
 //! most once is retried only if it certainly did not arrive.
 //!
-//! Requests for another datacenter are sent to any server, which forwards them. They have a separate limit, so that an
-//! unresponsive datacenter does not block requests to this one.
+//! Requests for another datacenter are sent to any server, which forwards them. Callers limit their requests by the memory
+//! that these hold.
 
 use std::time::Duration;
 
 use lictor_acl::Credential;
-use tokio::{
-    sync::{Semaphore, SemaphorePermit},
-    time::{Instant, timeout_at},
-};
+use tokio::time::{Instant, timeout_at};
 
 use super::{
     AskError, Forward, Servers,
@@ -24,24 +21,13 @@ use super::{
 };
 use crate::{BackendError, Fetch, Request, Response};
 
-/// Limit on concurrent forwarded requests, below a server's limit for one connection.
-pub(super) const MAX_FETCHES: usize = 2000;
-
-/// Limit on those for other datacenters.
-pub(super) const MAX_FETCHES_ABROAD: usize = 1000;
-
 impl<S: Servers> Forward<S> {
-    /// Sends a fetch to its datacenter, within the limits on concurrent requests.
+    /// Sends a fetch to its datacenter.
     pub(super) async fn forward_fetch(&self, fetch: Fetch) -> Result<Response, BackendError> {
         let is_local = fetch.datacenter.is_empty();
         if !is_local && let Some(datacenters) = self.route.servers.datacenters() {
             return datacenters.fetch(fetch).await.map(Response::Fetched);
         }
-        let _abroad = match is_local {
-            true => None,
-            false => Some(permit(&self.fetches_abroad, MAX_FETCHES_ABROAD)?),
-        };
-        let _permit = permit(&self.fetches, MAX_FETCHES)?;
         let fetch = Fetch { any_server: fetch.any_server || !is_local, ..fetch };
         self.route.send(&mut Request::Fetch(fetch), &Credential::none()).await
     }
@@ -91,13 +77,4 @@ impl<S: Servers> Route<S> {
             tried.retry_unreachable();
         }
     }
-}
-
-/// Acquires a permit. `limit` is the number of permits, for the error message.
-fn permit(permits: &Semaphore, limit: usize) -> Result<SemaphorePermit<'_>, BackendError> {
-    permits.try_acquire().map_err(|_| {
-        BackendError::Failed(format!(
-            "this agent has reached its limit of {limit} concurrent requests to the servers: send fewer at the same time"
-        ))
-    })
 }

@@ -28,7 +28,7 @@ use lictor_registry::{
     model::Index,
     view::{Contact, Reader},
 };
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::time::timeout;
 use tracing::debug;
 
 use self::route::Route;
@@ -157,9 +157,6 @@ pub struct Forward<S: Servers> {
     route: Arc<Route<S>>,
     reader: Reader,
     barrier: Arc<Coalesce<Barrier<S>>>,
-    fetches: Semaphore,
-    /// Permits for fetches that concern other datacenters; these also need a permit of `fetches`.
-    fetches_abroad: Semaphore,
 }
 
 impl<S: Servers> Forward<S> {
@@ -170,8 +167,7 @@ impl<S: Servers> Forward<S> {
         let routing = route.clone();
         tasks.spawn_cancellable(async move { routing.router.run(&routing.servers).await });
         let barrier = Coalesce::new(Barrier(route.clone()), tasks.clone());
-        let (fetches, fetches_abroad) = (Semaphore::new(fetch::MAX_FETCHES), Semaphore::new(fetch::MAX_FETCHES_ABROAD));
-        Self { route, reader, barrier, fetches, fetches_abroad }
+        Self { route, reader, barrier }
     }
 
     /// Decides which server gets requests.

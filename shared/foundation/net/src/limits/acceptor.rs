@@ -12,7 +12,7 @@ use tokio::{
     time::sleep,
 };
 
-use super::{ConnectionPermit, Connections, Full, PermitPool, Port, share};
+use super::{Capacity, Claimant, Connections, Lease, Port, share};
 
 /// Pause after accepting a connection has failed for lack of system resources.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -21,7 +21,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub struct Acceptor {
     port: Port,
-    places: PermitPool,
+    places: Capacity,
     first_words: Duration,
 }
 
@@ -30,7 +30,8 @@ impl Acceptor {
     #[must_use]
     pub fn new(port: Port, most: usize, limits: Connections) -> Self {
         let Connections { per_client, first_words } = limits;
-        Self { port, places: PermitPool::new(share(port, most), per_client), first_words }
+        let limit = if port == Port::Rpc { ExceededLimit::RpcConnections } else { ExceededLimit::GrpcConnections };
+        Self { port, places: Capacity::new(limit, share(port, most), per_client), first_words }
     }
 
     /// Timeout for the first data of a peer.
@@ -39,15 +40,20 @@ impl Acceptor {
         self.first_words
     }
 
+    /// Whether the peers are other nodes, and not applications.
+    #[must_use]
+    pub fn is_for_nodes(&self) -> bool {
+        self.port == Port::Rpc
+    }
+
     /// Returns the next connection within the limits.
-    pub async fn next(&self, listener: &TcpListener) -> (TcpStream, ConnectionPermit) {
+    pub async fn next(&self, listener: &TcpListener) -> (TcpStream, Lease) {
         loop {
             match listener.accept().await {
                 Ok((stream, peer)) => {
                     if let Some(connection_permit) = self.connection_permit(peer.ip()) {
                         return (stream, connection_permit);
                     }
-                    tracing::debug!(port = ?self.port, %peer, "connection limit reached");
                 }
                 Err(error) => {
                     tracing::warn!(%error, port = ?self.port, "cannot accept connection");
@@ -57,16 +63,8 @@ impl Acceptor {
         }
     }
 
-    fn connection_permit(&self, peer: IpAddr) -> Option<ConnectionPermit> {
-        let (all, of_client) = match self.port {
-            Port::Rpc => (ExceededLimit::RpcConnections, ExceededLimit::RpcConnectionsOfClient),
-            _ => (ExceededLimit::GrpcConnections, ExceededLimit::GrpcConnectionsOfClient),
-        };
-        let refused = |full| match full {
-            Full::All => all.count(),
-            Full::OfClient => of_client.count(),
-        };
-        self.places.connection_permit(Some(peer)).map_err(refused).ok()
+    fn connection_permit(&self, peer: IpAddr) -> Option<Lease> {
+        self.places.take(Claimant::client(peer), 1).ok()
     }
 }
 
@@ -87,7 +85,7 @@ mod tests {
         assert!(acceptor.connection_permit(client(1)).is_some());
         drop(others);
         let narrow = Acceptor::new(Port::Rpc, 4, Connections { per_client: 100, ..limits });
-        let held: Vec<ConnectionPermit> = (0..3).map(|_| narrow.connection_permit(client(1)).unwrap()).collect();
+        let held: Vec<Lease> = (0..3).map(|_| narrow.connection_permit(client(1)).unwrap()).collect();
         assert!(
             narrow.connection_permit(client(1)).is_none() && narrow.connection_permit(client(2)).is_some(),
             "the last is for others"

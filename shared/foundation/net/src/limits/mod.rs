@@ -1,14 +1,16 @@
-//! Resource limits: requests per second ([`Buckets`]), concurrent permits per client ([`PermitsByClient`]), and
-//! file descriptors per port ([`share`]).
+//! Resource limits: what a [`Claimant`] may hold at once ([`Capacity`]), the order in which claimants wait ([`Turns`]), requests per
+//! second ([`Buckets`]), and file descriptors per port ([`share`]). `docs/pools.md` lists their uses.
 //!
 //! All data structures here have a bounded size. Limits are not shared between nodes: each protects its own process.
 //! The ports (`http`, `dns`, gRPC) define how they report an exceeded limit to clients.
 
 mod acceptor;
 mod buckets;
-mod clients;
+mod capacity;
+mod claimant;
 mod descriptors;
-mod permit_pool;
+mod paced;
+mod turns;
 
 use std::{
     net::{IpAddr, Ipv6Addr},
@@ -18,9 +20,11 @@ use std::{
 pub use self::{
     acceptor::Acceptor,
     buckets::{Buckets, RateLimiter},
-    clients::{ClientPermit, PermitsByClient},
+    capacity::{Capacity, Exhausted, Lease},
+    claimant::{Claimant, Duty},
     descriptors::{Port, open_files, raise_descriptors, share},
-    permit_pool::{ConnectionPermit, Full, PermitPool},
+    paced::Paced,
+    turns::{Turn, Turns},
 };
 
 /// A rate limit.

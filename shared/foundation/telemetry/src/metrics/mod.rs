@@ -8,12 +8,14 @@
 //! Label values come from fixed lists, so clients cannot increase the number of series.
 
 pub mod consul;
+mod exceeded_limit;
 mod instrument;
 mod prometheus;
 mod series;
 mod table;
 
 pub use self::{
+    exceeded_limit::ExceededLimit,
     instrument::{Counter, Durations, Gauge, GaugeGuard, Histogram, Sizes, Timer, as_f64},
     prometheus::{CONTENT_TYPE, exposition},
     series::{Distribution, Reading, Series},

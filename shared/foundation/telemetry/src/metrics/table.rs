@@ -10,7 +10,7 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{
-    consul,
+    ExceededLimit, consul,
     instrument::{Counter, Gauge, Histogram, Sizes},
     series::{Reading, Series},
 };
@@ -103,73 +103,12 @@ pub static GRPC_WATCHING_CLIENTS: Sizes = Sizes::new(
     "Client addresses with watch streams at this agent, by the number of streams.",
 );
 /// Connections, requests and packets refused because of a limit, by [`ExceededLimit`].
-pub static REFUSED: Counter<16> = Counter::labelled(
+pub static REFUSED: Counter<{ ExceededLimit::COUNT }> = Counter::labelled(
     "lictor_refused_total",
     "Connections, requests and packets refused because of a limit, by limit.",
     "limit",
-    [
-        "http_connections",
-        "http_connections_per_client",
-        "http_rate",
-        "http_watches_per_client",
-        "http_bodies",
-        "http_head",
-        "rpc_connections",
-        "rpc_connections_per_client",
-        "grpc_connections",
-        "grpc_connections_per_client",
-        "grpc_streams",
-        "dns_connections",
-        "dns_responses",
-        "http_responses",
-        "server_reads",
-        "server_writes",
-    ],
+    ExceededLimit::LABELS,
 );
-
-/// The limit that caused a refusal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ExceededLimit {
-    /// All connections to the HTTP interface.
-    HttpConnections = 0,
-    /// The connections of one client to the HTTP interface.
-    HttpConnectionsOfClient = 1,
-    /// The request rate of a client or a token.
-    HttpRate = 2,
-    /// The blocking reads of a client.
-    HttpWatches = 3,
-    /// The total size of the request bodies being received.
-    HttpBodies = 4,
-    /// The size of a request's headers.
-    HttpHead = 5,
-    /// All connections to the servers' port.
-    RpcConnections = 6,
-    /// The connections of one client to the servers' port.
-    RpcConnectionsOfClient = 7,
-    /// All connections to the gRPC interface.
-    GrpcConnections = 8,
-    /// The connections of one client to the gRPC interface.
-    GrpcConnectionsOfClient = 9,
-    /// The watch streams of a client, or of all clients.
-    GrpcStreams = 10,
-    /// All connections to the DNS interface.
-    DnsConnections = 11,
-    /// The rate of UDP responses to a network.
-    DnsResponses = 12,
-    /// The total size of the large responses being sent.
-    HttpResponses = 13,
-    /// The rate of reads that other nodes send to a server. Also counted while the limit is not enforced.
-    ServerReads = 14,
-    /// The same for the writes at a leader.
-    ServerWrites = 15,
-}
-
-impl ExceededLimit {
-    /// Counts a refusal.
-    pub fn count(self) {
-        REFUSED.count(self as usize);
-    }
-}
 
 /// Recorded spans: 0 accepted by a collector, 1 lost.
 pub static SPANS: Counter<2> = Counter::labelled(

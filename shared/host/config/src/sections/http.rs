@@ -33,8 +33,11 @@ pub struct Limits {
     /// Total size of a request's headers in bytes (`http_config.max_header_bytes`); larger ones get 431.
     pub headers_bytes: usize,
     /// Concurrent blocking queries of one address (`http_max_watches_per_client`); further ones get 429. `None`: only
-    /// the limit on connections applies, since each query uses one.
+    /// the limits on connections and memory apply.
     pub watches_per_client: Option<usize>,
+    /// Bytes for the open requests of one address (`request_memory_per_client`); further ones get 429. The ports with gRPC have the
+    /// same limit. The default has room for a Prometheus that follows 5,000 services of another datacenter.
+    pub memory_per_client: usize,
     /// Request rate of one address (`http_rate_per_client`, `http_burst_per_client`); requests above it get 429.
     /// `None`, the default: no limit. No value fits all hosts, because all applications of a host share the loopback
     /// address, and the burst of requests after a failure must be answered.
@@ -54,6 +57,7 @@ impl Default for Limits {
             transaction_operations: TRANSACTION_OPERATIONS,
             headers_bytes: HEADERS_BYTES,
             watches_per_client: None,
+            memory_per_client: 160 << 20,
             rate_per_client: None,
             rate_per_token: None,
         }

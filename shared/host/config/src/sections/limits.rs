@@ -13,6 +13,8 @@ use crate::{error::ConfigError, http::Limits, layer::Partial, resolve::Resolved}
 const LARGEST_REQUEST_BYTES: usize = 4 << 20;
 /// Upper bound for the maximum size of headers, in bytes. Longer headers are rejected before this limit is checked.
 const LARGEST_HEADERS_BYTES: usize = 60 << 10;
+/// Lower bound for the memory of one client, in bytes: the largest request must fit.
+const LEAST_MEMORY_BYTES: usize = 32 << 20;
 /// Connections per address to the servers' port, as in Consul. A sidecar has two or three.
 const RPC_CONNECTIONS_PER_CLIENT: usize = 100;
 /// How long a peer may take until its first message, as in Consul.
@@ -51,7 +53,14 @@ pub(crate) fn http(given: &Partial) -> Resolved<Limits> {
     let transaction_bytes = given.txn_max_req_len.unwrap_or(usual.transaction_bytes).max(kv_value_bytes);
     // Zero selects the default, as in Consul.
     let headers_bytes = given.http_max_header_bytes.filter(|bytes| *bytes > 0).unwrap_or(usual.headers_bytes);
+    let memory_per_client = of_client(given.request_memory_per_client, usual.memory_per_client);
+    if memory_per_client < LEAST_MEMORY_BYTES {
+        let problem = format!("{memory_per_client} bytes are too few (give {LEAST_MEMORY_BYTES} or more)");
+        return Err(ConfigError::setting("limits.request_memory_per_client", problem));
+    }
+
     Ok(Limits {
+        memory_per_client,
         connections_per_client: of_client(given.http_max_conns_per_client, usual.connections_per_client),
         kv_value_bytes: kv_value_bytes.min(LARGEST_REQUEST_BYTES),
         transaction_bytes: transaction_bytes.min(LARGEST_REQUEST_BYTES),

@@ -433,6 +433,11 @@ settings! {
         /// Concurrent blocking queries from one address. Further ones get status 429. 0: no limit.
         http_max_watches_per_client: Option<usize>, "limits.http_max_watches_per_client", limit(), RESTART,
             words("no limit");
+        /// The [memory for the open requests](operations/capacity.md) of one address, at each of HTTP, gRPC and a server's port. All
+        /// addresses together get four times as much. At least 33554432. 0: no limit.
+        request_memory_per_client: Option<usize>, "limits.request_memory_per_client",
+            SIZE.shown("number of bytes", "335544320"), RESTART,
+            of(|config| code(config.http_limits.memory_per_client));
         /// Requests from one address. Further ones get status 429. All programs on a host share its address. 0 or less:
         /// no limit.
         http_rate_per_client: Option<f64>, "limits.http_rate_per_client", RATE, RESTART, words("no limit");

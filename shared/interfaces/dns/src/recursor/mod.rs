@@ -18,11 +18,10 @@ use std::{collections::HashMap, sync::Arc};
 
 use lictor_base::tasks::{Tasks, run_with_grace};
 use lictor_config::dns::Settings;
+use lictor_net::limits::{Capacity, Claimant, Lease};
+use lictor_telemetry::metrics::ExceededLimit;
 use parking_lot::Mutex;
-use tokio::{
-    sync::{Semaphore, SemaphorePermit, watch},
-    time::Instant,
-};
+use tokio::{sync::watch, time::Instant};
 
 pub use self::loops::LoopFinder;
 pub(super) use self::question::ForwardedQuery;
@@ -34,16 +33,17 @@ use self::{
 };
 use super::Transport;
 
-/// Limit on distinct queries in flight, each with a socket.
+/// Limit on the distinct queries in flight of one client, each with a socket. All together get half as many more.
 const IN_FLIGHT_MAX: usize = 256;
-/// Limit on waiting clients.
+/// The same for its waiting queries.
 const WAITING_MAX: usize = 4096;
 
 /// The recursors of a node, with the response cache.
 pub(super) struct Recursors {
     upstreams: Upstreams,
     memory: Mutex<Memory>,
-    waiting: Semaphore,
+    waiting: Capacity,
+    sockets: Capacity,
     tasks: Tasks,
 }
 
@@ -65,10 +65,12 @@ impl Recursors {
         if settings.recursors.is_empty() {
             return None;
         }
+        let capacity = |per_client| Capacity::new(ExceededLimit::DnsQueries, per_client + per_client / 2, per_client);
         Some(Arc::new(Self {
             upstreams: Upstreams::new(settings),
             memory: Mutex::default(),
-            waiting: Semaphore::new(WAITING_MAX),
+            waiting: capacity(WAITING_MAX),
+            sockets: capacity(IN_FLIGHT_MAX),
             tasks: tasks.clone(),
         }))
     }
@@ -79,8 +81,8 @@ impl Recursors {
     }
 
     /// Acquires a permit to wait for a response; `None` if too many clients are waiting.
-    pub(super) fn query_permit(&self) -> Option<SemaphorePermit<'_>> {
-        self.waiting.try_acquire().ok()
+    pub(super) fn query_permit(&self, claimant: Claimant) -> Option<Lease> {
+        self.waiting.take(claimant, 1).ok()
     }
 
     /// Returns the cached response, if any.
@@ -94,8 +96,9 @@ impl Recursors {
         self: &Arc<Self>,
         asked: &ForwardedQuery,
         transport: Transport,
+        claimant: Claimant,
     ) -> Option<RecursorAnswer> {
-        let mut result = match self.join_or_start(asked, transport)? {
+        let mut result = match self.join_or_start(asked, transport, claimant)? {
             CachedOrInFlight::Known(kept) => return Some(kept),
             CachedOrInFlight::InFlight(result) => result,
         };
@@ -103,7 +106,12 @@ impl Recursors {
         result.wait_for(Option::is_some).await.ok()?.clone().flatten()
     }
 
-    fn join_or_start(self: &Arc<Self>, asked: &ForwardedQuery, transport: Transport) -> Option<CachedOrInFlight> {
+    fn join_or_start(
+        self: &Arc<Self>,
+        asked: &ForwardedQuery,
+        transport: Transport,
+        claimant: Claimant,
+    ) -> Option<CachedOrInFlight> {
         let mut memory = self.memory.lock();
         if memory.probes.iter().any(|probe| probe.catches(asked)) {
             return None;
@@ -116,15 +124,14 @@ impl Recursors {
         if let Some(result) = memory.in_flight.get(&flight) {
             return Some(CachedOrInFlight::InFlight(result.clone()));
         }
-        if memory.in_flight.len() >= IN_FLIGHT_MAX {
-            return None;
-        }
+        let socket = self.sockets.take(claimant, 1).ok()?;
         let (sender, result) = watch::channel(None);
         memory.in_flight.insert(flight.clone(), result.clone());
         drop(memory);
         let (asked, stopping) = (asked.clone(), self.tasks.stopping());
         let query = InFlightQuery { recursors: self.clone(), flight };
         self.tasks.spawn_short(async move {
+            let _socket = socket;
             let asking = query.recursors.upstreams.ask(&asked, transport);
             if let Some(answer) = run_with_grace(&stopping, asking).await {
                 let kept = answer.map(|answer| RecursorAnswer { answer: Arc::new(answer), since: Instant::now() });

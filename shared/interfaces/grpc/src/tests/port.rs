@@ -40,6 +40,7 @@ async fn served_with(world: &World, connections: Connections, streams_per_client
         tasks: world.tasks.clone(),
         connections,
         streams_per_client,
+        memory_per_client: usize::MAX,
     });
     (address, Channel::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap())
 }

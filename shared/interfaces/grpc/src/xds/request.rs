@@ -25,6 +25,17 @@ pub(super) struct Asked {
     pub error: Option<Status>,
 }
 
+impl Asked {
+    /// The names of all resources in the request.
+    pub fn all_names(&self) -> impl Iterator<Item = &String> {
+        let (names, removed) = match &self.names {
+            Names::All(names) => (names, &[][..]),
+            Names::Changes { added, removed } => (added, &removed[..]),
+        };
+        names.iter().chain(removed).chain(self.versions.keys())
+    }
+}
+
 /// The requested names.
 #[derive(Debug)]
 pub(super) enum Names {

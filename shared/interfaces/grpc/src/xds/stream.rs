@@ -14,7 +14,8 @@ use futures_util::{
     future::{BoxFuture, select_all},
 };
 use lictor_acl::{Credential, Level, Resource};
-use lictor_proto::discovery::Any;
+use lictor_net::limits::Claimant;
+use lictor_proto::{connection::ConnectInfo, discovery::Any, metering::Meter};
 use lictor_reads::SubscribedInstances;
 use lictor_registry::{
     model::{Index, Key},
@@ -48,6 +49,10 @@ use crate::{
 
 /// The most services of other datacenters that one stream follows.
 const MAX_REMOTE_SERVICES: usize = 1024;
+/// The memory for a name that a client has sent, without its text, in bytes. It includes the queued responses.
+const NAME_BYTES: usize = 768;
+/// The memory for following a service of another datacenter, in bytes.
+const REMOTE_BYTES: usize = 24 << 10;
 /// The shortest time between two looks at the catalog.
 const PACE: Duration = Duration::from_millis(5);
 /// While a stream waits for the whole catalog, it checks this often whether the servers are lost.
@@ -64,12 +69,16 @@ pub(super) async fn start<V: Variant>(
     request: Request<Streaming<V::Request>>,
 ) -> Result<Events<V>, Status> {
     let (metadata, extensions, requests) = request.into_parts();
+    let meter = Meter::of(&extensions);
+    let claimant = ConnectInfo::claimant(&extensions);
     let (permit, stream_permits) = service.registry.admit(&Request::from_parts(metadata, extensions, ())).await?;
     let (sender, messages) = mpsc::channel(QUEUED_MESSAGES);
     let ended = Arc::new(OnceLock::new());
     let session = Session {
         service: service.clone(),
         permit,
+        meter,
+        claimant,
         requests,
         sender,
         client: ClientSettings::default(),
@@ -97,6 +106,8 @@ pub(super) async fn start<V: Variant>(
 struct Session<V: Variant> {
     service: DiscoveryService,
     permit: Permit,
+    meter: Meter,
+    claimant: Claimant,
     requests: Streaming<V::Request>,
     sender: mpsc::Sender<V>,
     client: ClientSettings,
@@ -156,7 +167,7 @@ impl<V: Variant> Session<V> {
             }
             tokio::select! {
                 request = self.requests.message() => {
-                    let Ok(Some(request)) = request else { return Err(Ended::Gone) };
+                    let request = request.map_err(Ended::Refused)?.ok_or(Ended::Gone)?;
                     self.take(request.into()).await?;
                     watched = self.watched().map_err(Ended::Refused)?;
                     continue;
@@ -181,8 +192,9 @@ impl<V: Variant> Session<V> {
                 return Err(Ended::Refused(Status::invalid_argument(reason)));
             }
             if !self.client.token.is_empty() {
+                self.count_memory(self.remotes.len(), Some(&asked)).map_err(Ended::Refused)?;
                 let token = Credential::new(&self.client.token);
-                self.permit = self.service.registry.permit(token).await.map_err(Ended::Refused)?;
+                self.permit = self.service.registry.permit(token, self.claimant).await.map_err(Ended::Refused)?;
             }
         }
         let Some(kind) = Kind::ALL.into_iter().find(|kind| kind.url() == asked.type_url) else {
@@ -255,12 +267,21 @@ impl<V: Variant> Session<V> {
                 format!("{} clusters of other datacenters: at most {MAX_REMOTE_SERVICES} are possible", wanted.len());
             return Err(Status::invalid_argument(reason));
         }
+        self.count_memory(wanted.len(), None)?;
+
         let mut known = std::mem::take(&mut self.remotes);
         for (cluster, name) in wanted {
             let remote = known.remove(&cluster).map_or_else(|| self.service.follow(name, &self.permit.shown), Ok)?;
             self.remotes.insert(cluster, remote);
         }
         Ok(())
+    }
+
+    /// Counts what the client has made this stream keep. What only `*` selects is limited by the catalog and by permissions.
+    fn count_memory(&self, remotes: usize, pending: Option<&Asked>) -> Result<(), Status> {
+        let requested = self.subscriptions.iter().flatten().flat_map(Subscription::requested);
+        let names = requested.chain(&self.client.services).chain(pending.into_iter().flat_map(Asked::all_names));
+        self.meter.hold(names.map(|name| NAME_BYTES + 8 * name.len()).sum::<usize>() + remotes * REMOTE_BYTES)
     }
 
     /// Sends everything that the client does not have.

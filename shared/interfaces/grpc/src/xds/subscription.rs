@@ -113,10 +113,14 @@ impl Subscription {
         self.check_limits()
     }
 
+    /// The names that the client has sent.
+    pub fn requested(&self) -> impl Iterator<Item = &String> {
+        self.items.iter().filter(|(_, item)| item.is_named || !self.wants_all).map(|(name, _)| name)
+    }
+
     /// The resources that only `*` selects do not count, because the catalog limits them.
     fn check_limits(&self) -> Result<(), String> {
-        let requested = self.items.iter().filter(|(_, item)| item.is_named || !self.wants_all);
-        let (count, bytes) = requested.fold((0, 0), |(count, bytes), (name, _)| (count + 1, bytes + name.len()));
+        let (count, bytes) = self.requested().fold((0, 0), |(count, bytes), name| (count + 1, bytes + name.len()));
         if count > MAX_NAMES {
             return Err(format!("{count} names of one kind: at most {MAX_NAMES} are possible"));
         }

@@ -30,7 +30,7 @@ impl LargeResponses {
         let uncounted = answer.large_body().filter(|body| body.reservation.get().is_none());
         if let Some(body) = uncounted {
             if self.used_bytes.load(Relaxed) >= LIMIT_BYTES {
-                ExceededLimit::HttpResponses.count();
+                ExceededLimit::HttpResponses.report(None);
                 return Err(Failure::TooManyLargeResponses(LIMIT_BYTES));
             }
             body.reservation.get_or_init(|| self.reserve(body.plain().len()));

@@ -25,6 +25,7 @@ use std::{
 
 use lictor_acl::AuthenticatedCaller;
 use lictor_base::query::Query;
+use lictor_net::limits::Claimant;
 use lictor_reads::Mode;
 use lictor_registry::{
     model::Index,
@@ -146,6 +147,7 @@ impl ResponseCache {
     pub(crate) async fn answer_scan(
         &self,
         question: &[u8],
+        claimant: Claimant,
         reader: &Reader,
         made_of: Vec<Topic>,
         encode: &(dyn Fn(&State) -> Option<Answer> + Sync),
@@ -171,7 +173,7 @@ impl ResponseCache {
             let state = reader.load_full();
             Some((encode(&state)?, with_indexes(made_of.into_iter(), &state)))
         };
-        let (answer, made_of) = scans::run(scan).await?;
+        let (answer, made_of) = scans::run(claimant, scan).await?;
         *last =
             answer.again().map(|answer| CachedResponse { answer: Stored::Strong(answer), made_of: made_of.clone() });
         let weight_bytes = store(&mut slot.lock(), &answer, made_of);

@@ -8,6 +8,7 @@ use std::{
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use http::{HeaderMap, HeaderValue, header};
+use lictor_net::limits::Claimant;
 use tokio::sync::OnceCell;
 
 use super::{large_responses::Reservation, response_cache::ANSWER_BYTES};
@@ -47,8 +48,8 @@ impl SharedBody {
     }
 
     /// Compresses a large body before it is sent, outside the runtime. This takes about as long as a scan.
-    pub async fn compress(&self) {
-        self.compressed.get_or_init(|| scans::run(|| gzip(&self.plain))).await;
+    pub async fn compress(&self, claimant: Claimant) {
+        self.compressed.get_or_init(|| scans::run(claimant, || gzip(&self.plain))).await;
     }
 
     /// The bytes to send, compressed if the body is long enough and the client accepts that. Sets the matching headers.

@@ -25,7 +25,7 @@ use futures_util::{
 };
 use lictor_acl::{AuthenticatedCaller, Level, Resource, Rights};
 use lictor_backend::Backend;
-use lictor_net::limits::ClientPermit;
+use lictor_net::limits::Lease;
 use lictor_registry::{
     model::{Check, Node, Service},
     state::{Difference, State, Topic},
@@ -127,12 +127,14 @@ pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answ
         )
     })?;
     let place = context.connection_limiter.watch(request.peer)?;
+    let memory = context.memory.handler(request.claimant, &request.target, true)?;
     let reads_access = request.caller.rights.allow(Resource::Acl, Level::Read, "");
     let tables: Vec<_> = TABLES.into_iter().filter(|(name, _)| reads_access || *name != ACCESS).collect();
     let follower = Follower {
         waiting: tables.iter().map(|(_, topic)| context.reader.wait_for(topic)).collect(),
         tables,
         _place: place,
+        _memory: memory,
         before: context.reader.load_full(),
         leader: None,
         reader: context.reader.clone(),
@@ -155,7 +157,8 @@ struct Follower {
     /// The tables that the caller may see.
     tables: Vec<(&'static str, Topic)>,
     waiting: Vec<Waiting>,
-    _place: ClientPermit,
+    _place: Lease,
+    _memory: Lease,
     /// The last snapshot sent.
     before: Arc<State>,
     /// The last leader sent.

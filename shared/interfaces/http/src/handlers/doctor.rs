@@ -48,7 +48,9 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
     let members = members.collect();
     let levels = report.as_ref().map(upgrade::for_doctor).unwrap_or_default();
     let cluster = Cluster { datacenter: context.datacenter(), members, servers, levels };
-    Ok(Answer::json(scans::run(|| encode(&lictor_doctor::diagnose(&cluster), request.query.has("pretty"))).await))
+    Ok(Answer::json(
+        scans::run(request.claimant, || encode(&lictor_doctor::diagnose(&cluster), request.query.has("pretty"))).await,
+    ))
 }
 
 /// Takes the checkup of an agent.

@@ -95,7 +95,7 @@ pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer,
     }
     let (rows, freshness) = (Rows::wanted(request, None)?, context.reads.ensure(mode).await?);
     let state = context.reader.base();
-    let body = scans::run(|| {
+    let body = scans::run(request.claimant, || {
         let drains: Vec<_> = match request.parameter.as_str() {
             "" => state.drains().collect(),
             service => state.drains_of(service).collect(),

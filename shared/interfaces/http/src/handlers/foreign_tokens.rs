@@ -3,19 +3,21 @@
 
 use futures_util::future::try_join_all;
 use lictor_acl::{Credential, TOKENS_AT_ONCE};
+use lictor_backend::Fetch;
 
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
 };
 
-/// `is_remote`: the node is in another datacenter.
-pub(crate) async fn answer(context: &Context, body: &[u8], is_remote: bool) -> Result<Answer, Failure> {
+pub(crate) async fn answer(context: &Context, fetch: &Fetch) -> Result<Answer, Failure> {
     let secrets: Vec<String> =
-        serde_json::from_slice(body).map_err(|_| Failure::BadRequest("Expected a list of secrets".into()))?;
+        serde_json::from_slice(&fetch.body).map_err(|_| Failure::BadRequest("Expected a list of secrets".into()))?;
     if secrets.len() > TOKENS_AT_ONCE {
         return Err(Failure::BadRequest(format!("At most {TOKENS_AT_ONCE} tokens can be requested at once")));
     }
-    let rows = secrets.iter().map(async |secret| context.authority.rows_for(&Credential::new(secret), is_remote).await);
+    let rows = secrets
+        .iter()
+        .map(async |secret| context.authority.rows_for(&Credential::new(secret), fetch.crossed, fetch.claimant).await);
     Ok(Answer::json(encode(&try_join_all(rows).await?, false)))
 }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::{Stream, stream};
 use lictor_acl::{AuthenticatedCaller, Level, Resource};
 use lictor_consul_json::kv::KeyRow;
+use lictor_net::limits::Claimant;
 use lictor_registry::state::{State, after_prefix};
 use smol_str::SmolStr;
 use tokio::{sync::mpsc, time::timeout};
@@ -40,7 +41,7 @@ pub(crate) enum Form {
 }
 
 /// Lists the keys with this prefix that the caller may see. `None` if there are none.
-pub(crate) fn answer(state: &State, rows: &Rows, prefix: &str, form: Form) -> Option<Answer> {
+pub(crate) fn answer(state: &State, rows: &Rows, prefix: &str, form: Form, claimant: Claimant) -> Option<Answer> {
     let mut listing = Listing {
         state: state.clone(),
         caller: rows.caller.clone(),
@@ -63,15 +64,15 @@ pub(crate) fn answer(state: &State, rows: &Rows, prefix: &str, form: Form) -> Op
         return (length > 0).then(|| Answer::json(whole.into()));
     }
     let again = Listing { start: Some(prefix.into()), has_begun: false, ..listing };
-    Some(Answer::json_stream(spawn_encoder(again, length), length as u64))
+    Some(Answer::json_stream(spawn_encoder(again, length, claimant), length as u64))
 }
 
 /// Encodes the pieces in a task of their own, which drops the state in time even if nobody polls the stream.
-fn spawn_encoder(mut listing: Listing, length: usize) -> impl Stream<Item = io::Result<Bytes>> {
+fn spawn_encoder(mut listing: Listing, length: usize, claimant: Claimant) -> impl Stream<Item = io::Result<Bytes>> {
     let (sender, pieces) = mpsc::channel(1);
     tokio::spawn(timeout(STREAM_LIMIT, async move {
         while let Ok(Ok(place)) = timeout(PIECE_LIMIT, sender.reserve()).await {
-            let Some(piece) = scans::run(|| listing.next()).await else { break };
+            let Some(piece) = scans::run(claimant, || listing.next()).await else { break };
             place.send(piece);
         }
     }));

@@ -102,6 +102,7 @@ async fn ask(context: &Context, request: &Request, datacenter: &str) -> Result<V
         token: request.token.clone(),
         datacenter: datacenter.to_owned(),
         limit: REMOTE_LIMIT,
+        claimant: request.claimant,
         ..Fetch::default()
     };
     let fetched = context.backend.fetch(fetch).await.map_err(|error| error.to_string())?;

@@ -53,7 +53,7 @@ pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, 
         }
         if below {
             let form = if lists_keys { Form::Names { separator: separator.into() } } else { Form::Rows };
-            return match key_listing::answer(state, rows, key, form) {
+            return match key_listing::answer(state, rows, key, form, request.claimant) {
                 Some(answer) => answer,
                 None if lists_keys && key.is_empty() => rows.value(&[(); 0]).into(),
                 None => not_found(),

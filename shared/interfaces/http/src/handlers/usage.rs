@@ -42,7 +42,7 @@ async fn answer<T: Serialize>(
     let (state, shows_tokens) =
         (context.reader.load_full(), request.caller.rights.allow(Resource::Acl, Level::Read, ""));
     let body = || encode(&ask(&context.ledger.reports(&state, Time::now()), shows_tokens), request.query.has("pretty"));
-    Ok(Answer::json(scans::run(body).await))
+    Ok(Answer::json(scans::run(request.claimant, body).await))
 }
 
 fn period(request: &Request) -> Result<Option<Duration>, Failure> {

@@ -15,6 +15,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::future::{Either, FutureExt, ready};
 use http::{HeaderValue, Method, header};
 use hyper::{
     body::{Frame, Incoming, SizeHint},
@@ -22,19 +23,25 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use lictor_net::limits::{Claimant, Lease, Paced};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{DRAIN_LIMIT, HEAD_BYTES, IDLE_LIMIT, Server, WRITE_LIMIT, socket::Stream};
-use crate::answer::{Answer, Body};
+use crate::{
+    Failure,
+    answer::{Answer, Body},
+};
 
 /// The most concurrent requests of a connection. Beyond it, Go's client dials once for each waiting request, and would
 /// exceed the limit on its connections.
 const STREAMS: u32 = 8192;
 /// The size of the parts of a response. The client must take each within [`WRITE_LIMIT`].
 const PART_BYTES: usize = 64 * 1024;
-/// The most bytes of request bodies that a connection holds before they are read.
-const WINDOW_BYTES: u32 = 256 * 1024;
+/// The most bytes of a request's body that arrive before they are read.
+pub(super) const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
+/// The same for a connection. h2 closes it at one unread small frame for each 512 bytes of this, so every stream needs that much.
+const WINDOW_BYTES: u32 = STREAMS * 512;
 /// The time between two looks at a connection's activity.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
@@ -43,6 +50,7 @@ pub(super) fn builder() -> Builder<TokioExecutor> {
     let mut builder = Builder::new(TokioExecutor::new());
     builder.timer(TokioTimer::new()).keep_alive_interval(IDLE_LIMIT).keep_alive_timeout(WRITE_LIMIT);
     builder.max_concurrent_streams(STREAMS).initial_connection_window_size(WINDOW_BYTES);
+    builder.initial_stream_window_size(STREAM_WINDOW_BYTES);
     builder.max_header_list_size(u32::try_from(HEAD_BYTES).unwrap_or(u32::MAX));
     builder
 }
@@ -51,8 +59,8 @@ pub(super) fn builder() -> Builder<TokioExecutor> {
 pub(super) async fn serve(server: Arc<Server>, stream: Stream, peer: Option<IpAddr>) {
     let (stopping, activity) = (server.stopping.clone(), Activity::default());
     let of_requests = activity.clone();
-    let service = service_fn(move |request| respond(server.clone(), request, peer, of_requests.clone()));
-    let connection = builder().serve_connection(TokioIo::new(stream), service);
+    let service = service_fn(move |request| admit(&server, request, peer, of_requests.clone()));
+    let connection = builder().serve_connection(TokioIo::new(Paced::new(stream)), service);
     tokio::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => Some(ended),
@@ -71,28 +79,49 @@ pub(super) async fn serve(server: Arc<Server>, stream: Stream, peer: Option<IpAd
     }
 }
 
+/// Counts a request before it gets a task, so that a refused one holds almost nothing.
+fn admit(
+    server: &Arc<Server>,
+    request: hyper::Request<Incoming>,
+    peer: Option<IpAddr>,
+    activity: Activity,
+) -> impl Future<Output = Result<hyper::Response<WatchedBody>, Infallible>> + use<> {
+    let in_progress = activity.mark(false);
+    let is_head = request.method() == Method::HEAD;
+    let (lease, response) = match server.context.memory.stream(Claimant::client(peer), &request) {
+        Ok(lease) => (Some(lease), Either::Left(Box::pin(respond(server.clone(), request, peer)))),
+        Err(exhausted) => {
+            let refusal = Answer::from(Failure::from(exhausted)).into_response(false);
+            (server.context.connection_limiter.stream_refusal(peer), Either::Right(ready(refusal)))
+        }
+    };
+
+    response.map(move |mut response| {
+        // For HTTP/1, hyper drops the body itself. Without a lease, no body may wait for the client.
+        if is_head || lease.is_none() {
+            *response.body_mut() = Body::Left(Bytes::new().into());
+        }
+        let unsent = Some(Arc::new(activity.mark(true)));
+        let request = Arc::new(OpenRequest { _in_progress: in_progress, _lease: lease });
+        Ok(response.map(|body| WatchedBody { body, rest: Bytes::new(), unsent, activity, request }))
+    })
+}
+
 async fn respond(
     server: Arc<Server>,
     mut request: hyper::Request<Incoming>,
     peer: Option<IpAddr>,
-    activity: Activity,
-) -> Result<hyper::Response<WatchedBody>, Infallible> {
-    let in_progress = activity.mark(false);
+) -> hyper::Response<Body> {
     if let Some(host) = request.uri().authority().and_then(|host| HeaderValue::from_str(host.as_str()).ok()) {
         request.headers_mut().entry(header::HOST).or_insert(host);
     }
-    let permit = server.context.connection_limiter.stream_permit(peer);
-    let is_head = request.method() == Method::HEAD;
-    let mut response = match &permit {
-        Ok(_) => server.handle_request(request, peer, true).await,
-        Err(failure) => Answer::from(failure.clone()).into_response(false),
-    };
-    // For HTTP/1, hyper drops the body itself.
-    if is_head {
-        *response.body_mut() = Body::Left(Bytes::new().into());
-    }
-    let (unsent, held) = (Some(Arc::new(activity.mark(true))), Box::new((in_progress, permit)));
-    Ok(response.map(|body| WatchedBody { body, rest: Bytes::new(), unsent, activity, _held: held }))
+    server.handle_request(request, peer, true).await
+}
+
+/// What a request holds until the last part of its response is written.
+struct OpenRequest {
+    _in_progress: Mark,
+    _lease: Option<Lease>,
 }
 
 /// What a connection is doing.
@@ -146,6 +175,7 @@ impl Drop for Mark {
 struct Part {
     bytes: Bytes,
     _unsent: Arc<Mark>,
+    _request: Arc<OpenRequest>,
 }
 
 impl AsRef<[u8]> for Part {
@@ -162,7 +192,7 @@ struct WatchedBody {
     /// The mark of the last part. `None` while the body waits for its own data, and not for the client.
     unsent: Option<Arc<Mark>>,
     activity: Activity,
-    _held: Box<dyn Send>,
+    request: Arc<OpenRequest>,
 }
 
 impl hyper::body::Body for WatchedBody {
@@ -182,7 +212,8 @@ impl hyper::body::Body for WatchedBody {
         }
         let (length, mark) = (self.rest.len().min(PART_BYTES), Arc::new(self.activity.mark(true)));
         self.unsent = Some(mark.clone());
-        Poll::Ready(Some(Ok(Frame::data(Bytes::from_owner(Part { bytes: self.rest.split_to(length), _unsent: mark })))))
+        let part = Part { bytes: self.rest.split_to(length), _unsent: mark, _request: self.request.clone() };
+        Poll::Ready(Some(Ok(Frame::data(Bytes::from_owner(part)))))
     }
 
     fn is_end_stream(&self) -> bool {

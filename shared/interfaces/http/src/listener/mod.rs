@@ -26,6 +26,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use bytes::Bytes;
 use futures_util::stream;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header, request::Parts, uri::PathAndQuery,
@@ -43,6 +44,7 @@ use lictor_base::{
     query::{Query, decode_path},
     tasks::{GRACE, Tasks},
 };
+use lictor_net::limits::{Claimant, Lease};
 use lictor_telemetry::metrics::{ExceededLimit, HTTP_CONNECTIONS, HTTP_DENIED, HTTP_SECONDS};
 use parking_lot::Mutex;
 use tokio_util::{either::Either, sync::CancellationToken};
@@ -50,7 +52,6 @@ use tracing::Instrument;
 use uuid::Uuid;
 
 use self::{
-    connection_limits::ReceivedBody,
     socket::{Listener, Stream},
     timeout_stream::{RequestPhase, ResponseBody, TimeoutStream, Timeouts},
 };
@@ -64,6 +65,7 @@ use crate::{
     audit::{Audit, Entry},
     cache::{shared_body::accepts_gzip, shared_reads::SharedRead},
     handlers::{agent::profile, page},
+    memory,
 };
 
 /// Maximum length of a request's head (request line and headers) in bytes. Longer ones are rejected without a response;
@@ -120,7 +122,7 @@ pub async fn serve(context: Arc<Context>, listener: impl Into<Listener>, tasks: 
                 }
                 // If too many rejections are in progress, close the connection without a response.
                 Err(full) => {
-                    if let Some(place) = connection_limiter.refusal() {
+                    if let Some(place) = connection_limiter.refusal(peer) {
                         tasks.spawn_short(async move {
                             refusal::refuse(stream, full).await;
                             drop(place);
@@ -242,7 +244,7 @@ impl Server {
             HTTP_DENIED.increment();
         }
         if is_gzip_accepted && let Some(body) = answer.large_body() {
-            Box::pin(body.compress()).await;
+            Box::pin(body.compress(Claimant::client(peer))).await;
         }
         let mut response = answer.into_response(is_gzip_accepted);
         if !waits {
@@ -261,7 +263,7 @@ impl Server {
         let headers_bytes: usize = head.headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         let limit = self.context.settings.limits.headers_bytes;
         if target_bytes > TARGET_BYTES || headers_bytes > limit {
-            ExceededLimit::HttpHead.count();
+            ExceededLimit::HttpHead.report(peer);
             let is_target = target_bytes > TARGET_BYTES;
             return Err(if is_target { Failure::LongTarget(TARGET_BYTES) } else { Failure::LargeHead(limit) });
         }
@@ -340,15 +342,6 @@ impl Server {
         let query = Query::parse(head.uri.query().unwrap_or_default());
         let target: Arc<str> = head.uri.path_and_query().map_or("", PathAndQuery::as_str).into();
         let (method, caller) = (head.method.clone(), Caller::new(&head.headers, &query, peer, &self.context.authority));
-        let waits = query.filled("index").or(query.filled("hash")).is_some();
-        let _watch = match waits.then(|| self.context.connection_limiter.watch(peer)).transpose() {
-            Ok(place) => place,
-            Err(failure) => {
-                let answer = failure.into();
-                route::count(found.place, &answer, began);
-                return answer;
-            }
-        };
         // Release the connection's buffer of 8 kB, because a request may wait for minutes.
         drop(head);
         let (place, asked) = (found.place, (method.clone(), target.clone()));
@@ -365,11 +358,17 @@ impl Server {
         body: Incoming,
         caller: Caller,
     ) -> Result<Answer, Failure> {
-        let (received, pieces) = if route::takes_pieces(found.place) {
-            (ReceivedBody::default(), Some(stream_body(body)))
+        let claimant = Claimant::client(caller.peer);
+        let waits = query.filled("index").or(query.filled("hash")).is_some();
+        let _watch = waits.then(|| self.context.connection_limiter.watch(caller.peer)).transpose()?;
+        let mut lease = self.context.memory.handler(claimant, &target, waits)?;
+        let (body, pieces) = if route::takes_pieces(found.place) {
+            memory::count_body(&mut lease, http2::STREAM_WINDOW_BYTES as usize)?;
+            (Bytes::new(), Some(stream_body(body)))
         } else {
-            (self.receive(body).await?, None)
+            (self.receive(body, &mut lease).await?, None)
         };
+
         let (stopping, answers) = (self.stopping.clone(), self.context.answers.clone());
         let (endpoint, parameter) = (found.place, found.parameter);
         let (pieces, Caller { peer, forwarded_for, token }) = (Mutex::new(pieces), caller);
@@ -381,7 +380,8 @@ impl Server {
             endpoint,
             parameter,
             query,
-            body: received.body.clone(),
+            body,
+            claimant,
             pieces,
             peer,
             client: forwarded_for.or(peer),
@@ -393,7 +393,6 @@ impl Server {
         };
         let (context, target) = (&self.context, request.target.clone());
         let answer = route::handle(context, request).await;
-        drop(received);
         if let Some(repeat) = answer.as_ref().ok().and_then(Answer::repeat) {
             let key = repeat.caller.sharing_key();
             let rights: &[u8] = if context.authority.is_enabled() { &key } else { &[] };
@@ -402,15 +401,13 @@ impl Server {
         answer
     }
 
-    async fn receive(&self, body: Incoming) -> Result<ReceivedBody, Failure> {
+    async fn receive(&self, body: Incoming, lease: &mut Lease) -> Result<Bytes, Failure> {
         if body.is_end_stream() {
-            return Ok(ReceivedBody::default());
+            return Ok(Bytes::new());
         }
         let limits = &self.context.settings.limits;
-        let receiving = self
-            .context
-            .connection_limiter
-            .receive(body, BODY_BYTES.max(limits.kv_value_bytes).max(limits.transaction_bytes));
+        let receiving =
+            memory::receive(body, BODY_BYTES.max(limits.kv_value_bytes).max(limits.transaction_bytes), lease);
         tokio::time::timeout(BODY_LIMIT, receiving).await.map_err(|_| Failure::TooSlow)?
     }
 }

@@ -5,7 +5,7 @@ use std::{convert::Infallible, io, time::Duration};
 use http::{Response, StatusCode, header};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use lictor_net::limits::Full;
+use lictor_net::limits::{Exhausted, Paced};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::timeout,
@@ -18,23 +18,27 @@ use super::{http2, socket::Stream};
 const PLAIN_LIMIT: Duration = Duration::from_millis(100);
 /// The same with a handshake.
 const SECURED_LIMIT: Duration = Duration::from_secs(1);
+/// The most concurrent requests of such a connection.
+const STREAMS: u32 = 128;
 const TEXT: &str = "text/plain; charset=utf-8";
 
 /// Sends the rejection and closes the connection.
-pub(super) async fn refuse(stream: Stream, full: Full) {
+pub(super) async fn refuse(stream: Stream, full: Exhausted) {
     let limit = if matches!(stream, Either::Right(_)) { SECURED_LIMIT } else { PLAIN_LIMIT };
     if !matches!(timeout(limit, tell(stream, full)).await, Ok(Ok(()))) {
         tracing::debug!(?full, "client may not have received the rejection");
     }
 }
 
-async fn tell(mut stream: Stream, full: Full) -> io::Result<()> {
-    let (status, sentence) = match full {
-        Full::OfClient => (
+async fn tell(mut stream: Stream, full: Exhausted) -> io::Result<()> {
+    let (status, sentence) = match full.is_of_client {
+        true => (
             StatusCode::TOO_MANY_REQUESTS,
             "This address has too many connections (limits.http_max_conns_per_client).\n",
         ),
-        Full::All => (StatusCode::SERVICE_UNAVAILABLE, "This agent has reached its connection limit; try again.\n"),
+        false => {
+            (StatusCode::SERVICE_UNAVAILABLE, "This agent has reached its connection limit (LimitNOFILE); try again.\n")
+        }
     };
     if let Either::Right(secured) = &mut stream
         && secured.is_http2().await?
@@ -43,7 +47,9 @@ async fn tell(mut stream: Stream, full: Full) -> io::Result<()> {
             let response = Response::builder().status(status).header(header::CONTENT_TYPE, TEXT);
             Ok::<_, Infallible>(response.header(header::RETRY_AFTER, 1).body(sentence.to_owned()).unwrap_or_default())
         };
-        let serving = http2::builder().serve_connection(TokioIo::new(stream), service_fn(response));
+        let serving = http2::builder()
+            .max_concurrent_streams(STREAMS)
+            .serve_connection(TokioIo::new(Paced::new(stream)), service_fn(response));
         return serving.await.map_err(io::Error::other);
     }
     let length = sentence.len();

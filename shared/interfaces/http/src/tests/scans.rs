@@ -40,7 +40,7 @@ async fn share_a_scan(padding: usize) {
         backend.apply(&instance(instances, "web"));
         Some(Answer::json((instances.to_string() + &" ".repeat(padding)).into()))
     };
-    let ask = || Box::pin(cache.answer_scan(b"list", &reader, vec![Topic::Services], &encode));
+    let ask = || Box::pin(cache.answer_scan(b"list", Default::default(), &reader, vec![Topic::Services], &encode));
     let (paused, mut callers) = (pause().await, Vec::new());
     for number in 0..10 {
         backend.apply(&instance(number, "web"));

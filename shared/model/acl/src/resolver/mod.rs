@@ -17,6 +17,7 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use lictor_base::time::Time;
+use lictor_net::limits::Claimant;
 use lictor_registry::{
     command::Command,
     model::{ANONYMOUS, AccessToken, Grants, Index, MANAGEMENT_POLICY, Secret, SecretDigest},
@@ -236,10 +237,19 @@ impl Authority {
     /// # Errors
     /// [`Denial::NotFound`]: no token has this secret, or the token has expired. [`Denial::Unknown`]: nobody can say.
     pub async fn identify(&self, credential: &Credential) -> Result<Arc<AuthenticatedCaller>, Denial> {
+        self.identify_for(credential, Claimant::AGENT).await
+    }
+
+    /// As [`Authority::identify`]. A request for the token to another node counts against the share of `claimant`.
+    pub async fn identify_for(
+        &self,
+        credential: &Credential,
+        claimant: Claimant,
+    ) -> Result<Arc<AuthenticatedCaller>, Denial> {
         match self.recall(credential) {
             Some(caller) => Ok(caller),
             // Boxed, because this is rare and many futures contain this one.
-            None => Box::pin(self.inquire(credential)).await,
+            None => Box::pin(self.inquire(credential, claimant)).await,
         }
     }
 

@@ -15,6 +15,7 @@ use std::{
 
 use async_trait::async_trait;
 use lictor_base::time::Time;
+use lictor_net::limits::{Claimant, Duty};
 use lictor_registry::{
     model::{ANONYMOUS, AccessToken, Index, Secret},
     state::{AccessRow, Loader, Record, State, Topic},
@@ -58,7 +59,12 @@ pub trait TokenSource: Send + Sync {
     ///
     /// # Errors
     /// Why there is no answer.
-    async fn look_up(&self, datacenter: &str, secrets: &[Credential]) -> Result<Vec<Option<TokenRows>>, String>;
+    async fn look_up(
+        &self,
+        datacenter: &str,
+        secrets: &[Credential],
+        claimant: Claimant,
+    ) -> Result<Vec<Option<TokenRows>>, String>;
 }
 
 /// A token without its secret, followed by its roles and policies.
@@ -187,7 +193,11 @@ fn upstream(settings: &Settings) -> Option<&str> {
 
 impl Authority {
     /// Resolves a credential that this node does not know.
-    pub(super) async fn inquire(&self, credential: &Credential) -> Result<Arc<AuthenticatedCaller>, Denial> {
+    pub(super) async fn inquire(
+        &self,
+        credential: &Credential,
+        claimant: Claimant,
+    ) -> Result<Arc<AuthenticatedCaller>, Denial> {
         let Some(source) = self.source.get() else { return Err(Denial::NotFound) };
         let caught_up = source.catch_up().await;
         if caught_up.is_ok() && !self.settings().is_sidecar {
@@ -210,7 +220,7 @@ impl Authority {
             return Err(Denial::NotFound);
         }
         let found = match (upstream(&settings), &caught_up) {
-            (Some(datacenter), _) => source.look_up(datacenter, std::slice::from_ref(credential)).await,
+            (Some(datacenter), _) => source.look_up(datacenter, std::slice::from_ref(credential), claimant).await,
             (None, caught_up) => caught_up.clone().map(|()| Vec::new()),
         };
         let rows = match (found.map(|mut found| found.pop().flatten()), caught_up) {
@@ -240,8 +250,13 @@ impl Authority {
 
     /// The token of a credential, for a node that asks this server or for its holder. `None` if there is no such token, or if
     /// it is local and the node is in another datacenter.
-    pub async fn rows_for(&self, credential: &Credential, is_remote: bool) -> Result<Option<TokenRows>, Denial> {
-        let accessor = match self.identify(credential).await {
+    pub async fn rows_for(
+        &self,
+        credential: &Credential,
+        is_remote: bool,
+        claimant: Claimant,
+    ) -> Result<Option<TokenRows>, Denial> {
+        let accessor = match self.identify_for(credential, claimant).await {
             Err(Denial::NotFound) => None,
             caller => caller?.accessor,
         };
@@ -295,7 +310,7 @@ impl Authority {
     async fn refresh(&self, secrets: &[Credential]) {
         let settings = Arc::clone(&self.settings());
         let Some((source, datacenter)) = self.source.get().zip(upstream(&settings)) else { return };
-        let has_changed = match source.look_up(datacenter, secrets).await {
+        let has_changed = match source.look_up(datacenter, secrets, Claimant::AGENT.on(Duty::Tokens)).await {
             Ok(found) => {
                 let changes = secrets.iter().zip(found).filter(|(secret, rows)| rows.is_some() || !secret.is_none());
                 changes.filter(|(secret, rows)| self.remote.put(secret, rows.clone(), &settings)).count() > 0
@@ -339,7 +354,7 @@ mod tests {
             Ok(())
         }
 
-        async fn look_up(&self, _: &str, _: &[Credential]) -> Result<Vec<Option<TokenRows>>, String> {
+        async fn look_up(&self, _: &str, _: &[Credential], _: Claimant) -> Result<Vec<Option<TokenRows>>, String> {
             Err("a leader asks nobody".into())
         }
     }

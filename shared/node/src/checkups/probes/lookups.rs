@@ -7,6 +7,7 @@ use lictor_acl::{Denial, Rights};
 use lictor_backend::{BackendError, Fetch};
 use lictor_base::query::encode;
 use lictor_doctor::{Kind, Symptom};
+use lictor_net::limits::{Claimant, Duty};
 
 use super::{Probes, RESPONSE_LIMIT};
 
@@ -101,6 +102,7 @@ impl Probes {
             token: self.context.authority.dns_credential(),
             any_server: true,
             limit: RESPONSE_LIMIT,
+            claimant: Claimant::AGENT.on(Duty::Health),
             ..Fetch::default()
         };
         let fetched = self.backend.fetch(fetch).await?;

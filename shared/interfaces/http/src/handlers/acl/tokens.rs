@@ -77,8 +77,11 @@ pub(crate) async fn token(context: &Context, request: &Request) -> Result<Answer
 pub(crate) async fn own_token(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let is_here = request.caller.accessor.is_none_or(|accessor| context.reader.load().access_token(accessor).is_some());
     // A secondary datacenter may have no copy of it.
-    let remote =
-        if context.holds_keys() && !is_here { context.authority.rows_for(&request.token, false).await? } else { None };
+    let remote = if context.holds_keys() && !is_here {
+        context.authority.rows_for(&request.token, false, request.claimant).await?
+    } else {
+        None
+    };
     let remote = remote.map(|rows| rows.state());
     ask(context, request, |state, rows| {
         let state = remote.as_ref().unwrap_or(state);

@@ -53,7 +53,7 @@ async fn answer(
         return remote::fetch(context, request).await;
     }
     let (rows, freshness) = (Rows::wanted(request, None)?, context.reads.require(mode).await?);
-    let answer = scans::run(|| {
+    let answer = scans::run(request.claimant, || {
         let state = context.reader.base_with_keys();
         encode(&state, &rows).map(|answer| rows.mark_filtered(answer).with_header(INDEX, state.index().0))
     });

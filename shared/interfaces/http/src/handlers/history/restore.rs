@@ -48,7 +48,7 @@ pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answ
         return answer;
     }
     context.reads.require(Mode::Leader).await?;
-    let plan = scans::run(|| {
+    let plan = scans::run(request.claimant, || {
         let state = context.reader.base_with_keys();
         let to = state.keys_index_at(to)?;
         Ok::<_, Failure>((to, state.key_differences(&scope, (to, state.index()), page_limits(request, &|_| true)?)?))

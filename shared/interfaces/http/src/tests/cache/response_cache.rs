@@ -98,6 +98,7 @@ impl Desk {
             query: lictor_base::query::Query::parse(query),
             body: Bytes::new(),
             peer: None,
+            claimant: Default::default(),
             client: None,
             sender: None,
             token: Credential::none(),
