@@ -41,9 +41,11 @@ use serde::Serialize;
 
 use super::{
     Context, Failure,
+    admission::Guard,
     answer::{Answer, encode, encode_list},
     context::datacenter_asked,
     counting::{self, Counted},
+    endpoints::ENDPOINTS,
     params::Options,
     partial_view,
     remote::{pass_on, relay},
@@ -118,6 +120,12 @@ impl Read {
 
     fn is_large_scan(&self, state: &State, rows: &Rows) -> bool {
         self.topics.iter().any(|topic| scans::is_large(state, topic)) && !(self.uses_index)(rows)
+    }
+
+    /// Whether it is about the catalog, of which the caller can see nothing.
+    fn is_hidden_from(&self, rights: &Rights) -> bool {
+        let is_of_catalog = |topic: &Topic| !matches!(topic, Topic::Prefix(_) | Topic::Timeline);
+        self.topics.iter().all(is_of_catalog) && !rights.sees_any_node() && !rights.sees_any_service()
     }
 
     /// Whether finding the index may read many keys. The indexes of all other topics are at hand.
@@ -284,13 +292,22 @@ async fn answer_from_view(
     rows: &Rows,
     encode: Encode<'_>,
 ) -> Option<Answer> {
+    let reader = &context.reader;
+    let is_large = reader.read_keys(|state| question.is_large_scan(state, rows));
+    // A caller that can see no row gets the response of an empty catalog.
+    let is_hidden =
+        is_large && ENDPOINTS[request.endpoint].2 == Guard::Filtered && question.is_hidden_from(rows.rights());
+    let is_large_scan = is_large && !is_hidden;
+    let encode_visible = |state: &State| match rows.sees(!is_hidden) {
+        true => encode(state, rows),
+        false => encode(&State::default(), rows),
+    };
     let encode = |state: &State| {
         let answer = (Source::of(state, &question.topics, None) == Source::View)
-            .then(|| rows.mark_filtered(encode(state, rows)))?;
+            .then(|| rows.mark_filtered(encode_visible(state)))?;
         Some(answer.with_header(INDEX, question.index(state).0.max(1)))
     };
-    let (reader, is_large_scan) =
-        (&context.reader, context.reader.read_keys(|state| question.is_large_scan(state, rows)));
+
     let Some(dependencies) = &question.dependencies else {
         return scans::run_if(is_large_scan, request.claimant, || reader.read_keys(encode)).await;
     };

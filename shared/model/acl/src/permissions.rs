@@ -7,7 +7,10 @@
 
 use std::{collections::BTreeMap, ops::Bound};
 
-use lictor_registry::state::{Topic, common_prefix};
+use lictor_registry::{
+    model::timeline::Scope,
+    state::{Topic, common_prefix},
+};
 use ring::digest;
 use smol_str::SmolStr;
 
@@ -49,13 +52,13 @@ impl Names {
 
     /// The lowest level of all names with this prefix.
     fn least(&self, start: &str) -> Level {
-        let from = (Bound::Included(start), Bound::Unbounded);
-        let within = |map: &BTreeMap<SmolStr, Level>| {
-            let below = map.range::<str, _>(from).take_while(|(name, _)| name.starts_with(start));
-            below.map(|(_, level)| *level).min()
-        };
-        let least = [within(&self.exact), within(&self.prefix)].into_iter().flatten().min();
-        least.map_or_else(|| self.below(start), |least| least.min(self.below(start)))
+        self.levels_below(start).min().unwrap_or_default()
+    }
+
+    /// The levels that names with this prefix have.
+    fn levels_below(&self, start: &str) -> impl Iterator<Item = Level> {
+        let rules = within(&self.exact, start).chain(within(&self.prefix, start));
+        rules.map(|(_, level)| *level).chain([self.below(start)])
     }
 
     fn finish(&mut self) {
@@ -63,6 +66,16 @@ impl Names {
         let same = |map: &BTreeMap<SmolStr, Level>| map.values().all(|level| *level == default);
         self.uniform = (same(&self.exact) && same(&self.prefix)).then_some(default);
     }
+}
+
+/// The rules whose names have this prefix.
+fn within<'a>(rules: &'a BTreeMap<SmolStr, Level>, start: &str) -> impl Iterator<Item = (&'a SmolStr, &'a Level)> {
+    let rest = rules.range::<str, _>((Bound::Included(start), Bound::Unbounded));
+    rest.take_while(move |(name, _)| name.starts_with(start))
+}
+
+fn suffices(has: Level, needed: Level) -> bool {
+    has != Level::Deny && has >= needed
 }
 
 /// The permissions of a caller.
@@ -133,14 +146,40 @@ impl Rights {
     #[must_use]
     pub fn allow(&self, resource: Resource, level: Level, name: &str) -> bool {
         let has = self.level(resource, name);
-        has != Level::Deny && has >= level
+        suffices(has, level)
     }
 
     /// Whether this level is allowed for all names with this prefix.
     #[must_use]
     pub fn allow_all_below(&self, resource: Resource, level: Level, start: &str) -> bool {
         let has = self.names[resource_index(resource)].least(&folded(resource, start));
-        has != Level::Deny && has >= level
+        suffices(has, level)
+    }
+
+    /// Whether this level is allowed for any name with this prefix.
+    #[must_use]
+    pub fn allow_any_below(&self, resource: Resource, level: Level, start: &str) -> bool {
+        self.names[resource_index(resource)].levels_below(&folded(resource, start)).any(|has| suffices(has, level))
+    }
+
+    /// The scope if this level is allowed for it, or else its largest parts for which a rule allows it. So the result has no name that
+    /// the caller may not know.
+    #[must_use]
+    pub fn granted_keys(&self, level: Level, scope: &Scope) -> Vec<Scope> {
+        let keys = &self.names[resource_index(Resource::Key)];
+        let has = if scope.is_prefix { keys.below(&scope.key) } else { keys.level(&scope.key) };
+        if suffices(has, level) {
+            return vec![scope.clone()];
+        }
+
+        let prefixes = within(&keys.prefix, &scope.key).map(|(name, has)| (Scope::prefix(name.clone()), *has));
+        let exact = within(&keys.exact, &scope.key).map(|(name, has)| (Scope::key(name.clone()), *has));
+        let granted = prefixes.chain(exact).filter(|(part, has)| suffices(*has, level) && scope.covers(part));
+        let mut parts: Vec<Scope> = granted.map(|(part, _)| part).collect();
+        // The sort is stable, so a prefix stays before the key with the same name.
+        parts.sort_by(|one, other| one.key.cmp(&other.key));
+        parts.dedup_by(|later, earlier| earlier.covers(later));
+        parts
     }
 
     /// As [`Rights::allow`], but returns an error if the permission is missing.

@@ -95,8 +95,10 @@ pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer,
     }
     let (rows, freshness) = (Rows::wanted(request, None)?, context.reads.ensure(mode).await?);
     let state = context.reader.base();
-    let body = scans::run(request.claimant, || {
+    let sees_any = rows.rights().sees_any_service();
+    let body = scans::run_if(sees_any, request.claimant, || {
         let drains: Vec<_> = match request.parameter.as_str() {
+            _ if !sees_any => Vec::new(),
             "" => state.drains().collect(),
             service => state.drains_of(service).collect(),
         };

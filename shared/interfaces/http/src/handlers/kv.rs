@@ -42,7 +42,13 @@ pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, 
     if !context.holds_keys() {
         return KeyCopies::read(context, request).await;
     }
-    let topic = if below { Topic::Prefix(key.into()) } else { Topic::Key(key.into()) };
+    let sees_any = |rights: &Rights| rights.allow_any_below(Resource::Key, Level::Read, key);
+    let topic = match below {
+        false => Topic::Key(key.into()),
+        true if sees_any(&request.caller.rights) => Topic::Prefix(key.into()),
+        // The index of the prefix would cost a scan, and reveal the names of keys letter by letter.
+        true => Topic::Access,
+    };
     let question = Read { headers_on_failure: false, requires_leader: true, ..Read::uncached(vec![topic]) };
     let separator = query.get("separator").unwrap_or_default();
     let raw = query.has("raw");
@@ -53,7 +59,10 @@ pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, 
         }
         if below {
             let form = if lists_keys { Form::Names { separator: separator.into() } } else { Form::Rows };
-            return match key_listing::answer(state, rows, key, form, request.claimant) {
+            let listing = rows
+                .sees(sees_any(rows.rights()))
+                .then(|| key_listing::answer(state, rows, key, form, request.claimant));
+            return match listing.flatten() {
                 Some(answer) => answer,
                 None if lists_keys && key.is_empty() => rows.value(&[(); 0]).into(),
                 None => not_found(),

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use lictor_acl::{Level, Resource};
 use lictor_consul_json::{
     session::{SessionRow, created, session},
     uuid,
@@ -96,7 +97,9 @@ async fn ask(
 }
 
 fn list<'a>(rows: &Rows, sessions: impl Iterator<Item = &'a Arc<Session>>) -> Bytes {
-    rows.list(sessions.map(|session| SessionRow::new(session)))
+    // One hidden row is enough to mark the response as filtered.
+    let count = if rows.rights().allow_any_below(Resource::Session, Level::Read, "") { usize::MAX } else { 1 };
+    rows.list(sessions.take(count).map(|session| SessionRow::new(session)))
 }
 
 /// The session ID in the path, or the error in it.

@@ -57,10 +57,11 @@ pub(crate) async fn transact(context: &Context, request: &Request) -> Result<Ans
             }
         };
         if authorize_operation(&request.caller.rights, &context.reader.load(), &operation).is_err() {
-            match operation {
+            let sees_any = |prefix| request.caller.rights.allow_any_below(Resource::Key, Level::Read, prefix);
+            match &operation {
                 // Rows that the caller may not see are omitted below.
-                Operation::GetTree(_) if !writes => {}
-                Operation::GetKey(_) | Operation::Get(_) if !writes => continue,
+                Operation::GetTree(prefix) if !writes && sees_any(prefix) => {}
+                Operation::GetTree(_) | Operation::GetKey(_) | Operation::Get(_) if !writes => continue,
                 _ => {
                     errors.push(OperationError { place, reason: DENIED.into() });
                     continue;

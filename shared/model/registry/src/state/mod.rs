@@ -80,8 +80,8 @@ pub use self::{
     stored::Edit,
     tables::Table,
     timeline::{
-        Gap, GapReason, Incomplete, InstanceHealth, KeyDifference, KeyPage, PageLimits, Point, Retention, Slot,
-        StoredTimeline,
+        AllKeys, Gap, GapReason, Incomplete, InstanceHealth, KeyDifference, KeyPage, PageLimits, Point, Retention,
+        Slot, StoredTimeline, VisibleKeys,
     },
     topic::{ChangedTopics, CoordinationIndexes, Indexes, Topic, common_prefix, for_each_woken},
     use_marks::UseMarks,

@@ -75,10 +75,22 @@ pub(crate) async fn events(context: &Context, request: &Request) -> Result<Answe
     if !context.holds_keys() {
         return remote::fetch(context, request).await;
     }
-    let question = Read { headers_on_failure: false, requires_leader: true, ..Read::uncached(vec![Topic::Timeline]) };
+    let question = Read {
+        headers_on_failure: false,
+        requires_leader: true,
+        uses_index: |rows| !sees_any_event(rows.rights()),
+        ..Read::uncached(vec![Topic::Timeline])
+    };
     // The shown state may have this agent's unsent changes, which are no events yet.
     let encode = |rows: &Rows| page(&context.reader.base_with_keys(), rows, &selection, paging);
     read(context, request, question, |_, rows| encode(rows).unwrap_or_else(Answer::from)).await
+}
+
+fn sees_any_event(rights: &Rights) -> bool {
+    EventKind::ALL.iter().any(|kind| match subject_of(*kind) {
+        Resource::Node => rights.sees_any_node(),
+        resource => rights.allow(resource, Level::Read, ""),
+    })
 }
 
 fn page(state: &State, rows: &Rows, selection: &Selection, paging: Paging) -> Result<Answer, Failure> {
@@ -87,7 +99,8 @@ fn page(state: &State, rows: &Rows, selection: &Selection, paging: Paging) -> Re
     let hosts = instances.map(|instance| instance.node.name.key()).collect();
     let is_wanted = |event: &Event| selection.has(event, &hosts) && allows(rights, Level::Read, event);
     rows.sees(selection.is_wholly_visible(rights));
-    let entries = state.events(paging.from, paging.after(state, Log::Events)?, is_wanted);
+    let after = paging.after(state, Log::Events)?;
+    let entries = sees_any_event(rights).then(|| state.events(paging.from, after, is_wanted)).into_iter().flatten();
     let (entries, next) = paging.take(entries, |entry| entry.event().map_or(0, |event| event.detail.len()));
     let page = Changes {
         entries: entries
@@ -111,9 +124,11 @@ pub(crate) async fn health(context: &Context, request: &Request) -> Result<Answe
             return Err(Failure::BadRequest(format!("since is the index {index}: use a time or a duration")));
         }
     };
-    answer(context, request, |state, rows| {
-        let mut instances = state.health_over(&request.parameter, (start, end), SLOTS)?;
-        let (rights, service) = (rows.rights(), request.parameter.as_str());
+
+    let (rights, service) = (&request.caller.rights, request.parameter.as_str());
+    let sees_any = rights.sees_any_node() && rights.allow(Resource::Service, Level::Read, service);
+    answer(context, request, sees_any, |state, rows| {
+        let mut instances = if sees_any { state.health_over(service, (start, end), SLOTS)? } else { Vec::new() };
         instances.retain(|health| rights.sees_instance(&health.instance.node.name, service));
         rows.sees(
             rights.allow_all_below(Resource::Node, Level::Read, "")

@@ -1,14 +1,14 @@
 //! The versions of keys. Seeing that a key has changed requires `key:read`, and seeing an earlier value `key:write`: whoever may only
 //! read a key today was perhaps never meant to see what it had before.
 
-use lictor_acl::{Level, Resource};
+use lictor_acl::{Level, Resource, Rights};
 use lictor_backend::BackendError;
 use lictor_consul_json::kv::KeyRow;
 use lictor_registry::{
     command::{Command, TimelineCommand},
     level::Feature,
     model::timeline::{Log, Past, Place, Scope},
-    state::{Incomplete, PageLimits},
+    state::{Incomplete, PageLimits, VisibleKeys},
 };
 
 use super::{PAGE_BYTES, Paging, answer, limit, point, required_point};
@@ -43,32 +43,47 @@ fn scope_of_values(context: &Context, request: &Request) -> Result<Scope, Failur
 }
 
 /// The requested page of keys.
-pub(super) fn page_limits<'a>(
-    request: &'a Request,
-    is_visible: &'a dyn Fn(&str) -> bool,
-) -> Result<PageLimits<'a>, Failure> {
+pub(super) fn page_limits<'a>(request: &'a Request, visible: &'a dyn VisibleKeys) -> Result<PageLimits<'a>, Failure> {
     let (after, keys) = (request.query.filled("after"), limit(&request.query, 1000)?);
-    Ok(PageLimits { after, keys, bytes: PAGE_BYTES, is_visible })
+    Ok(PageLimits { after, keys, bytes: PAGE_BYTES, visible })
 }
 
-/// Tells the keys for which the caller has a level of access, and marks the response if these are not all of the scope.
-fn visibility<'a>(rows: &'a Rows, level: Level, scope: &Scope) -> impl Fn(&str) -> bool + use<'a> {
+/// The keys for which a caller has a level of access.
+struct Granted<'a>(&'a Rights, Level);
+
+impl VisibleKeys for Granted<'_> {
+    fn has(&self, key: &str) -> bool {
+        self.0.allow(Resource::Key, self.1, key)
+    }
+
+    fn parts_of(&self, scope: &Scope) -> Vec<Scope> {
+        self.0.granted_keys(self.1, scope)
+    }
+}
+
+/// The keys that the caller may see. Marks the response if these are not all of the scope.
+fn visibility<'a>(rows: &'a Rows, level: Level, scope: &Scope) -> Granted<'a> {
     rows.sees(!scope.is_prefix || rows.rights().allow_all_below(Resource::Key, level, &scope.key));
-    move |key| rows.rights().allow(Resource::Key, level, key)
+    Granted(rows.rights(), level)
+}
+
+fn sees_any(request: &Request, level: Level, scope: &Scope) -> bool {
+    request.caller.rights.allow_any_below(Resource::Key, level, &scope.key)
 }
 
 pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let (scope, paging) = (scope(context, request)?, Paging::parse(&request.query)?);
     kv::require(context, request, scope.is_prefix, &request.caller.rights)?;
-    answer(context, request, |state, rows| {
-        let (after, is_visible) = (paging.after(state, Log::Versions)?, visibility(rows, Level::Read, &scope));
-        let entries = state.key_changes(&scope, paging.from, after);
-        let entries = entries.filter(|entry| entry.version().is_some_and(|version| is_visible(&version.key)));
+    let sees_any = sees_any(request, Level::Read, &scope);
+    answer(context, request, sees_any, |state, rows| {
+        let (after, visible) = (paging.after(state, Log::Versions)?, visibility(rows, Level::Read, &scope));
+        let entries = sees_any.then(|| state.key_changes(&scope, paging.from, after)).into_iter().flatten();
+        let entries = entries.filter(|entry| entry.version().is_some_and(|version| visible.has(&version.key)));
         let (entries, next) = paging.take(entries, |entry| match entry.version().map(|version| &version.former) {
             Some(Past::Row(row)) => row.value.len(),
             _ => 0,
         });
-        let gaps = if paging.from == Place::END { state.gaps(&scope, after, &is_visible) } else { Vec::new() };
+        let gaps = if paging.from == Place::END { state.gaps(&scope, after, &visible) } else { Vec::new() };
         let entries =
             entries.iter().filter_map(|entry| Some(KeyChangeRow::new(&entry.stamp, entry.version()?, rows.rights())));
         let head = state.timeline();
@@ -86,9 +101,9 @@ pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answ
 
 pub(crate) async fn values(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let (scope, at) = (scope_of_values(context, request)?, required_point(&request.query, "at")?);
-    answer(context, request, |state, rows| {
-        let (at, is_visible) = (state.keys_index_at(at)?, visibility(rows, Level::Write, &scope));
-        let page = state.keys_at(&scope, at, page_limits(request, &is_visible)?)?;
+    answer(context, request, sees_any(request, Level::Write, &scope), |state, rows| {
+        let (at, visible) = (state.keys_index_at(at)?, visibility(rows, Level::Write, &scope));
+        let page = state.keys_at(&scope, at, page_limits(request, &visible)?)?;
         let page = Keys {
             entries: page.rows.iter().map(|row| KeyRow::new(row)).collect(),
             next: page.next.as_deref().unwrap_or_default(),
@@ -104,14 +119,14 @@ pub(crate) async fn values(context: &Context, request: &Request) -> Result<Answe
 pub(crate) async fn differences(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let scope = scope_of_values(context, request)?;
     let (from, to) = (required_point(&request.query, "from")?, point(&request.query, "to")?);
-    answer(context, request, |state, rows| {
+    answer(context, request, sees_any(request, Level::Write, &scope), |state, rows| {
         let from = state.keys_index_at(from)?;
         let to = to.map_or(Ok(state.index()), |to| state.keys_index_at(to))?;
         if from > to {
             return Err(Failure::BadRequest(format!("from (index {from}) is later than to (index {to}): swap them")));
         }
-        let is_visible = visibility(rows, Level::Write, &scope);
-        let page = state.key_differences(&scope, (from, to), page_limits(request, &is_visible)?)?;
+        let visible = visibility(rows, Level::Write, &scope);
+        let page = state.key_differences(&scope, (from, to), page_limits(request, &visible)?)?;
         let page = Keys {
             entries: page.rows.iter().map(DifferenceRow::from).collect(),
             next: page.next.as_deref().unwrap_or_default(),

@@ -1,7 +1,8 @@
 //! `/v1/lictor/history/...`: past changes. Only servers have them, so a sidecar forwards every read.
 //!
 //! `keys` has the versions of keys, `restore` writes them back, and `events` has the timeline. This file has what they share: points
-//! in time, paging, and the way to a server's state. Every read may scan the whole history, so it runs as a scan.
+//! in time, paging, and the way to a server's state. Every read may scan the whole history, so it runs as a scan, unless
+//! the caller can see nothing of it.
 //!
 //! The header for filtered results depends only on the caller's permissions. If it depended on the entries, it would give away the names of
 //! deleted keys letter by letter.
@@ -41,10 +42,11 @@ const MAX_LIMIT: usize = 10_000;
 /// A page ends after this many bytes of values or details.
 const PAGE_BYTES: usize = 4 << 20;
 
-/// Answers from a server's state that is as current as the request asks.
+/// Answers from a server's state that is as current as the request asks. Without `sees_any`, `encode` must read no entry.
 async fn answer(
     context: &Context,
     request: &Request,
+    sees_any: bool,
     encode: impl FnOnce(&State, &Rows) -> Result<Answer, Failure>,
 ) -> Result<Answer, Failure> {
     let mode = Options::parse(&request.query)?.mode;
@@ -53,7 +55,7 @@ async fn answer(
         return remote::fetch(context, request).await;
     }
     let (rows, freshness) = (Rows::wanted(request, None)?, context.reads.require(mode).await?);
-    let answer = scans::run(request.claimant, || {
+    let answer = scans::run_if(sees_any, request.claimant, || {
         let state = context.reader.base_with_keys();
         encode(&state, &rows).map(|answer| rows.mark_filtered(answer).with_header(INDEX, state.index().0))
     });

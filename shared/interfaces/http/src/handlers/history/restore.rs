@@ -10,7 +10,7 @@ use lictor_reads::Mode;
 use lictor_registry::{
     command::{Command, KeyCommand, KeyEntry, Operation, Outcome},
     model::{Index, timeline::Cause},
-    state::KeyDifference,
+    state::{AllKeys, KeyDifference},
 };
 
 use super::{
@@ -51,7 +51,7 @@ pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answ
     let plan = scans::run(request.claimant, || {
         let state = context.reader.base_with_keys();
         let to = state.keys_index_at(to)?;
-        Ok::<_, Failure>((to, state.key_differences(&scope, (to, state.index()), page_limits(request, &|_| true)?)?))
+        Ok::<_, Failure>((to, state.key_differences(&scope, (to, state.index()), page_limits(request, &AllKeys)?)?))
     });
     let (to, page) = plan.await?;
     let is_held = |difference: &&KeyDifference| difference.after.as_ref().is_some_and(|row| row.session.is_some());

@@ -34,7 +34,7 @@ pub use self::{
     expiry::Retention,
     health::{InstanceHealth, Slot},
     logs::StoredTimeline,
-    versions::{Gap, GapReason, Incomplete, KeyDifference, KeyPage, PageLimits, Point},
+    versions::{AllKeys, Gap, GapReason, Incomplete, KeyDifference, KeyPage, PageLimits, Point, VisibleKeys},
 };
 use super::{
     Edit, Record, State, Table, Topic,

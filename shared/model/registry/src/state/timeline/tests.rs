@@ -129,7 +129,7 @@ fn all_pages<T>(
 ) -> Result<(Vec<T>, Vec<Gap>), Incomplete> {
     let (mut rows, mut gaps, mut after) = (Vec::new(), Vec::new(), None::<SmolStr>);
     loop {
-        let page = read(PageLimits { after: after.as_deref(), keys, bytes: 200, is_visible: &|_| true })?;
+        let page = read(PageLimits { after: after.as_deref(), keys, bytes: 200, visible: &crate::state::AllKeys })?;
         assert!(page.rows.len() <= keys && (page.next.is_none() || page.next > after));
         rows.extend(page.rows);
         gaps.extend(page.gaps);

@@ -61,6 +61,27 @@ pub enum GapReason {
     Locked,
 }
 
+/// The keys that a caller may see.
+pub trait VisibleKeys {
+    fn has(&self, key: &str) -> bool;
+
+    /// The largest parts of a scope that have such keys, under names that the caller may know.
+    fn parts_of(&self, scope: &Scope) -> Vec<Scope>;
+}
+
+/// For a caller that may see every key.
+pub struct AllKeys;
+
+impl VisibleKeys for AllKeys {
+    fn has(&self, _: &str) -> bool {
+        true
+    }
+
+    fn parts_of(&self, scope: &Scope) -> Vec<Scope> {
+        vec![scope.clone()]
+    }
+}
+
 /// The part of the keys that one response has.
 #[derive(Clone, Copy)]
 pub struct PageLimits<'a> {
@@ -70,8 +91,8 @@ pub struct PageLimits<'a> {
     pub keys: usize,
     /// The most bytes of keys and values at one index. A page has one key even if that is larger.
     pub bytes: usize,
-    /// Whether the caller may see the earlier values of a key.
-    pub is_visible: &'a dyn Fn(&str) -> bool,
+    /// The keys whose earlier values the caller may see.
+    pub visible: &'a dyn VisibleKeys,
 }
 
 /// Results for keys, in their order.
@@ -114,7 +135,7 @@ impl<'a> Window<'a> {
     fn put(&mut self, key: &SmolStr, past: Past) {
         if self.limits.after.is_some_and(|after| key.as_str() <= after)
             || self.is_past_end(key)
-            || !(self.limits.is_visible)(key)
+            || !self.limits.visible.has(key)
         {
             return;
         }
@@ -183,7 +204,7 @@ impl State {
 
     /// The keys of a scope whose changes after an index are not all there, as far as the caller may know of them.
     #[must_use]
-    pub fn gaps(&self, scope: &Scope, after: Index, is_visible: &dyn Fn(&str) -> bool) -> Vec<Gap> {
+    pub fn gaps(&self, scope: &Scope, after: Index, visible: &dyn VisibleKeys) -> Vec<Gap> {
         let excluded = self.timeline.head.exclusions.iter().flat_map(|exclusions| &exclusions.prefixes);
         let excluded = excluded.map(|prefix| Gap { scope: Scope::prefix(prefix.clone()), reason: GapReason::Excluded });
         let purged = self.timeline.purges.iter().filter(|(scope, mark)| {
@@ -194,7 +215,9 @@ impl State {
         let restored = restored.map(|mark| Gap { scope: scope.clone(), reason: GapReason::Restored(mark) });
         let narrowed = |gap: Gap| if gap.scope.covers(scope) { Gap { scope: scope.clone(), ..gap } } else { gap };
         let gaps = excluded.chain(purged).chain(restored).map(narrowed);
-        gaps.filter(|gap| scope.covers(&gap.scope) && is_visible(&gap.scope.key)).collect()
+        let visible_parts =
+            |Gap { scope, reason }| visible.parts_of(&scope).into_iter().map(move |scope| Gap { scope, reason });
+        gaps.filter(|gap| scope.covers(&gap.scope)).flat_map(visible_parts).collect()
     }
 
     /// The rows that keys had at an index, as [`State::keys_index_at`] returns it.
@@ -208,6 +231,10 @@ impl State {
         limits: PageLimits<'_>,
     ) -> Result<KeyPage<Arc<KeyValue>>, Incomplete> {
         let mut page = self.empty_page(scope, at, limits)?;
+        if limits.visible.parts_of(scope).is_empty() {
+            return Ok(page);
+        }
+
         let mut window = self.changed_since(scope, at, Window::new(limits, None));
         let start = limits.after.filter(|after| *after > scope.key.as_str()).unwrap_or(&scope.key);
         for row in self.keys_from(&scope.key, start).take_while(|row| scope.has(&row.key)) {
@@ -238,6 +265,10 @@ impl State {
         limits: PageLimits<'_>,
     ) -> Result<KeyPage<KeyDifference>, Incomplete> {
         let mut page = self.empty_page(scope, from, limits)?;
+        if limits.visible.parts_of(scope).is_empty() {
+            return Ok(page);
+        }
+
         let mut before = self.changed_since(scope, from, Window::new(limits, None));
         for (_, key) in self.keys.held.iter().filter(|(_, key)| scope.has(key) && !self.is_in_gap(key, from)) {
             if !before.rows.contains_key(key) && self.key(key).is_some_and(|row| row.modify_index > from) {
@@ -263,7 +294,7 @@ impl State {
     }
 
     fn empty_page<T>(&self, scope: &Scope, at: Index, limits: PageLimits<'_>) -> Result<KeyPage<T>, Incomplete> {
-        let mut gaps = self.gaps(scope, at, limits.is_visible);
+        let mut gaps = self.gaps(scope, at, limits.visible);
         if let Some(gap) = gaps.iter().find(|gap| gap.scope == *scope) {
             return Err(Incomplete::Gap(gap.clone()));
         }
