@@ -11,12 +11,14 @@ use lictor_backend::{
 };
 use lictor_base::tasks::Tasks;
 use lictor_registry::{
-    command::{Command, KeyCommand, Operation, SessionCommand},
+    command::{Command, KeyCommand, Operation, SessionCommand, Written},
     model::{
         Index,
         timeline::{Author, Cause},
     },
+    view::Reader,
 };
+use tokio::sync::OnceCell;
 
 use crate::{
     backups::ArchiveService,
@@ -24,6 +26,7 @@ use crate::{
     leader::{sessions::SessionTimers, upgrade::Upgrades},
     raft::Initiator,
     request_limits::RequestLimiter,
+    screening,
 };
 
 /// The parts of a server that execute requests.
@@ -44,7 +47,11 @@ pub struct Executor {
     pub upgrades: Arc<Upgrades>,
     /// Checks tokens and permissions.
     pub authority: Arc<Authority>,
+    reader: Reader,
 }
+
+/// The confirmation by a quorum that the writes of one batch share.
+pub(crate) type BatchBarrier = OnceCell<Result<Index, AskError>>;
 
 /// Asks a quorum whether this server leads.
 struct Confirmation(Arc<dyn Consensus>);
@@ -92,13 +99,14 @@ impl Executor {
         sessions: Arc<SessionTimers>,
         archives: Arc<ArchiveService>,
         authority: Arc<Authority>,
+        reader: Reader,
         tasks: &Tasks,
     ) -> Arc<Self> {
         let writes = WriteBatches::new(Proposals(consensus.clone()));
         let confirmations = Coalesce::new(Confirmation(consensus.clone()), tasks.clone());
         let limiter = RequestLimiter::default();
         let upgrades = Upgrades::new(consensus.clone(), archives.clone());
-        Arc::new(Self { consensus, writes, confirmations, limiter, sessions, archives, upgrades, authority })
+        Arc::new(Self { consensus, writes, confirmations, limiter, sessions, archives, upgrades, authority, reader })
     }
 
     /// Executes a request on this server, if the credential `by` has the permission. An upload is taken out of the
@@ -109,11 +117,11 @@ impl Executor {
     pub async fn execute(&self, request: &mut Request, by: &Credential) -> Result<Response, AskError> {
         self.authorize(request, by).await?;
         match request {
-            Request::Write(command) => self.writes.write(command.clone()).await.map(Response::Written),
-            Request::Barrier => {
-                let stopping = || Err(AskError::Unsent("this server is stopping".into()));
-                self.confirmations.ask().await.unwrap_or_else(stopping).map(Response::Index)
-            }
+            Request::Write(command) => match self.admit(command, by, &BatchBarrier::new()).await? {
+                Some(written) => Ok(Response::Written(written)),
+                None => self.writes.write(command.clone()).await.map(Response::Written),
+            },
+            Request::Barrier => self.barrier().await.map(Response::Index),
             Request::Servers { any_server } => self.consensus.report(*any_server).map(Response::Servers),
             // The server's own handlers answer from its view and do not forward.
             Request::Fetch(_) => Err(AskError::Rejected("a server tried to forward a request to itself".into())),
@@ -131,34 +139,54 @@ impl Executor {
         }
     }
 
-    /// Checks that a write may be proposed now, and names its token.
+    async fn barrier(&self) -> Result<Index, AskError> {
+        let stopping = || Err(AskError::Unsent("this server is stopping".into()));
+        self.confirmations.ask().await.unwrap_or_else(stopping)
+    }
+
+    /// Checks that a write may be proposed now, and names its token. If it needs no permission and changes nothing, it must not be
+    /// proposed, and its result is returned.
     ///
     /// # Errors
     /// The caller lacks a permission, there is no leader, or the write is shed.
-    pub async fn admit(&self, command: &mut Command, by: &Credential) -> Result<(), AskError> {
+    pub(crate) async fn admit(
+        &self,
+        command: &mut Command,
+        by: &Credential,
+        barrier: &BatchBarrier,
+    ) -> Result<Option<Written>, AskError> {
         // A leader without a majority would hold the write with an unknown outcome.
         if self.consensus.leader().is_none() {
             return Err(AskError::NotLeader { leader: None });
         }
         self.authority.authorize(by, command).await?;
+        if self.authority.is_unguarded(by, command) {
+            self.reader.reach(barrier.get_or_init(|| self.barrier()).await.clone()?).await;
+            if let Some(written) = screening::without_effect(&self.reader.base_with_keys(), command) {
+                return Ok(Some(written));
+            }
+            // Its object may have appeared meanwhile.
+            self.authority.authorize(by, command).await?;
+        }
+
+        screening::check_drains(&self.reader.load(), command)?;
         if self.limiter.sheds_write(command) {
             return Err(AskError::Rejected(SHED.into()));
         }
         command.set_token(self.authority.accessor(by));
-        Ok(())
+        Ok(None)
     }
 
     /// Checks that the caller has the permission for a request.
     async fn authorize(&self, request: &mut Request, by: &Credential) -> Result<(), AskError> {
         let (resource, level) = match request {
-            Request::Write(command) => return self.admit(command, by).await,
             // Permission to destroy a session includes permission to renew it.
             Request::Renew(session) => {
                 return Ok(self.authority.authorize(by, &Command::Session(SessionCommand::Destroy(*session))).await?);
             }
             // Nodes send barriers on their own behalf, which the Registry service checks. The HTTP interface
-            // authorizes the requests that it answers.
-            Request::Barrier | Request::Fetch(_) => return Ok(()),
+            // authorizes the requests that it answers, and `admit` the writes.
+            Request::Write(_) | Request::Barrier | Request::Fetch(_) => return Ok(()),
             Request::Servers { .. } => (Resource::Operator, Level::Read),
             Request::SaveArchive(_) | Request::RestoreArchive(_) => (Resource::Acl, Level::Write),
             Request::ChangeServers(_) | Request::FinishUpgrade => (Resource::Operator, Level::Write),

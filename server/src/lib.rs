@@ -13,5 +13,6 @@ pub mod raft;
 pub mod remote_client;
 mod request_limits;
 mod role;
+mod screening;
 
 pub use role::ServerRole;

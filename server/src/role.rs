@@ -227,7 +227,7 @@ fn start_executor(
     );
     scheduled::start(config, archives.clone(), raft.clone(), notices.clone(), tasks)?;
 
-    let executor = Executor::new(consensus, timers, archives, authority.clone(), tasks);
+    let executor = Executor::new(consensus, timers, archives, authority.clone(), reader.clone(), tasks);
     executor.limiter.set(config.request_limits);
     executor.upgrades.clone().start(reader.clone(), notices, tasks);
     Ok(executor)

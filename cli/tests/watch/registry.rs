@@ -119,6 +119,7 @@ impl Store {
             SessionTimers::new(self.reader.clone()),
             ArchiveService::new(self.clone(), self.reader.clone(), "server", "dc1", None, InitialTokens::default()),
             Arc::new(Authority::open(self.reader.clone())),
+            self.reader.clone(),
             tasks,
         );
         let (reader, fanout) = (self.reader.clone(), self.fanout.clone());

@@ -11,6 +11,7 @@ use lictor_registry::command::{Command, TimelineCommand, Written};
 use tonic::Request;
 
 use super::{Inner, access, not_leader, rejected};
+use crate::execute::BatchBarrier;
 
 /// The sender of a request.
 pub(super) struct Caller {
@@ -52,17 +53,22 @@ impl Inner {
             let relayed = commands.map(|(place, command)| self.relay_write(command, by(place)));
             return join_all(relayed).await.into_iter().map(outcome).collect();
         }
-        let (mut refusals, mut admitted) = (Vec::with_capacity(commands.len()), Vec::with_capacity(commands.len()));
-        for (place, command) in commands {
-            refusals.push(match command {
-                Ok(mut command) => {
-                    self.executor.admit(&mut command, &by(place)).await.map(|()| admitted.push(command)).err()
-                }
-                Err(error) => Some(error),
-            });
+
+        let barrier = BatchBarrier::new();
+        let mut admitted = Vec::with_capacity(commands.len());
+        // The results of the commands that are not proposed.
+        let mut decided = Vec::with_capacity(commands.len());
+        for (place, mut command) in commands {
+            let result = match &mut command {
+                Ok(command) => self.executor.admit(command, &by(place), &barrier).await.transpose(),
+                Err(error) => Some(Err(error.clone())),
+            };
+            admitted.extend(command.ok().filter(|_| result.is_none()));
+            decided.push(result);
         }
+
         let mut proposed = self.executor.consensus.propose_all(admitted).await.into_iter();
-        refusals.into_iter().filter_map(|refusal| refusal.map(Err).or_else(|| proposed.next())).map(outcome).collect()
+        decided.into_iter().filter_map(|result| result.or_else(|| proposed.next())).map(outcome).collect()
     }
 
     async fn relay_write(&self, command: Result<Command, AskError>, by: Credential) -> Result<Written, AskError> {

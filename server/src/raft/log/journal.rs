@@ -391,6 +391,22 @@ impl EntryIndex {
 }
 
 impl Lookup {
+    /// The newest entry that does not fit into this many bytes together with all later ones.
+    pub fn last_beyond(&self, bytes: u64) -> Option<u64> {
+        let places = locked(&self.0);
+        // This spares the usual, short log a pass over its entries.
+        if places.segments.len() <= 2 {
+            return None;
+        }
+
+        let mut sum = 0;
+        let position = places.entries.iter().rposition(|entry| {
+            sum += u64::from(entry.length);
+            sum > bytes
+        })?;
+        Some(places.first + position as u64)
+    }
+
     /// Reads the entries of `range` from the disk, in order, one per iteration. Entries that
     /// are purged during the iteration remain readable.
     ///

@@ -139,6 +139,11 @@ impl LogReader {
         self.shared.lock().last
     }
 
+    /// If the durable entries have more than `limit` bytes: the last index to purge so that at most `kept` remain.
+    pub fn excess(&self, limit: u64, kept: u64) -> Option<u64> {
+        self.shared.lookup.last_beyond(limit).and_then(|_| self.shared.lookup.last_beyond(kept))
+    }
+
     /// The durable vote, and the last entry that is known to be committed.
     pub fn vote_and_committed(&self) -> (Option<Vote>, Option<LogId>) {
         let log = self.shared.lock();

@@ -18,9 +18,6 @@ use tokio_util::sync::CancellationToken;
 use super::{RaftNode, TransferError, errors::stopped};
 use crate::raft::{ServerAddress, TypeConfig};
 
-/// The most memory for keys that have changed since the state was last stored.
-const MAX_CHANGED_KEY_BYTES: usize = 32 << 20;
-
 impl RaftNode {
     /// The Raft ID and address of the current leader, if one was confirmed recently (see the module).
     #[must_use]
@@ -171,21 +168,6 @@ impl RaftNode {
         }
     }
 
-    /// Stores the state when much of it is only in memory: after a restore, and when many keys have changed. Also
-    /// when it has rows to remove that the state only hides.
-    async fn store_large_changes(&self) {
-        let (log_index, restored, has_many_changes) = self.inner.reader.read_keys(|state| {
-            let log_index = state.log_index();
-            let restored = (state.restored().0 + log_index).saturating_sub(state.index().0);
-            (log_index, restored, state.has_pending_removals() || state.changed_key_bytes() > MAX_CHANGED_KEY_BYTES)
-        });
-        let stored = self.inner.raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index);
-        if restored > stored || (has_many_changes && log_index > stored) {
-            // An error means that the node has stopped, which the caller notices.
-            drop(self.inner.raft.trigger().snapshot().await);
-        }
-    }
-
     /// Publishes changes of the leader until the node stops. An openraft error ends the process.
     pub(super) async fn publish_leader_changes(self, stopping: CancellationToken) -> Result<(), String> {
         let mut metrics = self.inner.raft.server_metrics();
@@ -209,7 +191,7 @@ impl RaftNode {
                     self.note_stability();
                     self.show();
                     self.count_state(&mut state);
-                    self.store_large_changes().await;
+                    self.compact().await;
                     let cluster = self.inner.reader.load().history().cluster;
                     self.inner.admission.adopt(cluster).await.map_err(|error| error.to_string())?;
                 }

@@ -8,6 +8,7 @@
 //! a function that may read the metrics again while holding a borrow of them: the second read
 //! would wait for the core, which waits for the first borrow.
 
+mod compaction;
 mod errors;
 mod leader_death;
 mod leadership;

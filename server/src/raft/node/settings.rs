@@ -22,6 +22,9 @@ const ELECTION_MS: u64 = 400;
 const APPEND_MS: u64 = 1000;
 /// The most entries in one replication request. The log limits their bytes.
 const REQUEST_ENTRIES: u64 = 1024;
+/// The limit of the log for each of its kept entries, in bytes, and the lowest limit.
+const KEPT_ENTRY_BYTES: u64 = 64 << 10;
+const LEAST_LOG_BYTES: u64 = 32 << 20;
 /// Delays between attempts to reach an unavailable peer.
 const BACKOFF: &str = "50ms 100ms 200ms ..500ms";
 
@@ -96,6 +99,11 @@ impl RaftSettings {
     /// A leader that has been silent for this long no longer counts: an election is in progress.
     pub(super) fn leader_limit(&self) -> Duration {
         2 * self.lease()
+    }
+
+    /// The size above which the log is shortened, however few entries it has.
+    pub(super) fn max_log_bytes(&self) -> u64 {
+        self.kept_entries.saturating_mul(KEPT_ENTRY_BYTES).max(LEAST_LOG_BYTES)
     }
 
     pub(super) fn config(&self) -> Result<Config, ConfigError> {

@@ -336,6 +336,14 @@ impl Authority {
         super::authorize(&known.rights, &self.reader.load(), command)
     }
 
+    /// Whether access control lets anybody send this command, and the sender is no server.
+    #[must_use]
+    pub fn is_unguarded(&self, credential: &Credential, command: &Command) -> bool {
+        self.is_enabled()
+            && super::authorize(&self.none.rights, &self.reader.load(), command).is_ok()
+            && !self.is_server(credential)
+    }
+
     /// Checks whether a credential belongs to a server of this datacenter or to the agent of this node.
     ///
     /// # Errors

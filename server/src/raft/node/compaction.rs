@@ -1,0 +1,44 @@
+//! Limits the log and the unstored state in bytes. openraft counts only entries.
+
+use openraft::async_runtime::WatchReceiver;
+
+use super::RaftNode;
+
+/// The most memory for keys that have changed since the state was last stored.
+const MAX_CHANGED_KEY_BYTES: usize = 32 << 20;
+
+impl RaftNode {
+    pub(super) async fn compact(&self) {
+        self.store_large_changes().await;
+        self.shorten_log().await;
+    }
+
+    /// Stores the state when much of it is only in memory: after a restore, and when many keys have changed. Also
+    /// when it has rows to remove that the state only hides.
+    async fn store_large_changes(&self) {
+        let (log_index, restored, has_many_changes) = self.inner.reader.read_keys(|state| {
+            let log_index = state.log_index();
+            let restored = (state.restored().0 + log_index).saturating_sub(state.index().0);
+            (log_index, restored, state.has_pending_removals() || state.changed_key_bytes() > MAX_CHANGED_KEY_BYTES)
+        });
+        let stored = self.inner.raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index);
+        if restored > stored || (has_many_changes && log_index > stored) {
+            // An error means that the node has stopped, which the caller notices.
+            drop(self.inner.raft.trigger().snapshot().await);
+        }
+    }
+
+    /// Halves a log above its limit. The state is stored first, so this may take several calls.
+    async fn shorten_log(&self) {
+        let limit = self.inner.settings.max_log_bytes();
+        let Some(last_excess) = self.inner.log.excess(limit, limit / 2) else { return };
+        let stored = self.inner.raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index);
+
+        let trigger = self.inner.raft.trigger();
+        if stored >= last_excess {
+            drop(trigger.purge_log(last_excess).await);
+        } else if self.inner.reader.load().log_index() > stored {
+            drop(trigger.snapshot().await);
+        }
+    }
+}
