@@ -268,7 +268,8 @@ impl MissingMembers {
     /// Updates the list and returns the nodes that have been missing for too long.
     pub fn look(&mut self, members: &[Member], state: &State, now: Instant) -> Vec<NodeName> {
         let met: HashSet<Key> = members.iter().map(|member| Key::new(&member.name)).collect();
-        let gossiping = state.nodes().filter(|node| state.node_check(&node.name, SERF_HEALTH).is_some());
+        let is_of_node = |check: &Arc<Check>| check.service_id.is_empty();
+        let gossiping = state.nodes().filter(|node| state.node_check(&node.name, SERF_HEALTH).is_some_and(is_of_node));
         let unmet: HashMap<Key, NodeName> =
             gossiping.map(|node| (node.name.key(), node.name.clone())).filter(|(key, _)| !met.contains(key)).collect();
         self.since.retain(|key, _| unmet.contains_key(key));

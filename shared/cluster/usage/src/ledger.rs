@@ -28,6 +28,8 @@ const MAX_ROWS: usize = 1_000_000;
 const MAX_HOSTS: usize = 50_000;
 /// Limit on the rows of one host for names that did not exist.
 pub(crate) const MAX_UNKNOWN_ROWS: usize = 2 * REPORTED_UNKNOWN;
+/// Limit on a reported rate. No host reaches it, and the sum of all hosts stays finite.
+const MAX_RATE: f32 = 1e12;
 /// Each node lengthens the interval of reports by this many milliseconds, so that the leader gets 125 a second.
 const INTERVAL_MS_PER_NODE: usize = 8;
 /// The shortest and the longest interval, in milliseconds.
@@ -65,11 +67,14 @@ impl Host {
     fn take(&mut self, report: Report, state: &State, mut room: usize, now: Time) {
         (self.last_report, self.reports) = (now, self.reports.wrapping_add(1));
         let costs = report.costs.into_iter().filter(|(spender, _)| spender.1.len() <= PREFIX_BYTES);
+        let costs = costs.map(|(spender, Cost { reads, writes, bytes })| {
+            (spender, Cost { reads: bounded(reads), writes: bounded(writes), bytes: bounded(bytes) })
+        });
         self.costs = costs.take(2 * REPORTED_SPENDERS + 1).collect();
         let mut has_grown = false;
         for LookupRow(lookup, rate, watches, idle) in report.lookups {
             let last = before(now, Duration::from_secs(idle.into()));
-            let new = Use { rate, watches, last, report: self.reports, is_known: true };
+            let new = Use { rate: bounded(rate), watches, last, report: self.reports, is_known: true };
             if let Some(old) = self.lookups.get_mut(&lookup) {
                 *old = Use { last: last.max(old.last), is_known: old.is_known, ..new };
             } else if room > 0 && lookup.0.as_str().len() <= NAME_BYTES {
@@ -99,6 +104,10 @@ impl Host {
             }
         }
     }
+}
+
+fn bounded(rate: f32) -> f32 {
+    if rate.is_nan() { 0.0 } else { rate.clamp(0.0, MAX_RATE) }
 }
 
 fn before(time: Time, duration: Duration) -> Time {

@@ -11,7 +11,10 @@ use lictor_registry::{
         CatalogName, CatalogRow, Command, Deregistration, DrainCommand, KeyCommand, Operation, QueryCommand,
         Registration, SessionCommand, TimelineCommand,
     },
-    model::{Check, Node, NodeName, PreparedQuery, Service, ServiceId},
+    model::{
+        Check, Key, NODE_MAINTENANCE, Node, NodeName, PreparedQuery, SERF_HEALTH, SERVICE_MAINTENANCE, Service,
+        ServiceId,
+    },
     state::State,
 };
 
@@ -179,6 +182,16 @@ impl<'a> CommandCheck<'a> {
 
     /// Checks the write of a health check. Its service, if any, may be in the same command.
     fn put_check(&self, node: &NodeName, check: &Check, with: Option<&Service>) -> Result<(), Denial> {
+        // These IDs speak for the node or for an instance, whichever service the check names.
+        let id = check.id.key();
+        if [SERF_HEALTH, NODE_MAINTENANCE].into_iter().any(|reserved| id == Key::new(reserved)) {
+            self.node(node)?;
+        }
+        let maintained = id.as_str().strip_prefix(SERVICE_MAINTENANCE).map(ServiceId::from);
+        if let Some(service) = maintained.filter(|service| self.service_name(node, service).is_some()) {
+            self.about(node, &service, with)?;
+        }
+
         // The check would replace the one with the same ID.
         let old = self.state.node_check(node, &check.id);
         if let Some(old) = old.filter(|old| old.service_id.key() != check.service_id.key()) {
