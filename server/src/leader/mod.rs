@@ -10,6 +10,7 @@ pub mod drains;
 pub mod formation;
 mod identity;
 pub mod leaving;
+mod proofs;
 pub mod reachability;
 pub mod reaper;
 pub mod reconcile;
@@ -56,6 +57,7 @@ use tokio::{
 
 use self::{
     formation::{Agreement, Step},
+    proofs::Proofs,
     reconcile::MissingMembers,
     watch_streams::{FailureLimiter, WatchStreamMonitor},
 };
@@ -63,7 +65,7 @@ use crate::raft::{BootstrapError, MembershipError, RaftNode, ServerAddress, Serv
 
 /// The longest time between two passes.
 const FULL_PASS: Duration = Duration::from_secs(5);
-/// The same while a failure is unconfirmed: no event is sent when a watch stream ends on another server.
+/// The same while a failure or the claim of a server is unconfirmed: no event is sent when a watch stream ends on another server.
 const DOUBTFUL_PASS: Duration = Duration::from_secs(1);
 /// Changes of the pool within this time are handled in one pass.
 const GATHER: Duration = Duration::from_millis(20);
@@ -128,6 +130,7 @@ impl Duties {
         let agreed_at = agreed.as_ref().map(|_| Instant::now());
         let unmet = MissingMembers::default();
         let run = Run {
+            proofs: Proofs::new(self.raft.clone(), self.address.clone(), self.datacenter.clone()),
             duties: self,
             agreed,
             agreed_at,
@@ -152,6 +155,7 @@ impl Duties {
 
 struct Run {
     duties: Duties,
+    proofs: Proofs,
     agreed: Option<Agreement>,
     /// Since when this server waits for the others of the agreement. `None` once the warning has been logged.
     agreed_at: Option<Instant>,
@@ -174,6 +178,7 @@ impl Run {
         let mut leadership = self.duties.raft.leadership();
         loop {
             let last_restore = self.duties.reader.base().indexes().restored;
+            let has_open_claims = self.proofs.verify(&self.duties.pool.known()).await;
             self.find_servers();
             if !self.formed
                 && let Err(error) = self.form().await
@@ -190,7 +195,7 @@ impl Run {
                 // Only the leader sets these metrics.
                 watch_streams::note_no_leader();
             }
-            let pause = if self.doubts { DOUBTFUL_PASS } else { FULL_PASS };
+            let pause = if self.doubts || has_open_claims { DOUBTFUL_PASS } else { FULL_PASS };
             tokio::select! {
                 runs = next_change(&mut members, &mut leadership, pause) => if !runs {
                     return "the pool or Raft has stopped".into();
@@ -200,20 +205,20 @@ impl Run {
         }
     }
 
-    /// Gossip may change the nodes of voters, and those that anybody may write.
+    /// Gossip may change the nodes that anybody may write, and a proven voter may change its own.
     fn trust(&self) -> impl Fn(&Member, &str) -> bool + use<> {
         let (anybody, servers) = (self.duties.authority.recall(&Credential::none()), self.duties.raft.servers());
         move |member, node| {
             anybody.as_ref().is_some_and(|anybody| anybody.rights.allow(Resource::Node, Level::Write, node))
-                || servers.iter().any(|server| server.voter && Some(server.address.node_id) == tags::id(member))
+                || (tags::is_server(member)
+                    && servers.iter().any(|server| server.voter && Some(server.address.node_id) == tags::id(member)))
         }
     }
 
     /// Updates Raft with the servers' current addresses from the pool, which may differ from those in the log.
     fn find_servers(&self) {
-        let members = self.duties.pool.members();
-        let running =
-            members.iter().filter(|member| matches!(member.status, MemberStatus::Alive | MemberStatus::Leaving));
+        let members = self.proofs.vouched(&self.duties.pool.members());
+        let running = members.iter().filter(|member| proofs::is_running(member));
         let found = running.filter_map(|member| {
             let rpc = tags::server_address(member, &self.duties.datacenter)?;
             Some((formation::raft_id(member)?, rpc.to_string()))
@@ -252,7 +257,7 @@ impl Run {
         if duties.expect == 1 {
             return Step::Initialise(Agreement::alone(duties.raft_id, duties.address.clone()).servers().clone());
         }
-        let members = duties.pool.members();
+        let Some(members) = self.proofs.for_formation(&duties.pool.members()) else { return Step::Wait };
         formation::next(duties.raft_id, duties.expect, self.agreed.as_ref(), &members, &duties.datacenter)
     }
 
@@ -324,7 +329,7 @@ impl Run {
         self.duties.reader.reach(index).await;
         let _measured = RECONCILE.time();
         // Includes members that the pool has pruned: they must leave the catalog, too.
-        let members = self.duties.pool.known();
+        let members = self.proofs.vouched(&self.duties.pool.known());
         self.duties.set_up(&members).await;
         let lost = self.unmet.look(&members, &self.duties.reader.base(), Instant::now());
         let may_fail = self.may_fail(&members, &lost).await;

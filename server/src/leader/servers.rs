@@ -157,7 +157,7 @@ pub fn dead(report: &ServersReport, members: &[Member], autopilot: &Autopilot, n
         return None;
     }
     let failed = |server: &&ServerReport| {
-        let member = members.iter().find(|member| tags::id(member) == Some(server.node_id));
+        let member = tags::member_of(members, server.node_id, &server.name);
         // A server that is not in the pool, or is there under another ID, may still be joining.
         member.is_some_and(|member| member.status == MemberStatus::Failed) && !is_alive(server, ANSWERS_WITHIN)
     };

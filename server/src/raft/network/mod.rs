@@ -45,7 +45,7 @@ enum Method {
     Vote = 2,
     PreVote = 3,
     Transfer = 4,
-    /// Asks for the server's levels, and changes nothing. Both bodies are empty. Since 0.3.0.
+    /// Asks for the server's levels and its `ServerAddress`, and changes nothing. Since 0.3.0.
     Describe = 5,
 }
 

@@ -5,7 +5,7 @@
 //! within the connect timeout and openraft backs off. Replication has a longer timeout than openraft's default
 //! because a follower answers only after its fsync: a slow disk is no reason to send the same entries again.
 //!
-//! The address of a peer is the one last discovered in the LAN gossip pool ([`Peers::found`]),
+//! The address of a peer is the one last discovered in the LAN gossip pool and proven ([`Peers::found`]),
 //! otherwise the one in the membership. A server that restarted with a new address is therefore
 //! reachable immediately, even while no leader can write that address to the log.
 
@@ -224,11 +224,17 @@ impl CallError {
     }
 }
 
+async fn unary(mut grpc: Grpc<Channel>, method: Method, body: Bytes) -> Result<Bytes, Status> {
+    grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
+    let answer = grpc.unary(Request::new(body), PathAndQuery::from_static(method.path()), Frames).await?;
+    Ok(answer.into_inner())
+}
+
 impl Peer {
     /// Asks whether the peer's program supports this level, and reports it if not.
     pub async fn require_level(&self, needed: ClusterLevel) -> Result<(), CallError> {
         let program = match self.call(Method::Describe, (), self.peers.append).await {
-            Ok(()) => self.last_program(),
+            Ok(ServerAddress { .. }) => self.last_program(),
             Err(CallError::Failed(status)) if status.code() == Code::Unimplemented => Some(ClusterLevel::V2),
             Err(error) => return Err(error),
         };
@@ -238,6 +244,20 @@ impl Peer {
         let error = TooOld { address: self.address(), needed };
         refusals::report_too_old(&error.address, &error);
         Err(CallError::Failed(Status::new(TOO_OLD, error.to_string())))
+    }
+
+    /// Checks that the claimed address has a server's certificate, this Raft ID and the claimed identity. The server may be of another
+    /// cluster, so nothing of its response is kept, and neither is the connection.
+    pub async fn verify(&self, claimed: &ServerAddress) -> Result<(), CallError> {
+        let grpc = grpc(&claimed.rpc, self.peers.connection(&claimed.rpc)).map_err(CallError::Failed)?;
+        let answer = tokio::time::timeout(self.peers.append, unary(grpc, Method::Describe, self.request(())?)).await;
+        let answer = match answer.map_err(|_| CallError::TimedOut(self.peers.append))? {
+            // Releases before 0.3.0 can only show their certificate.
+            Err(status) if status.code() == Code::Unimplemented => return Ok(()),
+            answer => answer.map_err(CallError::Failed)?,
+        };
+        let (actual, _) = format::decode_response::<ServerAddress>(&answer).map_err(internal)?;
+        if actual == *claimed { Ok(()) } else { Err(internal(format!("the server there is {}", actual.name))) }
     }
 
     /// The level of the peer's program at its last response.
@@ -268,7 +288,7 @@ impl Peer {
             connection = self.peers.direct(&address).await?;
             match &connection {
                 Some(connection) => connection.call(method, &body).await,
-                None => self.call_grpc(&address, method, body).await,
+                None => unary(grpc(&address, self.peers.channel(&address))?, method, body).await,
             }
         };
         let answer = tokio::time::timeout(limit, answer).await;
@@ -326,13 +346,6 @@ impl Peer {
             return Err(Unreachable::from_string("this server lacks committed entries, and cannot lead").into());
         }
         Ok(answer)
-    }
-
-    async fn call_grpc(&self, address: &str, method: Method, body: Bytes) -> Result<Bytes, Status> {
-        let mut grpc = grpc(address, self.peers.channel(address))?;
-        grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-        let answer = grpc.unary(Request::new(body), PathAndQuery::from_static(method.path()), Frames).await?;
-        Ok(answer.into_inner())
     }
 
     /// The current address of the peer.

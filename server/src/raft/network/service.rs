@@ -38,7 +38,7 @@ use super::{
     MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, SERVICE, SNAPSHOT, TOO_OLD, direct::DirectService, frame::Frames,
 };
 use crate::raft::{
-    LogId, SnapshotMeta, TypeConfig, Vote,
+    LogId, ServerAddress, SnapshotMeta, TypeConfig, Vote,
     admission::Admission,
     environment,
     format::{self, LevelClaim, Sender, Trailer},
@@ -87,6 +87,7 @@ pub struct RaftService {
 /// The parts of a node that answer requests.
 pub(in crate::raft) struct Server {
     pub id: u64,
+    pub address: ServerAddress,
     pub raft: Raft<TypeConfig, Machine>,
     pub contact: Arc<Contact>,
     pub leader_connection: Arc<LatestConnection>,
@@ -176,7 +177,7 @@ impl Server {
         if let Err(error) = self.levels.check(trailer.levels, &peer) {
             refusals::report_too_old(&peer, error);
         }
-        self.reply(&())
+        self.reply(&self.address)
     }
 
     async fn vote(&self, method: Method, request: &[u8]) -> Result<Bytes, Status> {

@@ -101,6 +101,7 @@ impl RaftNode {
         let inner = &self.inner;
         RaftService::new(Server {
             id: self.id(),
+            address: inner.settings.server.clone(),
             raft: inner.raft.clone(),
             contact: inner.contact.clone(),
             leader_connection: inner.leader_connection.clone(),
@@ -167,6 +168,14 @@ impl RaftNode {
     /// the addresses in the membership and replace those of the previous call.
     pub fn found(&self, addresses: BTreeMap<u64, String>) {
         self.inner.peers.found(addresses);
+    }
+
+    /// Asks the server at an address whether it has this identity.
+    ///
+    /// # Errors
+    /// Why the claim is not proven.
+    pub async fn verify(&self, id: u64, claimed: &ServerAddress) -> Result<(), String> {
+        self.inner.peers.client(id, &claimed.rpc).verify(claimed).await.map_err(|error| error.to_string())
     }
 
     /// Waits until the view contains every entry known to be committed when this server started, and a leader

@@ -94,6 +94,11 @@ pub fn is_server(member: &Member) -> bool {
     has_server_role(&member.tags)
 }
 
+/// Makes a copy of a member count as a sidecar.
+pub fn demote(member: &mut Member) {
+    member.tags.insert(ROLE.into(), CLIENT.into());
+}
+
 pub(crate) fn has_server_role(tags: &BTreeMap<String, String>) -> bool {
     tags.get(ROLE).map(String::as_str) == Some(SERVER)
 }
@@ -136,4 +141,10 @@ pub fn own_version(member: &Member) -> &str {
 #[must_use]
 pub fn id(member: &Member) -> Option<Uuid> {
     member.tags.get("id").and_then(|id| Uuid::parse_str(id).ok())
+}
+
+/// The member of the node with this ID. Any member can claim an ID, so the one with the node's name comes first.
+#[must_use]
+pub fn member_of<'a>(members: &'a [Member], node_id: Uuid, name: &str) -> Option<&'a Member> {
+    members.iter().filter(|member| id(member) == Some(node_id)).min_by_key(|member| member.name != name)
 }

@@ -2,7 +2,7 @@
 //!
 //! A login is executed by the server's HTTP interface, so that both have the same rules.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::stream::{self, BoxStream, StreamExt};
 use lictor_acl::Credential;
@@ -29,6 +29,8 @@ use crate::{RegistryService, stream::Permit};
 
 /// Time limit of a login, for which the server may have to ask an issuer.
 const LOGIN_LIMIT: Duration = Duration::from_secs(30);
+/// The time between two looks at the voters, whose changes touch no topic.
+const VOTERS_PAUSE: Duration = Duration::from_secs(1);
 
 /// Implements the three services.
 #[derive(Clone)]
@@ -135,21 +137,22 @@ impl ServerDiscoveryService for ConsulServices {
         let (reader, stopping) = (self.registry.reader().clone(), self.registry.tasks().stopping());
         let changes = reader.wait_for(&Topic::Service(Key::new(SERVER_SERVICE)));
         let access = permit.authority.changes();
-        let held = (reader, changes, access, permit, stream_permits);
+        let held = (self.registry.clone(), changes, access, permit, stream_permits);
         let responses = stream::try_unfold((held, Vec::new()), move |(held, sent)| async move {
             let servers = loop {
-                let (reader, changes, access, permit, _) = &held;
+                let (registry, changes, access, permit, _) = &held;
                 let (changed, revoked) = (changes.next(), access.next());
                 if !permit.still_holds() {
                     return Err(Status::unauthenticated("the token or its permissions have changed"));
                 }
-                let servers = servers(&reader.load(), in_wan);
+                let servers = servers(&registry.reader().load(), &registry.backend().peers(), in_wan);
                 if servers != sent && !servers.is_empty() {
                     break servers;
                 }
                 tokio::select! {
                     () = changed => {}
                     () = revoked => {}
+                    () = tokio::time::sleep(VOTERS_PAUSE) => {}
                 }
             };
             Ok(Some((WatchServersResponse { servers: servers.clone() }, (held, servers))))
@@ -158,10 +161,14 @@ impl ServerDiscoveryService for ConsulServices {
     }
 }
 
-/// The servers that are alive.
-fn servers(state: &State, in_wan: bool) -> Vec<Server> {
+/// The voters that are alive. Clients send their tokens there, so the catalog alone is not enough: a token for the service can extend it.
+fn servers(state: &State, voters: &[String], in_wan: bool) -> Vec<Server> {
     let server = |instance: &Arc<Instance>| {
         let node = &instance.node;
+        let rpc = SocketAddr::new(node.address.parse().ok()?, instance.service.port);
+        if instance.service.id.as_str() != SERVER_SERVICE || !voters.contains(&rpc.to_string()) {
+            return None;
+        }
         let address = node.tagged_addresses.get("wan").filter(|_| in_wan).unwrap_or(&node.address);
         Some(Server {
             id: node.id?.to_string(),

@@ -160,7 +160,7 @@ impl<'a> HealthRow<'a> {
     pub fn new(report: &'a ServersReport, members: &'a [Member], autopilot: &Autopilot) -> Self {
         let leader_term = report.servers.iter().find(|server| server.leader).map_or(0, |leader| leader.last_term);
         let row = |server: &'a ServerReport| {
-            let member = members.iter().find(|member| tags::id(member) == Some(server.node_id));
+            let member = tags::member_of(members, server.node_id, &server.name);
             let status = member.map(|member| member.status);
             let answers = server.last_contact.is_some_and(|contact| contact <= autopilot.last_contact_threshold);
             let follows = server.last_term == leader_term

@@ -1,0 +1,139 @@
+//! Decides which members of the pool are servers. Every host has the gossip key, so tags are only a claim.
+//!
+//! A claim holds if Raft's membership has exactly that server, or if the claimed address has confirmed it over a connection on which it
+//! showed a server's certificate. All other members count as sidecars: they move, replace and announce nothing.
+
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
+
+use futures_util::future::join_all;
+use lictor_gossip::{Member, MemberStatus, tags};
+
+use super::formation;
+use crate::raft::{RaftNode, ServerAddress, ServerInfo};
+
+/// The most claims that one pass verifies.
+const AT_ONCE: usize = 32;
+/// The time before a claim is verified again after a failure.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// A claim is logged once, at this failure. A server that has just stopped fails a few times.
+const LOGGED_FAILURE: u32 = 5;
+
+/// What a member says about itself.
+#[derive(Clone, PartialEq, Eq)]
+struct Claim {
+    /// `None` during the first moments of a server.
+    raft_id: Option<u64>,
+    address: ServerAddress,
+}
+
+enum Verdict {
+    Proven,
+    Failed { at: Instant, failures: u32 },
+}
+
+/// What this server has found out about the claims of the members.
+pub struct Proofs {
+    raft: RaftNode,
+    own: Claim,
+    datacenter: String,
+    /// By the member's name.
+    verdicts: HashMap<String, (Claim, Verdict)>,
+}
+
+impl Proofs {
+    pub fn new(raft: RaftNode, address: ServerAddress, datacenter: String) -> Self {
+        let own = Claim { raft_id: Some(raft.id()), address };
+        Self { raft, own, datacenter, verdicts: HashMap::new() }
+    }
+
+    /// Verifies the open claims of running members, the longest waiting first. Returns whether any remains open.
+    pub async fn verify(&mut self, members: &[Member]) -> bool {
+        let claims: HashMap<&String, Claim> =
+            members.iter().filter_map(|member| Some((&member.name, self.claim(member)?))).collect();
+        self.verdicts.retain(|name, (claim, _)| claims.get(name) == Some(claim));
+
+        let mut due: Vec<_> = self.open(members).map(|member| (self.last_failure(member), &member.name)).collect();
+        due.retain(|(failure, _)| failure.is_none_or(|(at, _)| at.elapsed() >= RETRY_PAUSE));
+        due.sort();
+        let attempts = due.into_iter().take(AT_ONCE).map(|(failure, name)| {
+            self.attempt(name.clone(), claims[name].clone(), failure.map_or(0, |(_, failures)| failures))
+        });
+        let verdicts = join_all(attempts).await;
+        self.verdicts.extend(verdicts);
+        self.open(members).next().is_some()
+    }
+
+    /// The members, of which those without a proof have lost the role of a server.
+    pub fn vouched(&self, members: &[Member]) -> Vec<Member> {
+        self.changing_unproven(members, |member| {
+            tags::demote(member);
+            member.tags.remove(formation::RAFT_ID);
+        })
+    }
+
+    /// The members for the formation of a cluster; `None` until each claim has been tried. A member without a proof is no candidate,
+    /// but its word is enough to prevent a second cluster.
+    pub fn for_formation(&self, members: &[Member]) -> Option<Vec<Member>> {
+        let are_tried = self.open(members).all(|member| self.last_failure(member).is_some());
+        are_tried.then(|| self.changing_unproven(members, |member| member.status = MemberStatus::Failed))
+    }
+
+    async fn attempt(&self, name: String, claim: Claim, earlier_failures: u32) -> (String, (Claim, Verdict)) {
+        let Err(reason) = self.raft.verify(claim.raft_id.unwrap_or_default(), &claim.address).await else {
+            return (name, (claim, Verdict::Proven));
+        };
+        let failures = earlier_failures.saturating_add(1);
+        if failures == LOGGED_FAILURE {
+            let address = &claim.address.rpc;
+            tracing::warn!(member = name, address, reason, "member claims to be a server, but has not proven it");
+        }
+        (name, (claim, Verdict::Failed { at: Instant::now(), failures }))
+    }
+
+    fn changing_unproven(&self, members: &[Member], change: impl Fn(&mut Member)) -> Vec<Member> {
+        let servers = self.raft.servers();
+        let mut members = members.to_vec();
+        members.iter_mut().filter(|member| tags::is_server(member) && !self.holds(member, &servers)).for_each(change);
+        members
+    }
+
+    /// The running members with a complete claim that does not hold yet.
+    fn open<'a>(&self, members: &'a [Member]) -> impl Iterator<Item = &'a Member> {
+        let servers = self.raft.servers();
+        members.iter().filter(move |member| {
+            let is_complete = self.claim(member).is_some_and(|claim| claim.raft_id.is_some());
+            is_complete && is_running(member) && !self.holds(member, &servers)
+        })
+    }
+
+    fn holds(&self, member: &Member, servers: &[ServerInfo]) -> bool {
+        let Some(claim) = self.claim(member) else { return false };
+        let is_it = |server: &ServerInfo| {
+            // A server that has stopped cannot prove its last address.
+            let has_stopped = !is_running(member) && server.address.name == claim.address.name;
+            claim.raft_id.is_none_or(|id| id == server.raft_id) && (server.address == claim.address || has_stopped)
+        };
+        claim == self.own
+            || servers.iter().any(is_it)
+            || matches!(self.verdicts.get(&member.name), Some((proven, Verdict::Proven)) if *proven == claim)
+    }
+
+    fn claim(&self, member: &Member) -> Option<Claim> {
+        let rpc = tags::server_address(member, &self.datacenter)?;
+        Some(Claim { raft_id: formation::raft_id(member), address: formation::address(member, rpc) })
+    }
+
+    fn last_failure(&self, member: &Member) -> Option<(Instant, u32)> {
+        match self.verdicts.get(&member.name)? {
+            (_, Verdict::Failed { at, failures }) => Some((*at, *failures)),
+            (_, Verdict::Proven) => None,
+        }
+    }
+}
+
+pub fn is_running(member: &Member) -> bool {
+    matches!(member.status, MemberStatus::Alive | MemberStatus::Leaving)
+}
