@@ -167,6 +167,8 @@ impl Executor {
             }
             // Its object may have appeared meanwhile.
             self.authority.authorize(by, command).await?;
+            let caller = self.authority.identify(by).await?;
+            screening::check_queries(&self.reader.load(), &caller.rights, command)?;
         }
 
         screening::check_drains(&self.reader.load(), command)?;

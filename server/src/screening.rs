@@ -2,16 +2,19 @@
 //!
 //! These rules are not part of the state machine, so that servers of different releases still apply a log in the same way.
 
+use lictor_acl::{Level, Resource, Rights};
 use lictor_backend::forward::AskError;
 use lictor_base::time::Time;
 use lictor_registry::{
-    command::{Command, DrainCommand, Written},
+    command::{Command, DrainCommand, QueryCommand, Written},
     model::Index,
     state::State,
 };
 
 /// Limit on the drains of one service: an eighth of all.
 const DRAINS_OF_SERVICE: usize = 8192;
+/// The number of prepared queries above which even one without a name needs a permission: an eighth of all.
+const FREE_QUERIES: usize = 512;
 
 /// The result of a command that changes nothing in this state, which must have its keys.
 pub fn without_effect(state: &State, command: &Command) -> Option<Written> {
@@ -32,11 +35,24 @@ pub fn check_drains(state: &State, command: &Command) -> Result<(), AskError> {
     Err(AskError::Rejected(format!("The limit of {DRAINS_OF_SERVICE} drains of {service:?} is reached: end some")))
 }
 
+/// Refuses a new prepared query without a name if there are many, and the caller may not read its service.
+pub fn check_queries(state: &State, rights: &Rights, command: &Command) -> Result<(), AskError> {
+    match command.plain() {
+        Command::Query(QueryCommand::Create(query)) if state.queries().count() >= FREE_QUERIES => {
+            Ok(rights.require(Resource::Service, Level::Read, &query.service.service)?)
+        }
+        _ => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use lictor_registry::{command::NewDrain, model::Selector};
+    use lictor_registry::{
+        command::NewDrain,
+        model::{PreparedQuery, Selector},
+    };
 
     use super::*;
 
@@ -46,6 +62,23 @@ mod tests {
         let duration = Duration::from_secs(60);
         let drain = NewDrain { selector, weight: None, reason: "test".into(), duration, is_forced: true };
         Command::Drain(DrainCommand::Begin(Box::new(drain)))
+    }
+
+    #[test]
+    fn a_caller_without_permissions_cannot_use_up_all_queries() {
+        let create = || {
+            let mut query = PreparedQuery { id: uuid::Uuid::new_v4(), ..PreparedQuery::default() };
+            query.service.service = "web".into();
+            Command::Query(QueryCommand::Create(Box::new(query)))
+        };
+        let mut state = State::default();
+        for index in 1..=FREE_QUERIES as u64 {
+            assert_eq!(check_queries(&state, &Rights::none(), &create()), Ok(()));
+            assert!(without_effect(&state, &create()).is_none());
+            assert!(state.apply(Index(index), Time(1), &create()).outcome.is_done());
+        }
+        assert!(check_queries(&state, &Rights::none(), &create()).is_err());
+        assert_eq!(check_queries(&state, &Rights::all(), &create()), Ok(()));
     }
 
     #[test]

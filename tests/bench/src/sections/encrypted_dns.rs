@@ -29,12 +29,12 @@ use crate::{
     registry,
 };
 
-/// Connections that clients keep open. One address may have a quarter of all.
+/// Connections that clients keep open. One address may have 1,024.
 const CONNECTIONS: usize = 10_000;
 /// An agent accepts this share of its file descriptors as encrypted connections (`lictor_net::limits`), less a reserve.
 const DESCRIPTOR_SHARE: u64 = 10;
 const DESCRIPTOR_RESERVE: u64 = 200;
-const CLIENTS: u8 = 4;
+const CLIENTS: u8 = 10;
 const TLS_PORT: u16 = 20_853;
 
 /// Runs the section.
