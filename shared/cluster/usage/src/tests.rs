@@ -175,6 +175,18 @@ fn the_map_names_the_services_of_the_asking_host() {
 }
 
 #[test]
+fn the_report_of_one_host_cannot_make_the_figures_infinite() {
+    for rate in [3e38, -3e38, f32::INFINITY, f32::NAN] {
+        let world = World::new();
+        let mut report = world.usage.report("a", false, world.start);
+        report.costs = vec![(Default::default(), Cost { reads: rate, writes: rate, bytes: rate }); 2];
+        world.ledger.take(report, &world.state, world.now());
+        let top = world.reports().top(2, true);
+        assert!(top.total.load().is_finite() && top.tokens.iter().all(|entry| entry.share.is_finite()), "{rate}");
+    }
+}
+
+#[test]
 fn top_ranks_tokens_and_prefixes_also_if_a_client_uses_very_many() {
     let (mut world, [scatterer, reader]) = (World::new(), [1, 2].map(|id| Some(Uuid::from_u128(id))));
     (0..100).for_each(|_| world.usage.spend_read(reader, "app/config/a", 10));

@@ -7,6 +7,7 @@ mod authority;
 mod data;
 mod disks;
 mod hosts;
+mod impostor;
 mod network;
 mod processes;
 mod secrets;
@@ -80,6 +81,7 @@ pub fn perform(installation: &mut Installation, step: Step) -> Performed {
         Action::EmptyDisk => disks::empty_disk(installation, step),
         Action::ForeignDisk => disks::foreign_disk(installation, step),
         Action::ForeignJoin => servers::foreign_join(installation, step),
+        Action::Impostor => impostor::run(installation, step),
         Action::ChangeAddress => servers::change_address(installation, step),
         Action::AddServer => servers::add(installation, datacenter),
         Action::RemoveServer => servers::remove(installation, step),

@@ -207,6 +207,18 @@ impl Installation {
     pub fn start_with(&mut self, at: usize, mut environment: Vec<(&str, String)>) -> Result<(), String> {
         let node = &self.nodes[at];
         node.write_settings(&self.settings(node))?;
+        environment.extend(self.clock_of(node)?);
+        let mut command = self.programs.agent(node)?;
+        command.extend(self.folder(node).into_iter().flat_map(|folder| ["-config-dir".into(), folder]));
+        self.timeline().members[at].address = (node.fault != Some(Fault::ForeignDisk)).then(|| node.address());
+        self.nodes[at].start(&command, &environment);
+        self.timeline().end(|trouble| [Trouble::Down(at), Trouble::Frozen(at)].contains(&trouble));
+        Ok(())
+    }
+
+    /// The environment that gives an agent the time of the installation.
+    pub fn clock_of(&self, node: &Node) -> Result<Vec<(&'static str, String)>, String> {
+        let mut environment = Vec::new();
         if self.schedule.has(Feature::FakeClocks) {
             let offset = ("FAKETIME_TIMESTAMP_FILE", node.directory.join("clock").display().to_string());
             environment.extend(installed::fake_clock(offset)?);
@@ -214,12 +226,7 @@ impl Installation {
         if self.days_passed > 0 {
             environment.extend(installed::fake_clock(("FAKETIME", format!("+{}d", self.days_passed)))?);
         }
-        let mut command = self.programs.agent(node)?;
-        command.extend(self.folder(node).into_iter().flat_map(|folder| ["-config-dir".into(), folder]));
-        self.timeline().members[at].address = (node.fault != Some(Fault::ForeignDisk)).then(|| node.address());
-        self.nodes[at].start(&command, &environment);
-        self.timeline().end(|trouble| [Trouble::Down(at), Trouble::Frozen(at)].contains(&trouble));
-        Ok(())
+        Ok(environment)
     }
 
     /// Kills the agents at the same time.

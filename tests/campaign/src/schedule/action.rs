@@ -56,6 +56,8 @@ pub enum Action {
     ForeignDisk,
     /// Tell the target to join another cluster that has the same name and keys (not with init-files)
     ForeignJoin,
+    /// Run a server with only the gossip key and the Raft ID of the target, during the pause (needs init-files)
+    Impostor,
     /// Restart the target at another address
     ChangeAddress,
 
@@ -111,7 +113,7 @@ impl Action {
         match self {
             Self::JumpClock => schedule.has(Feature::FakeClocks),
             Self::CutDatacenter => schedule.datacenters.len() > 1,
-            Self::ShutDown | Self::DaysLater | Self::AddHost | Self::RevokeHost | Self::ReplaceCa => {
+            Self::ShutDown | Self::DaysLater | Self::AddHost | Self::RevokeHost | Self::ReplaceCa | Self::Impostor => {
                 schedule.has(Feature::InitFiles)
             }
             // `lictor init` gives no two clusters the same keys.
@@ -152,10 +154,10 @@ impl Action {
         )
     }
 
-    /// Whether the action could rightly lock out a server of the previous release. The servers are upgraded before it.
+    /// Whether the action could rightly lock out a server of the previous release, or deceive it. The servers are upgraded before it.
     pub fn needs_upgraded_servers(self, schedule: &Schedule) -> bool {
         match self {
-            Self::FinishUpgrade | Self::ForeignDisk => true,
+            Self::FinishUpgrade | Self::ForeignDisk | Self::Impostor => true,
             // Without a hold, the level rises as soon as no older server is a member.
             Self::EmptyDisk | Self::Recover | Self::AddServer | Self::RemoveServer => {
                 !schedule.has(Feature::HeldUpgrade)

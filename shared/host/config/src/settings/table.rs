@@ -76,7 +76,8 @@ settings! {
         /// The number of log entries after which a server writes the changes of the registry to its database. 0 or less:
         /// the default.
         raft_snapshot_threshold: Option<u64>, "raft_snapshot_threshold", limit(), RESTART, words("`16384`");
-        /// The number of log entries before that which a server keeps for servers that are slightly behind.
+        /// The number of log entries before that which a server keeps for servers that are slightly behind. The whole log
+        /// may have 64 KiB for each of them, and at least 32 MiB.
         raft_trailing_logs: Option<u64>, "raft_trailing_logs", number(), RESTART, words("`4096`");
         /// A server does not start if it has not run for this long, so that a forgotten one does not return to its cluster.
         /// `0s`: no limit.

@@ -11,7 +11,7 @@ use super::{
 const FILTERED: &str = "x-consul-results-filtered-by-acls";
 
 /// Creates a token with these rules. Returns its accessor ID and its secret.
-async fn token(server: &TestServer, rules: &str) -> (String, String) {
+pub(super) async fn token(server: &TestServer, rules: &str) -> (String, String) {
     let name = Uuid::new_v4().to_string();
     put(server, "/v1/acl/policy", &json!({"Name": name, "Rules": rules})).await;
     let token = put(server, "/v1/acl/token", &json!({"Policies": [{"Name": name}]})).await;
@@ -19,7 +19,7 @@ async fn token(server: &TestServer, rules: &str) -> (String, String) {
     (text("AccessorID"), text("SecretID"))
 }
 
-async fn get_with(server: &TestServer, path: &str, secret: &str) -> Reply {
+pub(super) async fn get_with(server: &TestServer, path: &str, secret: &str) -> Reply {
     server.send_with(Method::GET, path, "", &[("x-consul-token", secret)]).await
 }
 

@@ -4,6 +4,7 @@ mod acl;
 mod guards;
 mod issuers;
 mod login;
+mod reach;
 mod rights;
 
 use super::*;
