@@ -16,10 +16,10 @@ use crate::raft::{RaftNode, ServerAddress, ServerInfo};
 
 /// The most claims that one pass verifies.
 const AT_ONCE: usize = 32;
-/// The time before a claim is verified again after a failure.
+/// The time before a claim is verified again after a failure. It grows until the claim is logged.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// A claim is logged once, at this failure. A server that has just stopped fails a few times.
-const LOGGED_FAILURE: u32 = 5;
+const LOGGED_FAILURE: u32 = 4;
 
 /// What a member says about itself.
 #[derive(Clone, PartialEq, Eq)]
@@ -56,7 +56,9 @@ impl Proofs {
         self.verdicts.retain(|name, (claim, _)| claims.get(name) == Some(claim));
 
         let mut due: Vec<_> = self.open(members).map(|member| (self.last_failure(member), &member.name)).collect();
-        due.retain(|(failure, _)| failure.is_none_or(|(at, _)| at.elapsed() >= RETRY_PAUSE));
+        due.retain(|(failure, _)| {
+            failure.is_none_or(|(at, failures)| at.elapsed() >= RETRY_PAUSE * failures.min(LOGGED_FAILURE))
+        });
         due.sort();
         let attempts = due.into_iter().take(AT_ONCE).map(|(failure, name)| {
             self.attempt(name.clone(), claims[name].clone(), failure.map_or(0, |(_, failures)| failures))

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use lictor_acl::Credential;
 use lictor_backend::Fetch;
+use lictor_net::limits::Claimant;
 use lictor_registry::model::{PreparedQuery, ServiceQuery};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -56,11 +57,12 @@ impl Reads {
         query: &PreparedQuery,
         request: &FailoverRequest,
         token: &Credential,
+        claimant: Claimant,
     ) -> Option<Value> {
         let body: Bytes = serde_json::to_vec(request).ok()?.into();
         let mut last = None;
         for (failovers, datacenter) in (1..).zip(self.candidates(query)) {
-            match self.ask_datacenter(&datacenter, body.clone(), token).await {
+            match self.ask_datacenter(&datacenter, body.clone(), token, claimant).await {
                 Ok(mut response) => {
                     response["Failovers"] = failovers.into();
                     let is_empty = response["Nodes"].as_array().is_none_or(Vec::is_empty);
@@ -92,7 +94,13 @@ impl Reads {
         all
     }
 
-    async fn ask_datacenter(&self, datacenter: &str, body: Bytes, token: &Credential) -> Result<Value, LookupError> {
+    async fn ask_datacenter(
+        &self,
+        datacenter: &str,
+        body: Bytes,
+        token: &Credential,
+        claimant: Claimant,
+    ) -> Result<Value, LookupError> {
         let fetch = Fetch {
             method: "PUT".into(),
             path_and_query: FAILOVER_PATH.into(),
@@ -100,6 +108,7 @@ impl Reads {
             datacenter: datacenter.into(),
             token: token.clone(),
             limit: LIMIT,
+            claimant,
             ..Fetch::default()
         };
         let fetched = self.backend.fetch(fetch).await?;

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use lictor_acl::Credential;
 use lictor_backend::prepared::{ExecutionOptions, OWN_NODE, execute};
 use lictor_consul_json::remote::RemoteRows;
+use lictor_net::limits::Claimant;
 use lictor_registry::{
     command::Registration,
     model::{Key, Node, PreparedQuery, Service},
@@ -32,7 +33,8 @@ impl Reads {
         if self.settings.is_server {
             let local = from_view().await?;
             if local.as_ref().is_some_and(RemoteRows::is_empty)
-                && let Some(body) = self.fail_over(&query, &FailoverRequest::stale(&query), token).await
+                && let Some(body) =
+                    self.fail_over(&query, &FailoverRequest::stale(&query), token, Claimant::AGENT).await
             {
                 return self.decode(lookup, &self.with_wan_addresses_of_others(serde_json::to_vec(&body)?.into()));
             }

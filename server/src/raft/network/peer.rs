@@ -45,7 +45,7 @@ use tonic::{
 };
 
 use super::{
-    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT, TOO_OLD,
+    MAX_MESSAGE_BYTES, Method, NO_SUCH_METHOD, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT, TOO_OLD,
     direct::{self, ConnectError, DirectConnection},
     frame::Frames,
     peer_log::PeerLog,
@@ -252,8 +252,8 @@ impl Peer {
         let grpc = grpc(&claimed.rpc, self.peers.connection(&claimed.rpc)).map_err(CallError::Failed)?;
         let answer = tokio::time::timeout(self.peers.append, unary(grpc, Method::Describe, self.request(())?)).await;
         let answer = match answer.map_err(|_| CallError::TimedOut(self.peers.append))? {
-            // Releases before 0.3.0 can only show their certificate.
-            Err(status) if status.code() == Code::Unimplemented => return Ok(()),
+            // Releases before 0.3.0 can only show their certificate. A server's other ports have it too, but not this message.
+            Err(status) if status.code() == Code::Unimplemented && status.message() == NO_SUCH_METHOD => return Ok(()),
             answer => answer.map_err(CallError::Failed)?,
         };
         let (actual, _) = format::decode_response::<ServerAddress>(&answer).map_err(internal)?;

@@ -35,7 +35,8 @@ use tonic::{
 };
 
 use super::{
-    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, SERVICE, SNAPSHOT, TOO_OLD, direct::DirectService, frame::Frames,
+    MAX_MESSAGE_BYTES, Method, NO_SUCH_METHOD, NOT_ADMITTED, SERVICE, SNAPSHOT, TOO_OLD, direct::DirectService,
+    frame::Frames,
 };
 use crate::raft::{
     LogId, ServerAddress, SnapshotMeta, TypeConfig, Vote,
@@ -375,7 +376,7 @@ where
             Ok(match method {
                 Some(method) => grpc.unary(Unary(server, method), request).await,
                 None if request.uri().path() == SNAPSHOT => grpc.client_streaming(TakeSnapshot(server), request).await,
-                None => Status::unimplemented("no such method").into_http(),
+                None => Status::unimplemented(NO_SUCH_METHOD).into_http(),
             })
         })
     }

@@ -228,7 +228,7 @@ async fn run_streams(shared: Arc<Shared>, listener: TcpListener) -> Result<(), I
             accepted = accepted => match accepted {
                 Ok((permit, stream, peer)) => {
                     GOSSIP_TCP_ACCEPT.increment();
-                    let Ok(share) = shares.take(Claimant::client(peer.ip()), 1) else { continue };
+                    let Ok(share) = shares.take(Claimant::node(peer.ip()), 1) else { continue };
                     let serving = serve(shared.clone(), stream, peer, turns.clone());
                     shared.tasks.spawn_cancellable(async move {
                         serving.await;
@@ -249,7 +249,7 @@ async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: SocketAddr, turns: 
     if timeout(FIRST_BYTES_LIMIT, stream.readable()).await.is_err() {
         return;
     }
-    let _turn = turns.wait(Claimant::client(peer.ip())).await;
+    let _turn = turns.wait(Claimant::node(peer.ip())).await;
 
     let shared = &shared;
     let answer = |request| async move {

@@ -219,7 +219,7 @@ impl<Q: Selection> Watch<Q> {
             }
             let is_covered = state.covers(&topic);
             // An empty view has not been filled yet. It must not be sent as "there are no instances".
-            if state.index() > Index(0) && is_covered {
+            if state.index() > Index(0) && is_covered && !is_always_empty {
                 self.tell(&state).await?;
             } else if state.index() > Index(0) && is_always_empty && self.reported.is_none() {
                 self.index = state.index();

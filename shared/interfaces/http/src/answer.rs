@@ -134,6 +134,11 @@ impl Answer {
         self.shared_body().filter(|body| body.is_large()).cloned()
     }
 
+    /// The body, unless it is large or shared with a cache or another response.
+    pub(super) fn own_body(&self) -> Option<&Arc<SharedBody>> {
+        self.shared_body().filter(|body| Arc::strong_count(body) == 1 && !body.is_large())
+    }
+
     /// Refers to the response without keeping its body; `None` if the body is streamed.
     pub(super) fn downgrade(&self) -> Option<WeakAnswer> {
         let body = Arc::downgrade(self.shared_body()?);

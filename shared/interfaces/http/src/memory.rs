@@ -12,6 +12,7 @@ use lictor_telemetry::metrics::ExceededLimit;
 
 use crate::{
     Failure,
+    answer::Answer,
     route::{Origin, Request},
 };
 
@@ -23,6 +24,8 @@ const HANDLER_BYTES: usize = 6 << 10;
 const CALL_BYTES: usize = 12 << 10;
 /// The bytes of a parsed parameter or header, without its text.
 const PAIR_BYTES: usize = 128;
+/// A response of up to this many bytes fits into what its stream counts.
+const FREE_RESPONSE_BYTES: usize = 1024;
 /// A parsed filter takes up to this many times the bytes of its text.
 const FILTER_EXPANSION: usize = 12;
 
@@ -62,9 +65,21 @@ impl RequestMemory {
 
     /// Counts a call to another node on behalf of a request.
     pub fn call(&self, request: &Request, waits: bool) -> Result<Lease, Exhausted> {
-        let capacity = if request.origin == Origin::Client { &self.clients } else { &self.forwarded };
         let content = 2 * (request.target.len() + request.token.expose().len());
-        capacity.take_for(request.claimant, CALL_BYTES + content, waits)
+        self.of(request).take_for(request.claimant, CALL_BYTES + content, waits)
+    }
+
+    /// Counts the response to a read until it is sent, if it was made for this request alone.
+    pub fn response(&self, request: &Request, answer: Answer) -> Result<Answer, Exhausted> {
+        if let Some(body) = answer.own_body().filter(|body| body.plain().len() > FREE_RESPONSE_BYTES) {
+            let lease = self.of(request).take(request.claimant, body.weight_bytes())?;
+            body.lease.get_or_init(|| lease);
+        }
+        Ok(answer)
+    }
+
+    fn of(&self, request: &Request) -> &Capacity {
+        if request.origin == Origin::Client { &self.clients } else { &self.forwarded }
     }
 }
 

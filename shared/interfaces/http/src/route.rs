@@ -176,7 +176,9 @@ pub(super) fn takes_pieces(place: usize) -> bool {
 /// Checks the caller's permission and runs the handler. Requests for another datacenter are forwarded.
 pub(super) async fn handle(context: &Context, mut request: Request) -> Result<Answer, Failure> {
     let answered = execute(context, &mut request).await;
-    answered.map_err(|failure| reworded(context, &request, failure))
+    let answer = answered.map_err(|failure| reworded(context, &request, failure))?;
+    // A write has happened by now, so its response is never refused.
+    if request.method == Method::GET { Ok(context.memory.response(&request, answer)?) } else { Ok(answer) }
 }
 
 fn reworded(context: &Context, request: &Request, failure: Failure) -> Failure {

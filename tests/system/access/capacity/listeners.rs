@@ -102,6 +102,19 @@ fn https_with_unread_responses() {
 }
 
 #[test]
+fn https_with_unread_responses_that_no_cache_shares() {
+    let cluster = Cluster::init(1, 0);
+    let server = &cluster.servers[0];
+    let query = serde_json::json!({"Service": {"Service": "web", "Tags": ["a".repeat(60_000)]}});
+    let created = server.http().showing(None).put("/v1/query", &query).unwrap();
+    let created: serde_json::Value = serde_json::from_slice(&created.body).unwrap();
+    let read = get(&format!("/v1/query/{}/explain?stale", created["ID"].as_str().unwrap()));
+    withstands(&cluster, server, "http_memory", |client| {
+        client.send_requests(server.address(HTTPS), repeat_n(read, 2500))
+    });
+}
+
+#[test]
 fn http_with_unfinished_bodies() {
     let cluster = Cluster::init(1, 1);
     let head = "PUT /v1/kv/a HTTP/1.1\r\nHost: agent\r\nContent-Length: 1048576\r\n\r\n";

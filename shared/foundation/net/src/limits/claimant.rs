@@ -45,6 +45,12 @@ impl Claimant {
         Self { address: address.into().map(super::client), key: 1, duty: None }
     }
 
+    /// The node at an address. Unlike clients, the nodes of one IPv6 network are counted apart.
+    #[must_use]
+    pub fn node(address: IpAddr) -> Self {
+        Self { address: Some(address.to_canonical()), ..Self::client(None) }
+    }
+
     /// A part of this claimant with a share of its own.
     #[must_use]
     pub fn part(self, name: impl Hash) -> Self {

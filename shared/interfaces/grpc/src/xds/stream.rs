@@ -367,6 +367,9 @@ impl<V: Variant> Session<V> {
     fn all(&self, services: &ServiceList, kind: Kind) -> BTreeMap<String, Option<ClusterName>> {
         let named = |name: &str| Some((name.to_owned(), Some(self.parse(name)?)));
         match kind {
+            Kind::Cluster if self.client.services.is_empty() && !self.permit.rights.sees_any_service() => {
+                BTreeMap::new()
+            }
             Kind::Cluster if self.client.services.is_empty() => {
                 let visible = services.names.iter().filter(|service| self.sees(service));
                 visible

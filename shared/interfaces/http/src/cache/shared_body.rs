@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use http::{HeaderMap, HeaderValue, header};
-use lictor_net::limits::Claimant;
+use lictor_net::limits::{Claimant, Lease};
 use tokio::sync::OnceCell;
 
 use super::{large_responses::Reservation, response_cache::ANSWER_BYTES};
@@ -25,11 +25,13 @@ pub(crate) struct SharedBody {
     compressed: OnceCell<Bytes>,
     /// Set when a large body is counted (`large_responses`).
     pub reservation: OnceLock<Reservation>,
+    /// Set when a smaller body counts against its only client (`memory`).
+    pub lease: OnceLock<Lease>,
 }
 
 impl SharedBody {
     pub fn new(plain: Bytes) -> Arc<Self> {
-        Arc::new(Self { plain, compressed: OnceCell::new(), reservation: OnceLock::new() })
+        Arc::new(Self { plain, compressed: OnceCell::new(), reservation: OnceLock::new(), lease: OnceLock::new() })
     }
 
     pub fn plain(&self) -> &Bytes {
@@ -83,9 +85,13 @@ impl SharedBody {
         })
     }
 
-    /// Keeps a large body until these bytes of it are sent. Meanwhile it is counted, and other clients can share it.
+    /// Keeps a counted body until these bytes of it are sent. Meanwhile other clients can share a large one.
     fn send(self: Arc<Self>, bytes: Bytes) -> Bytes {
-        if self.is_large() { Bytes::from_owner(BeingSent { bytes, _body: self }) } else { bytes }
+        if self.is_large() || self.lease.get().is_some() {
+            Bytes::from_owner(BeingSent { bytes, _body: self })
+        } else {
+            bytes
+        }
     }
 }
 

@@ -41,7 +41,10 @@ pub(crate) async fn failover(
         stale: Options::parse(&request.query).ok()?.mode.allows_stale(),
         ..FailoverRequest::stale(query)
     };
-    let body = encode(&context.reads.fail_over(query, &question, &request.token).await?, request.query.has("pretty"));
+    let body = encode(
+        &context.reads.fail_over(query, &question, &request.token, request.claimant).await?,
+        request.query.has("pretty"),
+    );
     Some(Answer::json(context.reads.with_wan_addresses_of_others(body)))
 }
 

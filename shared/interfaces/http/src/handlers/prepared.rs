@@ -26,8 +26,9 @@ use uuid::Uuid;
 use super::{failover::failover, query_tokens};
 use crate::{
     Context, Failure,
-    answer::Answer,
+    answer::{Answer, encode},
     context::datacenter_asked,
+    memory,
     params::{Options, switch},
     partial_view,
     read::{INDEX, Rows, finish, read},
@@ -113,7 +114,7 @@ async fn answer(context: &Context, request: &Request, name: &str) -> Result<Answ
     let limit = parameters.filled("limit").map(limit).transpose()?;
     let (passing, connect) = (switch(parameters, "passing")?, switch(parameters, "connect")?);
     let (mut unanswered, mut is_secret) = (None, false);
-    resolve_token(context, name).await?;
+    resolve_token(context, request, name).await?;
     let answer = find(context, request, name, |state, rows, query, freshness| {
         let caller = match by_own_token(context, request, query)? {
             Some(caller) => caller,
@@ -142,6 +143,8 @@ async fn answer(context: &Context, request: &Request, name: &str) -> Result<Answ
         return remote::fetch_from_any(context, request).await;
     }
     let Some(query) = unanswered else { return Ok(answer) };
+    let mut lease = context.memory.call(request, false)?;
+    memory::count_body(&mut lease, 2 * encode(&query.service, false).len())?;
     Ok(failover(context, request, &query, limit.unwrap_or_default()).await.unwrap_or(answer))
 }
 
@@ -232,12 +235,13 @@ fn by_own_token(
 }
 
 /// Gets the token of a query from the primary datacenter, if this server has no copy of it.
-async fn resolve_token(context: &Context, name: &str) -> Result<(), Failure> {
+async fn resolve_token(context: &Context, request: &Request, name: &str) -> Result<(), Failure> {
     if !context.holds_keys() || !context.authority.settings().has_other_primary() {
         return Ok(());
     }
     let Ok(Some(query)) = context.reader.load().find_query(name) else { return Ok(()) };
-    match context.authority.identify(&Credential::new(&query.token.0)).await {
+    let _lease = context.memory.call(request, false)?;
+    match context.authority.identify_for(&Credential::new(&query.token.0), request.claimant).await {
         Err(unknown @ Denial::Unknown(_)) => Err(unknown.into()),
         _ => Ok(()),
     }
