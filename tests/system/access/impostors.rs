@@ -43,14 +43,15 @@ fn the_raft_id_of_a_voter_redirects_and_announces_nothing() {
     let addresses = raft_addresses(server).unwrap();
 
     let impersonate = |voter: &Agent| {
-        let impostor = with_key(Agent::server(&format!("twin-of-{}", voter.name), 3), &cluster);
+        let mut impostor = with_key(Agent::server(&format!("twin-of-{}", voter.name), 3), &cluster);
         let claimed = json!({
             "format": 3, "raft_id": identity(voter)["raft_id"], "node_id": uuid::Uuid::new_v4().to_string(),
             "name": impostor.name, "datacenter": "dc1",
         });
         fs::create_dir_all(impostor.data_directory()).unwrap();
         fs::write(impostor.data_directory().join("server.json"), claimed.to_string()).unwrap();
-        impostor.started_unsettled()
+        impostor.start();
+impostor
     };
     let impostors: Vec<Agent> = cluster.servers.iter().map(impersonate).collect();
     impostors.iter().for_each(|impostor| wait_until_unproven(server, &impostor.name));
@@ -65,8 +66,8 @@ fn the_raft_id_of_a_voter_redirects_and_announces_nothing() {
 fn the_name_and_the_id_of_a_stopped_server_replace_and_move_nothing() {
     let mut cluster = Cluster::init(3, 0);
     let node_id = identity(&cluster.servers[2])["node_id"].as_str().unwrap().to_owned();
-    let with_id = with_key(Agent::sidecar("db-1"), &cluster).argument(format!("-node-id={node_id}"));
-    let with_name = with_key(Agent::server("server-3", 3), &cluster);
+    let mut with_id = with_key(Agent::sidecar("db-1"), &cluster).argument(format!("-node-id={node_id}"));
+    let mut with_name = with_key(Agent::server("server-3", 3), &cluster);
     let addresses = raft_addresses(&cluster.servers[0]).unwrap();
     let external = json!({"Node": "db-1", "Address": "127.0.0.200", "Service": {"Service": "postgres"}});
     cluster.servers[0].http().put("/v1/catalog/register", &external).unwrap();
@@ -78,7 +79,7 @@ fn the_name_and_the_id_of_a_stopped_server_replace_and_move_nothing() {
         wait::ensure(status.as_deref() == Some("critical"), || format!("{status:?}"))
     });
 
-    let _with_id = with_id.started_unsettled();
+    with_id.start();
     wait::until("the member has joined", WITHIN, || {
         let names = texts(&server.http().json("/v1/agent/members")?, "/Name");
         wait::ensure(names.contains(&"db-1".into()), || format!("{names:?}"))
@@ -88,7 +89,7 @@ fn the_name_and_the_id_of_a_stopped_server_replace_and_move_nothing() {
         wait::ensure(found == ["127.0.0.200"], || format!("{found:?}"))
     });
 
-    let _with_name = with_name.started_unsettled();
+    with_name.start();
     wait_until_unproven(server, "server-3");
     assert_eq!(raft_addresses(server).unwrap(), addresses);
 }

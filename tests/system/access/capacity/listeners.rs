@@ -106,7 +106,7 @@ fn https_with_unread_responses_that_no_cache_shares() {
     let cluster = Cluster::init(1, 0);
     let server = &cluster.servers[0];
     let query = serde_json::json!({"Service": {"Service": "web", "Tags": ["a".repeat(60_000)]}});
-    let created = server.http().showing(None).put("/v1/query", &query).unwrap();
+    let created = server.http().showing(None).require("POST", "/v1/query", query.to_string().as_bytes()).unwrap();
     let created: serde_json::Value = serde_json::from_slice(&created.body).unwrap();
     let read = get(&format!("/v1/query/{}/explain?stale", created["ID"].as_str().unwrap()));
     withstands(&cluster, server, "http_memory", |client| {

@@ -24,29 +24,38 @@ fn assert_all_succeed(client: &mut Client, count: usize) {
     assert_eq!(responses.len(), count);
 }
 
+/// The blocking query with which Prometheus follows a service of `dc1`.
+fn watch(agent: &Agent, service: &str, secret: &str) -> http::Request<Content> {
+    let path = format!("/v1/health/service/{service}?dc=dc1&stale=");
+    let found = wait::until("the datacenter answers", WITHIN, || agent.http().require("GET", &path, b""));
+    let index = found.header("x-consul-index").unwrap();
+    let filter = "%22metrics%22+in+Service.Tags+and+Node.Node+matches+%22%5Eprod-%22";
+    let request = get(&format!("{path}&filter={filter}&index={index}&wait=600000ms"));
+    with_header(with_header(request, "x-consul-token", secret), "user-agent", "Prometheus/3.5.0")
+}
+
 #[test]
 fn five_thousand_filtered_watches_fit_also_for_another_datacenter() {
     const WATCHES: usize = 5000;
+const SERVICES: usize = 25;
     let first = Cluster::init(1, 0);
     let second = first.add_datacenter("dc2", 1, 0);
     let primary = &first.servers[0];
     let [_, secret] = create_token(primary);
 
-    for (cluster, service) in [(&first, "local"), (&second, "remote")] {
+    for (cluster, prefix) in [(&first, "local"), (&second, "remote")] {
         let server = &cluster.servers[0];
-        let path = format!("/v1/health/service/{service}?dc=dc1&stale=");
-        let found = wait::until("the datacenter answers", WITHIN, || server.http().require("GET", &path, b""));
-        let index = found.header("x-consul-index").unwrap();
-        let filter = "%22metrics%22+in+Service.Tags+and+Node.Node+matches+%22%5Eprod-%22";
-        let watch = get(&format!("{path}&filter={filter}&index={index}&wait=600000ms"));
-        let watch = with_header(with_header(watch, "x-consul-token", &secret), "user-agent", "Prometheus/3.5.0");
-
+        let services = || (0..SERVICES).map(|number| format!("{prefix}-{number}"));
+        let watches = services().flat_map(|service| repeat_n(watch(server, &service, &secret), WATCHES / SERVICES));
         let mut prometheus = Client::new(cluster);
-        prometheus.send_requests(server.address(HTTPS), repeat_n(watch, WATCHES));
+        prometheus.send_requests(server.address(HTTPS), watches.collect::<Vec<_>>());
         wait_for_readers(primary, WATCHES);
-        let instance =
-            json!({"Node": "prod-1", "Address": "127.0.0.1", "Service": {"Service": service, "Tags": ["metrics"]}});
-        primary.http().with_time_out(WITHIN).put("/v1/catalog/register", &instance).unwrap();
+
+        for service in services() {
+            let instance = json!({"Node": "prod-1", "Address": "127.0.0.1", "Service": {"Service": service, "Tags": ["metrics"]}});
+            primary.http().put("/v1/catalog/register", &instance).unwrap();
+            server.http().json("/v1/catalog/services?dc=dc1").unwrap();
+        }
         assert_all_succeed(&mut prometheus, WATCHES);
     }
 }
