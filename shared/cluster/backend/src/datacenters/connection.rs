@@ -1,12 +1,12 @@
 //! The connection to one datacenter: turns, the circuit breaker, the preferred server, and a request with retries.
 
-use std::pin::pin;
+use std::{pin::pin, time::Duration};
 
 use lictor_net::limits::{Turn, Turns};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep};
 
-use super::{NOBODY_HOLDS, RemoteServers, SILENCE, breaker::Breaker, look};
+use super::{LOOK_LIMIT, NOBODY_HOLDS, RemoteServers, SILENCE, breaker::Breaker, look};
 use crate::{BackendError, Fetch, Fetched, forward::AskError};
 
 /// The most requests of one client that neither a response nor a probe has confirmed. A probe behind a longer burst would time out, and
@@ -14,6 +14,10 @@ use crate::{BackendError, Fetch, Fetched, forward::AskError};
 pub(super) const UNCONFIRMED_OF_CLIENT: usize = 256;
 /// The same for all clients.
 const UNCONFIRMED: usize = 4 * UNCONFIRMED_OF_CLIENT;
+/// This many requests of one client can still delay a probe at a busy server.
+const BURST: usize = UNCONFIRMED_OF_CLIENT / 2;
+/// Timeout of the second probe during such a burst.
+const BURST_LOOK_LIMIT: Duration = Duration::from_secs(5);
 
 /// The state of the connection to one datacenter. See the module documentation.
 pub(super) struct DatacenterConnection {
@@ -166,7 +170,10 @@ impl DatacenterConnection {
             return seen.there.clone();
         }
         let since = Instant::now();
-        let there = look(ask, servers, &self.datacenter).await;
+        let mut there = look(ask, servers, &self.datacenter, LOOK_LIMIT).await;
+        if there.is_empty() && self.unconfirmed.longest_queue() > BURST {
+            there = look(ask, servers, &self.datacenter, BURST_LOOK_LIMIT).await;
+        }
         *seen = Some(ProbeResult { since, there: there.clone() });
         there
     }

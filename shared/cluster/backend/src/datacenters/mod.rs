@@ -165,7 +165,7 @@ impl Inner {
             sleep(backoff.pause().mul_f64(rand::random_range(0.75..1.25))).await;
             let servers = self.directory.servers(&gate.datacenter);
             let is_gone = servers.is_empty();
-            let answering = look(&*self.ask, &servers, &gate.datacenter).await;
+            let answering = look(&*self.ask, &servers, &gate.datacenter, LOOK_LIMIT).await;
             if !is_gone && answering.is_empty() {
                 continue;
             }
@@ -183,9 +183,9 @@ impl Inner {
 }
 
 /// Probes all servers and returns those that answer.
-async fn look(ask: &dyn RemoteServers, servers: &[String], datacenter: &str) -> Vec<String> {
+async fn look(ask: &dyn RemoteServers, servers: &[String], datacenter: &str, limit: Duration) -> Vec<String> {
     let looks = servers.iter().map(async |server| {
-        let is_there = timeout(LOOK_LIMIT, ask.is_there(server, datacenter)).await.unwrap_or(false);
+        let is_there = timeout(limit, ask.is_there(server, datacenter)).await.unwrap_or(false);
         is_there.then(|| server.clone())
     });
     join_all(looks).await.into_iter().flatten().collect()

@@ -14,6 +14,8 @@ enum ServerBehavior {
     Answers,
     /// Responds after this time, and answers probes.
     Slow(Duration),
+    /// Responds after 30 seconds, and to probes after two seconds.
+    Busy,
     /// Never responds.
     Silent,
     Refuses,
@@ -63,6 +65,7 @@ impl RemoteServers for World {
         match self.manner(server) {
             ServerBehavior::Answers => {}
             ServerBehavior::Slow(time) => sleep(time).await,
+            ServerBehavior::Busy => sleep(Duration::from_secs(30)).await,
             ServerBehavior::Silent => std::future::pending().await,
             ServerBehavior::Refuses => return Err(AskError::Unsent("connection refused".into())),
             ServerBehavior::Breaks => return Err(AskError::Unknown("connection reset".into())),
@@ -74,6 +77,10 @@ impl RemoteServers for World {
         self.looks.fetch_add(1, Relaxed);
         match self.manner(server) {
             ServerBehavior::Silent => std::future::pending().await,
+            ServerBehavior::Busy => {
+                sleep(Duration::from_secs(2)).await;
+                true
+            }
             manner => matches!(manner, ServerBehavior::Answers | ServerBehavior::Slow(_)),
         }
     }
@@ -196,4 +203,13 @@ async fn a_burst_of_one_client_is_paced_and_delays_no_other() {
     assert_eq!(timed(&datacenters, read()).await, (Ok("10.0.0.1:1".into()), Duration::from_secs(30)));
     assert_eq!(world.asked(), 5001, "a confirmed request keeps no turn");
     assert!(burst.join_all().await.iter().all(|(result, _)| result.is_ok()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_that_delays_the_probes_does_not_open_the_breaker() {
+    for (behavior, succeeds) in [(ServerBehavior::Busy, true), (ServerBehavior::Silent, false)] {
+        let datacenters = World::default().datacenters(&[(1, behavior)]);
+        let results = join_all((0..200).map(|_| timed(&datacenters, read()))).await;
+        assert!(results.iter().all(|(result, _)| result.is_ok() == succeeds), "{behavior:?}");
+    }
 }

@@ -42,6 +42,12 @@ impl Turns {
         Self { common: Semaphore::new(total), per_client, queues: Mutex::default() }
     }
 
+    /// The most requests that one claimant has waiting or running.
+    #[must_use]
+    pub fn longest_queue(&self) -> usize {
+        self.queues.lock().values().map(|queue| queue.requests).max().unwrap_or(0)
+    }
+
     /// Waits for a turn. Dropping the future leaves the queue.
     pub async fn wait(&self, claimant: Claimant) -> Turn<'_> {
         let permits = {
