@@ -51,7 +51,7 @@ fn the_raft_id_of_a_voter_redirects_and_announces_nothing() {
         fs::create_dir_all(impostor.data_directory()).unwrap();
         fs::write(impostor.data_directory().join("server.json"), claimed.to_string()).unwrap();
         impostor.start();
-impostor
+        impostor
     };
     let impostors: Vec<Agent> = cluster.servers.iter().map(impersonate).collect();
     impostors.iter().for_each(|impostor| wait_until_unproven(server, &impostor.name));

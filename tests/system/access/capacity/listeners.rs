@@ -5,8 +5,9 @@ use std::{iter::repeat_n, net::UdpSocket};
 use bytes::Bytes;
 use http::Request;
 use lictor_proto::discovery::DiscoveryRequest;
-use lictor_tests::{agent::Agent, binary, cluster::Cluster, ports, wait};
+use lictor_tests::{agent::Agent, binary, cluster::Cluster, http::Answer, ports, wait};
 use prost::Message;
+use serde_json::{Value, json};
 
 use super::{
     HTTPS, WITHIN, assert_serves_others,
@@ -103,12 +104,15 @@ fn https_with_unread_responses() {
 
 #[test]
 fn https_with_unread_responses_that_no_cache_shares() {
-    let cluster = Cluster::init(1, 0);
+    // The streams alone would fit into this share.
+    let configure = |agent: Agent| agent.argument("-hcl=limits { request_memory_per_client = 33554432 }");
+    let cluster = Cluster::init_with(&binary::path("lictor"), 1, 0, configure);
     let server = &cluster.servers[0];
-    let query = serde_json::json!({"Service": {"Service": "web", "Tags": ["a".repeat(60_000)]}});
+    let id_of = |created: Answer| serde_json::from_slice::<Value>(&created.body).unwrap()["ID"].take();
+    let session = id_of(server.http().put("/v1/session/create", &json!({})).unwrap());
+    let query = json!({"Session": session, "Service": {"Service": "web", "Tags": ["a".repeat(8000)]}});
     let created = server.http().showing(None).require("POST", "/v1/query", query.to_string().as_bytes()).unwrap();
-    let created: serde_json::Value = serde_json::from_slice(&created.body).unwrap();
-    let read = get(&format!("/v1/query/{}/explain?stale", created["ID"].as_str().unwrap()));
+    let read = get(&format!("/v1/query/{}/explain?stale", id_of(created).as_str().unwrap()));
     withstands(&cluster, server, "http_memory", |client| {
         client.send_requests(server.address(HTTPS), repeat_n(read, 2500))
     });

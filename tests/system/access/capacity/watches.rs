@@ -37,7 +37,7 @@ fn watch(agent: &Agent, service: &str, secret: &str) -> http::Request<Content> {
 #[test]
 fn five_thousand_filtered_watches_fit_also_for_another_datacenter() {
     const WATCHES: usize = 5000;
-const SERVICES: usize = 25;
+    const SERVICES: usize = 25;
     let first = Cluster::init(1, 0);
     let second = first.add_datacenter("dc2", 1, 0);
     let primary = &first.servers[0];
@@ -52,7 +52,8 @@ const SERVICES: usize = 25;
         wait_for_readers(primary, WATCHES);
 
         for service in services() {
-            let instance = json!({"Node": "prod-1", "Address": "127.0.0.1", "Service": {"Service": service, "Tags": ["metrics"]}});
+            let instance =
+                json!({"Node": "prod-1", "Address": "127.0.0.1", "Service": {"Service": service, "Tags": ["metrics"]}});
             primary.http().put("/v1/catalog/register", &instance).unwrap();
             server.http().json("/v1/catalog/services?dc=dc1").unwrap();
         }
