@@ -29,7 +29,7 @@ fn withstands(cluster: &Cluster, agent: &Agent, limit: &str, fill: impl FnOnce(&
     assert_serves_others(agent, agent);
 
     let growth_mib = (agent.memory().peak - before) >> 20;
-    println!("{} has grown by {growth_mib} MiB at {limit}", agent.name);
+    eprintln!("{} has grown by {growth_mib} MiB at {limit}", agent.name);
     assert!(growth_mib < MAX_GROWTH_MIB);
     wait::until("the refusal is logged", WITHIN, || {
         let log = agent.log();
