@@ -14,8 +14,10 @@ use crate::{BackendError, Fetch, Fetched, forward::AskError};
 pub(super) const UNCONFIRMED_OF_CLIENT: usize = 256;
 /// The same for all clients.
 const UNCONFIRMED: usize = 4 * UNCONFIRMED_OF_CLIENT;
-/// This many requests of one client can still delay a probe at a busy server.
-const BURST: usize = UNCONFIRMED_OF_CLIENT / 2;
+/// This many blocking queries of one client can still delay a probe at a busy server.
+const BLOCKING_BURST: usize = UNCONFIRMED_OF_CLIENT / 2;
+/// The same for other requests. Their callers wait, so they must learn of a lost datacenter quickly even if they are many.
+const SHORT_BURST: usize = UNCONFIRMED;
 /// Timeout of the second probe during such a burst.
 const BURST_LOOK_LIMIT: Duration = Duration::from_secs(5);
 
@@ -23,7 +25,9 @@ const BURST_LOOK_LIMIT: Duration = Duration::from_secs(5);
 pub(super) struct DatacenterConnection {
     /// The datacenter's name in lower case.
     pub datacenter: String,
-    unconfirmed: Turns,
+    /// The unconfirmed requests.
+    blocking: Turns,
+    short: Turns,
     breaker: Mutex<Breaker>,
     /// The server that answered the last request.
     preferred: Mutex<Option<String>>,
@@ -62,7 +66,8 @@ impl DatacenterConnection {
     pub fn new(datacenter: &str) -> Self {
         Self {
             datacenter: datacenter.to_owned(),
-            unconfirmed: Turns::new(UNCONFIRMED, UNCONFIRMED_OF_CLIENT),
+            blocking: Turns::new(UNCONFIRMED, UNCONFIRMED_OF_CLIENT),
+            short: Turns::new(UNCONFIRMED, UNCONFIRMED_OF_CLIENT),
             breaker: Mutex::default(),
             preferred: Mutex::default(),
             seen: tokio::sync::Mutex::default(),
@@ -71,7 +76,8 @@ impl DatacenterConnection {
 
     /// Waits until a request may be sent. The short requests of a client do not wait for its blocking queries.
     pub async fn turn(&self, fetch: &Fetch) -> Turn<'_> {
-        self.unconfirmed.wait(fetch.claimant.part(fetch.is_blocking())).await
+        let turns = if fetch.is_blocking() { &self.blocking } else { &self.short };
+        turns.wait(fetch.claimant).await
     }
 
     pub fn breaker(&self) -> MutexGuard<'_, Breaker> {
@@ -171,7 +177,8 @@ impl DatacenterConnection {
         }
         let since = Instant::now();
         let mut there = look(ask, servers, &self.datacenter, LOOK_LIMIT).await;
-        if there.is_empty() && self.unconfirmed.longest_queue() > BURST {
+        let is_burst = self.blocking.longest_queue() > BLOCKING_BURST || self.short.longest_queue() > SHORT_BURST;
+        if there.is_empty() && is_burst {
             there = look(ask, servers, &self.datacenter, BURST_LOOK_LIMIT).await;
         }
         *seen = Some(ProbeResult { since, there: there.clone() });

@@ -209,7 +209,8 @@ async fn a_burst_of_one_client_is_paced_and_delays_no_other() {
 async fn a_burst_that_delays_the_probes_does_not_open_the_breaker() {
     for (behavior, succeeds) in [(ServerBehavior::Busy, true), (ServerBehavior::Silent, false)] {
         let datacenters = World::default().datacenters(&[(1, behavior)]);
-        let results = join_all((0..200).map(|_| timed(&datacenters, read()))).await;
+        let watch = || Fetch { path_and_query: "/v1/kv/a?index=1".into(), ..read() };
+        let results = join_all((0..200).map(|_| timed(&datacenters, watch()))).await;
         assert!(results.iter().all(|(result, _)| result.is_ok() == succeeds), "{behavior:?}");
     }
 }
