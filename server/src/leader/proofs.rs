@@ -90,7 +90,7 @@ impl Proofs {
         let failures = earlier_failures.saturating_add(1);
         if failures == LOGGED_FAILURE {
             let address = &claim.address.rpc;
-            tracing::warn!(member = name, address, reason, "member claims to be a server, but has not proven it");
+            tracing::warn!(server = %name, address, reason, "member claims to be a server, but has not proven it");
         }
         (name, (claim, Verdict::Failed { at: Instant::now(), failures }))
     }
