@@ -18,7 +18,7 @@ use std::{
 use futures_util::{Stream, stream};
 use lictor_net::{
     limits::{Acceptor, Claimant, Lease, Paced},
-    tls::{IncomingConnection, Peer, PeerCell, Port, Tls},
+    tls::{IncomingConnection, PeerCell, Port, Tls},
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
@@ -147,7 +147,7 @@ impl Connection {
 
     fn check_expiry(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let Some(expiry) = &mut self.expiry else { return Ok(()) };
-        if matches!(self.seen.peer(), Peer::Server { .. } | Peer::Client { .. }) {
+        if self.seen.peer().is_node() {
             self.expiry = None;
             self.stream.trust();
         } else if expiry.as_mut().poll(cx).is_ready() {

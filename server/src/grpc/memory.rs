@@ -38,7 +38,7 @@ impl CallMemory {
 impl Policy for CallMemory {
     fn terms(&self, method: &str, extensions: &Extensions) -> Terms<'_> {
         let claimant = ConnectInfo::claimant(extensions);
-        let is_certified = matches!(extensions.get(), Some(Peer::Server { .. } | Peer::Client { .. }));
+        let is_certified = extensions.get().is_some_and(Peer::is_node);
         let usual = Terms {
             capacity: &self.nodes,
             claimant,

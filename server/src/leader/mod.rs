@@ -205,7 +205,7 @@ impl Run {
         }
     }
 
-    /// Gossip may change the nodes that anybody may write, and a proven voter may change its own.
+    /// Gossip may change the nodes that any caller may write, and a proven voter may change its own.
     fn trust(&self) -> impl Fn(&Member, &str) -> bool + use<> {
         let (anybody, servers) = (self.duties.authority.recall(&Credential::none()), self.duties.raft.servers());
         move |member, node| {
@@ -217,8 +217,8 @@ impl Run {
 
     /// Updates Raft with the servers' current addresses from the pool, which may differ from those in the log.
     fn find_servers(&self) {
-        let members = self.proofs.vouched(&self.duties.pool.members());
-        let running = members.iter().filter(|member| proofs::is_running(member));
+        let members = self.proofs.vouched(self.duties.pool.members());
+        let running = members.iter().filter(|member| member.status.is_running());
         let found = running.filter_map(|member| {
             let rpc = tags::server_address(member, &self.duties.datacenter)?;
             Some((formation::raft_id(member)?, rpc.to_string()))
@@ -257,7 +257,7 @@ impl Run {
         if duties.expect == 1 {
             return Step::Initialise(Agreement::alone(duties.raft_id, duties.address.clone()).servers().clone());
         }
-        let Some(members) = self.proofs.for_formation(&duties.pool.members()) else { return Step::Wait };
+        let Some(members) = self.proofs.for_formation(duties.pool.members()) else { return Step::Wait };
         formation::next(duties.raft_id, duties.expect, self.agreed.as_ref(), &members, &duties.datacenter)
     }
 
@@ -329,7 +329,7 @@ impl Run {
         self.duties.reader.reach(index).await;
         let _measured = RECONCILE.time();
         // Includes members that the pool has pruned: they must leave the catalog, too.
-        let members = self.proofs.vouched(&self.duties.pool.known());
+        let members = self.proofs.vouched(self.duties.pool.known());
         self.duties.set_up(&members).await;
         let lost = self.unmet.look(&members, &self.duties.reader.base(), Instant::now());
         let may_fail = self.may_fail(&members, &lost).await;

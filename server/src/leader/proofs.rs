@@ -69,7 +69,7 @@ impl Proofs {
     }
 
     /// The members, of which those without a proof have lost the role of a server.
-    pub fn vouched(&self, members: &[Member]) -> Vec<Member> {
+    pub fn vouched(&self, members: Vec<Member>) -> Vec<Member> {
         self.changing_unproven(members, |member| {
             tags::demote(member);
             member.tags.remove(formation::RAFT_ID);
@@ -78,26 +78,26 @@ impl Proofs {
 
     /// The members for the formation of a cluster; `None` until each claim has been tried. A member without a proof is no candidate,
     /// but its word is enough to prevent a second cluster.
-    pub fn for_formation(&self, members: &[Member]) -> Option<Vec<Member>> {
-        let are_tried = self.open(members).all(|member| self.last_failure(member).is_some());
+    pub fn for_formation(&self, members: Vec<Member>) -> Option<Vec<Member>> {
+        let are_tried = self.open(&members).all(|member| self.last_failure(member).is_some());
         are_tried.then(|| self.changing_unproven(members, |member| member.status = MemberStatus::Failed))
     }
 
     async fn attempt(&self, name: String, claim: Claim, earlier_failures: u32) -> (String, (Claim, Verdict)) {
-        let Err(reason) = self.raft.verify(claim.raft_id.unwrap_or_default(), &claim.address).await else {
+        let Err(error) = self.raft.verify(claim.raft_id.unwrap_or_default(), &claim.address).await else {
             return (name, (claim, Verdict::Proven));
         };
         let failures = earlier_failures.saturating_add(1);
         if failures == LOGGED_FAILURE {
             let address = &claim.address.rpc;
+            let reason = error.to_string();
             tracing::warn!(server = %name, address, reason, "member claims to be a server, but has not proven it");
         }
         (name, (claim, Verdict::Failed { at: Instant::now(), failures }))
     }
 
-    fn changing_unproven(&self, members: &[Member], change: impl Fn(&mut Member)) -> Vec<Member> {
+    fn changing_unproven(&self, mut members: Vec<Member>, change: impl Fn(&mut Member)) -> Vec<Member> {
         let servers = self.raft.servers();
-        let mut members = members.to_vec();
         members.iter_mut().filter(|member| tags::is_server(member) && !self.holds(member, &servers)).for_each(change);
         members
     }
@@ -107,7 +107,7 @@ impl Proofs {
         let servers = self.raft.servers();
         members.iter().filter(move |member| {
             let is_complete = self.claim(member).is_some_and(|claim| claim.raft_id.is_some());
-            is_complete && is_running(member) && !self.holds(member, &servers)
+            is_complete && member.status.is_running() && !self.holds(member, &servers)
         })
     }
 
@@ -115,7 +115,7 @@ impl Proofs {
         let Some(claim) = self.claim(member) else { return false };
         let is_it = |server: &ServerInfo| {
             // A server that has stopped cannot prove its last address.
-            let has_stopped = !is_running(member) && server.address.name == claim.address.name;
+            let has_stopped = !member.status.is_running() && server.address.name == claim.address.name;
             claim.raft_id.is_none_or(|id| id == server.raft_id) && (server.address == claim.address || has_stopped)
         };
         claim == self.own
@@ -134,8 +134,4 @@ impl Proofs {
             (_, Verdict::Proven) => None,
         }
     }
-}
-
-pub fn is_running(member: &Member) -> bool {
-    matches!(member.status, MemberStatus::Alive | MemberStatus::Leaving)
 }

@@ -104,8 +104,7 @@ struct DatacenterMembers<'a> {
 impl<'a> DatacenterMembers<'a> {
     fn new(members: &'a [Member], state: &'a State, datacenter: &str, trust: Trust<'_>) -> Self {
         let ours = members.iter().filter(|member| tags::is_of(member, datacenter));
-        let present = |member: &&Member| matches!(member.status, MemberStatus::Alive | MemberStatus::Leaving);
-        let (mut there, mut gone): (Vec<&Member>, Vec<&Member>) = ours.partition(present);
+        let (mut there, mut gone): (Vec<&Member>, Vec<&Member>) = ours.partition(|member| member.status.is_running());
         // Names that differ only in case are two members in the pool but one node in the
         // catalog. A present member takes precedence.
         let mut names: HashSet<Key> = HashSet::new();

@@ -13,6 +13,11 @@ impl RaftNode {
         self.shorten_log().await;
     }
 
+    /// The log index of the state on disk.
+    fn stored_index(&self) -> u64 {
+        self.inner.raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index)
+    }
+
     /// Stores the state when much of it is only in memory: after a restore, and when many keys have changed. Also
     /// when it has rows to remove that the state only hides.
     async fn store_large_changes(&self) {
@@ -21,7 +26,7 @@ impl RaftNode {
             let restored = (state.restored().0 + log_index).saturating_sub(state.index().0);
             (log_index, restored, state.has_pending_removals() || state.changed_key_bytes() > MAX_CHANGED_KEY_BYTES)
         });
-        let stored = self.inner.raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index);
+        let stored = self.stored_index();
         if restored > stored || (has_many_changes && log_index > stored) {
             // An error means that the node has stopped, which the caller notices.
             drop(self.inner.raft.trigger().snapshot().await);
@@ -32,7 +37,7 @@ impl RaftNode {
     async fn shorten_log(&self) {
         let limit = self.inner.settings.max_log_bytes();
         let Some(last_excess) = self.inner.log.excess(limit, limit / 2) else { return };
-        let stored = self.inner.raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index);
+        let stored = self.stored_index();
 
         let trigger = self.inner.raft.trigger();
         if stored >= last_excess {

@@ -174,8 +174,8 @@ impl RaftNode {
     ///
     /// # Errors
     /// Why the claim is not proven.
-    pub async fn verify(&self, id: u64, claimed: &ServerAddress) -> Result<(), String> {
-        self.inner.peers.client(id, &claimed.rpc).verify(claimed).await.map_err(|error| error.to_string())
+    pub async fn verify(&self, id: u64, claimed: &ServerAddress) -> Result<(), impl std::error::Error + use<>> {
+        self.inner.peers.client(id, &claimed.rpc).verify(claimed).await
     }
 
     /// Waits until the view contains every entry known to be committed when this server started, and a leader

@@ -18,7 +18,7 @@ use super::{
     envelope::{Envelope, Kind},
     keyring::{GossipKey, Keyring, KeyringError},
     limits::{KEY_QUESTION_LIMIT, MAX_KEY_FRAME_BYTES, MAX_KEY_QUESTIONS},
-    member::{Member, MemberStatus},
+    member::Member,
     transport::{read_frame, write_frame},
     wire,
 };
@@ -206,10 +206,7 @@ impl Pool {
 
     fn asked(&self, local_only: bool) -> Vec<Member> {
         let own = self.own().name;
-        let asked = |member: &Member| match member.status {
-            MemberStatus::Alive | MemberStatus::Leaving => !local_only || member.name == own,
-            MemberStatus::Left | MemberStatus::Failed => false,
-        };
+        let asked = |member: &Member| member.status.is_running() && (!local_only || member.name == own);
         self.members().into_iter().filter(asked).collect()
     }
 

@@ -30,6 +30,12 @@ pub enum MemberStatus {
 }
 
 impl MemberStatus {
+    /// Whether the member has neither left nor failed.
+    #[must_use]
+    pub fn is_running(self) -> bool {
+        matches!(self, Self::Alive | Self::Leaving)
+    }
+
     /// The status in `members` tables: `alive`, `leaving`, `left` or `failed`.
     #[must_use]
     pub fn as_str(self) -> &'static str {

@@ -24,7 +24,7 @@ const MAX_PLAIN: usize = 512;
 const MAX_ENCRYPTED: usize = 16 * 1024;
 /// The most connections of one client to either kind of port. An unfinished handshake can hold 100 kB.
 const MAX_OF_CLIENT: usize = 1024;
-/// The most open queries of one client over HTTPS and QUIC, where each has buffers of its own.
+/// The most open queries of one client over HTTPS and QUIC, where each has its own buffers.
 const STREAMS_OF_CLIENT: usize = 2048;
 /// Pause after accepting a connection has failed, usually because no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

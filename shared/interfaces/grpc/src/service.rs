@@ -76,7 +76,7 @@ impl RegistryService {
     #[must_use]
     pub fn new(reads: &Reads, streams_per_client: usize, tasks: &Tasks) -> Self {
         let per_client = streams_per_client.min(MAX_STREAMS);
-        // A client gets what is configured for it, although it must leave a quarter to others.
+        // A client gets its configured limit, although it must leave a quarter to others.
         let total = MAX_STREAMS.max(per_client + per_client / 3);
         let inner = Inner {
             reader: reads.reader.clone(),

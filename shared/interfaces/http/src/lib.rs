@@ -23,7 +23,6 @@ mod handlers;
 pub mod json;
 mod listener;
 mod local_calls;
-mod log_interval;
 mod memory;
 mod openapi;
 pub mod params;

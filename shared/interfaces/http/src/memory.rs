@@ -1,6 +1,6 @@
 //! Counts the memory of open requests against their clients' shares.
 //!
-//! Requests that other nodes forward have a capacity of their own, so the clients of a server cannot displace those of its sidecars.
+//! Requests that other nodes forward have a separate capacity, so the clients of a server cannot displace those of its sidecars.
 //! `tests/system/access/capacity/` compares these estimates with the growth of the process.
 
 use bytes::{Bytes, BytesMut};

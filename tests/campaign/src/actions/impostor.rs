@@ -1,4 +1,4 @@
-//! An agent that has only the gossip key claims to be one of the servers.
+//! An agent that has only the gossip key claims to be an existing server.
 
 use std::{fs, thread};
 

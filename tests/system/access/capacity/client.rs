@@ -1,4 +1,4 @@
-//! A client at an address of its own, which opens connections and requests and keeps them.
+//! A client at its own address, which opens connections and requests and keeps them.
 
 use std::{
     any::Any,
@@ -27,7 +27,7 @@ use tokio_rustls::TlsConnector;
 use super::WITHIN;
 
 /// The only port with HTTP/2 that has no TLS.
-const PLAIN_GRPC: u16 = 8502;
+const PLAIN_GRPC: u16 = ports::Ports::DEFAULT.grpc;
 
 /// The body of a request.
 #[derive(Clone)]

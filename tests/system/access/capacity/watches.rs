@@ -1,4 +1,4 @@
-//! Many concurrent requests of one client: those that users bring fit, and more harm nobody else.
+//! Many concurrent requests of one client: usual numbers fit, and an excess harms no other client.
 
 use std::iter::repeat_n;
 

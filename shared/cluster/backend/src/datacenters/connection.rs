@@ -10,7 +10,7 @@ use super::{LOOK_LIMIT, NOBODY_HOLDS, RemoteServers, SILENCE, breaker::Breaker, 
 use crate::{BackendError, Fetch, Fetched, forward::AskError};
 
 /// The most requests of one client that neither a response nor a probe has confirmed. A probe behind a longer burst would time out, and
-/// open the breaker for everybody.
+/// open the breaker for all clients.
 pub(super) const UNCONFIRMED_OF_CLIENT: usize = 256;
 /// The same for all clients.
 const UNCONFIRMED: usize = 4 * UNCONFIRMED_OF_CLIENT;

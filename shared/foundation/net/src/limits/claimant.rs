@@ -51,7 +51,7 @@ impl Claimant {
         Self { address: Some(address.to_canonical()), ..Self::client(None) }
     }
 
-    /// A part of this claimant with a share of its own.
+    /// A part of this claimant with its own share.
     #[must_use]
     pub fn part(self, name: impl Hash) -> Self {
         Self { key: digest((self.key, name)), ..self }
@@ -87,6 +87,13 @@ fn digest(value: impl Hash) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_ipv6_network_is_one_client_but_several_nodes() {
+        let [one, other] = ["2001:db8::1", "2001:db8::2"].map(|text| text.parse::<IpAddr>().unwrap());
+        assert_eq!(Claimant::client(one), Claimant::client(other));
+        assert_ne!(Claimant::node(one), Claimant::node(other));
+    }
 
     #[test]
     fn claimants_stay_apart_behind_another_node() {

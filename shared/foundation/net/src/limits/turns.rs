@@ -1,6 +1,6 @@
 //! A fair queue for work of which only some may run at once.
 //!
-//! Each claimant has a queue of its own in front of the common one. So a request waits for a few requests of each other claimant,
+//! Each claimant has its own queue in front of the common queue. So a request waits for a few requests of each other claimant,
 //! however many these have sent. Duties skip the common queue. The waiting requests are limited by the capacity that they hold.
 
 use std::{collections::HashMap, sync::Arc};

@@ -31,6 +31,12 @@ pub enum Peer {
 }
 
 impl Peer {
+    /// Whether the peer is verified as a server or client of any datacenter.
+    #[must_use]
+    pub fn is_node(&self) -> bool {
+        matches!(self, Self::Server { .. } | Self::Client { .. })
+    }
+
     /// Whether the peer is verified as a server of this datacenter.
     #[must_use]
     pub fn is_server_of(&self, datacenter: &str) -> bool {

@@ -1,16 +1,9 @@
 //! The limits that refuse clients. Each has a label in the metrics, a unit, and the setting that changes it.
 
-use std::{
-    net::IpAddr,
-    time::{Duration, Instant},
-};
-
-use parking_lot::Mutex;
+use std::net::IpAddr;
 
 use super::REFUSED;
-
-/// The time between two log lines about the same limit.
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
+use crate::log_interval::LogInterval;
 
 const OPEN_FILES: &str = "LimitNOFILE, up to a fixed maximum";
 const MEMORY: &str = "limits.request_memory_per_client";
@@ -89,15 +82,12 @@ impl ExceededLimit {
 
     /// Counts a refusal, and logs it unless this limit was logged recently.
     pub fn report(self, client: Option<IpAddr>) {
-        static LOGGED: Mutex<[Option<Instant>; ExceededLimit::COUNT]> = Mutex::new([None; ExceededLimit::COUNT]);
+        static INTERVALS: [LogInterval; ExceededLimit::COUNT] =
+            [const { LogInterval::seconds(60) }; ExceededLimit::COUNT];
 
         self.count();
-        {
-            let logged = &mut LOGGED.lock()[self as usize];
-            if logged.is_some_and(|at| at.elapsed() < LOG_INTERVAL) {
-                return;
-            }
-            *logged = Some(Instant::now());
+        if !INTERVALS[self as usize].is_over() {
+            return;
         }
         tracing::warn!(
             from = client.map(|address| address.to_string()),

@@ -1,7 +1,7 @@
 //! Limits the memory of responses that are too large for the response cache, such as all checks of a million instances.
 //!
 //! Such a response stays in memory until its slowest client has received it. Clients that share a response count once.
-//! Smaller responses are never refused.
+//! This limit does not apply to smaller responses.
 
 use std::sync::{
     Arc,

@@ -336,7 +336,7 @@ impl Authority {
         super::authorize(&known.rights, &self.reader.load(), command)
     }
 
-    /// Whether access control lets anybody send this command, and the sender is no server.
+    /// Whether access control lets any caller send this command, and the sender is no server.
     #[must_use]
     pub fn is_unguarded(&self, credential: &Credential, command: &Command) -> bool {
         self.is_enabled()

@@ -18,7 +18,7 @@ use http::StatusCode;
 use lictor_backend::BackendError;
 use lictor_base::consul_version::Change;
 use lictor_registry::{
-    command::{AccessCommand, Command, Named, Outcome, Presence, Refusal},
+    command::{AccessCommand, Command, Named, Outcome, Presence},
     model::{AccessToken, Index, Policy, Role, Secret, timeline::Cause},
     state::{AccessRow, State, Topic},
 };
@@ -181,11 +181,8 @@ pub(crate) async fn bootstrap(context: &Context, request: &Request) -> Result<An
         return Err(BackendError::NoLeader.into());
     }
     let reset = reset_index(context);
-    // Anybody may ask, so a refusal must not cost an entry of the log.
-    let done = context.reader.load().access_bootstrapped();
-    if done > Index(0) && reset != Some(done) {
-        return Err(Refusal::Bootstrapped(done).into());
-    }
+    // Any caller may ask, so a refusal must not cost an entry of the log.
+    context.reader.load().check_bootstrap(reset)?;
 
     let secret = given.unwrap_or_else(new_secret);
     let token = AccessToken {

@@ -125,7 +125,8 @@ pub(crate) async fn health(context: &Context, request: &Request) -> Result<Answe
         }
     };
 
-    let (rights, service) = (&request.caller.rights, request.parameter.as_str());
+    let rights = &request.caller.rights;
+    let service = request.parameter.as_str();
     let sees_any = rights.sees_any_node() && rights.allow(Resource::Service, Level::Read, service);
     answer(context, request, sees_any, |state, rows| {
         let mut instances = if sees_any { state.health_over(service, (start, end), SLOTS)? } else { Vec::new() };

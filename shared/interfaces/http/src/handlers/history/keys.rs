@@ -76,7 +76,8 @@ pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answ
     kv::require(context, request, scope.is_prefix, &request.caller.rights)?;
     let sees_any = sees_any(request, Level::Read, &scope);
     answer(context, request, sees_any, |state, rows| {
-        let (after, visible) = (paging.after(state, Log::Versions)?, visibility(rows, Level::Read, &scope));
+        let after = paging.after(state, Log::Versions)?;
+        let visible = visibility(rows, Level::Read, &scope);
         let entries = sees_any.then(|| state.key_changes(&scope, paging.from, after)).into_iter().flatten();
         let entries = entries.filter(|entry| entry.version().is_some_and(|version| visible.has(&version.key)));
         let (entries, next) = paging.take(entries, |entry| match entry.version().map(|version| &version.former) {
@@ -102,7 +103,8 @@ pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answ
 pub(crate) async fn values(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let (scope, at) = (scope_of_values(context, request)?, required_point(&request.query, "at")?);
     answer(context, request, sees_any(request, Level::Write, &scope), |state, rows| {
-        let (at, visible) = (state.keys_index_at(at)?, visibility(rows, Level::Write, &scope));
+        let at = state.keys_index_at(at)?;
+        let visible = visibility(rows, Level::Write, &scope);
         let page = state.keys_at(&scope, at, page_limits(request, &visible)?)?;
         let page = Keys {
             entries: page.rows.iter().map(|row| KeyRow::new(row)).collect(),

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use lictor_acl::login::{Introductions, KeySet, LoginError};
 use lictor_base::time::Time;
 use lictor_net::outbound::Outbound;
+use lictor_telemetry::log_interval::LogInterval;
 
 use super::{authenticators::published_keys, published_keys::PublishedKeys};
-use crate::log_interval::LogInterval;
 
 /// The name of the issuer in the log and in errors.
 const NAME: &str = "auto_config";

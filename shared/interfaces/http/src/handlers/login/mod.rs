@@ -30,6 +30,7 @@ use lictor_registry::{
     model::{ANONYMOUS, AccessToken, AuthMethod, BindingRule},
     state::{AccessRow, State, Topic},
 };
+use lictor_telemetry::log_interval::LogInterval;
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -47,10 +48,7 @@ use super::{
     acl::{LIFE_MIN, ask, delete, done, enabled, in_primary, new_secret, write, write_as_server},
     catalog::named,
 };
-use crate::{
-    Context, Failure, answer::Answer, context::datacenter_asked, log_interval::LogInterval, remote, route::Request,
-    versions::AclObject,
-};
+use crate::{Context, Failure, answer::Answer, context::datacenter_asked, remote, route::Request, versions::AclObject};
 
 /// The response to all failed logins, whatever the reason.
 const DENIED: Failure = Failure::Forbidden("Permission denied");

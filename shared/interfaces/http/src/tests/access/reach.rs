@@ -1,5 +1,6 @@
 //! A permission ends at its object, and a caller without one causes no work.
 
+use http_body_util::BodyExt;
 use serde_json::json;
 
 use super::{
@@ -7,7 +8,11 @@ use super::{
     login::{put, send, server},
     *,
 };
-use crate::scans::{LARGE_ROWS, pause};
+use crate::{
+    Failure,
+    answer::Answer,
+    scans::{LARGE_ROWS, pause},
+};
 
 #[tokio::test]
 async fn a_caller_that_sees_nothing_starts_no_scan() {
@@ -91,4 +96,9 @@ async fn a_refusal_does_not_repeat_a_long_name() {
     let body = json!({"Name": "é".repeat(300_000)}).to_string();
     let reply = server().await.send(Method::PUT, "/v1/agent/service/register", &body).await;
     assert!(reply.status.is_client_error() && reply.body.len() < 5000, "{}: {} bytes", reply.status, reply.body.len());
+
+    let answer = Answer::from(Failure::BadRequest(format!("{}: remedy", "é".repeat(300_000))));
+    let body = answer.into_response(false).into_body().collect().await.unwrap().to_bytes();
+    let text = std::str::from_utf8(&body).unwrap();
+    assert!(text.len() < 5000 && text.contains("é...é") && text.ends_with(": remedy"), "{} bytes", text.len());
 }

@@ -118,11 +118,20 @@ impl State {
         }
     }
 
-    fn bootstrap(&mut self, token: &AccessToken, reset: Option<Index>, changes: &mut Changes) -> Result<(), Refusal> {
+    /// Checks that access control may be bootstrapped.
+    ///
+    /// # Errors
+    /// It is already bootstrapped, and `reset` is not the index of that bootstrap.
+    pub fn check_bootstrap(&self, reset: Option<Index>) -> Result<(), Refusal> {
         let done = self.access.bootstrapped;
         if done > Index(0) && reset != Some(done) {
             return Err(Refusal::Bootstrapped(done));
         }
+        Ok(())
+    }
+
+    fn bootstrap(&mut self, token: &AccessToken, reset: Option<Index>, changes: &mut Changes) -> Result<(), Refusal> {
+        self.check_bootstrap(reset)?;
         self.initialise(None, Uuid::nil(), changes);
         self.refuse_taken(token)?;
         self.create_token(managing(token.clone()), changes);
