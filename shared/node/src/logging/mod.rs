@@ -119,11 +119,12 @@ fn filter(level: &str) -> Targets {
         "err" | "error" => LevelFilter::ERROR,
         _ => LevelFilter::INFO,
     };
-    // openraft warns of every failed request, ten times a second. Lictor logs the cause once.
-    let openraft = if level == LevelFilter::DEBUG { LevelFilter::WARN } else { LevelFilter::OFF };
+    // These libraries warn of every failed request or odd packet. Lictor logs the cause once.
+    let noisy = if level == LevelFilter::DEBUG { LevelFilter::WARN } else { LevelFilter::OFF };
     // The target of every event of Lictor's crates starts with this name.
     Targets::new()
         .with_default(level.min(LevelFilter::WARN))
         .with_target("lictor", level)
-        .with_target("openraft", openraft)
+        .with_target("openraft", noisy)
+        .with_target("hickory", noisy)
 }

@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use self::tls::Tls;
-pub(crate) use self::tls::system_roots;
+pub use self::tls::system_roots;
 pub use self::{
     request::{TransferError, exchange, request_error, request_timeout},
     tls::Protocol,

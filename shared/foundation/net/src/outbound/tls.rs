@@ -97,7 +97,7 @@ impl Tls {
 }
 
 /// Loads the system's trusted root certificates.
-pub(crate) async fn system_roots() -> Arc<RootCertStore> {
+pub async fn system_roots() -> Arc<RootCertStore> {
     let found = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await;
     let mut roots = RootCertStore::empty();
     match found {

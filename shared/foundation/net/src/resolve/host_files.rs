@@ -1,0 +1,112 @@
+//! The files that configure the resolvers of this host. They are read again after a change.
+
+use std::{env, fs, io, net::IpAddr, path::Path, sync::Arc};
+
+use lictor_base::file_stamp::FileStamp;
+use parking_lot::Mutex;
+
+use super::{Hosts, name_servers::NameServers};
+
+/// The file with the name servers of the host.
+pub const RESOLVER_FILE: &str = "/etc/resolv.conf";
+/// The only port that this file can name.
+pub const DNS_PORT: u16 = 53;
+const FILES: [&str; 3] = [RESOLVER_FILE, "/etc/hosts", "/etc/nsswitch.conf"];
+/// The variables that change the lookups of the C library.
+const VARIABLES: [&str; 3] = ["LOCALDOMAIN", "RES_OPTIONS", "HOSTALIASES"];
+const MAX_FILE_BYTES: u64 = 64 << 20;
+
+pub(super) struct HostFiles {
+    stamps: [Option<FileStamp>; 3],
+    pub hosts: Hosts,
+    /// `None` if only the C library can use them.
+    pub servers: Option<NameServers>,
+    /// Whether the C library may know further names.
+    pub has_other_sources: bool,
+}
+
+impl HostFiles {
+    pub fn current() -> Arc<Self> {
+        static LAST: Mutex<Option<Arc<HostFiles>>> = Mutex::new(None);
+
+        let stamps = FILES.map(FileStamp::of);
+        let mut last = LAST.lock();
+        last.take_if(|files| files.stamps != stamps);
+        last.get_or_insert_with(|| Arc::new(Self::read(stamps))).clone()
+    }
+
+    fn read(stamps: [Option<FileStamp>; 3]) -> Self {
+        let texts = FILES.map(|path| read_text(path.as_ref()));
+        // A file that could not be read, such as for a lack of descriptors, is read again by the next lookup.
+        let stamps = std::array::from_fn(|place| stamps[place].filter(|_| texts[place].is_ok()));
+        let [resolver, hosts, switch] = texts.map(Result::unwrap_or_default);
+        Self {
+            stamps,
+            hosts: Hosts::parse(&hosts).0,
+            servers: NameServers::parse(&resolver),
+            has_other_sources: has_modules(&switch) || VARIABLES.iter().any(|name| env::var_os(name).is_some()),
+        }
+    }
+}
+
+/// Whether an `nsswitch.conf` names other sources of hosts than the hosts file and DNS.
+fn has_modules(switch: &str) -> bool {
+    let lines = switch.lines().filter_map(|line| line.trim_start().strip_prefix("hosts:")?.split('#').next());
+    lines.flat_map(str::split_whitespace).any(|source| !matches!(source, "files" | "dns"))
+}
+
+/// The name servers in the text of a `resolv.conf`, except those with an interface (`fe80::1%eth0`).
+#[must_use]
+pub fn listed_servers(text: &str) -> Vec<IpAddr> {
+    let server = |line: &str| {
+        let value = line.trim_start().strip_prefix("nameserver")?.split(['#', ';']).next()?;
+        value.split_whitespace().next()?.parse().ok()
+    };
+    text.lines().filter_map(server).collect()
+}
+
+/// Reads a file of names or addresses, in UTF-8 or UTF-16, with any line ends. Its comments may have other encodings.
+pub fn read_text(path: &Path) -> io::Result<String> {
+    let file = fs::metadata(path)?;
+    if !file.is_file() || file.len() > MAX_FILE_BYTES {
+        return Err(io::Error::other(format!("not a regular file of at most {} MiB", MAX_FILE_BYTES >> 20)));
+    }
+    Ok(decode(&fs::read(path)?))
+}
+
+fn decode(bytes: &[u8]) -> String {
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
+        String::from_utf16_lossy(&units)
+    };
+    let text = match bytes {
+        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
+        _ => String::from_utf8_lossy(bytes).into_owned(),
+    };
+    text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_modules_need_the_c_library() {
+        for (text, expected) in [
+            ("", false),
+            ("passwd: ldap\nhosts:\tfiles dns # mdns", false),
+            ("hosts: files mdns4_minimal [NOTFOUND=return] dns", true),
+            ("hosts: files dns myhostname", true),
+        ] {
+            assert_eq!(has_modules(text), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn encodings_and_line_ends() {
+        for bytes in [&b"a\r\nb"[..], b"\xef\xbb\xbfa\rb", b"\xff\xfea\0\n\0b\0", b"\xfe\xff\0a\0\n\0b"] {
+            assert_eq!(decode(bytes), "a\nb");
+        }
+    }
+}

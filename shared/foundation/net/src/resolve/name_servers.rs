@@ -1,0 +1,151 @@
+//! Asks the name servers of a `resolv.conf`, with its search list.
+//!
+//! Each server has its own pool of `hickory-resolver`. A common pool would not try the next server after SERVFAIL or REFUSED, as the C
+//! libraries do, and would give a silent first server all the time.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
+use hickory_resolver::{
+    NameServerPool, PoolContext, TlsConfig,
+    config::NameServerConfig,
+    net::{DnsError, DnsHandle, NetError, runtime::TokioRuntimeProvider, xfer::FirstAnswer},
+    proto::{
+        op::{DnsRequest, DnsRequestOptions, DnsResponse, Query},
+        rr::{Name, RData, RecordType},
+    },
+    system_conf::parse_resolv_conf,
+};
+use tokio::time::{sleep, timeout};
+
+use super::{DNS_PORT, MAX_RECORDS, ResolveError, listed_servers, merged, own_dns};
+
+/// How long a server may be silent before the next server is asked, too.
+const HEAD_START: Duration = Duration::from_secs(2);
+/// The bounds for `options timeout`. The upper one is that of the C library.
+const MIN_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) struct NameServers {
+    addresses: Vec<IpAddr>,
+    search_list: Vec<Name>,
+    context: Arc<PoolContext>,
+}
+
+impl NameServers {
+    /// Returns `None` if the text names no usable server, or requires TCP.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (config, mut options) = parse_resolv_conf(text).ok()?;
+        let addresses = listed_servers(text);
+        if addresses.is_empty() || text.contains("use-vc") {
+            return None;
+        }
+        let search_list = match config.search() {
+            [] => config.domain().into_iter().cloned().collect(),
+            listed => listed.to_vec(),
+        };
+        options.timeout = options.timeout.clamp(MIN_TIMEOUT, MAX_TIMEOUT);
+        // A port outside the system's range may be that of a service that is about to start.
+        options.os_port_selection = true;
+        Some(Self { addresses, search_list, context: Arc::new(PoolContext::new(options, TlsConfig::new().ok()?)) })
+    }
+
+    /// The records of the first name of the search that has any, in the order of `types`.
+    pub async fn search(&self, name: &str, types: &[RecordType]) -> Result<Vec<RData>, ResolveError> {
+        let mut failure = ResolveError::NoSuchHost;
+        for candidate in self.candidates(name) {
+            let lookups = types.iter().map(|kind| self.ask_in_turn(Query::query(candidate.clone(), *kind)));
+            match merged(join_all(lookups).await) {
+                Ok(records) => return Ok(records),
+                Err(ResolveError::NoSuchHost) => {}
+                // A later candidate may be another host.
+                Err(ResolveError::Timeout) => return Err(ResolveError::Timeout),
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    /// The names to try, as in resolv.conf(5).
+    fn candidates(&self, text: &str) -> Vec<Name> {
+        let labels = text.strip_suffix('.').unwrap_or(text).split('.').map(str::as_bytes);
+        let Ok(name) = Name::from_labels(labels) else { return Vec::new() };
+        if text.ends_with('.') {
+            return vec![name];
+        }
+        let mut names: Vec<Name> =
+            self.search_list.iter().filter_map(|domain| name.clone().append_domain(domain).ok()).collect();
+        let place = if text.matches('.').count() >= self.context.options.ndots { 0 } else { names.len() };
+        names.insert(place, name);
+        names
+    }
+
+    async fn ask_in_turn(&self, query: Query) -> Result<Vec<RData>, ResolveError> {
+        let mut unasked = self.addresses.iter();
+        let mut running = FuturesUnordered::new();
+        let mut failure = ResolveError::Timeout;
+        loop {
+            running.extend(unasked.next().map(|server| self.ask(*server, &query)));
+            tokio::select! {
+                result = running.next() => match result {
+                    Some(Ok(records)) => return Ok(records),
+                    Some(Err(error)) => failure = error,
+                    None => return Err(failure),
+                },
+                () = sleep(HEAD_START) => {}
+            }
+        }
+    }
+
+    /// The records of the queried type; none if the name does not exist.
+    async fn ask(&self, server: IpAddr, query: &Query) -> Result<Vec<RData>, ResolveError> {
+        let mut options = DnsRequestOptions::default();
+        options.use_edns = self.context.options.edns0;
+        let exchange = self.exchange(server, DnsRequest::from_query(query.clone(), options));
+
+        match timeout(self.context.options.timeout, exchange).await {
+            Ok(Ok(response)) => {
+                let records = response.answers.iter().filter(|record| record.record_type() == query.query_type);
+                Ok(records.take(MAX_RECORDS).map(|record| record.data.clone()).collect())
+            }
+            Ok(Err(error)) if error.is_no_records_found() => Ok(Vec::new()),
+            Ok(Err(NetError::Timeout)) | Err(_) => Err(ResolveError::Timeout),
+            Ok(Err(error)) => Err(ResolveError::Server(server, Box::new(error))),
+        }
+    }
+
+    async fn exchange(&self, server: IpAddr, request: DnsRequest) -> Result<DnsResponse, NetError> {
+        if let Some(own) = own_dns::at(SocketAddr::new(server, DNS_PORT)) {
+            let response = own.answer(request.to_vec()?).await.ok_or(NetError::Timeout)?;
+            return Ok(DnsError::from_response(DnsResponse::from_buffer(response)?)?);
+        }
+        let config = [NameServerConfig::udp_and_tcp(server)];
+        let pool = NameServerPool::from_config(config, self.context.clone(), TokioRuntimeProvider::new());
+        pool.send(request).first_answer().await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_search_list_applies_as_in_the_c_library() {
+        for (settings, name, expected) in [
+            ("search a b", "db", "db.a. db.b. db."),
+            ("search a b", "my_db.x", "my_db.x. my_db.x.a. my_db.x.b."),
+            ("search a\noptions ndots:2", "db.x", "db.x.a. db.x."),
+            ("domain a\nsearch b", "db", "db.b. db."),
+            ("search a", "db.", "db."),
+            ("search a", "d..b", ""),
+        ] {
+            let servers = NameServers::parse(&format!("nameserver 127.0.0.1\n{settings}\n")).unwrap();
+            let names: Vec<String> = servers.candidates(name).iter().map(Name::to_ascii).collect();
+            assert_eq!(names.join(" "), expected, "{settings}");
+        }
+    }
+}
