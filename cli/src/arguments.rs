@@ -146,6 +146,8 @@ pub enum Command {
     Operator(OperatorCommand),
     /// Reload the configuration of an agent
     Reload(HttpFlags),
+    /// Empty an agent's cache of forwarded DNS answers
+    FlushDns(HttpFlags),
     /// Estimate the round-trip time between two nodes
     Rtt(RttFlags),
     /// Register and deregister services of this host

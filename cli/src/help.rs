@@ -5,7 +5,10 @@ use lictor_terminal::table;
 
 /// The groups and their commands, in the order of the help. Commands without a group are listed last.
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Run an agent", &["agent", "validate", "reload", "leave", "maint", "info", "monitor", "debug", "troubleshoot"]),
+    (
+        "Run an agent",
+        &["agent", "validate", "reload", "flush-dns", "leave", "maint", "info", "monitor", "debug", "troubleshoot"],
+    ),
     (
         "Manage the cluster",
         &[

@@ -47,7 +47,19 @@ impl Upstream {
     #[must_use]
     pub fn start() -> Self {
         let (port, tcp, udp) = crate::ports::bound();
-        let address: SocketAddr = (Ipv4Addr::LOCALHOST, port).into();
+        Self::serve((Ipv4Addr::LOCALHOST, port).into(), tcp, udp)
+    }
+
+    /// Starts a server at the port that `resolv.conf` implies. Use it in a network namespace.
+    ///
+    /// # Errors
+    /// The port cannot be bound.
+    pub fn start_at(ip: Ipv4Addr) -> std::io::Result<Self> {
+        let address = (ip, 53).into();
+        Ok(Self::serve(address, TcpListener::bind(address)?, UdpSocket::bind(address)?))
+    }
+
+    fn serve(address: SocketAddr, tcp: TcpListener, udp: UdpSocket) -> Self {
         let upstream = Self { address, asked: Arc::default(), connections: Arc::default() };
         let server = upstream.clone();
         thread::spawn(move || server.datagrams(&udp));

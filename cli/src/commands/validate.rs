@@ -6,6 +6,7 @@ use std::{io::Write, path::PathBuf, process::ExitCode};
 use anyhow::{Context, bail};
 use clap::Args;
 use lictor_config::{AgentFlags, Config};
+use lictor_dns::LoadedSettings;
 use lictor_net::tls::Tls;
 
 /// Flags of `validate`.
@@ -39,6 +40,7 @@ pub fn run(flags: ValidateFlags, out: &mut impl Write, warnings: &mut impl Write
         writeln!(warnings, "No file was read: those in a directory must end in .json or .hcl")?;
     }
     Tls::open(&config.tls).context(failed)?;
+    LoadedSettings::read(config.dns.clone()).context(failed)?;
     lictor_agent::validate_files(&config.services, &config.checks, config.script_checks).context(failed)?;
     if !flags.quiet {
         if !config.ignored.is_empty() {

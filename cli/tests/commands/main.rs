@@ -21,6 +21,7 @@ fn each_command_asks_its_endpoint_and_says_consuls_sentence() {
     for (line, answer, request, out) in [
         ("leave", "", "PUT /v1/agent/leave", "Graceful leave complete\n"),
         ("reload", "", "PUT /v1/agent/reload", "Configuration reload triggered\n"),
+        ("flush-dns", "", "PUT /v1/lictor/dns/flush", "The DNS cache is empty\n"),
         ("force-leave -prune web-1", "", "PUT /v1/agent/force-leave/web-1?prune=1", ""),
         ("force-leave -wan a.dc2", "", "PUT /v1/agent/force-leave/a.dc2?wan=1", ""),
         ("join -wan 10.0.0.1", "", "PUT /v1/agent/join/10.0.0.1?wan=1", JOINED),

@@ -1,18 +1,18 @@
-//! Notices that the files of the configuration or of its certificates have changed (`auto_reload_config`).
+//! Notices that the files of the configuration, of its certificates or of its zones have changed (`auto_reload_config`).
 //!
 //! It polls, because notifications miss what Kubernetes and network file systems do: replacing a link above the file, and
 //! writing on another host.
 
-use std::{fs, os::unix::fs::MetadataExt, path::PathBuf, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
+use lictor_base::file_stamp::FileStamp;
 use lictor_config::{AgentFlags, Config};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 /// The time between two looks. A change counts when two looks agree, so that a certificate and its key are both new.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// Each file with its inode, size and change time; `None` if it is missing.
-type Stamps = Vec<(PathBuf, Option<(u64, u64, i64, i64)>)>;
+type Stamps = Vec<(Option<FileStamp>, PathBuf)>;
 
 pub(super) struct ChangedFiles {
     ticks: Interval,
@@ -46,9 +46,6 @@ impl ChangedFiles {
 }
 
 fn stamps(flags: &AgentFlags, config: &Config) -> Stamps {
-    let stamp = |path: PathBuf| {
-        let file = fs::metadata(&path).ok();
-        (path, file.map(|file| (file.ino(), file.len(), file.ctime(), file.ctime_nsec())))
-    };
-    flags.present_files().into_iter().chain(config.tls.paths().cloned()).map(stamp).collect()
+    let named = config.tls.paths().chain(config.dns.zone_files.values()).cloned();
+    flags.present_files().into_iter().chain(named).map(|path| (FileStamp::of(&path), path)).collect()
 }

@@ -11,13 +11,14 @@ use lictor_backend::{Backend, CountedBackend, LocalInterface, MeasuredBackend, R
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_config::{AgentFlags, Config, Join, needs_restart};
 use lictor_containers::Containers;
+use lictor_dns::{DnsInterface, LoadedSettings};
 use lictor_doctor::Notices;
 use lictor_gossip::{MemberStatus, Pool, tags};
 use lictor_http::{
     audit::Audit,
     control::{self, Control, Request},
 };
-use lictor_net::{limits::raise_descriptors, listeners::Listeners, tls::Tls};
+use lictor_net::{limits::raise_descriptors, listeners::Listeners, resolve::set_own_dns, tls::Tls};
 use lictor_reads::Reads;
 use lictor_registry::view;
 use lictor_usage::Usage;
@@ -92,6 +93,10 @@ pub async fn run(
             },
             request = requests.recv() => match request {
                 Some(Request::Reload(answer)) => drop(answer.send(running.reload(&notifier))),
+                Some(Request::FlushDns(answer)) => {
+                    running.dns.flush();
+                    drop(answer.send(Ok(())));
+                }
                 Some(Request::Leave(answer)) => break Ended::Requested { leave: true, answer: Some(answer) },
                 None => break Ended::Failed("no channel is left to control this agent".into()),
             },
@@ -146,6 +151,7 @@ struct Running<R> {
     wan: Option<Pool>,
     agent: Agent,
     containers: Containers,
+    dns: Arc<DnsInterface>,
     watches: Watches<lictor_http::HttpInterface>,
     groups: TaskGroups,
     authority: Arc<Authority>,
@@ -162,10 +168,12 @@ async fn start<R: Role>(
 ) -> Result<Running<R>, RoleError> {
     raise_descriptors();
     let was_used = config.data_dir.as_deref().is_some_and(lictor_agent::was_used);
-    let (flags, config, tls) = listeners.hold_during(Box::pin(enroll(&mut role, flags, config))).await?;
+    let groups = TaskGroups::default();
+    let dns = start_dns(&config, &groups.dns)?;
+    let (flags, config, tls) = listeners.hold_during(Box::pin(enroll(&mut role, flags, config, &dns))).await?;
     let has_inherited_sockets = !listeners.is_empty();
     let sockets = Sockets::bind(&config, &tls, listeners).await?;
-    let (cluster, groups) = (OwnCluster::default(), TaskGroups::default());
+    let cluster = OwnCluster::default();
     let tasks = groups.node.clone();
     let id = role.prepare(&config, &cluster).await?;
     tls.start(&tasks);
@@ -205,7 +213,8 @@ async fn start<R: Role>(
     let reads =
         Reads::start(read_settings(&config), reader.clone(), backend, authority.clone(), wan.clone(), usage, &tasks);
     let (members, monitor, audit) = (pool.clone(), level.monitor(), audit(&config)?);
-    let explainer = Some(lictor_dns::explainer(config.dns.clone(), reads.clone(), &tasks));
+    let responder = dns.with_catalog(reads.clone());
+    let explainer = Some(lictor_dns::explainer(responder.clone()));
     let inviting = config.enrollment.accepts_invitations.then(|| tls.clone());
     let host =
         lictor_http::Host { agent: agent.clone(), members, control, monitor, profiler, audit, explainer, inviting };
@@ -216,11 +225,33 @@ async fn start<R: Role>(
     wan_joining.into_iter().for_each(|pool| pool.retry(async {}, &tasks));
     first_contact::wait(&context.reads, has_inherited_sockets).await;
     let watches = start_watches(&config, &context, &tasks);
-    let loops = sockets.serve(&config, &context, interface, &tls, &groups);
-    Examiner { config: config.clone(), context, tls: tls.clone(), loops, notices, link }
+    sockets.serve(&config, &context, interface, &tls, &responder, &groups.requests);
+    Examiner { config: config.clone(), context, tls: tls.clone(), dns: dns.clone(), notices, link }
         .start(R::CONNECTION_PROBE, &tasks);
     let started = config.clone();
-    Ok(Running { flags, started, config, level, role, tls, authority, pool, wan, agent, containers, watches, groups })
+    Ok(Running {
+        flags,
+        started,
+        config,
+        level,
+        role,
+        tls,
+        authority,
+        pool,
+        wan,
+        agent,
+        containers,
+        dns,
+        watches,
+        groups,
+    })
+}
+
+/// Starts the recursors and the local names, which the agent's own lookups may need from now on.
+fn start_dns(config: &Config, tasks: &Tasks) -> Result<Arc<DnsInterface>, RoleError> {
+    let dns = DnsInterface::start(LoadedSettings::read(config.dns.clone())?, config.listen.dns.clone(), tasks);
+    set_own_dns(dns.clone());
+    Ok(dns)
 }
 
 /// Starts the LAN pool and, on a server, the WAN pool.
@@ -253,11 +284,13 @@ async fn enroll<R: Role>(
     role: &mut R,
     mut flags: AgentFlags,
     mut config: Config,
+    dns: &DnsInterface,
 ) -> Result<(AgentFlags, Arc<Config>, Arc<Tls>), RoleError> {
     let Enrolled { certificates, settings } = role.enroll(&config).await?;
     if settings.is_some() {
         flags.issued_settings = settings;
         config = Config::load(&flags)?;
+        dns.apply(LoadedSettings::read(config.dns.clone())?);
     }
     let tls = Tls::open_issued(&config.tls, certificates)?;
     Ok((flags, Arc::new(config), tls))
@@ -371,8 +404,10 @@ impl<R: Role> Running<R> {
         let result = Config::load(&self.flags).map_err(|error| error.to_string()).and_then(|new| {
             let certificates = self.tls.read(&new.tls).map_err(|error| error.to_string())?;
             let tokens = own_tokens(&new).map_err(|error| error.to_string())?;
+            let dns = LoadedSettings::read(self.started.dns.reloaded(&new.dns)).map_err(|error| error.to_string())?;
             self.agent.load_files(&new.services, &new.checks).map_err(|error| error.to_string())?;
             self.tls.take(certificates);
+            self.dns.apply(dns);
             Ok((new, tokens))
         });
         match result {

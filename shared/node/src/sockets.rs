@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use lictor_backend::LocalInterface;
+use lictor_base::tasks::Tasks;
 use lictor_config::Config;
 use lictor_grpc::Applications;
 use lictor_net::{listeners::Listeners, tls::Tls};
 use tokio::net::TcpListener;
 
-use super::{RoleError, applications, task_groups::TaskGroups};
+use super::{RoleError, applications};
 
 pub(super) struct Sockets {
     http: Vec<lictor_http::Listener>,
@@ -52,9 +53,9 @@ impl Sockets {
         context: &Arc<lictor_http::Context>,
         interface: LocalInterface,
         tls: &Arc<Tls>,
-        groups: &TaskGroups,
-    ) -> lictor_dns::LoopFinder {
-        let tasks = &groups.requests;
+        responder: &Arc<lictor_dns::Responder>,
+        tasks: &Tasks,
+    ) {
         for listener in self.http {
             tasks.spawn("HTTP", lictor_http::serve(context.clone(), listener, tasks.clone()));
         }
@@ -71,6 +72,6 @@ impl Sockets {
             streams_per_client: config.grpc_streams_per_client,
             memory_per_client: config.http_limits.memory_per_client,
         });
-        lictor_dns::serve(self.dns, config.dns.clone(), context.reads.clone(), &groups.dns)
+        lictor_dns::serve(self.dns, responder);
     }
 }

@@ -258,6 +258,19 @@ fn a_connection_is_used_again_and_replaced_when_the_recursor_has_closed_it() {
 }
 
 #[test]
+fn concurrent_queries_share_one_connection() {
+    let upstream = Upstream::start();
+    let agent = agent(&[upstream.address]);
+    let dns = agent.dns().over_tcp();
+    let clients: Vec<_> =
+        (0..100).map(|number| thread::spawn(move || dns.addresses(&format!("n{number}.example.test")))).collect();
+    for client in clients {
+        assert_eq!(client.join().unwrap(), Ok(Vec::new()));
+    }
+    assert_eq!(upstream.close_connections(), 1);
+}
+
+#[test]
 fn a_domain_has_its_own_recursors() {
     let (public, private) = (Upstream::start(), Upstream::start());
     let only_private = format!("www.example.test={}", private.address);
@@ -273,7 +286,8 @@ fn a_domain_has_its_own_recursors() {
 
 #[test]
 fn a_recursor_is_asked_by_tls_only_if_its_certificate_fits() {
-    let (upstream, port) = (Upstream::start(), ports::free());
+    let upstream = Upstream::start();
+    let servers = ["tls", "https"].map(|scheme| (scheme, ports::free()));
     let resolver = Agent::dev("resolver").with_config_directory().argument(format!("-recursor={}", upstream.address));
     for arguments in ["ca create", "cert create -client"] {
         let mut command = child::command(binary::path("lictor"));
@@ -281,17 +295,21 @@ fn a_recursor_is_asked_by_tls_only_if_its_certificate_fits() {
     }
     let file = |name: &str| resolver.directory().join(name).display().to_string();
     let dns = json!({"cert_file": file("dc1-client-consul-0.pem"), "key_file": file("dc1-client-consul-0-key.pem")});
-    resolver.write_file("dns.json", &json!({"tls": {"dns": dns}, "ports": {"dns_tls": port}}).to_string());
+    let ports = json!({"dns_tls": servers[0].1, "dns_https": servers[1].1});
+    resolver.write_file("dns.json", &json!({"tls": {"dns": dns}, "ports": ports}).to_string());
     let authority = [("SSL_CERT_FILE", file("consul-agent-ca.pem"))];
     let _resolver = resolver.started();
 
-    for (name, variables, fits) in [
+    let cases = [
         ("#localhost", &authority[..], true),
         ("", &authority, true),
         ("#other.test", &authority, false),
         ("", &[], false),
-    ] {
-        let mut agent = Agent::dev("node-a").argument(format!("-recursor=tls://127.0.0.1:{port}{name}"));
+    ];
+    for ((scheme, port), (name, variables, fits)) in
+        servers.into_iter().flat_map(|server| cases.map(|case| (server, case)))
+    {
+        let mut agent = Agent::dev("node-a").argument(format!("-recursor={scheme}://127.0.0.1:{port}{name}"));
         agent.set_environment(variables);
         let agent = agent.started();
         for _ in 0..2 {

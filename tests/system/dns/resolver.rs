@@ -18,10 +18,8 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(20);
 const MANY: usize = 100;
 
 /// Replaces the resolver's files in this mount namespace by files in `directory`.
-fn configure_resolver(directory: &Path) {
-    for (name, text) in
-        [("resolv.conf", "nameserver 127.0.0.1\nsearch service.consul\n"), ("nsswitch.conf", "hosts: files dns\n")]
-    {
+pub(super) fn configure_resolver(directory: &Path, resolv_conf: &str) {
+    for (name, text) in [("resolv.conf", resolv_conf), ("nsswitch.conf", "hosts: files dns\n")] {
         fs::write(directory.join(name), text).unwrap();
         succeeded(child::command("mount").arg("--bind").arg(directory.join(name)).arg(format!("/etc/{name}")));
     }
@@ -37,7 +35,7 @@ fn programs_find_services_by_the_resolver_of_the_host() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    configure_resolver(directory.path());
+    configure_resolver(directory.path(), "nameserver 127.0.0.1\nsearch service.consul\n");
 
     let upstream = Upstream::start();
     let agent = Agent::dev("node-a").with_dns_port(53).argument(format!("-recursor={}", upstream.address));

@@ -45,6 +45,7 @@ pub enum Kind {
     Refused,
     Containers,
     Loop,
+    Recursor,
     Resolver,
     /// Anything else, such as a kind of a later release.
     #[serde(other)]

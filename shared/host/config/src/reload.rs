@@ -1,5 +1,5 @@
 //! Finds settings that a running node cannot change when its configuration is reloaded. `run` applies the others
-//! (services, checks, watches, containers, the log level, how signals end the process).
+//! (services, checks, watches, containers, DNS, the log level, how signals end the process).
 //!
 //! The lists below destructure the configuration completely, so a new setting causes
 //! a compile error until it is listed.
@@ -93,26 +93,10 @@ fn listen(old: &Config, new: &Config) -> impl Iterator<Item = &'static str> {
     } but { grpc_is_wanted, grpc_tls_is_wanted })
 }
 
-/// The same for DNS. All settings without a key in this list are in `dns_config`.
+/// The same for DNS. The recursors and `dns_config` are reloaded.
 fn dns(old: &Config, new: &Config) -> impl Iterator<Item = &'static str> {
-    let (old, new) = (&old.dns, &new.dns);
-    let others = crate::dns::Settings {
-        domain: new.domain.clone(),
-        alt_domain: new.alt_domain.clone(),
-        recursors: new.recursors.clone(),
-        // These are not DNS settings, and have been compared.
-        datacenter: new.datacenter.clone(),
-        node_name: new.node_name.clone(),
-        protection: new.protection,
-        consul_version: new.consul_version,
-        ..old.clone()
-    };
-    let compared = [
-        ("domain", old.domain != new.domain),
-        ("alt_domain", old.alt_domain != new.alt_domain),
-        ("recursors", old.recursors != new.recursors),
-        ("dns_config", others != *new),
-    ];
+    let compared =
+        [("domain", old.dns.domain != new.dns.domain), ("alt_domain", old.dns.alt_domain != new.dns.alt_domain)];
     compared.into_iter().filter(|(_, differs)| *differs).map(|(key, _)| key)
 }
 
@@ -156,7 +140,7 @@ mod tests {
                 &["-http-port=1", "-hcl=addresses { http = \"unix:///a\" }"],
                 &["client_addr, addresses.http or ports.http"],
             ),
-            (&["-hcl=dns_config { only_passing = true node_ttl = \"1s\" }", "-domain=a"], &["domain", "dns_config"]),
+            (&["-hcl=dns_config { only_passing = true node_ttl = \"1s\" }", "-domain=a"], &["domain"]),
             (
                 &["-retry-join-wan=127.0.0.2", "-serf-wan-bind=127.0.0.2"],
                 &["start_join_wan or retry_join_wan", "serf_wan"],

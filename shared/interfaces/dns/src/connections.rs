@@ -15,7 +15,7 @@ use tokio::{
     time::sleep,
 };
 
-use super::{handler::Transport, https, server::Responder, streams};
+use super::{handler::Transport, https, responder::Responder, streams};
 
 /// Limit on concurrent plain TCP connections; one client may have a quarter of them. Further ones are closed
 /// immediately.
@@ -74,7 +74,7 @@ pub(super) async fn accept_all(
     listener: &TcpListener,
     protocol: &Protocol,
     limits: &ConnectionLimits,
-    responder: &Responder,
+    responder: &Arc<Responder>,
 ) {
     loop {
         let (stream, client) = match listener.accept().await {
@@ -97,7 +97,13 @@ pub(super) async fn accept_all(
     }
 }
 
-async fn serve(stream: TcpStream, protocol: Protocol, responder: Responder, open_queries: Capacity, client: IpAddr) {
+async fn serve(
+    stream: TcpStream,
+    protocol: Protocol,
+    responder: Arc<Responder>,
+    open_queries: Capacity,
+    client: IpAddr,
+) {
     let stopping = responder.tasks.stopping();
     // In boxes, because a task would otherwise have space for all of them, and twice for one that can be cancelled.
     let ended = match protocol {

@@ -33,6 +33,7 @@ use std::{
 
 use futures_util::future::{join_all, select_all};
 use lictor_base::tasks::{Tasks, run_with_grace};
+use lictor_config::dns::Settings;
 use lictor_net::listeners::Listeners;
 use lictor_sys::datagrams::{BATCH, Batch, Peer, Waits, tell_local_addresses};
 use lictor_telemetry::metrics::DnsTally;
@@ -45,10 +46,11 @@ use tokio::{runtime::Handle, sync::oneshot};
 use super::{
     Error,
     access_limits::{QueryAction, ask_by_tcp},
+    client::Client,
     freshness::Verdict,
     handler::{QUESTION_BYTES, Transport},
+    responder::{Outcome, PendingReply, Responder},
     response_cache::{CacheResult, DnsResponseCache, MAX_MESSAGE_BYTES},
-    server::{Outcome, PendingReply, Responder},
 };
 
 /// Limit on the number of threads; there is at most one per processor.
@@ -73,7 +75,7 @@ pub(super) async fn bind(address: SocketAddr, listeners: &mut Listeners) -> io::
 }
 
 /// Starts the threads of a socket.
-pub(super) fn serve(socket: net::UdpSocket, address: SocketAddr, responder: &Responder, tasks: &Tasks) {
+pub(super) fn serve(socket: net::UdpSocket, address: SocketAddr, responder: &Arc<Responder>, tasks: &Tasks) {
     let (responder, stopping) = (responder.clone(), tasks.stopping());
     tasks.spawn("DNS by UDP", async move {
         let failed = |reason| Error::Socket { address, protocol: "UDP", reason };
@@ -102,6 +104,7 @@ struct Loops {
 /// The data that the threads share.
 struct Socket {
     socket: net::UdpSocket,
+    address: IpAddr,
     is_stopping: AtomicBool,
     /// Reaches its end when the threads must stop.
     stopped: PipeReader,
@@ -122,10 +125,10 @@ impl Socket {
 type End = oneshot::Receiver<io::Result<()>>;
 
 impl Loops {
-    fn start(socket: net::UdpSocket, responder: &Responder) -> io::Result<(Self, Vec<End>)> {
-        let is_limited = responder.gate.limits(socket.local_addr()?.ip());
+    fn start(socket: net::UdpSocket, responder: &Arc<Responder>) -> io::Result<(Self, Vec<End>)> {
+        let address = socket.local_addr()?.ip();
         let (stopped, running) = io::pipe()?;
-        let socket = Arc::new(Socket { socket, is_stopping: AtomicBool::new(false), stopped });
+        let socket = Arc::new(Socket { socket, address, is_stopping: AtomicBool::new(false), stopped });
         let (mut loops, mut ends) =
             (Self { socket: socket.clone(), threads: Vec::new(), _running: running }, Vec::new());
         let count = available_parallelism().map_or(1, usize::from).min(MAX_LOOPS);
@@ -138,7 +141,7 @@ impl Loops {
                 let result = {
                     // The threads spawn tasks that wait for recursors.
                     let _entered = runtime.enter();
-                    Datagrams::new(socket, responder, next, (place == 0, is_limited)).run()
+                    Datagrams::new(socket, responder, next, place == 0).run()
                 };
                 // An error means that the runtime is gone and no task waits for the result.
                 let _ = ended.send(result);
@@ -160,13 +163,13 @@ impl Drop for Loops {
 
 struct Datagrams {
     socket: Arc<Socket>,
-    responder: Responder,
+    responder: Arc<Responder>,
     /// The thread to wake when this one is overloaded.
     next: Option<Thread>,
     /// Whether this is the first thread, which is always active.
     is_first: bool,
-    /// Whether the rate limit can apply to any client of this socket.
-    is_limited: bool,
+    /// The settings with which the cached responses were built.
+    settings: Arc<Settings>,
     ready: DnsResponseCache,
     verdict: Verdict,
     batch: Batch,
@@ -174,18 +177,13 @@ struct Datagrams {
 }
 
 impl Datagrams {
-    fn new(
-        socket: Arc<Socket>,
-        responder: Responder,
-        next: Option<Thread>,
-        (is_first, is_limited): (bool, bool),
-    ) -> Self {
+    fn new(socket: Arc<Socket>, responder: Arc<Responder>, next: Option<Thread>, is_first: bool) -> Self {
         Self {
             socket,
+            settings: responder.interface.settings(),
             responder,
             next,
             is_first,
-            is_limited,
             ready: DnsResponseCache::default(),
             verdict: Verdict::default(),
             batch: Batch::new(usize::from(QUESTION_BYTES), MAX_MESSAGE_BYTES),
@@ -242,14 +240,22 @@ impl Datagrams {
     }
 
     fn answer(&mut self, now: Instant) {
-        let Self { socket, responder, ready, verdict, batch, tally, is_limited, .. } = self;
+        let Self { socket, responder, ready, verdict, batch, tally, settings, .. } = self;
+        let setup = responder.interface.setup.load();
+        if !Arc::ptr_eq(settings, &setup.settings) {
+            *settings = setup.settings.clone();
+            *ready = DnsResponseCache::default();
+        }
+
+        let is_limited = setup.gate.limits(socket.address);
         let is_too_old = verdict.is_too_old(&responder.reads, now) || !responder.can_use_view();
-        let state = responder.reader.load();
+        let state = responder.reads.reader.load();
         ready.see(&state, responder.rights());
         let usage = Some(&*responder.reads.usage).filter(|usage| usage.is_enabled());
         for exchange in batch.exchanges() {
-            if *is_limited && let Some(asker) = asker(exchange.peer) {
-                match responder.gate.datagram(asker, now) {
+            let client = || Client::new(Transport::Udp, asker(exchange.peer));
+            if is_limited && let Some(asker) = asker(exchange.peer) {
+                match setup.gate.datagram(asker, now) {
                     QueryAction::Yes => {}
                     QueryAction::ByTcp => {
                         ask_by_tcp(exchange.question, exchange.answer);
@@ -259,14 +265,13 @@ impl Datagrams {
                 }
             }
             let taken = if is_too_old {
-                CacheResult::Left(responder.first_step(exchange.question, Transport::Udp))
+                CacheResult::Left(responder.first_step(exchange.question, &setup, client()))
             } else {
-                ready.evaluate_query(exchange.question, &state, &responder.settings, usage, exchange.answer)
+                ready.evaluate_query(exchange.question, &state, settings, usage, exchange.answer)
             };
             match taken {
                 CacheResult::Answered => tally.count(Some(exchange.answer)),
-                CacheResult::Left(step) => match responder.complete_step(step, Transport::Udp, || asker(exchange.peer))
-                {
+                CacheResult::Left(step) => match responder.complete_step(step, &setup, client()) {
                     Outcome::Now(None) => tally.count(None),
                     Outcome::Now(Some(message)) => {
                         tally.count(Some(&message));
@@ -289,7 +294,7 @@ fn is_lack_of_memory(error: &io::Error) -> bool {
     [Errno::NOBUFS, Errno::NOMEM].iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 
-fn spawn_reply(socket: Arc<Socket>, responder: &Responder, later: PendingReply, peer: Peer) {
+fn spawn_reply(socket: Arc<Socket>, responder: &Arc<Responder>, later: PendingReply, peer: Peer) {
     let stopping = responder.tasks.stopping();
     responder.tasks.spawn_short(async move {
         if let Some(Some(mut answer)) = run_with_grace(&stopping, later.reply()).await

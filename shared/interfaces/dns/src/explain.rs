@@ -11,10 +11,10 @@ use hickory_proto::{
     rr::{Name, RecordType},
 };
 use lictor_acl::{Credential, Denial, Level, Resource, Rights};
-use lictor_base::{suggestion::similar, tasks::Tasks};
+use lictor_base::suggestion::similar;
 use lictor_config::dns::{self, Settings};
 use lictor_reads::{
-    Lookup, LookupSubject, Reads,
+    Lookup, LookupSubject,
     explanation::{Explainer, Explanation, Finding, Standing},
 };
 use lictor_registry::{
@@ -25,19 +25,23 @@ use smol_str::SmolStr;
 
 use super::{
     answer::{is_other, selection::Selection},
+    client::Client,
     question::{self, Subject},
-    server::Responder,
+    responder::Responder,
 };
 
-/// Creates the explainer of a DNS interface with these settings.
+/// Creates the explainer of a DNS interface.
 #[must_use]
-pub fn explainer(settings: Settings, reads: Arc<Reads>, tasks: &Tasks) -> Arc<dyn Explainer> {
-    Arc::new(Responder::new(settings, reads, tasks))
+pub fn explainer(responder: Arc<Responder>) -> Arc<dyn Explainer> {
+    Arc::new(DnsExplainer(responder))
 }
+
+struct DnsExplainer(Arc<Responder>);
 
 /// One explanation in the making.
 struct Inquiry<'a> {
-    responder: &'a Responder,
+    responder: &'a Arc<Responder>,
+    settings: &'a Settings,
     /// Of the caller.
     token: &'a Credential,
     rights: &'a Rights,
@@ -45,11 +49,11 @@ struct Inquiry<'a> {
 }
 
 #[async_trait]
-impl Explainer for Responder {
+impl Explainer for DnsExplainer {
     async fn explain(&self, text: &str, token: &Credential, rights: &Rights) -> Result<Explanation, Denial> {
-        let facts =
-            Explanation { name: text.into(), only_passing: self.settings.only_passing, ..Explanation::default() };
-        let mut inquiry = Inquiry { responder: self, token, rights, facts };
+        let settings = self.0.interface.settings();
+        let facts = Explanation { name: text.into(), only_passing: settings.only_passing, ..Explanation::default() };
+        let mut inquiry = Inquiry { responder: &self.0, settings: &settings, token, rights, facts };
         if let Some(name) = inquiry.dns_name(text).await {
             inquiry.examine(&name).await?;
         }
@@ -60,7 +64,7 @@ impl Explainer for Responder {
 impl Inquiry<'_> {
     /// The DNS name that a text stands for. Otherwise adds a finding and returns `None`.
     async fn dns_name(&mut self, text: &str) -> Option<Name> {
-        let settings = &*self.responder.settings;
+        let settings = self.settings;
         let (domain, subject) = (settings.domain.to_string(), |name: &Name| question::parse(name, settings).subject);
         let written = dns::domain(text).ok();
         // A single label is a service, even if the domain has the same name.
@@ -84,7 +88,7 @@ impl Inquiry<'_> {
     }
 
     async fn examine(&mut self, name: &Name) -> Result<(), Denial> {
-        let (settings, rights) = (&*self.responder.settings, self.rights);
+        let (settings, rights) = (self.settings, self.rights);
         let subject = question::parse(name, settings).subject;
         self.facts.name = name.to_string().trim_end_matches('.').into();
         let (resource, asked, datacenter) = match &subject {
@@ -150,8 +154,9 @@ impl Inquiry<'_> {
     async fn ask(&self, name: &Name) -> (&'static str, bool) {
         for record_type in [RecordType::A, RecordType::AAAA, RecordType::SRV, RecordType::PTR] {
             let mut query = Message::query();
+            query.metadata.recursion_desired = true;
             query.add_query(Query::query(name.clone(), record_type));
-            let response = self.responder.rehearse(&query.to_vec().unwrap_or_default()).await;
+            let response = self.responder.resolve(&query.to_vec().unwrap_or_default(), Client::AGENT).await;
             let Some(response) = response.and_then(|response| Message::from_vec(&response).ok()) else {
                 return ("SERVFAIL", false);
             };
@@ -199,7 +204,7 @@ impl Inquiry<'_> {
                 return reads.backend.copy(&reads.reader, &topic).await.map_err(|error| unavailable(&error));
             }
         }
-        let datacenter = self.facts.datacenter.clone().unwrap_or_else(|| self.responder.settings.datacenter.clone());
+        let datacenter = self.facts.datacenter.clone().unwrap_or_else(|| self.settings.datacenter.clone());
         match reads.look_up(&Lookup { datacenter: datacenter.clone(), subject }, token).await {
             Ok(rows) => rows.map(|rows| Arc::new(rows.state)).ok_or(Finding::NoDatacenter(datacenter)),
             Err(error) => Err(unavailable(&error)),
@@ -207,7 +212,7 @@ impl Inquiry<'_> {
     }
 
     fn uses_view(&self) -> bool {
-        self.facts.datacenter.is_none() && !self.responder.reader.is_withheld()
+        self.facts.datacenter.is_none() && !self.responder.reads.reader.is_withheld()
     }
 
     fn sees_any(&self, state: &State, service: &str) -> bool {
@@ -232,11 +237,11 @@ impl Inquiry<'_> {
                 self.rows(LookupSubject::Service(service.clone()), &responder.reads.authority.dns_credential()).await?
             }
         };
-        let remote = self.facts.datacenter.as_ref().map(|datacenter| responder.settings.of_datacenter(datacenter));
+        let remote = self.facts.datacenter.as_ref().map(|datacenter| self.settings.of_datacenter(datacenter));
         let rights = responder.rights().filter(|_| remote.is_none());
         let (tag, port) = (self.facts.tag.as_deref(), self.facts.port.as_deref());
         let selection = Selection { service: &service, tag, port, rights: rights.as_deref() };
-        let (standings, policies) = selection.judge(&of_dns, remote.as_ref().unwrap_or(&responder.settings));
+        let (standings, policies) = selection.judge(&of_dns, remote.as_ref().unwrap_or(self.settings));
         let mut standings = standings.into_iter().peekable();
         for instance in of_caller.instances(&service) {
             // Both lists have the same order.
@@ -260,7 +265,7 @@ impl Inquiry<'_> {
             return Ok(());
         }
         if self.uses_view() {
-            let state = self.responder.reader.load_full();
+            let state = self.responder.reads.reader.load_full();
             let names = state.nodes().map(|node| node.name.as_str());
             let names = names.filter(|name| self.rights.allow(Resource::Node, Level::Read, name));
             self.facts.similar = similar(name, names).into_iter().map(String::from).collect();
@@ -269,7 +274,7 @@ impl Inquiry<'_> {
     }
 
     fn query(&mut self, name: &SmolStr) -> Result<(), Finding> {
-        let state = self.responder.reader.load_full();
+        let state = self.responder.reads.reader.load_full();
         match state.find_query(name) {
             _ if !self.uses_view() => Ok(()),
             Ok(Some(query)) => Err(Finding::Query(query.service.service.clone())),

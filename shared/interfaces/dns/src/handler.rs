@@ -20,7 +20,8 @@ use lictor_registry::state::State;
 use rand::Rng;
 
 use super::{
-    answer::{AnswerSource, DnsAnswer, Order, answer_in, answer_query},
+    answer::{AnswerSource, DnsAnswer, Order, answer_in, answer_query, may_resolve},
+    follow::Follow,
     partial_view::MissingData,
     recursor::ForwardedQuery,
     truncate::{Envelope, Limit, fit},
@@ -42,6 +43,8 @@ pub enum Transport {
     Tcp,
     /// TLS, HTTPS or QUIC: as TCP, with padding on request.
     Encrypted,
+    /// A query that this agent makes for itself or for an alias: as TCP.
+    Internal,
 }
 
 /// The next step for a packet.
@@ -66,9 +69,9 @@ pub(super) struct Reply {
 /// A query that needs another server.
 #[derive(Debug)]
 pub(super) enum Wait {
-    /// Recursors answer the whole query.
+    /// Local names or recursors answer the whole query.
     Forward(Box<Forward>),
-    /// Recursors resolve the names that the answer refers to.
+    /// The answer refers to names that need further queries.
     Follow(Box<Follow>),
     /// Another datacenter answers.
     RemoteQuery(Box<PendingRemoteQuery>),
@@ -100,6 +103,7 @@ pub(super) struct PendingRemoteQuery {
     answer: DnsAnswer,
     limit: Limit,
     asker: Option<IpAddr>,
+    is_stub: bool,
 }
 
 /// A query for the recursors.
@@ -111,14 +115,6 @@ pub(super) struct Forward {
     envelope: Envelope,
     /// Whether the name exists whatever the recursors answer, because our domains have a name at or below it.
     exists: bool,
-}
-
-/// An answer that refers to names outside our domains.
-#[derive(Debug)]
-pub(super) struct Follow {
-    envelope: Envelope,
-    answer: DnsAnswer,
-    limit: Limit,
 }
 
 /// Answers a packet without recursors: a query that needs one fails, and records that only a recursor has are omitted.
@@ -164,11 +160,14 @@ pub(super) fn evaluate_query(
     order.most = limit.most_answers() + 1;
     let subnet = edns.as_ref().and_then(client_subnet);
     order.asker = subnet.map(|subnet| subnet.addr());
+    let is_for_address = matches!(query.query_type, RecordType::A | RecordType::AAAA);
+    order.is_stub = is_for_address && header.metadata.recursion_desired && edns.is_none();
     let evaluated = match &edns {
         Some(edns) if edns.version() > 0 => Err(ResponseCode::BADVERS),
         _ if !matches!(query.query_class, DNSClass::IN | DNSClass::ANY) => Err(ResponseCode::Refused),
         _ => Ok(answer_in(state, settings, &query.name, query.query_type, order)),
     };
+    let is_forwarded = evaluated.as_ref().is_ok_and(|answer| answer.is_elsewhere && may_resolve(settings, &query.name));
     envelope.query = Some(query);
     envelope.edns = edns.as_ref().map(|asked| {
         let mut edns = Edns::new();
@@ -187,22 +186,19 @@ pub(super) fn evaluate_query(
             let incomplete = IncompleteAnswer { packet: packet.to_vec(), missing, envelope };
             Some(Step::Wait(Wait::MissingData(Box::new(incomplete))))
         }
-        Ok(answer) if answer.is_elsewhere && envelope.metadata.recursion_available => {
-            match ForwardedQuery::read(packet, &header.metadata, edns.as_ref()) {
-                Some(asked) => {
-                    let exists = answer.code == ResponseCode::NoError;
-                    let forward = Forward { asked, limit: limit.bytes, envelope, exists };
-                    Some(Step::Wait(Wait::Forward(Box::new(forward))))
-                }
-                None => envelope.refuse(ResponseCode::FormErr).map(Reply::once),
+        Ok(answer) if is_forwarded => match ForwardedQuery::read(packet, &header.metadata, edns.as_ref()) {
+            Some(asked) => {
+                let exists = answer.code == ResponseCode::NoError;
+                let forward = Forward { asked, limit: limit.bytes, envelope, exists };
+                Some(Step::Wait(Wait::Forward(Box::new(forward))))
             }
-        }
-        Ok(answer) if !answer.outside.is_empty() && envelope.metadata.recursion_available => {
-            Some(Step::Wait(Wait::Follow(Box::new(Follow { envelope, answer, limit }))))
-        }
+            None => envelope.refuse(ResponseCode::FormErr).map(Reply::once),
+        },
+        Ok(answer) if !answer.unresolved.is_empty() => envelope.complete(answer, limit),
         Ok(mut answer) => {
             if let Some(lookup) = answer.lookup.take() {
-                let pending = PendingRemoteQuery { lookup, envelope, answer, limit, asker: order.asker };
+                let pending =
+                    PendingRemoteQuery { lookup, envelope, answer, limit, asker: order.asker, is_stub: order.is_stub };
                 return Some(Step::Wait(Wait::RemoteQuery(Box::new(pending))));
             }
             let message = envelope.send(&answer, limit)?;
@@ -216,7 +212,7 @@ pub(super) fn evaluate_query(
 
 impl Reply {
     /// A response that must not be cached.
-    fn once(message: Vec<u8>) -> Step {
+    pub(super) fn once(message: Vec<u8>) -> Step {
         Step::Reply(Self { message, basis: None, ordered: 0 })
     }
 }
@@ -227,36 +223,51 @@ fn code(message: &[u8]) -> u16 {
 }
 
 impl Wait {
-    /// The response if no recursor is asked.
+    /// The response if there are no recursors and no other datacenters.
     pub(super) fn give_up(self) -> Option<Vec<u8>> {
         match self {
-            Self::Forward(forward) => forward.fail(),
-            Self::Follow(follow) => follow.finish(&[]),
             Self::RemoteQuery(question) => question.give_up(),
+            other => other.fail(),
+        }
+    }
+
+    /// The response if the query cannot wait.
+    pub(super) fn fail(self) -> Option<Vec<u8>> {
+        match self {
+            Self::Forward(forward) => forward.fail(),
+            Self::Follow(follow) => follow.send(),
+            Self::RemoteQuery(question) => question.fail(),
             Self::MissingData(incomplete) => incomplete.fail(),
         }
     }
 }
 
-impl Wait {
-    /// The response for a client without recursion.
-    pub(super) fn refuse(self) -> Option<Vec<u8>> {
-        match self {
-            Self::Forward(mut forward) => {
-                forward.envelope.metadata.recursion_available = false;
-                if forward.exists {
-                    forward.envelope.metadata.authoritative = true;
-                    return forward.envelope.refuse(ResponseCode::NoError);
-                }
-                forward.envelope.edns = None;
-                forward.envelope.refuse(ResponseCode::Refused)
-            }
-            other => other.give_up(),
-        }
-    }
-}
-
 impl Forward {
+    pub(super) fn query(&self) -> Option<&Query> {
+        self.envelope.query.as_ref()
+    }
+
+    /// The response for a client without recursion.
+    pub(super) fn refuse(mut self) -> Option<Vec<u8>> {
+        self.envelope.metadata.recursion_available = false;
+        if self.exists {
+            self.envelope.metadata.authoritative = true;
+            return self.envelope.refuse(ResponseCode::NoError);
+        }
+        self.envelope.edns = None;
+        self.envelope.refuse(ResponseCode::Refused)
+    }
+
+    /// Continues with the answer for a local name. As from a recursor, the client gets all records or a truncated response.
+    pub(super) fn answer_locally(mut self, mut answer: DnsAnswer) -> Option<Step> {
+        if self.exists {
+            answer.code = ResponseCode::NoError;
+        }
+        // An alias of a large service gets a selection of its instances, as the service's own name does.
+        self.envelope.mark_cut |= answer.unresolved.is_empty();
+        self.envelope.complete(answer, Limit { answers: usize::MAX, bytes: self.limit })
+    }
+
     /// Adapts a recursor's response for the client.
     pub(super) fn pass_on(&self, mut message: Vec<u8>) -> Vec<u8> {
         if self.exists && code(&message) == u16::from(ResponseCode::NXDomain) {
@@ -283,12 +294,17 @@ impl PendingRemoteQuery {
     }
 
     /// Builds the response from the other datacenter's data. Names in it belong to that datacenter.
-    pub(super) fn finish(self, rows: &RemoteRows, settings: &Settings) -> Option<Vec<u8>> {
+    pub(super) fn finish(self, rows: &RemoteRows, settings: &Settings) -> Option<Step> {
         let datacenter = if rows.datacenter.is_empty() { &self.lookup.datacenter } else { &rows.datacenter };
         let settings = settings.of_datacenter(datacenter);
-        let Some(query) = self.envelope.query.as_ref() else { return self.fail() };
-        let mut order = Order::new(rand::rng(), None);
-        (order.most, order.asker) = (self.limit.most_answers() + 1, self.asker);
+        let query = self.envelope.query.as_ref()?;
+        let mut order = Order {
+            most: self.limit.most_answers() + 1,
+            asker: self.asker,
+            is_stub: self.is_stub,
+            has_only_subject: true,
+            ..Order::new(rand::rng(), None)
+        };
         let answer = match &self.lookup {
             // The queried name contains no datacenter, or a different one.
             Lookup { subject: LookupSubject::Query(name, _), .. } => {
@@ -296,26 +312,7 @@ impl PendingRemoteQuery {
             }
             _ => answer_in(&rows.state, &settings, &query.name, query.query_type, &mut order),
         };
-        self.envelope.send(&answer, self.limit)
-    }
-}
-
-impl Follow {
-    /// The queries for the recursors. Clients that query SRV or ANY get addresses.
-    pub(super) fn questions(&self) -> Vec<ForwardedQuery> {
-        let asked = self.envelope.query.as_ref().map_or(RecordType::A, |query| query.query_type);
-        let kind = if matches!(asked, RecordType::SRV | RecordType::ANY) { RecordType::A } else { asked };
-        self.answer.outside.iter().map(|name| ForwardedQuery::ours(name, kind)).collect()
-    }
-
-    /// Adds the recursors' records to the response: after an alias in the answer section, for an
-    /// SRV target in the additional section.
-    pub(super) fn finish(mut self, evaluated: &[Vec<u8>]) -> Option<Vec<u8>> {
-        let is_service = self.envelope.query.as_ref().is_some_and(|query| query.query_type == RecordType::SRV);
-        let to = if is_service { &mut self.answer.additional } else { &mut self.answer.answers };
-        let messages = evaluated.iter().filter_map(|message| Message::from_vec(message).ok());
-        to.extend(messages.flat_map(|message| message.answers).filter(|record| record.dns_class == DNSClass::IN));
-        self.envelope.send(&self.answer, self.limit)
+        self.envelope.complete(answer, self.limit)
     }
 }
 
@@ -346,14 +343,22 @@ fn client_subnet(edns: &Edns) -> Option<ClientSubnet> {
 fn limit(transport: Transport, edns: Option<&Edns>, settings: &Settings) -> Limit {
     let takes = edns.map_or(UDP_BYTES, Edns::max_payload).clamp(UDP_BYTES, MAX_UDP_BYTES);
     match transport {
-        Transport::Tcp | Transport::Encrypted => Limit { answers: usize::MAX, bytes: u16::MAX },
+        Transport::Tcp | Transport::Encrypted | Transport::Internal => Limit { answers: usize::MAX, bytes: u16::MAX },
         Transport::Udp if takes == UDP_BYTES => Limit { answers: settings.udp_answer_limit, bytes: takes },
         Transport::Udp => Limit { answers: usize::MAX, bytes: takes },
     }
 }
 
 impl Envelope {
-    fn send(mut self, answer: &DnsAnswer, limit: Limit) -> Option<Vec<u8>> {
+    /// The next step for an answer that is not cached.
+    fn complete(self, answer: DnsAnswer, limit: Limit) -> Option<Step> {
+        if answer.unresolved.is_empty() {
+            return self.send(&answer, limit).map(Reply::once);
+        }
+        Some(Step::Wait(Wait::Follow(Box::new(Follow { envelope: self, answer, limit }))))
+    }
+
+    pub(super) fn send(mut self, answer: &DnsAnswer, limit: Limit) -> Option<Vec<u8>> {
         self.metadata.response_code = answer.code;
         self.metadata.authoritative = answer.authoritative;
         self.metadata.recursion_available |= answer.recursion_available;

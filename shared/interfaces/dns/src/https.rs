@@ -34,7 +34,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     handler::{QUESTION_BYTES, Transport},
-    server::{Outcome, Responder},
+    responder::{Outcome, Responder},
     streams::{IDLE_ENCRYPTED, MAX_WAITING, MESSAGE_TIMEOUT},
 };
 
@@ -46,7 +46,12 @@ const DNS_MESSAGE: HeaderValue = HeaderValue::from_static("application/dns-messa
 const HEADERS_BYTES: u32 = 16 * 1024;
 
 /// Serves a connection until it ends.
-pub(super) async fn serve(stream: IncomingConnection, responder: Responder, open_queries: Capacity, client: IpAddr) {
+pub(super) async fn serve(
+    stream: IncomingConnection,
+    responder: Arc<Responder>,
+    open_queries: Capacity,
+    client: IpAddr,
+) {
     let stopping = responder.tasks.stopping();
     let requests = Arc::new(RequestCount::default());
     let (responder, counted) = (Arc::new(responder), requests.clone());
@@ -131,7 +136,7 @@ impl Drop for RequestInProgress {
 type Refused = (StatusCode, &'static str);
 
 async fn respond(
-    responder: &Responder,
+    responder: &Arc<Responder>,
     request: Request<Incoming>,
     client: IpAddr,
 ) -> Result<Response<Full<Bytes>>, Refused> {

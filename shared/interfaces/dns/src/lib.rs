@@ -10,17 +10,18 @@
 //! - `datagrams` receives and sends UDP packets in batches, and `response_cache` caches UDP responses.
 //! - `connections` accepts connections, `streams` serves DNS over TCP and TLS, `https` serves DNS over HTTPS, and
 //!   `quic` serves DNS over QUIC.
-//! - `server` binds the sockets and answers the packets from all of them.
+//! - `server` binds the sockets, `responder` answers the packets from all of them, and `follow` resolves the targets of aliases.
+//! - `interface` holds the current `setup`, which follows from the settings and their `files`.
 //! - `explain` finds out why a name has an answer or not, for `lictor why`.
 //!
-//! `hickory-proto` parses messages; the socket loops are our own. `hickory-server` spawns a task per packet, accepts
+//! `hickory-proto` parses messages; the socket loops are our own. The listener of `hickory-server` spawns a task per packet, accepts
 //! any number of TCP connections, spins when file descriptors run out, allocates by a packet's question count before
 //! reading the questions, and logs two lines at info level per query.
 //!
 //! A prepared query with `_ip` measures distances from the client address that a resolver sends (RFC 7871). The source
 //! address of the packet is not used, since queries usually come from this host.
 //!
-//! Names outside our domain are sent to the configured `recursor`s. Without recursors, or for clients outside
+//! Names outside our domain are `local` names, or go to a `recursor`. Without either, or for clients outside
 //! `recursion_networks`, they are refused (`access_limits`, which also implements response rate limiting). If the view
 //! is too old (`freshness`), queries for our names get SERVFAIL.
 //!
@@ -30,12 +31,17 @@
 mod access_limits;
 mod address;
 mod answer;
+mod client;
 mod connections;
 mod datagrams;
 mod explain;
+mod files;
+mod follow;
 mod freshness;
 mod handler;
 mod https;
+mod interface;
+mod local;
 mod message;
 mod options;
 mod other_datacenters;
@@ -45,8 +51,10 @@ mod quic;
 mod received;
 mod records;
 mod recursor;
+mod responder;
 mod response_cache;
 mod server;
+mod setup;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -57,10 +65,13 @@ use std::net::SocketAddr;
 pub use self::{
     answer::{DnsAnswer, answer},
     explain::explainer,
+    files::{FileError, LoadedSettings},
     handler::{Transport, answer_packet},
+    interface::DnsInterface,
     partial_view::MissingData,
     question::{ParsedName, Subject},
-    recursor::LoopFinder,
+    recursor::RecursorFault,
+    responder::Responder,
     response_cache::DnsResponseCache,
     server::{Bound, bind, bind_https, bind_quic, bind_tls, serve},
 };

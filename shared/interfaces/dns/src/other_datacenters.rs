@@ -1,60 +1,44 @@
 //! DNS queries that need a server: for other datacenters, and for data that this node's view lacks.
 //!
-//! At most [`MAX_WAITING`] of one client run at a time; further ones get SERVFAIL immediately. An unreachable datacenter results
-//! in SERVFAIL, an unknown one in NXDOMAIN.
+//! An unreachable datacenter results in SERVFAIL, an unknown one in NXDOMAIN.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use lictor_acl::Credential;
 use lictor_config::dns::Settings;
 use lictor_consul_json::remote::RemoteRows;
-use lictor_net::limits::{Capacity, Claimant, Lease};
 use lictor_reads::{Lookup, LookupError, Reads};
-use lictor_telemetry::metrics::ExceededLimit;
 use tokio::time::timeout;
 
-use super::handler::PendingRemoteQuery;
+use super::handler::{PendingRemoteQuery, Reply, Step};
 
-/// Limit on the concurrent lookups of one client. All together get twice as many.
-const MAX_WAITING: usize = 512;
 /// Timeout of one query.
 const LIMIT: Duration = Duration::from_secs(3);
 
-/// Limits the lookups of all sockets. Cheap to clone.
-#[derive(Clone)]
-pub(super) struct RemoteLookups {
-    reads: Arc<Reads>,
-    permits: Capacity,
-}
-
-/// A permit for the lookups of one query.
-pub(super) struct LookupPermit {
-    pub reads: Arc<Reads>,
-    _permit: Lease,
-}
-
-impl RemoteLookups {
-    pub fn new(reads: Arc<Reads>) -> Self {
-        Self { reads, permits: Capacity::new(ExceededLimit::DnsQueries, 2 * MAX_WAITING, MAX_WAITING) }
+/// Returns the next step, within the time limit.
+pub(super) async fn answer(query: PendingRemoteQuery, reads: &Reads, settings: &Settings) -> Option<Step> {
+    // A search list makes `db.service.consul.consul`, and musl ends its search at a failure. Only a server can tell whether a datacenter
+    // really has the name of the domain.
+    let is_from_search_list = is_domain(&query.lookup.datacenter, settings);
+    if is_from_search_list && reads.backend.leader().is_none() {
+        return query.give_up().map(Reply::once);
     }
-
-    /// Acquires a permit; `None` if too many queries are waiting.
-    pub fn query_permit(&self, claimant: Claimant) -> Option<LookupPermit> {
-        Some(LookupPermit { _permit: self.permits.take(claimant, 1).ok()?, reads: self.reads.clone() })
+    match timeout(LIMIT, look_up(reads, &query.lookup, &reads.authority.dns_credential())).await {
+        Ok(Ok(Some(rows))) => query.finish(&rows, settings),
+        Ok(Err(_)) | Err(_) if !is_from_search_list => query.fail().map(Reply::once),
+        _ => query.give_up().map(Reply::once),
     }
 }
 
-impl LookupPermit {
-    /// Returns the response message, within the time limit.
-    pub async fn reply(self, question: PendingRemoteQuery, settings: &Settings, by: Credential) -> Option<Vec<u8>> {
-        match timeout(LIMIT, self.look_up(&question.lookup, &by)).await {
-            Ok(Ok(Some(rows))) => question.finish(&rows, settings),
-            Ok(Ok(None)) => question.give_up(),
-            Ok(Err(_)) | Err(_) => question.fail(),
-        }
-    }
+fn is_domain(datacenter: &str, settings: &Settings) -> bool {
+    let mut domains = settings.alt_domain.iter().chain([&settings.domain]);
+    domains.any(|domain| domain.iter().all(|label| label.eq_ignore_ascii_case(datacenter.as_bytes())))
+}
 
-    pub async fn look_up(&self, lookup: &Lookup, by: &Credential) -> Result<Option<RemoteRows>, LookupError> {
-        self.reads.look_up(lookup, by).await.inspect_err(|error| tracing::debug!(%error, ?lookup, "DNS: lookup failed"))
-    }
+pub(super) async fn look_up(
+    reads: &Reads,
+    lookup: &Lookup,
+    by: &Credential,
+) -> Result<Option<RemoteRows>, LookupError> {
+    reads.look_up(lookup, by).await.inspect_err(|error| tracing::debug!(%error, ?lookup, "DNS: lookup failed"))
 }

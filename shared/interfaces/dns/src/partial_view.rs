@@ -14,7 +14,7 @@ use lictor_registry::{
 };
 use smol_str::SmolStr;
 
-use super::{other_datacenters::LookupPermit, question::Subject};
+use super::{other_datacenters::look_up, question::Subject};
 
 /// Data that an answer needs and the state does not have.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,16 +58,16 @@ impl MissingData {
     }
 
     /// Gets the data, and returns a state with it. `None` if no server answers.
-    pub(super) async fn get(self, permit: &LookupPermit, by: &Credential, has_recursors: bool) -> Option<Arc<State>> {
-        let Reads { reader, backend, settings, .. } = &*permit.reads;
+    pub(super) async fn get(self, reads: &Reads, by: &Credential, has_other_names: bool) -> Option<Arc<State>> {
+        let Reads { reader, backend, settings, .. } = reads;
         match self {
             Self::Copy(topic) => backend.copy(reader, &topic).await.ok(),
             Self::Rows(subject) => {
                 let lookup = Lookup { datacenter: settings.datacenter.as_str().into(), subject };
-                match permit.look_up(&lookup, by).await {
+                match look_up(reads, &lookup, by).await {
                     Ok(rows) => Some(Arc::new(rows?.state)),
                     // Most addresses are not in the registry. The recursors must still be asked about them.
-                    Err(_) if has_recursors && matches!(lookup.subject, LookupSubject::Address(_)) => {
+                    Err(_) if has_other_names && matches!(lookup.subject, LookupSubject::Address(_)) => {
                         Some(Arc::new(reader.load().assume_whole()))
                     }
                     Err(_) => None,

@@ -23,7 +23,7 @@ use super::{
     connections::ConnectionLimits,
     handler::{QUESTION_BYTES, Transport},
     options,
-    server::{Outcome, Responder},
+    responder::{Outcome, Responder},
     streams::{IDLE_ENCRYPTED, MAX_WAITING, MESSAGE_TIMEOUT},
 };
 
@@ -44,7 +44,7 @@ pub(super) async fn serve(
     address: SocketAddr,
     tls: &Tls,
     limits: &ConnectionLimits,
-    responder: &Responder,
+    responder: &Arc<Responder>,
 ) -> Result<(), Error> {
     let stopping = responder.tasks.stopping();
     let failed = |reason| Error::Socket { address, protocol: "UDP", reason };
@@ -99,7 +99,7 @@ fn configuration(tls: &rustls::ServerConfig) -> io::Result<Arc<ServerConfig>> {
 async fn accept(
     incoming: Incoming,
     config: Option<Arc<ServerConfig>>,
-    responder: &Responder,
+    responder: &Arc<Responder>,
     open_queries: &Capacity,
 ) -> io::Result<()> {
     let Some(config) = config else {
@@ -131,7 +131,7 @@ async fn answer(
     connection: &Connection,
     mut from: RecvStream,
     mut to: SendStream,
-    responder: &Responder,
+    responder: &Arc<Responder>,
     client: IpAddr,
 ) -> io::Result<()> {
     let message = timeout(MESSAGE_TIMEOUT, from.read_to_end(usize::from(QUESTION_BYTES) + 2)).await?;

@@ -22,7 +22,7 @@
 //! time, and evicts entries without a hit since they were last examined (second chance). So a flood of distinct queries
 //! does not evict anything, and a flood of repeated ones evicts mainly its own entries.
 //!
-//! Each UDP thread (`datagrams`) has its own cache, so there are no locks. `server` and the recursors do not use it.
+//! Each UDP thread (`datagrams`) has its own cache, so there are no locks. Connections and the recursors do not use it.
 
 use std::{
     collections::{HashMap, VecDeque},

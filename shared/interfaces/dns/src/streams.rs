@@ -22,7 +22,7 @@ use tokio::{
 use super::{
     handler::Transport,
     received::Received,
-    server::{Outcome, Responder},
+    responder::{Outcome, Responder},
 };
 
 /// Timeout for the next query on a plain connection.
@@ -42,7 +42,7 @@ pub(super) async fn serve(
     from: impl AsyncRead + Unpin,
     to: impl AsyncWrite + Unpin + Send + 'static,
     transport: Transport,
-    responder: &Responder,
+    responder: &Arc<Responder>,
     client: IpAddr,
 ) -> io::Result<()> {
     let to = Arc::new(Mutex::new(to));
@@ -56,7 +56,7 @@ async fn answer_all(
     from: impl AsyncRead + Unpin,
     to: &Arc<Mutex<impl AsyncWrite + Unpin + Send + 'static>>,
     transport: Transport,
-    responder: &Responder,
+    responder: &Arc<Responder>,
     client: IpAddr,
 ) -> io::Result<()> {
     let idle = if transport == Transport::Encrypted { IDLE_ENCRYPTED } else { IDLE_PLAIN };

@@ -1,7 +1,8 @@
 //! Fits a response into the client's limits on records and bytes.
 //!
 //! Records are removed from the end of the answer section, whose order is random, together with the additional records
-//! that only they need. TC is set only if the operator enabled that, or if no record fits.
+//! that only they need. TC is set only if the operator enabled that, or if no record fits. Aliases do not count as such a record: a C library
+//! does not follow them.
 
 use std::collections::HashSet;
 
@@ -54,7 +55,9 @@ pub(super) struct Envelope {
 /// # Errors
 /// A record cannot be encoded.
 pub(super) fn fit(envelope: &Envelope, answer: &DnsAnswer, limit: Limit) -> Result<Vec<u8>, ProtoError> {
-    let most = answer.answers.len().min(limit.answers.max(1));
+    let aliases = answer.answers.iter().take_while(|record| matches!(record.data, RData::CNAME(_))).count();
+    let least = answer.answers.len().min(aliases + 1);
+    let most = answer.answers.len().min(limit.answers).max(least);
     let written = match envelope.attempt(answer, most, limit.bytes)? {
         Written::Whole(message) => return Ok(message),
         Written::Cut { answers } => answers,
@@ -63,7 +66,7 @@ pub(super) fn fit(envelope: &Envelope, answer: &DnsAnswer, limit: Limit) -> Resu
     // estimate needs few attempts, however many answers there are.
     let additional = ADDRESS_BYTES * answer.additional.len() / answer.answers.len().max(1);
     let guess = usize::from(limit.bytes) / (usize::from(limit.bytes) / written.max(1) + additional).max(1);
-    let (mut fits, mut fails, mut best) = (0, most.min(written + 1), None);
+    let (mut fits, mut fails, mut best) = (least.saturating_sub(1), most.min(written + 1), None);
     let mut next = guess;
     for attempt in 1.. {
         if fits + 1 >= fails {
@@ -82,7 +85,7 @@ pub(super) fn fit(envelope: &Envelope, answer: &DnsAnswer, limit: Limit) -> Resu
         return Ok(message);
     }
     let bare = DnsAnswer { additional: Vec::new(), ..answer.clone() };
-    match envelope.attempt(&bare, most.min(1), limit.bytes)? {
+    match envelope.attempt(&bare, least, limit.bytes)? {
         Written::Whole(message) => Ok(message),
         Written::Cut { .. } => envelope.nothing(limit.bytes),
     }
@@ -94,7 +97,7 @@ impl Envelope {
         let cut = count < answer.answers.len();
         let answers = &answer.answers[..count];
         let authority = if cut { &[][..] } else { &answer.authority };
-        let needed = if cut { targets(answers) } else { HashSet::new() };
+        let needed = if cut { targets(answers, &answer.additional) } else { HashSet::new() };
         let additional = answer.additional.iter().filter(|record| !cut || needed.contains(&record.name));
         let mut written = self.write(answers, authority, additional, bytes)?;
         if let Written::Whole(message) = &mut written
@@ -136,14 +139,20 @@ fn mark(message: &mut [u8]) {
     }
 }
 
-/// The names that the records refer to.
-fn targets(records: &[Record]) -> HashSet<&Name> {
-    records
-        .iter()
-        .filter_map(|record| match &record.data {
-            RData::SRV(data) => Some(&data.target),
-            RData::NS(data) => Some(&data.0),
-            _ => None,
-        })
-        .collect()
+/// The names that the records refer to, also through the aliases among the additional records.
+fn targets<'r>(records: &'r [Record], additional: &'r [Record]) -> HashSet<&'r Name> {
+    let target = |record: &'r Record| match &record.data {
+        RData::SRV(data) => Some(&data.target),
+        RData::NS(data) => Some(&data.0),
+        _ => None,
+    };
+    let mut names: HashSet<&Name> = records.iter().filter_map(target).collect();
+    for record in additional {
+        if let RData::CNAME(alias) = &record.data
+            && names.contains(&record.name)
+        {
+            names.insert(&alias.0);
+        }
+    }
+    names
 }

@@ -1,4 +1,4 @@
-//! Requests that concern the whole process: reload the configuration, leave the cluster.
+//! Requests that concern the whole process: reload the configuration, empty the cache of DNS, leave the cluster.
 //!
 //! Handlers and signals send them; the agent's main loop executes them.
 
@@ -12,6 +12,8 @@ const WAITING_REQUESTS: usize = 8;
 pub enum Request {
     /// Reload the configuration and apply the settings that can change at runtime.
     Reload(oneshot::Sender<Result<(), String>>),
+    /// Forget the responses of the recursors.
+    FlushDns(oneshot::Sender<Result<(), String>>),
     /// Leave the cluster gracefully, then stop.
     Leave(oneshot::Sender<Result<(), String>>),
 }
@@ -36,6 +38,14 @@ impl Control {
     /// A message that names the invalid file or key; nothing was changed.
     pub async fn reload(&self) -> Result<(), String> {
         self.ask(Request::Reload).await
+    }
+
+    /// Empties the cache of the recursors' responses.
+    ///
+    /// # Errors
+    /// The agent is busy or stopping.
+    pub async fn flush_dns(&self) -> Result<(), String> {
+        self.ask(Request::FlushDns).await
     }
 
     /// Leaves the cluster. Returns when the other members are notified, shortly before the process stops.

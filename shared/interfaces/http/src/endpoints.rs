@@ -248,6 +248,8 @@ endpoints! {
         Local "Changes the status of a failed member to left." query "wan prune" => [200, 500];
     PUT "/v1/agent/reload" => agent::reload, OwnAgent(Writes),
         Local "Reloads the configuration and applies the settings that do not require a restart." => [200, 500];
+    PUT "/v1/lictor/dns/flush" => agent::flush_dns, OwnAgent(Writes),
+        Local "Empties the agent's cache of the recursors' responses." => [200, 500];
     GET "/" => page::root, Open,
         Plain "Redirects to the web page, or reports that it is disabled." => [200: Text, 301];
     GET "/ui" => page::root, Open,

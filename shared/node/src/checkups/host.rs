@@ -6,19 +6,17 @@ use std::{
     path::Path,
 };
 
-use lictor_config::Config;
+use lictor_config::{Config, dns};
 use lictor_doctor::{Kind, Symptom};
+use lictor_net::resolve::{DNS_PORT, RESOLVER_FILE, listed_servers};
 use lictor_telemetry::host;
 
 /// A disk is nearly full with less than a tenth and less than this many bytes free. At a tenth of that, it is an error.
 const ENOUGH_BYTES: u64 = 5 << 30;
-const RESOLVER_FILE: &str = "/etc/resolv.conf";
-/// The only port that this file can name.
-const RESOLVER_PORT: u16 = 53;
 
-pub(super) fn symptoms(config: &Config) -> Vec<Symptom> {
-    let resolves_all = config.dns.recursors.iter().any(|recursor| recursor.domain.is_root());
-    let may_be_named = !resolves_all && config.listen.dns.iter().any(|address| address.port() == RESOLVER_PORT);
+pub(super) fn symptoms(config: &Config, dns: &dns::Settings) -> Vec<Symptom> {
+    let resolves_all = dns.recursors.iter().any(|recursor| recursor.domain.is_root());
+    let may_be_named = !resolves_all && config.listen.dns.iter().any(|address| address.port() == DNS_PORT);
     let is_dead_end =
         may_be_named && fs::read_to_string(RESOLVER_FILE).is_ok_and(|file| names_only(&file, &config.listen.dns));
     let summary = "Hosts resolve only the registry's names: resolv.conf names only the agent, which has no recursor";
@@ -38,12 +36,11 @@ fn disk(directory: &Path) -> Option<Symptom> {
 
 /// Whether the text of a `resolv.conf` names servers, and only these.
 fn names_only(file: &str, own: &[SocketAddr]) -> bool {
-    let server = |line: &str| line.strip_prefix("nameserver")?.split_whitespace().next()?.parse::<IpAddr>().ok();
     let is_own = |server: &IpAddr| {
         let serves = |own: &SocketAddr| own.ip() == *server || (own.ip().is_unspecified() && server.is_loopback());
-        own.iter().filter(|own| own.port() == RESOLVER_PORT).any(serves)
+        own.iter().filter(|own| own.port() == DNS_PORT).any(serves)
     };
-    let servers: Vec<IpAddr> = file.lines().filter_map(server).collect();
+    let servers = listed_servers(file);
     !servers.is_empty() && servers.iter().all(is_own)
 }
 

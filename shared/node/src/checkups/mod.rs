@@ -16,7 +16,7 @@ use lictor_base::{
     time::{Time, moment},
 };
 use lictor_config::Config;
-use lictor_dns::LoopFinder;
+use lictor_dns::{DnsInterface, RecursorFault};
 use lictor_doctor::{CHECKUP_PATH, Checkup, Kind, Notices, REPEAT, Receipt, Symptom};
 use lictor_http::Context;
 use lictor_net::tls::Tls;
@@ -37,7 +37,7 @@ pub(super) struct Examiner {
     pub config: Arc<Config>,
     pub context: Arc<Context>,
     pub tls: Arc<Tls>,
-    pub loops: LoopFinder,
+    pub dns: Arc<DnsInterface>,
     pub notices: Notices,
     pub link: LeaderLink,
 }
@@ -58,7 +58,7 @@ impl Examiner {
         tasks.spawn_loop("checkups", self.run(announced));
     }
 
-    async fn run(mut self, datacenters: watch::Sender<Vec<String>>) {
+    async fn run(self, datacenters: watch::Sender<Vec<String>>) {
         let mut last = None;
         let mut due = Instant::now();
         let mut failures = 0;
@@ -95,9 +95,10 @@ impl Examiner {
         receipt.inspect_err(|error| tracing::debug!(error, "cannot report the checkup")).ok()
     }
 
-    async fn examine(&mut self) -> Checkup {
+    async fn examine(&self) -> Checkup {
         let config = self.config.clone();
-        let mut symptoms = detached("checkup", move || host::symptoms(&config)).await.unwrap_or_default();
+        let dns = self.dns.settings();
+        let mut symptoms = detached("checkup", move || host::symptoms(&config, &dns)).await.unwrap_or_default();
         let (config, context) = (&self.config, &self.context);
         symptoms.extend(ports::symptoms(config, context, &self.tls));
         let notices = self.notices.all();
@@ -112,16 +113,23 @@ impl Examiner {
             let remedy = r#"Add backup { interval = "1h" } to their files, and restart them"#;
             symptoms.push(Symptom::warning(Kind::Backup, "Servers take no backups", remedy));
         }
-        let looping = self.loops.find().await;
-        if !looping.is_empty() {
-            let remedy = "Set `recursors` to servers that do not forward to this agent, such as those of your network";
-            let symptom = Symptom::error(Kind::Loop, "Recursors send queries back to the agent", remedy);
-            symptoms.push(symptom.with(list(&looping)));
-        }
+        symptoms.extend(recursors(&self.dns));
         symptoms.extend(notices);
-        Checkup { node: config.node_name.clone(), symptoms, settings: settings::compared(config), ..Checkup::default() }
-            .bounded()
+        let settings = settings::compared(config, &self.dns.settings());
+        Checkup { node: config.node_name.clone(), symptoms, settings, ..Checkup::default() }.bounded()
     }
+}
+
+fn recursors(dns: &DnsInterface) -> impl Iterator<Item = Symptom> {
+    let remedy = "Set `recursors` to servers that do not forward to this agent, such as those of your network";
+    let looping = Symptom::error(Kind::Loop, "Recursors send queries back to the agent", remedy);
+    let remedy = "Check that they run and accept this host, or change `recursors` and reload";
+    let failing = Symptom::warning(Kind::Recursor, "Recursors do not answer", remedy);
+
+    [(RecursorFault::Loop, looping), (RecursorFault::NoAnswer, failing)].into_iter().filter_map(|(fault, symptom)| {
+        let addresses = dns.recursors_with(fault);
+        (!addresses.is_empty()).then(|| symptom.with(list(&addresses)))
+    })
 }
 
 fn certificates(tls: &Tls) -> Option<Symptom> {

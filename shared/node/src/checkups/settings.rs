@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use lictor_base::duration::show;
-use lictor_config::Config;
+use lictor_config::{Config, dns};
 
 /// The values by key. None of them is secret.
-pub(super) fn compared(config: &Config) -> BTreeMap<String, String> {
-    let (acl, dns, values) = (&config.acl.settings, &config.dns, &config.values);
+pub(super) fn compared(config: &Config, dns: &dns::Settings) -> BTreeMap<String, String> {
+    let acl = &config.acl.settings;
+    let values = &config.values;
     let protection = config.protection.map(|given| format!("{} within {}", given.threshold, show(given.window)));
     let mut settings = vec![
         ("acl.enabled", acl.enabled.to_string()),

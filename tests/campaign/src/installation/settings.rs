@@ -1,5 +1,6 @@
 //! The configuration of an agent: the one place where features become settings.
 
+use lictor_tests::source;
 use serde_json::{Value, json};
 
 use super::{GRPC_PORT, HTTP_PORT, Installation, Node, datacenter_name, tokens};
@@ -25,6 +26,10 @@ impl Installation {
         if node.is_server {
             settings["history"] = json!({"max_bytes": HISTORY_BYTES});
             settings["backup"] = json!({"interval": "10s", "retain": 2});
+        }
+        if !node.runs_previous_release {
+            settings["dns_config"] =
+                json!({"zone_files": {"corp.example": source::root().join("tests/campaign/local.zone")}});
         }
         if let Some(engine) = &node.engine {
             settings["docker"] = json!({"enabled": true, "socket": engine.socket(), "token": tokens::WRITER});

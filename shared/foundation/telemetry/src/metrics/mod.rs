@@ -11,6 +11,7 @@ pub mod consul;
 mod exceeded_limit;
 mod instrument;
 mod prometheus;
+pub mod recursors;
 mod series;
 mod table;
 

@@ -1,6 +1,6 @@
 //! The settings of the DNS server.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use hickory_proto::rr::Name;
 use lictor_base::{consul_version::ConsulVersion, network::Network};
@@ -58,6 +58,14 @@ pub struct Settings {
     pub soa: Soa,
     /// The servers for names outside our domain; empty: such queries are refused.
     pub recursors: Vec<Recursor>,
+    /// A `resolv.conf` with further recursors.
+    pub recursors_file: Option<PathBuf>,
+    /// How long after its TTL an answer of the recursors is served while they fail.
+    pub recursor_max_stale: Duration,
+    /// The files of the local zones, by origin.
+    pub zone_files: BTreeMap<Name, PathBuf>,
+    /// A hosts file to serve.
+    pub hosts_file: Option<PathBuf>,
     /// The networks whose clients may use the recursors.
     pub recursion_networks: Vec<Network>,
     /// The rate limit of UDP responses to each network other than this host; `None`: no limit.
@@ -107,6 +115,11 @@ impl Default for Settings {
             disable_compression: false,
             soa: Soa::default(),
             recursors: Vec::new(),
+            recursors_file: None,
+            // RFC 8767, section 5, suggests one to three days.
+            recursor_max_stale: Duration::from_secs(24 * 3600),
+            zone_files: BTreeMap::new(),
+            hosts_file: None,
             recursion_networks: ["127.0.0.0/8", "::1/128"].iter().filter_map(|text| text.parse().ok()).collect(),
             responses: None,
             recursor_timeout: Duration::from_secs(2),
@@ -116,6 +129,19 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// The settings after a reload: `new`, except for those that need a restart.
+    #[must_use]
+    pub fn reloaded(&self, new: &Self) -> Self {
+        let Self { domain, alt_domain, datacenter, node_name, asker, protection, consul_version, .. } = self.clone();
+        Self { domain, alt_domain, datacenter, node_name, asker, protection, consul_version, ..new.clone() }
+    }
+
+    /// Whether recursors or files answer for names outside our domains.
+    #[must_use]
+    pub fn has_other_names(&self) -> bool {
+        !self.recursors.is_empty() || !self.zone_files.is_empty() || self.hosts_file.is_some()
+    }
+
     /// The settings for the names of another datacenter. Its rows do not say when a node vanished, so it has already applied its
     /// own protection.
     #[must_use]
@@ -175,7 +201,9 @@ pub(crate) fn dns_settings(
     };
     let alt_domain = domain("-alt-domain", &given.alt_domain)?;
     let domain = domain("-domain", &given.domain)?.unwrap_or(default.domain);
-    let recursors = recursors::recursors(given, &Vec::from_iter(alt_domain.iter().chain([&domain])), listen, host)?;
+    let ours = Vec::from_iter(alt_domain.iter().chain([&domain]));
+    let recursors = recursors::recursors(given, &ours, listen, host)?;
+    let zone_files = zone_files(given, &ours)?;
     Ok(Settings {
         domain,
         alt_domain,
@@ -193,6 +221,10 @@ pub(crate) fn dns_settings(
         node_meta_txt: given.node_meta_txt.unwrap_or(default.node_meta_txt),
         disable_compression: given.disable_compression.unwrap_or(default.disable_compression),
         recursors,
+        recursors_file: given.recursors_file.clone(),
+        recursor_max_stale: given.recursor_max_stale.unwrap_or(default.recursor_max_stale),
+        zone_files,
+        hosts_file: given.hosts_file.clone(),
         recursion_networks: limits::recursion_networks(given)?,
         responses: limits::dns_responses(given),
         recursor_timeout: given.recursor_timeout.unwrap_or(default.recursor_timeout),
@@ -204,4 +236,19 @@ pub(crate) fn dns_settings(
             min_ttl: given.soa_min_ttl.unwrap_or(default.soa.min_ttl),
         },
     })
+}
+
+fn zone_files(given: &Partial, ours: &[&Name]) -> Resolved<BTreeMap<Name, PathBuf>> {
+    let mut files = BTreeMap::new();
+    for (text, path) in &given.zone_files {
+        let problem = |why: &str| ConfigError::setting("dns_config.zone_files", format!("{text:?} {why}"));
+        let origin = recursors::host_name(text).ok_or_else(|| problem("is not a domain (such as corp.example)"))?;
+        if let Some(own) = ours.iter().find(|own| own.zone_of(&origin)) {
+            return Err(problem(&format!("is in {own}, which the catalog answers (choose another domain)")));
+        }
+        if files.insert(origin, path.as_str().into()).is_some() {
+            return Err(problem("is given in two spellings (remove one)"));
+        }
+    }
+    Ok(files)
 }

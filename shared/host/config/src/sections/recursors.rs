@@ -1,4 +1,4 @@
-//! The DNS servers that resolve names outside our domains, as they are written: `[DOMAIN=][tls://]ADDRESS[:PORT][#NAME]`.
+//! The DNS servers that resolve names outside our domains, as they are written: `[DOMAIN=][tls://|https://]ADDRESS[:PORT][/PATH][#NAME]`.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -6,14 +6,16 @@ use std::{
 };
 
 use hickory_proto::rr::Name;
+use lictor_net::resolve::DNS_PORT;
 use smol_str::SmolStr;
 
 use super::dns;
 use crate::{Listen, error::ConfigError, host::Host, layer::Partial, resolve::Resolved};
 
-const PLAIN_PORT: u16 = 53;
 /// RFC 7858, section 3.1.
 const TLS_PORT: u16 = 853;
+const HTTPS_PORT: u16 = 443;
+const HTTPS_PATH: &str = "/dns-query";
 
 /// A DNS server that resolves names outside our domains.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +26,14 @@ pub struct Recursor {
     pub address: SocketAddr,
     /// The name or address that its certificate must have; `None`: it is asked without TLS.
     pub tls_name: Option<SmolStr>,
+    /// The path of its URL, if it is asked over HTTPS.
+    pub https_path: Option<SmolStr>,
+}
+
+impl From<SocketAddr> for Recursor {
+    fn from(address: SocketAddr) -> Self {
+        Self { domain: Name::root(), address, tls_name: None, https_path: None }
+    }
 }
 
 /// Why a text is not a recursor.
@@ -33,13 +43,17 @@ pub enum InvalidRecursor {
     #[error("has no valid domain before `=` (such as corp.example=10.0.0.53, which covers all names below it)")]
     Domain,
     /// The address cannot be parsed.
-    #[error("is not an IP address with an optional port (such as 10.0.0.53, 10.0.0.53:5353 or tls://10.0.0.53#NAME)")]
+    #[error(
+        "is not an IP address with an optional port (such as 10.0.0.53, 10.0.0.53:5353, tls://10.0.0.53#NAME or https://10.0.0.53/PATH#NAME)"
+    )]
     Address,
     /// Nothing can be sent to the address.
     #[error("is the unspecified address (set the address of a DNS server)")]
     Unspecified,
     /// The text after `#` is not a host name, or the recursor has no TLS.
-    #[error("needs `tls://` before the address and a host name after `#` (such as tls://10.0.0.53#dns.example)")]
+    #[error(
+        "needs `tls://` or `https://` before the address and a host name after `#` (such as tls://10.0.0.53#dns.example)"
+    )]
     TlsName,
 }
 
@@ -47,31 +61,40 @@ impl FromStr for Recursor {
     type Err = InvalidRecursor;
 
     fn from_str(text: &str) -> Result<Self, InvalidRecursor> {
-        let (domain, server) = match text.split_once('=') {
-            Some((domain, server)) => {
-                (dns::domain(domain).ok().filter(|_| is_host_name(domain)).ok_or(InvalidRecursor::Domain)?, server)
-            }
+        let (domain, server) = match text.split_once('=').filter(|(domain, _)| !domain.contains("://")) {
+            Some((domain, server)) => (host_name(domain).ok_or(InvalidRecursor::Domain)?, server),
             None => (Name::root(), text),
         };
-        let (has_tls, server) = server.strip_prefix("tls://").map_or((false, server), |rest| (true, rest));
-        let (address, name) = server.split_once('#').map_or((server, None), |(address, name)| (address, Some(name)));
-        let port = if has_tls { TLS_PORT } else { PLAIN_PORT };
+        let (server, name) = server.split_once('#').map_or((server, None), |(server, name)| (server, Some(name)));
+        let has_tls = server.contains("://");
+        let (address, port, path) = match server.split_once("://") {
+            None => (server, DNS_PORT, None),
+            Some(("tls", address)) => (address, TLS_PORT, None),
+            Some(("https", rest)) => {
+                let (address, path) = rest.find('/').map_or((rest, HTTPS_PATH), |slash| rest.split_at(slash));
+                (address, HTTPS_PORT, Some(path))
+            }
+            Some(_) => return Err(InvalidRecursor::Address),
+        };
+
         let without_port = |_| address.trim_matches(['[', ']']).parse().map(|ip: IpAddr| SocketAddr::new(ip, port));
         let address = address.parse().or_else(without_port).map_err(|_| InvalidRecursor::Address)?;
         if address.port() == 0 || address.ip().is_unspecified() {
             return Err(InvalidRecursor::Unspecified);
         }
-        if name.is_some_and(|name| !has_tls || !is_host_name(name)) {
+        // The name is also the host of the URL, where an IPv6 address would need brackets.
+        let needs_name = path.is_some() && address.is_ipv6();
+        if name.map_or(needs_name, |name| !has_tls || host_name(name).is_none()) {
             return Err(InvalidRecursor::TlsName);
         }
         let tls_name = has_tls.then(|| name.map_or_else(|| address.ip().to_string().into(), SmolStr::from));
-        Ok(Self { domain, address, tls_name })
+        Ok(Self { domain, address, tls_name, https_path: path.map(SmolStr::from) })
     }
 }
 
-fn is_host_name(text: &str) -> bool {
+pub(super) fn host_name(text: &str) -> Option<Name> {
     let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
-    text.chars().all(is_allowed) && dns::domain(text).is_ok()
+    dns::domain(text).ok().filter(|_| text.chars().all(is_allowed))
 }
 
 /// The order in which recursors are tried. Recursors that failed recently are always tried last.
@@ -97,7 +120,8 @@ pub(super) fn recursors(given: &Partial, ours: &[&Name], listen: &Listen, host: 
         if let Some(own) = ours.iter().find(|own| own.zone_of(&recursor.domain)) {
             return Err(problem(format!("would never be asked, because this agent answers for {own} (remove it)")));
         }
-        let is_own = listen.dns.contains(&recursor.address) || listen.dns_tls.contains(&recursor.address);
+        let is_own =
+            [&listen.dns, &listen.dns_tls, &listen.dns_https].iter().any(|own| own.contains(&recursor.address));
         if !recursors.contains(&recursor) && !is_own {
             recursors.push(recursor);
         }
@@ -141,12 +165,23 @@ mod tests {
     }
 
     #[test]
+    fn a_url_has_a_default_port_and_path() {
+        for (text, port, path) in [("https://10.0.0.53", 443, "/dns-query"), ("https://[::1]:8/q?a=b#dns", 8, "/q?a=b")]
+        {
+            let read: Recursor = text.parse().unwrap();
+            assert_eq!((read.address.port(), read.https_path.as_deref()), (port, Some(path)));
+        }
+    }
+
+    #[test]
     fn the_wrong_part_is_named() {
         for (text, expected) in [
             ("=10.0.0.53", InvalidRecursor::Domain),
             ("*.example=10.0.0.53", InvalidRecursor::Domain),
             ("example=", InvalidRecursor::Address),
-            ("https://10.0.0.53", InvalidRecursor::Address),
+            ("quic://10.0.0.53", InvalidRecursor::Address),
+            ("https://dns.example/dns-query", InvalidRecursor::Address),
+            ("https://[::1]", InvalidRecursor::TlsName),
             ("tls://dns.example", InvalidRecursor::Address),
             ("tls://10.0.0.53:0", InvalidRecursor::Unspecified),
             ("10.0.0.53#dns.example", InvalidRecursor::TlsName),

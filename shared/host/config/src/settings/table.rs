@@ -199,7 +199,7 @@ settings! {
         /// Members to join once, at startup. If none of them answers, the agent exits.
         start_join: Vec<String>, "start_join" "-join", HOSTS, RESTART;
         /// Members to join, retried until one answers, and again when all servers are lost. `provider=…` finds them at a
-        /// [cloud provider](operations/cloud-discovery.md).
+        /// [cloud provider](operations/cloud-discovery.md), and `_NAME._tcp.DOMAIN` in [SRV records](resolver.md#the-agents-own-lookups).
         retry_join: Vec<String>, "retry_join" "-retry-join", HOSTS, RESTART;
         /// The longest pause between two attempts. The first pause is 250 ms, and each one is twice as long as the
         /// previous one.
@@ -253,56 +253,65 @@ settings! {
         domain: Option<SmolStr>, "domain" "-domain", TEXT, RESTART, of(|config| code(&config.dns.domain));
         /// A second domain with the same content.
         alt_domain: Option<SmolStr>, "alt_domain" "-alt-domain", TEXT, RESTART;
-        /// DNS servers that resolve all other names, each as `ADDRESS` or `ADDRESS:PORT`. `tls://` and `DOMAIN=` may precede
-        /// it ([Other names](interfaces.md#other-names)). Without recursors, queries for other names are refused.
-        recursors: Vec<SmolStr>, "recursors" "-recursor", TEXTS.shown("list of addresses", "[\"127.0.0.3\"]"), RESTART;
+        /// DNS servers that resolve all other names, each as `ADDRESS` or `ADDRESS:PORT`. `tls://`, `https://` and `DOMAIN=` may precede
+        /// it ([Recursors](resolver.md#recursors)). Without recursors, queries for other names are refused.
+        recursors: Vec<SmolStr>, "recursors" "-recursor", TEXTS.shown("list of addresses", "[\"127.0.0.3\"]"), RELOAD;
         /// An additional recursor.
-        recursor: Option<SmolStr>, "recursor", IP, RESTART;
+        recursor: Option<SmolStr>, "recursor", IP, RELOAD;
+        /// A file in the format of `resolv.conf`, whose name servers are further recursors. The agent follows its changes.
+        recursors_file: Option<PathBuf>, "dns_config.recursors_file", PATH, RELOAD;
+        /// How long after its TTL a cached answer is served while the recursors fail. `0s`: never.
+        recursor_max_stale: Option<Duration>, "dns_config.recursor_max_stale", TIME, RELOAD,
+            of(|config| time(config.dns.recursor_max_stale));
         /// The timeout of a query to one recursor.
-        recursor_timeout: Option<Duration>, "dns_config.recursor_timeout", TIME, RESTART,
+        recursor_timeout: Option<Duration>, "dns_config.recursor_timeout", TIME, RELOAD,
             of(|config| time(config.dns.recursor_timeout));
         /// The order in which recursors are tried: as configured, random for each query, or by their recent response
         /// times. Recursors that failed recently are tried last.
         recursor_strategy: Option<SmolStr>, "dns_config.recursor_strategy",
-            TEXT.shown("`sequential`, `random` or `fastest`", "\"random\""), RESTART, words("`sequential`");
-        /// Networks whose clients may use the recursors. This host always may.
-        recursion_networks: Vec<SmolStr>, "dns_config.recursion_networks", NETWORKS, RESTART,
+            TEXT.shown("`sequential`, `random` or `fastest`", "\"random\""), RELOAD, words("`sequential`");
+        /// Networks whose clients may use the recursors and the local names. This host always may.
+        recursion_networks: Vec<SmolStr>, "dns_config.recursion_networks", NETWORKS, RELOAD,
             words("loopback, private and link-local networks");
+        /// [Local zones](resolver.md#local-names): the zone file for each domain.
+        zone_files: Meta, "dns_config.zone_files", PAIRS.shown("map of paths", "{\"corp.example\": \"/x\"}"), RELOAD;
+        /// A hosts file to serve, such as `/etc/hosts`. The agent follows its changes.
+        hosts_file: Option<PathBuf>, "dns_config.hosts_file", PATH, RELOAD;
         /// The TTL of answers about nodes.
-        node_ttl: Option<Duration>, "dns_config.node_ttl", TIME, RESTART, of(|config| time(config.dns.node_ttl));
+        node_ttl: Option<Duration>, "dns_config.node_ttl", TIME, RELOAD, of(|config| time(config.dns.node_ttl));
         /// The TTL of answers about services, by service name. A name that ends in `*` matches by prefix. An exact
         /// match takes precedence, then the longest prefix.
-        service_ttl: BTreeMap<SmolStr, Duration>, "dns_config.service_ttl", SERVICE_TTL, RESTART, words("`0s` for all");
+        service_ttl: BTreeMap<SmolStr, Duration>, "dns_config.service_ttl", SERVICE_TTL, RELOAD, words("`0s` for all");
         /// Omit instances in the state `warning`. Critical ones are always omitted.
-        only_passing: Option<bool>, "dns_config.only_passing", SWITCH, RESTART,
+        only_passing: Option<bool>, "dns_config.only_passing", SWITCH, RELOAD,
             of(|config| code(config.dns.only_passing));
         /// Mark shortened UDP responses as truncated, so that clients retry over TCP.
-        enable_truncate: Option<bool>, "dns_config.enable_truncate", SWITCH, RESTART,
+        enable_truncate: Option<bool>, "dns_config.enable_truncate", SWITCH, RELOAD,
             of(|config| code(config.dns.enable_truncate));
         /// The maximum number of answer records over UDP, for clients that do not announce a larger message size
         /// (EDNS).
-        udp_answer_limit: Option<usize>, "dns_config.udp_answer_limit", number(), RESTART,
+        udp_answer_limit: Option<usize>, "dns_config.udp_answer_limit", number(), RELOAD,
             of(|config| code(config.dns.udp_answer_limit));
         /// The maximum number of addresses in a response, over UDP and TCP. 0: no limit.
-        a_record_limit: Option<usize>, "dns_config.a_record_limit", number(), RESTART,
+        a_record_limit: Option<usize>, "dns_config.a_record_limit", number(), RELOAD,
             of(|config| code(config.dns.a_record_limit));
         /// Write every name in full, without DNS name compression.
-        disable_compression: Option<bool>, "dns_config.disable_compression", SWITCH, RESTART,
+        disable_compression: Option<bool>, "dns_config.disable_compression", SWITCH, RELOAD,
             of(|config| code(config.dns.disable_compression));
         /// Add the `node_meta` of a node as TXT records to responses that name the node.
-        node_meta_txt: Option<bool>, "dns_config.enable_additional_node_meta_txt", SWITCH, RESTART,
+        node_meta_txt: Option<bool>, "dns_config.enable_additional_node_meta_txt", SWITCH, RELOAD,
             of(|config| code(config.dns.node_meta_txt));
         /// In SOA records: the time after which a secondary server checks for changes.
-        soa_refresh: Option<u32>, "dns_config.soa.refresh", SECONDS, RESTART, of(|config| code(config.dns.soa.refresh));
+        soa_refresh: Option<u32>, "dns_config.soa.refresh", SECONDS, RELOAD, of(|config| code(config.dns.soa.refresh));
         /// In SOA records: the time after which it retries a failed check.
-        soa_retry: Option<u32>, "dns_config.soa.retry", SECONDS, RESTART, of(|config| code(config.dns.soa.retry));
+        soa_retry: Option<u32>, "dns_config.soa.retry", SECONDS, RELOAD, of(|config| code(config.dns.soa.retry));
         /// In SOA records: the time after which it gives up.
-        soa_expire: Option<u32>, "dns_config.soa.expire", SECONDS, RESTART, of(|config| code(config.dns.soa.expire));
+        soa_expire: Option<u32>, "dns_config.soa.expire", SECONDS, RELOAD, of(|config| code(config.dns.soa.expire));
         /// In SOA records: the TTL of the answer that a name does not exist.
-        soa_min_ttl: Option<u32>, "dns_config.soa.min_ttl", SECONDS, RESTART, of(|config| code(config.dns.soa.min_ttl));
+        soa_min_ttl: Option<u32>, "dns_config.soa.min_ttl", SECONDS, RELOAD, of(|config| code(config.dns.soa.min_ttl));
         /// The maximum rate of UDP responses to each network outside this host. It prevents queries with forged
         /// addresses from flooding a victim. 0: no limit.
-        dns_response_rate_limit: Option<f64>, "dns_config.response_rate_limit", DNS_RATE, RESTART,
+        dns_response_rate_limit: Option<f64>, "dns_config.response_rate_limit", DNS_RATE, RELOAD,
             of(|config| code(config.dns.responses.map_or(0.0, |rate| rate.interval.as_secs_f64().recip().round())));
     }
 

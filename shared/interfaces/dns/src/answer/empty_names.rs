@@ -4,6 +4,9 @@
 //! label (RFC 9156) then stops. `question` handles the names that always have others below them. This module handles
 //! those that depend on the catalog: suffixes of names with dots, and `_TAG.service` above `_NAME._TAG.service`. Names
 //! that only a query template would match are not considered.
+//!
+//! A C library needs the opposite: musl tries the next domain of its search list only after NXDOMAIN. So a query in its form, for an address
+//! with RD and without EDNS, gets NXDOMAIN for all these names. Resolvers send EDNS, and no RD while they query label by label.
 
 use lictor_reads::explanation::Standing;
 use lictor_registry::state::{Instance, Verdict};

@@ -54,9 +54,8 @@ pub struct DnsAnswer {
     pub authority: Vec<Record>,
     /// The additional section: addresses of targets, metadata of nodes.
     pub additional: Vec<Record>,
-    /// Names outside our domains that must be resolved to complete the answer: the
-    /// target of an alias or of SRV records.
-    pub outside: Vec<Name>,
+    /// The targets of an alias or of SRV records that this state cannot resolve.
+    pub unresolved: Vec<Name>,
     /// The name is outside our domains, or it is the reverse name of an unknown address.
     pub is_elsewhere: bool,
     /// Set if another datacenter has to answer: the question for it.
@@ -97,13 +96,27 @@ pub(super) struct Order<R> {
     pub rights: Option<Arc<Rights>>,
     /// Whether the servers have the data for this datacenter's names, because this node has no view.
     pub asks_servers: bool,
+    /// Whether the state has only the rows that a server has sent for the question, and so lacks the targets of aliases.
+    pub has_only_subject: bool,
+    /// Whether the query has the form of a C library's: see `empty_names`.
+    pub is_stub: bool,
     /// Set by the answer: the service of this datacenter that the question is about, for counting.
     pub service: Option<SmolStr>,
 }
 
 impl<R: Rng> Order<R> {
     pub fn new(random: R, first: Option<usize>) -> Self {
-        Self { random, first, most: usize::MAX, asker: None, rights: None, asks_servers: false, service: None }
+        Self {
+            random,
+            first,
+            most: usize::MAX,
+            asker: None,
+            rights: None,
+            asks_servers: false,
+            has_only_subject: false,
+            is_stub: false,
+            service: None,
+        }
     }
 
     pub fn sees(&self, instance: &Instance) -> bool {
@@ -126,7 +139,7 @@ impl<R: Rng> Order<R> {
 }
 
 impl DnsAnswer {
-    fn with(code: ResponseCode) -> Self {
+    pub(super) fn with(code: ResponseCode) -> Self {
         Self {
             code,
             authoritative: true,
@@ -134,7 +147,7 @@ impl DnsAnswer {
             answers: Vec::new(),
             authority: Vec::new(),
             additional: Vec::new(),
-            outside: Vec::new(),
+            unresolved: Vec::new(),
             is_elsewhere: false,
             lookup: None,
             missing: None,
@@ -142,6 +155,10 @@ impl DnsAnswer {
             ordered: 0,
             is_for_asker: false,
         }
+    }
+
+    pub(super) fn of(answers: Vec<Record>) -> Self {
+        Self { answers, ..Self::with(ResponseCode::NoError) }
     }
 
     /// An answer that needs other data first.
@@ -221,6 +238,7 @@ fn find(
         Subject::Unknown => search.no_such_name(),
         Subject::NoAddress => DnsAnswer::with(ResponseCode::NoError),
         Subject::Address(ip) => search.address(ip),
+        Subject::Parent { .. } if search.order.is_stub => search.no_such_name(),
         Subject::Parent { datacenter: Some(other) } if is_other(&other, settings) => {
             search.lookup(other, LookupSubject::Datacenter)
         }
@@ -260,6 +278,11 @@ fn service_of(subject: &Subject, state: &State, settings: &Settings) -> Option<S
         _ => return None,
     };
     datacenter.as_ref().is_none_or(|datacenter| !is_other(datacenter, settings)).then_some(name)
+}
+
+/// Whether recursors or local names may answer for a name outside our domains.
+pub(super) fn may_resolve(settings: &Settings, name: &Name) -> bool {
+    settings.has_other_names() || name.is_localhost()
 }
 
 pub(super) fn is_other(datacenter: &str, settings: &Settings) -> bool {
@@ -317,7 +340,7 @@ impl<'a, R: Rng> Search<'a, R> {
 
     /// The answer for a name without records. The name exists if there are names below it.
     fn without_records(&self, is_parent: bool) -> DnsAnswer {
-        if is_parent { self.negative(ResponseCode::NoError) } else { self.no_such_name() }
+        if is_parent && !self.order.is_stub { self.negative(ResponseCode::NoError) } else { self.no_such_name() }
     }
 
     /// An answer from another datacenter. Until that responds, the name does not exist.
@@ -441,28 +464,43 @@ impl<'a, R: Rng> Search<'a, R> {
         }
     }
 
-    /// Answers with a CNAME record and, if the target is in our domains, with the target's
-    /// records. Recursors resolve other targets.
+    /// Answers with a CNAME record, and with the target's records if the state has them.
     fn alias(&mut self, target: Name, ttl: u32) -> DnsAnswer {
-        let mut answers = vec![records::alias(self.name.clone(), ttl, target.clone())];
-        let (mut outside, mut ordered) = (Vec::new(), 0);
+        let mut answer = DnsAnswer::of(vec![records::alias(self.name.clone(), ttl, target.clone())]);
         self.follows = true;
         if self.aliases > 0 && self.record_type != RecordType::CNAME {
-            let next = find(self.state, self.settings, &target, self.record_type, self.aliases - 1, self.order);
+            let next = self.find_target(target, self.record_type);
             if let Some(missing) = next.missing {
                 return DnsAnswer::without(missing);
             }
-            answers.extend(next.answers);
-            ordered = next.ordered;
-            outside = if next.is_elsewhere { vec![target] } else { next.outside };
+            answer.answers.extend(next.answers);
+            answer.ordered = next.ordered;
+            answer.unresolved = next.unresolved;
         }
-        DnsAnswer { outside, ordered, ..self.found(answers, Vec::new()) }
+        answer
+    }
+
+    /// The answer for a target, which counts as unresolved if it needs more than the state.
+    fn find_target(&mut self, target: Name, record_type: RecordType) -> DnsAnswer {
+        let mut found =
+            find(self.state, self.settings, &target, record_type, self.aliases.saturating_sub(1), self.order);
+        let needs_query = if found.is_elsewhere {
+            may_resolve(self.settings, &target)
+        } else {
+            self.follows = true;
+            found.lookup.is_some()
+                || found.missing.is_some()
+                || (self.order.has_only_subject && found.answers.is_empty())
+        };
+        found.unresolved.extend(needs_query.then_some(target));
+        found
     }
 
     fn servers(&mut self, instances: &[&Arc<Instance>], ttl: u32) -> DnsAnswer {
         let (mut answers, mut additional) = (Vec::new(), Vec::new());
         let (mut seen, mut targets, mut nodes) = (HashSet::new(), HashSet::new(), HashSet::new());
-        let (mut hosts, mut outside) = (0, Vec::new());
+        let mut hosts = 0;
+        let mut unresolved = Vec::new();
         for instance in instances {
             if answers.len() >= self.order.most {
                 break;
@@ -477,10 +515,10 @@ impl<'a, R: Rng> Search<'a, R> {
                     None if hosts >= MAX_HOSTS => {}
                     None => {
                         hosts += 1;
-                        match self.host_addresses(&target) {
-                            Some(addresses) => additional.extend(addresses),
-                            None => outside.push(target.clone()),
-                        }
+                        let host = self.find_target(target.clone(), RecordType::ANY);
+                        additional
+                            .extend(host.answers.into_iter().filter(|record| record.record_type() != RecordType::TXT));
+                        unresolved.extend(host.unresolved);
                     }
                 }
             }
@@ -491,21 +529,7 @@ impl<'a, R: Rng> Search<'a, R> {
                 additional.extend(records::meta(&name, ttl, &instance.node));
             }
         }
-        DnsAnswer { outside, ..self.found(answers, additional) }
-    }
-
-    /// The addresses of a service's host name; `None` if that is outside our domains.
-    fn host_addresses(&mut self, host: &Name) -> Option<Vec<Record>> {
-        let aliases = self.aliases.saturating_sub(1);
-        let mut found = find(self.state, self.settings, host, RecordType::ANY, aliases, self.order);
-        if found.is_elsewhere {
-            return None;
-        }
-        self.follows = true;
-        found
-            .answers
-            .retain(|record| matches!(record.record_type(), RecordType::A | RecordType::AAAA | RecordType::CNAME));
-        Some(found.answers)
+        DnsAnswer { unresolved, ..self.found(answers, additional) }
     }
 
     /// The target of an SRV record and its address. The target is the node's name if the instance
@@ -524,7 +548,7 @@ impl<'a, R: Rng> Search<'a, R> {
     fn node(&mut self, name: &str) -> DnsAnswer {
         let node = self.state.node(name).filter(|node| self.order.sees_node(node));
         let Some(node) = node else {
-            if !self.state.covers(&Topic::Nodes) && !name.contains('`') {
+            if !self.order.is_stub && !self.state.covers(&Topic::Nodes) && !name.contains('`') {
                 return DnsAnswer::without(MissingData::Rows(LookupSubject::NodesBelow(name.into())));
             }
             return self.without_records(self.is_above_node(name));
@@ -535,7 +559,7 @@ impl<'a, R: Rng> Search<'a, R> {
             _ if self.record_type == RecordType::TXT => DnsAnswer::with(ResponseCode::NoError),
             Ok(ip) if records::fits(self.record_type, ip) => {
                 let answers = vec![records::address(self.name.clone(), ttl, ip)];
-                DnsAnswer { answers, ..DnsAnswer::with(ResponseCode::NoError) }
+                DnsAnswer::of(answers)
             }
             Ok(_) => DnsAnswer::with(ResponseCode::NoError),
             Err(_) => match records::host_name(address) {
@@ -543,18 +567,20 @@ impl<'a, R: Rng> Search<'a, R> {
                 None => DnsAnswer::with(ResponseCode::NoError),
             },
         };
+        if answer.missing.is_some() {
+            return answer;
+        }
         let meta = records::meta(self.name, ttl, node);
         match self.record_type {
             RecordType::TXT | RecordType::ANY => answer.answers.extend(meta),
             RecordType::A | RecordType::AAAA if self.settings.node_meta_txt => answer.additional.extend(meta),
             _ => {}
         }
-        let (ordered, outside) = (answer.ordered, answer.outside);
         let found = self.found(answer.answers, answer.additional);
         // See `service`.
         let is_own = found.authority.is_empty() && !self.follows;
         let basis = if is_own { AnswerSource::Node(node.name.as_str().into()) } else { AnswerSource::State };
-        DnsAnswer { outside, ordered, basis, ..found }
+        DnsAnswer { unresolved: answer.unresolved, ordered: answer.ordered, basis, ..found }
     }
 
     fn address(&self, ip: IpAddr) -> DnsAnswer {

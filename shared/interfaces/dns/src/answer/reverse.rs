@@ -22,7 +22,7 @@ impl<R: Rng> Search<'_, R> {
         match addresses.and_then(|addresses| self.node_at(addresses).or_else(|| self.service_at(addresses))) {
             Some(target) if asked && addresses.is_some_and(Network::is_single) => {
                 let answers = vec![records::pointer(self.name.clone(), target)];
-                DnsAnswer { answers, ..DnsAnswer::with(ResponseCode::NoError) }
+                DnsAnswer::of(answers)
             }
             // This name or one below it has a PTR record of ours, so it exists. Its other records and the
             // SOA of its zone are not known here.

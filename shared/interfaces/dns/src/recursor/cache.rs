@@ -1,4 +1,4 @@
-//! Caches the recursors' responses for their lifetime. Pure: the caller passes the time.
+//! Caches the recursors' responses for their lifetime, and beyond it for outages (RFC 8767). Pure: the caller passes the time.
 //!
 //! The number of entries and their size are limited. If the cache is full, the entry that expires first is evicted.
 
@@ -18,6 +18,8 @@ pub(super) const ENTRIES_MAX: usize = 20_000;
 const BYTES_MAX: usize = 32 << 20;
 /// Approximate overhead of an entry in bytes, without its response and two copies of its key.
 const ENTRY_BYTES: usize = 256;
+/// How long an expired response is served without asking, after the recursors have failed to renew it.
+const RECHECK_AFTER: Duration = Duration::from_secs(10);
 
 /// A response and when it was received.
 #[derive(Clone, Debug)]
@@ -26,9 +28,24 @@ pub(crate) struct RecursorAnswer {
     pub(super) since: Instant,
 }
 
+impl RecursorAnswer {
+    pub(super) fn is_expired(&self, now: Instant) -> bool {
+        now >= end(self)
+    }
+}
+
+#[derive(Debug)]
+struct Entry {
+    kept: RecursorAnswer,
+    /// Until then, the recursors are not asked.
+    due: Instant,
+    number: u64,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Cache {
-    entries: HashMap<Key, (RecursorAnswer, u64)>,
+    max_stale: Duration,
+    entries: HashMap<Key, Entry>,
     /// Keys by expiry time. The number distinguishes entries with the same time.
     ends: BTreeMap<(Instant, u64), Key>,
     bytes: usize,
@@ -36,9 +53,38 @@ pub(super) struct Cache {
 }
 
 impl Cache {
+    pub(super) fn new(max_stale: Duration) -> Self {
+        Self { max_stale, ..Self::default() }
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Self::new(self.max_stale);
+    }
+
+    /// The response that is served without asking the recursors.
     pub(super) fn get(&self, key: &Key, now: Instant) -> Option<RecursorAnswer> {
-        let (kept, _) = self.entries.get(key)?;
-        (now < end(kept)).then(|| kept.clone())
+        self.entries.get(key).filter(|entry| now < entry.due).map(|entry| entry.kept.clone())
+    }
+
+    /// The response that is served if the recursors fail.
+    pub(super) fn fallback(&self, key: &Key, now: Instant) -> Option<RecursorAnswer> {
+        let kept = &self.entries.get(key)?.kept;
+        (kept.answer.is_conclusive() && !self.is_useless(end(kept), now)).then(|| kept.clone())
+    }
+
+    fn is_useless(&self, end: Instant, now: Instant) -> bool {
+        now.checked_duration_since(end).is_some_and(|expired| expired >= self.max_stale)
+    }
+
+    /// Records the result of a query. A failure does not replace an expired answer.
+    pub(super) fn record(&mut self, key: Key, result: Option<RecursorAnswer>, now: Instant) {
+        let has_failed = result.as_ref().is_none_or(|kept| !kept.answer.is_conclusive());
+        if has_failed && let Some(stale) = self.fallback(&key, now) {
+            let remaining = self.max_stale - now.saturating_duration_since(end(&stale));
+            self.entries.entry(key).and_modify(|entry| entry.due = entry.due.max(now + RECHECK_AFTER.min(remaining)));
+        } else if let Some(kept) = result {
+            self.put(key, kept);
+        }
     }
 
     /// Caches a response, if its lifetime allows that.
@@ -52,15 +98,17 @@ impl Cache {
             let Some(first) = self.ends.values().next().cloned() else { break };
             self.remove(&first);
         }
-        // Remove expired entries even if there is room.
-        while let Some(((_, _), over)) = self.ends.first_key_value().filter(|((end, _), _)| *end <= kept.since) {
+        // Remove useless entries even if there is room.
+        while let Some(((_, _), over)) =
+            self.ends.first_key_value().filter(|((end, _), _)| self.is_useless(*end, kept.since))
+        {
             let over = over.clone();
             self.remove(&over);
         }
         self.number += 1;
         self.bytes += bytes;
         self.ends.insert((end(&kept), self.number), key.clone());
-        self.entries.insert(key, (kept, self.number));
+        self.entries.insert(key, Entry { due: end(&kept), kept, number: self.number });
     }
 
     #[cfg(test)]
@@ -69,7 +117,7 @@ impl Cache {
     }
 
     fn remove(&mut self, key: &Key) {
-        if let Some((kept, number)) = self.entries.remove(key) {
+        if let Some(Entry { kept, number, .. }) = self.entries.remove(key) {
             self.ends.remove(&(end(&kept), number));
             self.bytes -= size(key, &kept);
         }

@@ -9,10 +9,15 @@ use std::{
 
 use tokio::{net::UdpSocket, time::timeout};
 
-use super::{question::ForwardedQuery, response::Received};
+use super::{
+    question::ForwardedQuery,
+    response::{Received, is_bare_refusal},
+};
 
 /// Number of UDP packets per query and recursor: the first one and one retry.
 const DATAGRAMS: u32 = 2;
+/// The largest response that is read, in bytes. Some recursors exceed the size that a query announces.
+const RESPONSE_BYTES: usize = 8192;
 
 /// Sends a query and one retry. Takes at most `limit`.
 pub(super) async fn ask(recursor: SocketAddr, asked: &ForwardedQuery, limit: Duration) -> io::Result<Received> {
@@ -35,14 +40,18 @@ pub(super) async fn ask(recursor: SocketAddr, asked: &ForwardedQuery, limit: Dur
 
 /// Returns the first matching response. Other packets may be forged or late.
 async fn answer(socket: &UdpSocket, asked: &ForwardedQuery, id: u16) -> io::Result<Received> {
-    let mut buffer = vec![0; usize::from(u16::MAX)];
+    let mut buffer = Vec::with_capacity(RESPONSE_BYTES);
     loop {
-        let length = socket.recv(&mut buffer).await?;
+        buffer.clear();
+        let length = socket.recv_buf(&mut buffer).await?;
         let packet = &buffer[..length];
         if asked.is_asked_in(id, packet)
             && let Some(received) = Received::read(packet.to_vec(), asked)
         {
             return Ok(received);
+        }
+        if is_bare_refusal(packet, id) {
+            return Err(ErrorKind::ConnectionRefused.into());
         }
         tracing::debug!(recursor = ?socket.peer_addr(), length, "DNS: ignoring unexpected datagram from recursor");
     }

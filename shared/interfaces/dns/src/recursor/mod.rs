@@ -1,164 +1,173 @@
 //! Resolves names outside our domains with the configured recursors.
 //!
-//! Responses are passed on unchanged and cached for their TTL (`response`, `cache`). Concurrent identical queries share
-//! one query (`question`) to the responsible recursors (`upstreams`), over UDP (`datagrams`), TCP or TLS (`connections`).
-//! All resources are limited, and queries for our own names never wait here. `loops` finds recursors that ask this agent in turn.
+//! Responses are passed on unchanged and cached for their TTL (`response`, `cache`). Concurrent identical queries share one query
+//! (`question`) to the responsible recursors (`upstreams`), over UDP (`datagrams`), or over TCP, TLS or HTTPS (`connection`). Silent names
+//! get only a part of the resources (`shares`), and queries for our own names never wait here. `probes` finds out why a recursor fails.
 
 mod cache;
-mod connections;
+mod connection;
 mod datagrams;
-mod loops;
+mod probes;
 mod question;
 mod response;
+mod shares;
 #[cfg(test)]
 mod tests;
 mod upstreams;
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use lictor_base::tasks::{Tasks, run_with_grace};
 use lictor_config::dns::Settings;
-use lictor_net::limits::{Capacity, Claimant, Lease};
-use lictor_telemetry::metrics::ExceededLimit;
+use lictor_net::limits::{Claimant, Lease};
+use lictor_telemetry::metrics::recursors::CacheUse;
 use parking_lot::Mutex;
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 
-pub use self::loops::LoopFinder;
+pub use self::probes::RecursorFault;
 pub(super) use self::question::ForwardedQuery;
 use self::{
     cache::{Cache, RecursorAnswer},
-    loops::Probe,
+    probes::Probe,
     question::Key,
     upstreams::Upstreams,
 };
 use super::Transport;
 
-/// Limit on the distinct queries in flight of one client, each with a socket. All together get half as many more.
-const IN_FLIGHT_MAX: usize = 256;
-/// The same for its waiting queries.
-const WAITING_MAX: usize = 4096;
+/// How long a client waits for the recursors if there is an expired answer (RFC 8767, section 5).
+const STALE_AFTER: Duration = Duration::from_millis(1800);
 
 /// The recursors of a node, with the response cache.
 pub(super) struct Recursors {
     upstreams: Upstreams,
     memory: Mutex<Memory>,
-    waiting: Capacity,
-    sockets: Capacity,
     tasks: Tasks,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Memory {
     cache: Cache,
-    in_flight: HashMap<InFlightKey, watch::Receiver<Option<RecursorResult>>>,
+    in_flight: HashMap<InFlightKey, PendingAnswer>,
     probes: Vec<Arc<Probe>>,
 }
 
-/// The result of a query; `None`: no recursor answered.
-type RecursorResult = Option<RecursorAnswer>;
+/// Closes without a value if no recursor responds.
+type PendingAnswer = watch::Receiver<Option<RecursorAnswer>>;
 /// TCP queries are separate, because a truncated UDP response does not help them.
 type InFlightKey = (Key, Transport);
 
 impl Recursors {
-    /// Returns `None` if no recursors are configured.
-    pub(super) fn new(settings: &Settings, tasks: &Tasks) -> Option<Arc<Self>> {
-        if settings.recursors.is_empty() {
-            return None;
-        }
-        let capacity = |per_client| Capacity::new(ExceededLimit::DnsQueries, per_client + per_client / 2, per_client);
-        Some(Arc::new(Self {
-            upstreams: Upstreams::new(settings),
-            memory: Mutex::default(),
-            waiting: capacity(WAITING_MAX),
-            sockets: capacity(IN_FLIGHT_MAX),
-            tasks: tasks.clone(),
-        }))
+    pub(super) fn new(settings: &Settings, tasks: &Tasks) -> Arc<Self> {
+        let cache = Cache::new(settings.recursor_max_stale);
+        let memory = Memory { cache, in_flight: HashMap::new(), probes: Vec::new() };
+        Arc::new(Self { upstreams: Upstreams::new(settings), memory: Mutex::new(memory), tasks: tasks.clone() })
     }
 
-    /// Whether any recursor is responsible for the name.
-    pub(super) fn covers(&self, asked: &ForwardedQuery) -> bool {
-        self.upstreams.covers(asked)
+    /// Whether recursors that were made with one of these settings also fit the other.
+    pub(super) fn are_same(one: &Settings, other: &Settings) -> bool {
+        one.recursors == other.recursors
+            && one.recursor_timeout == other.recursor_timeout
+            && one.recursor_strategy == other.recursor_strategy
+            && one.recursor_max_stale == other.recursor_max_stale
+    }
+
+    /// The number of labels in the domain of the responsible recursors; `None` if there are none.
+    pub(super) fn domain_labels(&self, asked: &ForwardedQuery) -> Option<u8> {
+        self.upstreams.route(asked).map(|route| route.domain.num_labels())
     }
 
     /// Acquires a permit to wait for a response; `None` if too many clients are waiting.
-    pub(super) fn query_permit(&self, claimant: Claimant) -> Option<Lease> {
-        self.waiting.take(claimant, 1).ok()
+    pub(super) fn query_permit(&self, asked: &ForwardedQuery, claimant: Claimant) -> Option<Lease> {
+        self.upstreams.route(asked)?.shares.wait(claimant)
     }
 
-    /// Returns the cached response, if any.
+    /// Returns the cached response, unless the recursors have to be asked.
     pub(super) fn known(&self, asked: &ForwardedQuery) -> Option<RecursorAnswer> {
-        self.memory.lock().cache.get(&asked.key(), Instant::now())
+        let now = Instant::now();
+        let kept = self.memory.lock().cache.get(&asked.key(), now)?;
+        let source = if kept.is_expired(now) { CacheUse::Stale } else { CacheUse::Hit };
+        source.count();
+        Some(kept)
     }
 
-    /// Returns the cached response, or else asks the recursors. Returns `None` if none of them answers in time,
-    /// or if too many queries are in flight.
+    pub(super) fn flush(&self) {
+        self.memory.lock().cache.clear();
+    }
+
+    /// Asks the recursors. If they fail or are slow, returns an expired response. Returns `None` if there is none either.
     pub(super) async fn resolve(
         self: &Arc<Self>,
         asked: &ForwardedQuery,
         transport: Transport,
         claimant: Claimant,
     ) -> Option<RecursorAnswer> {
-        let mut result = match self.join_or_start(asked, transport, claimant)? {
-            CachedOrInFlight::Known(kept) => return Some(kept),
-            CachedOrInFlight::InFlight(result) => result,
+        let key = asked.key();
+        let stale = self.memory.lock().cache.fallback(&key, Instant::now());
+        let pending = self.join_or_start(asked, (key, transport), claimant);
+        let response = async { pending?.wait_for(Option::is_some).await.ok()?.clone() };
+
+        let (source, answer) = match stale {
+            None => (CacheUse::Miss, response.await),
+            Some(stale) => match timeout(STALE_AFTER, response).await {
+                Ok(Some(fresh)) if fresh.answer.is_conclusive() => (CacheUse::Miss, Some(fresh)),
+                _ => (CacheUse::Stale, Some(stale)),
+            },
         };
-        // An error means that the node is stopping.
-        result.wait_for(Option::is_some).await.ok()?.clone().flatten()
+        source.count();
+        answer
     }
 
+    /// Returns `None` if too many queries are in flight.
     fn join_or_start(
         self: &Arc<Self>,
         asked: &ForwardedQuery,
-        transport: Transport,
+        flight: InFlightKey,
         claimant: Claimant,
-    ) -> Option<CachedOrInFlight> {
+    ) -> Option<PendingAnswer> {
         let mut memory = self.memory.lock();
         if memory.probes.iter().any(|probe| probe.catches(asked)) {
             return None;
         }
-        let key = asked.key();
-        if let Some(kept) = memory.cache.get(&key, Instant::now()) {
-            return Some(CachedOrInFlight::Known(kept));
+        // A response may have arrived since the caller has looked.
+        if let Some(kept) = memory.cache.get(&flight.0, Instant::now()) {
+            return Some(watch::channel(Some(kept)).1);
         }
-        let flight = (key, transport);
-        if let Some(result) = memory.in_flight.get(&flight) {
-            return Some(CachedOrInFlight::InFlight(result.clone()));
+        if let Some(pending) = memory.in_flight.get(&flight) {
+            return Some(pending.clone());
         }
-        let socket = self.sockets.take(claimant, 1).ok()?;
-        let (sender, result) = watch::channel(None);
-        memory.in_flight.insert(flight.clone(), result.clone());
+        let leases = self.upstreams.route(asked)?.shares.send(asked, claimant)?;
+        let (sender, pending) = watch::channel(None);
+        memory.in_flight.insert(flight.clone(), pending.clone());
         drop(memory);
-        let (asked, stopping) = (asked.clone(), self.tasks.stopping());
-        let query = InFlightQuery { recursors: self.clone(), flight };
-        self.tasks.spawn_short(async move {
-            let _socket = socket;
-            let asking = query.recursors.upstreams.ask(&asked, transport);
-            if let Some(answer) = run_with_grace(&stopping, asking).await {
-                let kept = answer.map(|answer| RecursorAnswer { answer: Arc::new(answer), since: Instant::now() });
-                query.keep(kept.as_ref());
-                sender.send_replace(Some(kept));
-            }
-        });
-        Some(CachedOrInFlight::InFlight(result))
-    }
-}
 
-enum CachedOrInFlight {
-    Known(RecursorAnswer),
-    InFlight(watch::Receiver<Option<RecursorResult>>),
+        let query = InFlightQuery { recursors: self.clone(), flight, _leases: leases };
+        self.tasks.spawn_short(query.run(asked.clone(), sender));
+        Some(pending)
+    }
 }
 
 /// A query in flight. Dropping it removes the query.
 struct InFlightQuery {
     recursors: Arc<Recursors>,
     flight: InFlightKey,
+    _leases: [Lease; 2],
 }
 
 impl InFlightQuery {
-    fn keep(&self, kept: Option<&RecursorAnswer>) {
-        if let Some(kept) = kept {
-            self.recursors.memory.lock().cache.put(self.flight.0.clone(), kept.clone());
-        }
+    async fn run(self, asked: ForwardedQuery, clients: watch::Sender<Option<RecursorAnswer>>) {
+        let Recursors { upstreams, memory, tasks } = &*self.recursors;
+        let (key, transport) = &self.flight;
+        let response = run_with_grace(&tasks.stopping(), upstreams.ask(&asked, *transport)).await.flatten();
+
+        let now = Instant::now();
+        let kept = response.map(|answer| RecursorAnswer { answer: Arc::new(answer), since: now });
+        memory.lock().cache.record(key.clone(), kept.clone(), now);
+        // A client's next query must not join this one.
+        drop(self);
+        clients.send_replace(kept);
     }
 }
 

@@ -1,7 +1,7 @@
-//! Finds recursors that send this agent's queries back to it.
+//! Finds out why a recursor fails.
 //!
-//! A query in a loop waits for itself until it times out. So only a recursor that has failed is probed, with a random name. If a query
-//! for that name arrives here, there is a loop.
+//! Only a recursor that has failed is probed, with a random name. If a query for that name arrives here, there is a loop. If the recursor
+//! answers neither the probe nor another query, it does not work.
 
 use std::{
     net::SocketAddr,
@@ -9,18 +9,22 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::Duration,
 };
 
 use futures_util::future::join_all;
 use hickory_proto::rr::{Name, RecordType};
-use lictor_config::dns::Recursor;
-use tokio::time::Instant;
 
-use super::{ForwardedQuery, Recursors};
+use super::{ForwardedQuery, Recursors, upstreams::Upstream};
+use crate::Transport;
 
-/// The time between two rounds of probes.
-const INTERVAL: Duration = Duration::from_secs(5);
+/// The result of a failed probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecursorFault {
+    /// The recursor sends queries back to this agent.
+    Loop,
+    /// It is silent, or responds with errors.
+    NoAnswer,
+}
 
 /// A probe in flight.
 #[derive(Debug)]
@@ -38,40 +42,41 @@ impl Probe {
     }
 }
 
-/// Probes the recursors of a DNS interface.
-pub struct LoopFinder {
-    recursors: Option<Arc<Recursors>>,
-    due: Instant,
-    looping: Vec<Recursor>,
-}
-
-impl LoopFinder {
-    pub(crate) fn new(recursors: Option<Arc<Recursors>>) -> Self {
-        Self { recursors, due: Instant::now(), looping: Vec::new() }
-    }
-
-    /// The addresses of the recursors that form a loop. Takes at most `recursor_timeout`, and must not be cancelled before the end of the node.
-    pub async fn find(&mut self) -> Vec<SocketAddr> {
-        if let Some(recursors) = self.recursors.as_ref().filter(|_| Instant::now() >= self.due) {
-            let suspects = recursors.upstreams.take_suspects(&self.looping);
-            let results = join_all(suspects.iter().map(|recursor| recursors.returns_probe(recursor))).await;
-            recursors.memory.lock().probes.clear();
-            self.looping =
-                suspects.into_iter().zip(results).filter_map(|(recursor, loops)| loops.then_some(recursor)).collect();
-            self.due = Instant::now() + INTERVAL;
-        }
-        self.looping.iter().map(|recursor| recursor.address).collect()
-    }
-}
-
 impl Recursors {
-    async fn returns_probe(&self, recursor: &Recursor) -> bool {
+    /// Probes the recursors that have failed a query or their last probe. Takes at most `recursor_timeout`.
+    pub(crate) async fn probe_suspects(&self) {
+        let is_suspect = |upstream: &&Upstream| {
+            let mut record = upstream.record.lock();
+            std::mem::take(&mut record.is_suspect) || record.fault.is_some()
+        };
+        let probes: Vec<_> = self.upstreams.all().filter(is_suspect).map(|upstream| self.probe(upstream)).collect();
+        join_all(probes).await;
+        self.memory.lock().probes.clear();
+    }
+
+    pub(crate) fn faults(&self) -> Vec<(SocketAddr, RecursorFault)> {
+        self.upstreams
+            .all()
+            .filter_map(|upstream| Some((upstream.recursor.address, upstream.record.lock().fault?)))
+            .collect()
+    }
+
+    async fn probe(&self, upstream: &Upstream) {
         let label = format!("lictor-loop-{:016x}", rand::random::<u64>());
-        let Ok(name) = recursor.domain.prepend_label(label.as_bytes()) else { return false };
+        let Ok(name) = upstream.recursor.domain.prepend_label(label.as_bytes()) else { return };
         let query = ForwardedQuery::ours(&name, RecordType::TXT);
         let probe = Arc::new(Probe { name, has_returned: AtomicBool::new(false) });
         self.memory.lock().probes.push(probe.clone());
-        self.upstreams.send_to(recursor, &query).await;
-        probe.has_returned.load(Relaxed)
+
+        let response = upstream.ask(&query, Transport::Udp, self.upstreams.timeout).await;
+
+        let mut record = upstream.record.lock();
+        // A recursor in a closed network may fail for every name that it does not know.
+        let works = record.has_answered || response.is_ok_and(|response| response.is_conclusive());
+        record.fault = if probe.has_returned.load(Relaxed) {
+            Some(RecursorFault::Loop)
+        } else {
+            (!works).then_some(RecursorFault::NoAnswer)
+        };
     }
 }

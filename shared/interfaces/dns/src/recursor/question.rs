@@ -58,7 +58,7 @@ impl ForwardedQuery {
         })
     }
 
-    /// A query for a name in our own answer.
+    /// A query of this agent.
     pub(crate) fn ours(name: &Name, kind: RecordType) -> Self {
         let mut question = Vec::with_capacity(NAME_BYTES_MAX + FIXED_BYTES);
         for label in name.iter() {
@@ -80,19 +80,26 @@ impl ForwardedQuery {
         Key { question, flags: self.flags, edns: self.edns }
     }
 
+    fn labels(&self) -> impl Iterator<Item = &[u8]> {
+        let mut rest = &self.question[..];
+        std::iter::from_fn(move || {
+            let (&length, after) = rest.split_first().filter(|(length, _)| **length > 0)?;
+            let label;
+            (label, rest) = after.split_at_checked(length.into())?;
+            Some(label)
+        })
+    }
+
     /// Whether the name is `domain` or below it.
     pub(super) fn is_in(&self, domain: &Name) -> bool {
-        let labels = || {
-            let mut rest = &self.question[..];
-            std::iter::from_fn(move || {
-                let (&length, after) = rest.split_first().filter(|(length, _)| **length > 0)?;
-                let label;
-                (label, rest) = after.split_at_checked(length.into())?;
-                Some(label)
-            })
-        };
-        let Some(before) = labels().count().checked_sub(domain.iter().count()) else { return false };
-        labels().skip(before).zip(domain.iter()).all(|(label, expected)| label.eq_ignore_ascii_case(expected))
+        let Some(before) = self.labels().count().checked_sub(domain.iter().count()) else { return false };
+        self.labels().skip(before).zip(domain.iter()).all(|(label, expected)| label.eq_ignore_ascii_case(expected))
+    }
+
+    /// The last two labels of the name, in lower case.
+    pub(super) fn site(&self) -> Vec<u8> {
+        let before = self.labels().count().saturating_sub(2);
+        self.labels().skip(before).flatten().map(u8::to_ascii_lowercase).collect()
     }
 
     pub(super) fn has_edns(&self) -> bool {
@@ -100,7 +107,7 @@ impl ForwardedQuery {
     }
 
     /// Encodes the message for a recursor.
-    pub(super) fn packet(&self, id: u16) -> Vec<u8> {
+    pub(crate) fn packet(&self, id: u16) -> Vec<u8> {
         let mut packet = Vec::with_capacity(HEADER_BYTES + self.question.len() + 11);
         let counts = [1, 0, 0, u16::from(self.has_edns())];
         for word in [id, self.flags].into_iter().chain(counts) {

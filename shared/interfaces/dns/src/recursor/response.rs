@@ -1,17 +1,23 @@
 //! A recursor's response, stored as the original bytes, so that unknown record types, CNAME chains and signatures reach
-//! the client unchanged. Pure. Only the parts that differ between clients are rewritten: ID, flags, letter case of the
-//! question, TTLs, and the number of records if the client accepts less.
+//! the client unchanged. Only the parts that differ between clients are rewritten: ID, flags, letter case of the
+//! question, TTLs, the order of addresses, and the number of records if the client accepts less.
 
 use std::ops::Range;
 
 use super::question::{ForwardedQuery, HEADER_BYTES};
 
+const A: u16 = 1;
 const SOA: u16 = 6;
+const AAAA: u16 = 28;
 const OPT: u16 = 41;
 /// Maximum time to cache a response, in seconds.
 const LIFETIME_MAX: u32 = 24 * 3600;
 /// Maximum time to cache a negative response, in seconds (RFC 2308, section 5, suggests one to three hours).
 const NEGATIVE_LIFETIME_MAX: u32 = 3 * 3600;
+/// How long SERVFAIL is cached, in seconds (RFC 9520, section 3.2).
+const FAILURE_LIFETIME: u32 = 2;
+/// The TTL of records that are served after their expiry, in seconds (RFC 8767, section 4).
+const STALE_TTL: u32 = 30;
 /// The length of a record's type, class, TTL and data length, which follow its name.
 const RECORD_FIXED_BYTES: usize = 10;
 
@@ -20,13 +26,16 @@ const TC: u8 = 1 << 1;
 const RA: u8 = 1 << 7;
 const CD: u8 = 1 << 4;
 const NO_ERROR: u8 = 0;
+const SERVER_FAILURE: u8 = 2;
 const NX_DOMAIN: u8 = 3;
 
 /// A response whose structure is validated as far as this module relies on it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Received {
     wire: Vec<u8>,
     records: Vec<RecordPosition>,
+    /// The places in `records` of the first set of addresses in the answer section.
+    addresses: Range<usize>,
     /// The EDNS record.
     opt: Option<Range<usize>>,
     /// How long to cache it, in seconds; 0: not at all.
@@ -43,6 +52,13 @@ struct RecordPosition {
     end: usize,
 }
 
+impl RecordPosition {
+    /// Where its data is: after the TTL and the length.
+    fn data(self) -> Range<usize> {
+        self.ttl_at + 6..self.end
+    }
+}
+
 impl Received {
     /// Parses a message that [`ForwardedQuery::is_asked_in`] has accepted. Returns `None` if it is malformed. A
     /// truncated message (TC) may end anywhere, so only its header and question are kept.
@@ -51,9 +67,9 @@ impl Received {
         if wire.get(2)? & TC != 0 {
             wire.truncate(question_end);
             wire[6..HEADER_BYTES].fill(0);
-            return Some(Self { wire, records: Vec::new(), opt: None, lifetime: 0, negative: false });
+            return Some(Self { wire, ..Self::default() });
         }
-        let mut received = Self { wire, records: Vec::new(), opt: None, lifetime: 0, negative: false };
+        let mut received = Self { wire, ..Self::default() };
         let (mut at, mut minimum) = (question_end, None);
         for section in 0..3 {
             for _ in 0..received.number(6 + 2 * section)? {
@@ -62,6 +78,7 @@ impl Received {
         }
         received.wire.truncate(at);
         received.limit_lifetime(minimum);
+        received.addresses = received.find_addresses().unwrap_or_default();
         Some(received)
     }
 
@@ -80,6 +97,27 @@ impl Received {
         }
         self.records.push(RecordPosition { section, ttl_at: fixed + 4, end });
         Some(end)
+    }
+
+    fn find_addresses(&self) -> Option<Range<usize>> {
+        let form = |place: &RecordPosition| (place.section, self.number(place.ttl_at - 4), place.data().len());
+        let start = self.records.iter().position(|place| matches!(form(place), (0, Some(A | AAAA), _)))?;
+        let set = self.records[start..].iter().take_while(|place| form(place) == form(&self.records[start]));
+        Some(start..start + set.count())
+    }
+
+    /// Starts the addresses at a random one, because most clients use only the first. Signatures do not cover the order.
+    fn rotate_addresses(&self, message: &mut [u8]) {
+        let set = &self.records[self.addresses.clone()];
+        if set.len() < 2 {
+            return;
+        }
+        let rotated = set.iter().cycle().skip(rand::random_range(0..set.len()));
+        for (to, from) in set.iter().zip(rotated) {
+            if let Some(data) = message.get_mut(to.data()) {
+                data.copy_from_slice(&self.wire[from.data()]);
+            }
+        }
     }
 
     fn number(&self, at: usize) -> Option<u16> {
@@ -101,6 +139,7 @@ impl Received {
         let shortest = self.records.iter().map(|place| self.ttl(*place)).min().unwrap_or(0);
         self.negative = self.code() == NX_DOMAIN || minimum.is_some();
         self.lifetime = match minimum {
+            _ if self.is_server_failure() => FAILURE_LIFETIME,
             Some(minimum) => shortest.min(minimum).min(NEGATIVE_LIFETIME_MAX),
             None if has_answer && self.code() == NO_ERROR => shortest.min(LIFETIME_MAX),
             None => 0,
@@ -114,6 +153,11 @@ impl Received {
     /// Whether the response is about the name, as opposed to an error of the recursor.
     pub(super) fn is_conclusive(&self) -> bool {
         matches!(self.code(), NO_ERROR | NX_DOMAIN)
+    }
+
+    /// Whether the recursor has tried to resolve the name, and failed. It may say why (RFC 8914).
+    pub(super) fn is_server_failure(&self) -> bool {
+        self.code() == SERVER_FAILURE
     }
 
     /// Whether the response is truncated and must be repeated over TCP.
@@ -143,9 +187,11 @@ impl Received {
         message[HEADER_BYTES..HEADER_BYTES + asked.question.len()].copy_from_slice(&asked.question);
         for place in &self.records[..kept] {
             let longest = if self.negative { self.lifetime } else { u32::MAX };
-            let ttl = self.ttl(*place).min(longest).saturating_sub(age);
+            let original = self.ttl(*place).min(longest);
+            let ttl = if age < original { original - age } else { original.min(STALE_TTL) };
             message[place.ttl_at..place.ttl_at + 4].copy_from_slice(&ttl.to_be_bytes());
         }
+        self.rotate_addresses(&mut message);
         if !whole {
             self.count(&mut message, kept, asked, usize::from(limit));
         }
@@ -198,6 +244,13 @@ impl Received {
             message[6 + 2 * section..8 + 2 * section].copy_from_slice(&count.to_be_bytes());
         }
     }
+}
+
+/// Whether a packet refuses the query with this ID without repeating its question, as unbound does.
+pub(super) fn is_bare_refusal(packet: &[u8], id: u16) -> bool {
+    let Some(header) = packet.first_chunk::<HEADER_BYTES>() else { return false };
+    let is_error = !matches!(header[3] & 0xf, NO_ERROR | NX_DOMAIN);
+    header[..2] == id.to_be_bytes() && header[2] & QR != 0 && is_error && header[4..6] == [0, 0]
 }
 
 /// The end of a name that starts at `start`. The name may end in a pointer to an earlier

@@ -1,6 +1,6 @@
 //! The recursors' messages as bytes, and how long they are cached. `tests/system/dns/recursors.rs` tests the sockets.
 
-use std::time::Duration;
+use std::collections::HashSet;
 
 use hickory_proto::{
     op::{Edns, Message, MessageType, OpCode, Query, ResponseCode},
@@ -11,7 +11,10 @@ use hickory_proto::{
 };
 use proptest::prelude::*;
 
-use super::{response::Received, *};
+use super::{
+    response::{Received, is_bare_refusal},
+    *,
+};
 
 fn name(text: &str) -> Name {
     Name::from_ascii(text).unwrap()
@@ -155,6 +158,70 @@ fn the_cache_is_bounded_and_forgets() {
     assert!(cache.get(&key(0), start).is_some());
     cache.put(key(u32::MAX), kept(600, start + Duration::from_secs(600)));
     assert_eq!(cache.len(), 1);
+}
+
+#[test]
+fn an_expired_answer_outlasts_failures_up_to_its_limit() {
+    let question = message(false);
+    let asked = asked(&question);
+    let start = Instant::now();
+    let at = |seconds| start + Duration::from_secs(seconds);
+    let kept = |message: &Message, since| Some(RecursorAnswer { answer: Arc::new(received(message, &asked)), since });
+    let mut failure = answer(&question, &[]);
+    failure.metadata.response_code = ResponseCode::ServFail;
+    let mut cache = Cache::new(Duration::from_secs(100));
+    let served = |cache: &Cache, seconds| cache.get(&asked.key(), at(seconds)).map(|kept| kept.answer.is_conclusive());
+
+    cache.record(asked.key(), kept(&answer(&question, &[60]), start), start);
+    assert_eq!(served(&cache, 70), None);
+    let stale = cache.fallback(&asked.key(), at(70)).unwrap().answer.reply(&asked, 70, 512);
+    assert_eq!(Message::from_vec(&stale).unwrap().answers[0].ttl, 30);
+
+    cache.record(asked.key(), kept(&failure, at(70)), at(70));
+    assert_eq!([79, 80].map(|seconds| served(&cache, seconds)), [Some(true), None]);
+    cache.record(asked.key(), None, at(155));
+    assert_eq!([159, 160].map(|seconds| served(&cache, seconds)), [Some(true), None]);
+
+    cache.record(asked.key(), kept(&failure, at(160)), at(160));
+    assert_eq!([161, 162].map(|seconds| served(&cache, seconds)), [Some(false), None]);
+    assert!(cache.fallback(&asked.key(), at(162)).is_none());
+}
+
+#[test]
+fn each_cached_address_comes_first() {
+    let question = message(false);
+    let asked = asked(&question);
+    let mut answer = answer(&question, &[60; 3]);
+    answer.answers.iter_mut().zip(1..).for_each(|(record, last)| record.data = RData::A(A::new(192, 0, 2, last)));
+    let received = received(&answer, &asked);
+
+    let first = |_| {
+        let got = Message::from_vec(&received.reply(&asked, 0, 512)).unwrap().answers;
+        assert!(answer.answers.iter().all(|record| got.contains(record)));
+        got[0].data.to_string()
+    };
+    assert_eq!((0..200).map(first).collect::<HashSet<_>>().len(), 3);
+}
+
+#[test]
+fn only_an_error_may_omit_the_question() {
+    for (id, code, expected) in
+        [(7, ResponseCode::Refused, true), (8, ResponseCode::Refused, false), (7, ResponseCode::NXDomain, false)]
+    {
+        assert_eq!(is_bare_refusal(&Message::error_msg(id, OpCode::Query, code).to_vec().unwrap(), 7), expected);
+    }
+}
+
+#[test]
+fn silent_names_leave_room_for_other_sites_and_recursors() {
+    let recursors = ["127.0.0.1", "corp=127.0.0.2"].map(|text| text.parse().unwrap()).into();
+    let upstreams = Upstreams::new(&Settings { recursors, ..Settings::default() });
+    let fill = |site: &str| -> Vec<_> {
+        let queries = (0..).map(|number| ForwardedQuery::ours(&name(&format!("n{number}.{site}.")), RecordType::A));
+        queries.map_while(|asked| upstreams.route(&asked)?.shares.send(&asked, Claimant::AGENT)).collect()
+    };
+    let held = ["corp", "silent.example", "other.example"].map(fill);
+    assert_eq!(held.each_ref().map(Vec::len), [384, 256, 128]);
 }
 
 proptest! {

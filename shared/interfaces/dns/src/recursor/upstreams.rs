@@ -1,17 +1,20 @@
 //! Selects the recursors for a name, and tries them in turn.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{cmp::Reverse, io, time::Duration};
 
+use hickory_proto::rr::Name;
 use lictor_config::dns::{Recursor, RecursorStrategy, Settings};
-use lictor_net::outbound::Outbound;
+use lictor_telemetry::metrics::recursors::{QueryOutcome, RESPONSE_SECONDS};
 use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 use tokio::time::Instant;
 
-use super::{connections::Connections, datagrams, question::ForwardedQuery, response::Received};
+use super::{
+    RecursorFault, connection::Connection, datagrams, question::ForwardedQuery, response::Received, shares::Shares,
+};
 use crate::Transport;
 
-/// How long a recursor that failed is tried after the others.
+/// How long a recursor that failed is tried after the others. Then one query tries it at its usual place.
 const FAILED_LAST: Duration = Duration::from_secs(10);
 /// The weight of a new response time in the average.
 const NEW_TIME_WEIGHT: f64 = 0.3;
@@ -21,26 +24,37 @@ const UNUSED_DECAY: f64 = 0.98;
 /// All recursors of a node.
 pub(super) struct Upstreams {
     /// Those with the longest domains come first.
-    all: Vec<Upstream>,
-    timeout: Duration,
+    routes: Vec<Route>,
+    pub timeout: Duration,
     strategy: RecursorStrategy,
 }
 
-struct Upstream {
-    recursor: Recursor,
-    connections: Connections,
-    record: Mutex<TrackRecord>,
+/// The recursors of one domain.
+pub(super) struct Route {
+    pub domain: Name,
+    pub shares: Shares,
+    upstreams: Vec<Upstream>,
+}
+
+pub(super) struct Upstream {
+    pub recursor: Recursor,
+    pub record: Mutex<TrackRecord>,
+    connection: Connection,
 }
 
 /// How a recursor has answered lately.
 #[derive(Clone, Copy, Default)]
-struct TrackRecord {
-    /// When it last gave no response, unless it has answered since.
+pub(super) struct TrackRecord {
+    /// When it last gave no response or was tried again, unless it has answered since.
     failed: Option<Instant>,
     /// A moving average; zero before the first query.
     response_time: Duration,
-    /// Whether it has given no conclusive response since it was last probed for a loop.
-    is_suspect: bool,
+    /// Whether it has given no conclusive response since it was last probed.
+    pub is_suspect: bool,
+    /// Whether its last query got a conclusive response.
+    pub has_answered: bool,
+    /// The result of its last probe.
+    pub fault: Option<RecursorFault>,
 }
 
 impl TrackRecord {
@@ -48,47 +62,73 @@ impl TrackRecord {
         let weight = if self.response_time.is_zero() { 1.0 } else { NEW_TIME_WEIGHT };
         self.response_time = self.response_time.mul_f64(1.0 - weight) + time.mul_f64(weight);
     }
+
+    /// Whether the next query tries the other recursors first.
+    fn comes_last(&mut self) -> bool {
+        match &mut self.failed {
+            Some(since) if since.elapsed() >= FAILED_LAST => {
+                *since = Instant::now();
+                false
+            }
+            failed => failed.is_some(),
+        }
+    }
 }
 
 impl Upstreams {
     pub fn new(settings: &Settings) -> Self {
-        let outbound = Arc::new(Outbound::default());
-        let upstream = |recursor: &Recursor| Upstream {
-            recursor: recursor.clone(),
-            connections: Connections::new(outbound.clone()),
-            record: Mutex::default(),
-        };
-        let mut all: Vec<Upstream> = settings.recursors.iter().map(upstream).collect();
-        all.sort_by_key(|upstream| std::cmp::Reverse(upstream.recursor.domain.num_labels()));
-        Self { all, timeout: settings.recursor_timeout, strategy: settings.recursor_strategy }
+        let mut routes: Vec<Route> = Vec::new();
+        for recursor in &settings.recursors {
+            let upstream =
+                Upstream { recursor: recursor.clone(), record: Mutex::default(), connection: Connection::default() };
+            match routes.iter_mut().find(|route| route.domain == recursor.domain) {
+                Some(route) => route.upstreams.push(upstream),
+                None => routes.push(Route {
+                    domain: recursor.domain.clone(),
+                    shares: Shares::new(),
+                    upstreams: vec![upstream],
+                }),
+            }
+        }
+        routes.sort_by_key(|route| Reverse(route.domain.num_labels()));
+        Self { routes, timeout: settings.recursor_timeout, strategy: settings.recursor_strategy }
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &Upstream> {
+        self.routes.iter().flat_map(|route| &route.upstreams)
     }
 
     /// The recursors of the longest domain that contains the name. No others may learn of it.
-    fn responsible(&self, asked: &ForwardedQuery) -> impl Iterator<Item = &Upstream> {
-        let domain = self.all.iter().map(|upstream| &upstream.recursor.domain).find(|domain| asked.is_in(domain));
-        self.all.iter().filter(move |upstream| Some(&upstream.recursor.domain) == domain)
+    pub fn route(&self, asked: &ForwardedQuery) -> Option<&Route> {
+        self.routes.iter().find(|route| asked.is_in(&route.domain))
     }
 
-    /// Whether any recursor is responsible for the name.
-    pub fn covers(&self, asked: &ForwardedQuery) -> bool {
-        self.all.iter().rev().any(|upstream| asked.is_in(&upstream.recursor.domain))
-    }
-
-    /// Tries the recursors one after the other until one gives a conclusive response.
+    /// Tries the recursors one after the other until one gives a conclusive response. Otherwise returns the first SERVFAIL.
     pub async fn ask(&self, asked: &ForwardedQuery, transport: Transport) -> Option<Received> {
+        let mut failure = None;
         for upstream in self.in_turn(asked) {
-            let (address, started) = (upstream.recursor.address, Instant::now());
+            let address = upstream.recursor.address;
+            let started = Instant::now();
             let response = upstream.ask(asked, transport, self.timeout).await;
+
             let mut record = upstream.record.lock();
+            record.failed = response.is_err().then(Instant::now);
+            record.has_answered = response.as_ref().is_ok_and(Received::is_conclusive);
             match response {
                 Ok(answer) if answer.is_conclusive() => {
-                    record.failed = None;
-                    record.measure(started.elapsed());
+                    let took = started.elapsed();
+                    QueryOutcome::Answered.count();
+                    RESPONSE_SECONDS.observe(took);
+                    record.measure(took);
                     return Some(answer);
                 }
-                Ok(_) => tracing::debug!(recursor = %address, "DNS: recursor returned an error"),
+                Ok(answer) => {
+                    QueryOutcome::Error.count();
+                    tracing::debug!(recursor = %address, "DNS: recursor returned an error");
+                    failure = failure.or(answer.is_server_failure().then_some(answer));
+                }
                 Err(error) => {
-                    record.failed = Some(Instant::now());
+                    QueryOutcome::NoResponse.count();
                     tracing::debug!(recursor = %address, %error, "DNS: recursor did not respond");
                 }
             }
@@ -96,33 +136,18 @@ impl Upstreams {
             record.measure(self.timeout);
             record.is_suspect = true;
         }
-        None
-    }
-
-    /// The recursors that have failed since the last call, and those among `known`.
-    pub fn take_suspects(&self, known: &[Recursor]) -> Vec<Recursor> {
-        let is_suspect = |upstream: &&Upstream| {
-            std::mem::take(&mut upstream.record.lock().is_suspect) || known.contains(&upstream.recursor)
-        };
-        self.all.iter().filter(is_suspect).map(|upstream| upstream.recursor.clone()).collect()
-    }
-
-    /// Sends a query to one recursor, and waits for the response without using it.
-    pub async fn send_to(&self, recursor: &Recursor, query: &ForwardedQuery) {
-        if let Some(upstream) = self.all.iter().find(|upstream| upstream.recursor == *recursor) {
-            drop(upstream.ask(query, Transport::Udp, self.timeout).await);
-        }
+        failure
     }
 
     /// The responsible recursors in the order of the strategy, with those that failed recently last.
     fn in_turn(&self, asked: &ForwardedQuery) -> Vec<&Upstream> {
-        let mut turn: Vec<&Upstream> = self.responsible(asked).collect();
+        let mut turn: Vec<&Upstream> = self.route(asked).into_iter().flat_map(|route| &route.upstreams).collect();
         match self.strategy {
             RecursorStrategy::Sequential => {}
             RecursorStrategy::Random => turn.shuffle(&mut rand::rng()),
             RecursorStrategy::Fastest => turn.sort_by_cached_key(|upstream| upstream.record.lock().response_time),
         }
-        turn.sort_by_cached_key(|upstream| upstream.record.lock().failed.is_some_and(|at| at.elapsed() < FAILED_LAST));
+        turn.sort_by_cached_key(|upstream| upstream.record.lock().comes_last());
         for unused in turn.iter().skip(1) {
             let mut record = unused.record.lock();
             record.response_time = record.response_time.mul_f64(UNUSED_DECAY);
@@ -134,26 +159,24 @@ impl Upstreams {
 impl Upstream {
     /// Uses TLS if the recursor has it, TCP if the client does, and else UDP. A truncated response over UDP is requested again
     /// over TCP, and returned if that fails. Takes at most `limit`.
-    async fn ask(&self, asked: &ForwardedQuery, transport: Transport, limit: Duration) -> io::Result<Received> {
+    pub async fn ask(&self, asked: &ForwardedQuery, transport: Transport, limit: Duration) -> io::Result<Received> {
+        // Boxed, because this future is large, and most queries do not need it.
+        let by_connection = |limit| Box::pin(self.connection.ask(&self.recursor, asked, limit));
         if transport == Transport::Tcp || self.recursor.tls_name.is_some() {
-            return self.connections.ask(&self.recursor, asked, limit).await;
+            return by_connection(limit).await;
         }
         let started = Instant::now();
         let received = datagrams::ask(self.recursor.address, asked, limit).await?;
         if !received.is_cut() {
             return Ok(received);
         }
-        Ok(self
-            .connections
-            .ask(&self.recursor, asked, limit.saturating_sub(started.elapsed()))
-            .await
-            .unwrap_or(received))
+        Ok(by_connection(limit.saturating_sub(started.elapsed())).await.unwrap_or(received))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use hickory_proto::rr::{Name, RecordType};
+    use hickory_proto::rr::RecordType;
 
     use super::*;
 
@@ -166,7 +189,7 @@ mod tests {
         let asked = ForwardedQuery::ours(&Name::from_ascii(name).unwrap(), RecordType::A);
         let ports: Vec<u16> =
             upstreams.in_turn(&asked).iter().map(|upstream| upstream.recursor.address.port()).collect();
-        assert_eq!(upstreams.covers(&asked), !ports.is_empty());
+        assert_eq!(upstreams.route(&asked).is_some(), !ports.is_empty());
         ports
     }
 
@@ -186,14 +209,22 @@ mod tests {
         assert!(ports(&upstreams(&recursors[1..], RecursorStrategy::Sequential), "example.").is_empty());
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn only_one_query_tries_a_failed_recursor_again() {
+        let all = upstreams(&["127.0.0.1:1", "127.0.0.1:2"], RecursorStrategy::Sequential);
+        all.routes[0].upstreams[0].record.lock().failed = Some(Instant::now());
+        tokio::time::advance(FAILED_LAST).await;
+        assert_eq!([(); 3].map(|()| ports(&all, "example.")[0]), [1, 2, 2]);
+    }
+
     #[test]
     fn the_fastest_comes_first_and_the_others_are_measured_again() {
         let all = upstreams(&["127.0.0.1:1", "127.0.0.1:2"], RecursorStrategy::Fastest);
-        all.all[0].record.lock().measure(Duration::from_millis(100));
-        all.all[1].record.lock().measure(Duration::from_millis(10));
+        all.routes[0].upstreams[0].record.lock().measure(Duration::from_millis(100));
+        all.routes[0].upstreams[1].record.lock().measure(Duration::from_millis(10));
         let to_fastest = (0..1000).take_while(|_| ports(&all, "example.") == [2, 1]).count();
         assert!((100..130).contains(&to_fastest), "{to_fastest}");
-        all.all[0].record.lock().failed = Some(Instant::now());
+        all.routes[0].upstreams[0].record.lock().failed = Some(Instant::now());
         assert_eq!(ports(&all, "example."), [2, 1]);
     }
 }

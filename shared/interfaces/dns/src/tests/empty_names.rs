@@ -118,3 +118,21 @@ fn parents_exist_before_the_first_snapshot() {
         assert_eq!(got.metadata.response_code, ResponseCode::NoError, "{name}");
     }
 }
+
+#[test]
+fn a_c_library_continues_its_search_after_a_name_without_records() {
+    let state = catalog();
+    for name in ["example.node.consul.", "2.api.service.consul.", "api.query.consul.", "dc1.consul.", "service.consul."]
+    {
+        for (asks_recursively, expected) in [(true, ResponseCode::NXDomain), (false, ResponseCode::NoError)] {
+            let mut message = question(name, RecordType::A);
+            message.metadata.recursion_desired = asks_recursively;
+            let (got, _) = ask(&state, &Settings::default(), &message, Transport::Udp);
+            assert_eq!(got.metadata.response_code, expected, "{name}");
+        }
+    }
+    // NXDOMAIN for one type would make it discard the other.
+    let (got, _) =
+        ask(&state, &Settings::default(), &question("api.service.consul.", RecordType::AAAA), Transport::Udp);
+    assert_eq!(got.metadata.response_code, ResponseCode::NoError);
+}

@@ -122,3 +122,21 @@ fn settings_of_limits() {
     assert_eq!(got.answers.len(), 20);
     assert_eq!(full - compressed, 20 * ("web.service.consul.".len() + 1 - 2));
 }
+
+#[test]
+fn no_limit_leaves_only_the_aliases_of_an_address() {
+    let long = "x".repeat(63);
+    for (disable_compression, expected) in [(false, (4, false)), (true, (0, true))] {
+        let mut catalog = Catalog::default();
+        let name = |number| format!("{long}.n{number}");
+        for number in 0..3 {
+            catalog.instance(&name(number), &format!("{}.node.consul", name(number + 1)), "web", Status::Passing);
+        }
+        catalog.instance(&name(3), "10.0.0.1", "web", Status::Passing);
+
+        let settings = Settings { disable_compression, ..Settings::default() };
+        let message = question(&format!("{}.node.consul", name(0)), RecordType::A);
+        let (got, _) = ask(&catalog.state, &settings, &message, Transport::Udp);
+        assert_eq!((got.answers.len(), got.metadata.truncation), expected);
+    }
+}

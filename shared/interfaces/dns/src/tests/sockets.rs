@@ -34,6 +34,11 @@ fn reads(reader: view::Reader, backend: Arc<Fake>, max_stale: Duration, tasks: &
     )
 }
 
+fn serve(sockets: Vec<Bound>, settings: Settings, reads: Arc<Reads>, tasks: &Tasks) {
+    let interface = DnsInterface::start(LoadedSettings::read(settings).unwrap(), Vec::new(), tasks);
+    crate::serve(sockets, &interface.with_catalog(reads));
+}
+
 async fn bind(address: SocketAddr) -> Result<Bound, crate::Error> {
     crate::bind(address, &mut Listeners::default()).await
 }

@@ -109,7 +109,9 @@ async fn reload_and_leave_are_sent_to_the_main_loop() {
     let answer_next = async |outcome: Result<(), String>| {
         let next = std::future::poll_fn(|task| server.requests.lock().unwrap().poll_recv(task)).await;
         let answer = match next.unwrap() {
-            control::Request::Reload(answer) | control::Request::Leave(answer) => answer,
+            control::Request::Reload(answer) | control::Request::FlushDns(answer) | control::Request::Leave(answer) => {
+                answer
+            }
         };
         answer.send(outcome).unwrap();
     };

@@ -179,7 +179,10 @@ async fn every_request_gets_a_response() {
 
 async fn answer_reloads(server: &TestServer) {
     let next = || std::future::poll_fn(|task| server.requests.lock().unwrap().poll_recv(task));
-    while let Some(control::Request::Reload(answer) | control::Request::Leave(answer)) = next().await {
+    while let Some(
+        control::Request::Reload(answer) | control::Request::FlushDns(answer) | control::Request::Leave(answer),
+    ) = next().await
+    {
         answer.send(Ok(())).unwrap();
     }
 }

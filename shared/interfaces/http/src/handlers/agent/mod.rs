@@ -92,6 +92,11 @@ pub(crate) async fn reload(context: &Context, _: &Request) -> Result<Answer, Fai
     Ok(Answer::empty())
 }
 
+pub(crate) async fn flush_dns(context: &Context, _: &Request) -> Result<Answer, Failure> {
+    context.control.flush_dns().await.map_err(Failure::Rejected)?;
+    Ok(Answer::empty())
+}
+
 pub(crate) async fn services(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let rows = Rows::wanted(request, Some(&schema::AGENT_SERVICE))?;
     context.agent.loaded().await?;

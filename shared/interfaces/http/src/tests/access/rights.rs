@@ -228,6 +228,7 @@ fn writing() -> Vec<Row> {
         Row(PUT, "/v1/agent/join/*", "nowhere.invalid", "", RULES_AGENT, Denied(500)),
         Row(PUT, "/v1/agent/force-leave/*", "nobody", "", OPERATES, Denied(500)),
         Row(PUT, "/v1/agent/reload", "", "", RULES_AGENT, Denied(200)),
+        Row(PUT, "/v1/lictor/dns/flush", "", "", RULES_AGENT, Denied(200)),
         Row(PUT, "/v1/kv/*", "b", "x", r#"key "b" { policy = "write" }"#, Denied(200)),
         Row(
             PUT,
@@ -477,7 +478,9 @@ async fn every_endpoint_enforces_its_permission() {
     let control = tokio::spawn(async move {
         let mut requests = std::mem::replace(&mut *answering.requests.lock().unwrap(), mpsc::channel(1).1);
         while let Some(request) = requests.recv().await {
-            let (control::Request::Reload(answer) | control::Request::Leave(answer)) = request;
+            let (control::Request::Reload(answer)
+            | control::Request::FlushDns(answer)
+            | control::Request::Leave(answer)) = request;
             answer.send(Ok(())).unwrap();
         }
     });

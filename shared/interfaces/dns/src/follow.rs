@@ -1,0 +1,55 @@
+//! Completes an answer with the addresses of its targets, because a C library does not follow an alias itself.
+//!
+//! Each target is a further query of the same client. So it can be any name: of a recursor, of a local zone, or of another datacenter.
+
+use futures_util::future::{BoxFuture, join_all};
+use hickory_proto::{
+    op::Message,
+    rr::{DNSClass, RData, RecordType},
+};
+
+use crate::{
+    DnsAnswer,
+    client::Client,
+    recursor::ForwardedQuery,
+    truncate::{Envelope, Limit},
+};
+
+/// An answer with unresolved targets.
+#[derive(Debug)]
+pub(crate) struct Follow {
+    pub envelope: Envelope,
+    pub answer: DnsAnswer,
+    pub limit: Limit,
+}
+
+impl Follow {
+    /// Sends a query for each target to `ask`, and returns the response with their records.
+    pub async fn resolve<'a>(
+        mut self: Box<Self>,
+        client: Client,
+        ask: impl Fn(Vec<u8>, Client) -> BoxFuture<'a, Option<Vec<u8>>>,
+    ) -> Option<Vec<u8>> {
+        let Some(client) = client.for_target() else { return self.send() };
+        let is_of_servers = self.answer.answers.iter().any(|record| matches!(record.data, RData::SRV(_)));
+        let asked = self.envelope.query.as_ref()?.query_type;
+        let kind = if is_of_servers || asked == RecordType::ANY { RecordType::A } else { asked };
+        let queries: Vec<_> =
+            self.answer.unresolved.iter().map(|name| ask(ForwardedQuery::ours(name, kind).packet(0), client)).collect();
+
+        for response in join_all(queries).await.into_iter().flatten() {
+            let Ok(response) = Message::from_vec(&response) else { continue };
+            let section = if is_of_servers { &mut self.answer.additional } else { &mut self.answer.answers };
+            section.extend(response.answers.into_iter().filter(|record| record.dns_class == DNSClass::IN));
+            if kind == RecordType::SRV {
+                self.answer.additional.extend(response.additionals);
+            }
+        }
+        self.send()
+    }
+
+    /// The response with the records that are known so far.
+    pub fn send(self) -> Option<Vec<u8>> {
+        self.envelope.send(&self.answer, self.limit)
+    }
+}

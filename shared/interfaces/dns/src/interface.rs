@@ -1,0 +1,148 @@
+//! The DNS interface of a node. It exists from the start of the process, so that the agent can resolve its servers before it has a catalog.
+
+use std::{
+    net::SocketAddr,
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
+
+use arc_swap::ArcSwap;
+use futures_util::future::BoxFuture;
+use lictor_base::tasks::{Tasks, detached};
+use lictor_config::dns::Settings;
+use lictor_net::resolve::OwnDns;
+use lictor_reads::Reads;
+use lictor_registry::state::State;
+use lictor_telemetry::metrics::recursors::FAILING;
+use tokio::time::sleep;
+
+use crate::{
+    LoadedSettings, RecursorFault, Responder,
+    answer::Order,
+    client::Client,
+    files,
+    handler::{Step, Wait, evaluate_query},
+    setup::Setup,
+};
+
+/// The time between two rounds of probes.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+/// The time between two looks at the followed files.
+const FILE_INTERVAL: Duration = Duration::from_secs(2);
+/// A changed file is read if it then stays the same for this time, so that it is complete.
+const FILE_SETTLING: Duration = Duration::from_millis(100);
+
+/// The settings, the local names and the recursors of a node.
+pub struct DnsInterface {
+    pub(crate) setup: ArcSwap<Setup>,
+    pub(crate) tasks: Tasks,
+    listeners: Vec<SocketAddr>,
+    responder: OnceLock<Weak<Responder>>,
+}
+
+impl DnsInterface {
+    /// `listeners` are the addresses at which it will serve plain DNS.
+    #[must_use]
+    pub fn start(settings: LoadedSettings, listeners: Vec<SocketAddr>, tasks: &Tasks) -> Arc<Self> {
+        let setup = ArcSwap::from_pointee(Setup::new(settings, None, &listeners, tasks));
+        let interface = Arc::new(Self { setup, tasks: tasks.clone(), listeners, responder: OnceLock::new() });
+        tasks.spawn_loop("DNS files", interface.clone().follow_files());
+        tasks.spawn_loop("DNS probes", interface.clone().probe_recursors());
+        interface
+    }
+
+    /// Adds the names of the catalog.
+    pub fn with_catalog(self: &Arc<Self>, reads: Arc<Reads>) -> Arc<Responder> {
+        let responder = Arc::new(Responder::new(self.clone(), reads));
+        self.responder.get_or_init(|| Arc::downgrade(&responder));
+        responder
+    }
+
+    /// Answers further queries with these settings.
+    pub fn apply(&self, settings: LoadedSettings) {
+        self.setup.store(self.successor(&self.setup.load(), settings));
+    }
+
+    fn successor(&self, former: &Setup, settings: LoadedSettings) -> Arc<Setup> {
+        Arc::new(Setup::new(settings, Some(former), &self.listeners, &self.tasks))
+    }
+
+    /// The current settings, with the recursors of the file.
+    pub fn settings(&self) -> Arc<Settings> {
+        self.setup.load().settings.clone()
+    }
+
+    /// Forgets the responses of the recursors.
+    pub fn flush(&self) {
+        self.setup.load().recursors.flush();
+    }
+
+    /// The recursors that have failed their last probe in this way.
+    pub fn recursors_with(&self, fault: RecursorFault) -> Vec<SocketAddr> {
+        let faults = self.setup.load().recursors.faults();
+        faults.into_iter().filter_map(|(address, found)| (found == fault).then_some(address)).collect()
+    }
+
+    async fn probe_recursors(self: Arc<Self>) {
+        loop {
+            sleep(PROBE_INTERVAL).await;
+            let recursors = self.setup.load().recursors.clone();
+            recursors.probe_suspects().await;
+            FAILING.set(recursors.faults().len());
+        }
+    }
+
+    async fn follow_files(self: Arc<Self>) {
+        loop {
+            sleep(FILE_INTERVAL).await;
+            let setup = self.setup.load_full();
+            let stamps = files::stamps(&setup.settings);
+            if stamps == setup.loaded.stamps {
+                continue;
+            }
+            sleep(FILE_SETTLING).await;
+            let former = setup.clone();
+            if let Ok(settings) = detached("dns-files", move || former.loaded.refreshed()).await
+                && settings.stamps == stamps
+            {
+                // A reload in the meantime has read the files, too.
+                self.setup.compare_and_swap(&setup, self.successor(&setup, settings));
+            }
+        }
+    }
+
+    /// Answers as with an empty view, so that the names of the catalog fail.
+    fn answer_without_catalog(&self, packet: Vec<u8>, client: Client) -> BoxFuture<'_, Option<Vec<u8>>> {
+        Box::pin(async move {
+            let setup = self.setup.load_full();
+            let step = evaluate_query(
+                &packet,
+                client.transport,
+                &State::default(),
+                &setup.settings,
+                &mut Order::new(rand::rng(), None),
+            )?;
+            match setup.advance(step, client)? {
+                Step::Reply(reply) => Some(reply.message),
+                Step::Wait(Wait::Forward(forward)) => setup.forward(forward, client).await,
+                Step::Wait(Wait::Follow(follow)) => {
+                    follow.resolve(client, |packet, client| self.answer_without_catalog(packet, client)).await
+                }
+                Step::Wait(wait) => wait.fail(),
+            }
+        })
+    }
+}
+
+impl OwnDns for DnsInterface {
+    fn listeners(&self) -> &[SocketAddr] {
+        &self.listeners
+    }
+
+    fn answer(&self, query: Vec<u8>) -> BoxFuture<'_, Option<Vec<u8>>> {
+        match self.responder.get().and_then(Weak::upgrade) {
+            Some(responder) => responder.resolve(&query, Client::AGENT),
+            None => self.answer_without_catalog(query, Client::AGENT),
+        }
+    }
+}

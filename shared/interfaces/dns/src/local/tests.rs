@@ -1,0 +1,113 @@
+//! Local names, from the texts of their files to answers.
+
+use hickory_proto::{
+    op::ResponseCode::{NXDomain, NoError},
+    rr::{
+        Name,
+        RecordType::{A, AAAA, MX, PTR, SRV, TXT},
+    },
+};
+
+use super::*;
+
+const SOA: &str = "@ SOA ns hostmaster 1 3600 600 86400 60\n";
+const ZONE: &str = r#"
+$ttl 1m
+@   IN SOA ns hostmaster ( 2024010101 ; serial
+                           1h 10m 1d 30 )
+       NS  ns
+       MX  10 mail
+       A   10.0.0.1
+mail 7 A   10.0.0.2
+mail 7 A   10.0.0.2
+my_db  a   10.0.0.3
+www    CNAME @
+shop   CNAME web.service.consul.
+key    TXT ( "v=1; a (b)"
+             " \"c\"" )
+_sip._tcp SRV 1 2 5060 mail
+branch NS  ns.other.example.
+$ORIGIN apps
+*      A   10.0.0.4
+six    AAAA fd00::6
+"#;
+
+fn zone(text: &str) -> Result<Zone, InvalidZone> {
+    Zone::parse(&Name::from_ascii("corp.example.").unwrap(), text)
+}
+
+fn answer(name: &str, kind: RecordType, recursor_labels: u8) -> Option<DnsAnswer> {
+    let hosts = Hosts::parse("10.1.0.1 printer nas.corp.example").0;
+    let names = LocalNames { hosts: Some(Arc::new(hosts)), zones: [zone(ZONE).unwrap()].into() };
+    names.answer(&Query::query(Name::from_ascii(name).unwrap(), kind), recursor_labels)
+}
+
+fn data(records: &[Record]) -> String {
+    records.iter().map(|record| format!("{} {}", record.ttl, record.data)).collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn records_of_zones_hosts_and_reserved_names() {
+    for (name, kind, code, expected) in [
+        ("Corp.Example.", A, NoError, "60 10.0.0.1"),
+        ("MAIL.corp.example.", A, NoError, "7 10.0.0.2"),
+        ("my_db.corp.example.", A, NoError, "60 10.0.0.3"),
+        ("www.corp.example.", A, NoError, "60 corp.example."),
+        ("key.corp.example.", TXT, NoError, "60 v=1; a (b) \"c\""),
+        ("_sip._tcp.corp.example.", SRV, NoError, "60 1 2 5060 mail.corp.example."),
+        ("_tcp.corp.example.", A, NoError, ""),
+        ("none.corp.example.", A, NXDomain, ""),
+        ("a.b.apps.corp.example.", A, NoError, "60 10.0.0.4"),
+        ("a.apps.corp.example.", AAAA, NoError, ""),
+        ("six.apps.corp.example.", A, NoError, ""),
+        ("a.six.apps.corp.example.", A, NXDomain, ""),
+        ("nas.corp.example.", A, NoError, "0 10.1.0.1"),
+        ("Printer.", AAAA, NoError, ""),
+        ("1.0.1.10.in-addr.arpa.", PTR, NoError, "0 printer."),
+        ("localhost.", A, NoError, "0 127.0.0.1"),
+        ("app.localhost.", AAAA, NoError, "0 ::1"),
+        ("a.invalid.", A, NXDomain, ""),
+    ] {
+        let got = answer(name, kind, 0).unwrap();
+        assert_eq!((got.code, data(&got.answers).as_str()), (code, expected), "{name} {kind}");
+        assert!(got.answers.iter().all(|record| record.name.to_ascii() == name), "{name}");
+    }
+    assert_eq!(data(&answer("corp.example.", MX, 0).unwrap().additional), "7 10.0.0.2");
+    assert_eq!(answer("none.corp.example.", A, 0).unwrap().authority[0].ttl, 30);
+    assert_eq!(answer("shop.corp.example.", A, 0).unwrap().unresolved[0].to_ascii(), "web.service.consul.");
+}
+
+#[test]
+fn other_names_are_left_to_the_recursors() {
+    for (name, kind, recursor_labels) in [
+        ("other.example.", A, 0),
+        ("printer.", MX, 0),
+        ("a.branch.corp.example.", A, 0),
+        ("a.apps.corp.example.", A, 3),
+        ("app.localhost.", A, 1),
+    ] {
+        assert_eq!(answer(name, kind, recursor_labels), None, "{name}");
+    }
+}
+
+#[test]
+fn a_broken_zone_is_refused_with_its_line() {
+    let long_text = format!("a TXT {}", "x".repeat(256));
+    for (text, line, expected) in [
+        ("\na A 10.0.0.256", 3, "\"a A 10.0.0.256\": "),
+        ("a", 2, "no record"),
+        ("a XY 1", 2, "XY"),
+        (&long_text, 2, "255"),
+        ("a TXT \"b\nc A 10.0.0.1", 2, "\" has no counterpart"),
+        ("a TXT ( b\nc A 10.0.0.1", 2, "( has no counterpart"),
+        ("$TTL soon", 2, "soon"),
+        ("$INCLUDE other", 2, "not supported"),
+        ("a.other. A 10.0.0.1", 2, "a.other. is outside the zone"),
+        ("a CNAME b\n  A 10.0.0.1", 3, "a.corp.example. has a CNAME and another record"),
+        ("a CNAME b\nA CNAME c", 3, "has a CNAME and another record"),
+    ] {
+        let error = zone(&format!("{SOA}{text}")).err().unwrap();
+        assert!(error.line == line && error.problem.to_string().contains(expected), "{text}: {error:?}");
+    }
+    assert!(zone("a A 10.0.0.1").err().unwrap().problem.to_string().contains("no SOA"));
+}

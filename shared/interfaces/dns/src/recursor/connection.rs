@@ -1,0 +1,163 @@
+//! The connection to one recursor, over TCP (RFC 7766), TLS (RFC 7858) or HTTPS (RFC 8484). `hickory-resolver` sends all queries on it
+//! at once, and returns the original bytes of each response.
+
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use hickory_proto::op::{DnsRequest, DnsRequestOptions, Message};
+use hickory_resolver::net::{
+    DnsHandle, DnsMultiplexer, NetError,
+    h2::HttpsClientStream,
+    runtime::TokioRuntimeProvider,
+    tcp::TcpClientStream,
+    tls::tls_client_connect,
+    xfer::{BufDnsStreamHandle, DnsClientStream, DnsExchange, DnsRequestSender, FirstAnswer},
+};
+use lictor_config::dns::Recursor;
+use lictor_net::outbound::system_roots;
+use rustls::{ClientConfig, crypto::ring, pki_types::ServerName};
+use tokio::{
+    sync::{Mutex, Notify, OnceCell},
+    time::{Instant, timeout, timeout_at},
+};
+
+use super::{question::ForwardedQuery, response::Received, shares::MAX_IN_FLIGHT};
+
+/// A connection that is idle for longer is closed, because a firewall may forget it.
+const IDLE_TIME: Duration = Duration::from_secs(30);
+/// The most connections that a query tries. A recursor may close an idle connection, or one that has carried many queries.
+const ATTEMPTS: usize = 4;
+
+/// Connects when it is needed, and again after a failure.
+#[derive(Default)]
+pub(super) struct Connection {
+    current: Mutex<Option<Arc<Established>>>,
+    /// Whether the last attempt to connect by TLS has failed.
+    is_failing: AtomicBool,
+}
+
+struct Established {
+    exchange: DnsExchange<TokioRuntimeProvider>,
+    activity: Arc<Notify>,
+    responses: AtomicUsize,
+    is_broken: AtomicBool,
+}
+
+impl Connection {
+    /// Sends a query. Takes at most `limit`.
+    pub async fn ask(&self, recursor: &Recursor, asked: &ForwardedQuery, limit: Duration) -> io::Result<Received> {
+        let deadline = Instant::now() + limit;
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let established = timeout_at(deadline, self.get(recursor)).await?.map_err(io::Error::other)?;
+            let responses = established.responses.load(Relaxed);
+            match timeout_at(deadline, established.ask(asked)).await {
+                Ok(Ok(received)) => return Ok(received),
+                Ok(Err(error)) => {
+                    established.is_broken.store(true, Relaxed);
+                    if attempts == ATTEMPTS {
+                        return Err(io::Error::other(error));
+                    }
+                }
+                Err(elapsed) => {
+                    // If other queries were answered meanwhile, only this name is silent.
+                    established.is_broken.fetch_or(established.responses.load(Relaxed) == responses, Relaxed);
+                    return Err(elapsed.into());
+                }
+            }
+        }
+    }
+
+    async fn get(&self, recursor: &Recursor) -> Result<Arc<Established>, NetError> {
+        let mut current = self.current.lock().await;
+        current.take_if(|established| established.is_broken.load(Relaxed));
+        if let Some(established) = &*current {
+            return Ok(established.clone());
+        }
+
+        let opened = Established::open(recursor).await;
+        if recursor.tls_name.is_some()
+            && !self.is_failing.swap(opened.is_err(), Relaxed)
+            && let Err(error) = &opened
+        {
+            tracing::warn!(recursor = %recursor.address, %error, "DNS: cannot connect to recursor by TLS");
+        }
+        Ok(current.insert(Arc::new(opened?)).clone())
+    }
+}
+
+impl Established {
+    /// The library's `ConnectionProvider` is not used, because it sends no server name over TLS.
+    async fn open(recursor: &Recursor) -> Result<Self, NetError> {
+        let runtime = TokioRuntimeProvider::new();
+        let Some(name) = &recursor.tls_name else {
+            let (stream, queries) = TcpClientStream::new(recursor.address, None, None, runtime);
+            return Ok(Self::multiplex(stream.await?, queries));
+        };
+        let tls = tls_config().await.map_err(io::Error::other)?;
+        if let Some(path) = &recursor.https_path {
+            let stream = HttpsClientStream::builder(tls, runtime).build(
+                recursor.address,
+                name.as_str().into(),
+                path.as_str().into(),
+            );
+            return Ok(Self::start(stream.await?));
+        }
+        let name = ServerName::try_from(name.to_string()).map_err(io::Error::other)?;
+        let (stream, queries) = tls_client_connect(recursor.address, name, tls, runtime);
+        Ok(Self::multiplex(stream.await?, queries))
+    }
+
+    fn multiplex(stream: impl DnsClientStream, queries: BufDnsStreamHandle) -> Self {
+        Self::start(
+            DnsMultiplexer::new(stream, queries).with_timeout(IDLE_TIME).with_max_active_requests(2 * MAX_IN_FLIGHT),
+        )
+    }
+
+    /// Starts the task of a connection, which ends when that is dropped, closed or idle.
+    fn start(sender: impl DnsRequestSender) -> Self {
+        let (exchange, background) = DnsExchange::from_stream(sender);
+        let activity = Arc::new(Notify::new());
+        let notified = activity.clone();
+        // Each notification also polls the multiplexer, which does not wake itself after it has read 100 responses in a row.
+        let idle = async move { while timeout(IDLE_TIME, notified.notified()).await.is_ok() {} };
+        tokio::spawn(async move {
+            tokio::select! {
+                () = background => {}
+                () = idle => {}
+            }
+        });
+        Self { exchange, activity, responses: AtomicUsize::new(0), is_broken: AtomicBool::new(false) }
+    }
+
+    async fn ask(&self, asked: &ForwardedQuery) -> Result<Received, NetError> {
+        let query = Message::from_vec(&asked.packet(0)).map_err(io::Error::other)?;
+        let response = self.exchange.send(DnsRequest::new(query, DnsRequestOptions::default())).first_answer().await?;
+        self.responses.fetch_add(1, Relaxed);
+        self.activity.notify_one();
+
+        // The library has chosen and compared the ID.
+        let is_match = asked.is_asked_in(response.metadata.id, response.as_buffer());
+        let received = is_match.then(|| Received::read(response.into_buffer(), asked)).flatten();
+        received.ok_or_else(|| "the response does not match the query".into())
+    }
+}
+
+/// Verifies certificates with the system's CAs.
+async fn tls_config() -> Result<Arc<ClientConfig>, rustls::Error> {
+    static CONFIG: OnceCell<Arc<ClientConfig>> = OnceCell::const_new();
+
+    let build = || async {
+        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let builder = builder.with_safe_default_protocol_versions()?.with_root_certificates(system_roots().await);
+        Ok(Arc::new(builder.with_no_client_auth()))
+    };
+    CONFIG.get_or_try_init(build).await.cloned()
+}
