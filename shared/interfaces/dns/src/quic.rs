@@ -54,6 +54,11 @@ pub(super) async fn serve(
     let endpoint = Endpoint::new(EndpointConfig::default(), config.as_deref().cloned(), socket, Arc::new(TokioRuntime));
     let endpoint = endpoint.map_err(failed)?;
     while let Some(Some(incoming)) = stopping.run_until_cancelled(endpoint.accept()).await {
+        // A forged source address must not use up the share of its owner (RFC 9000, section 8.1.2).
+        if !incoming.remote_address_validated() {
+            drop(incoming.retry());
+            continue;
+        }
         let current = tls.dns_quic();
         if current.as_ref().map(Arc::as_ptr) != certificate.as_ref().map(Arc::as_ptr) {
             config = current.as_deref().map(configuration).transpose().map_err(failed)?;

@@ -6,7 +6,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::stream::{self, BoxStream, StreamExt};
 use lictor_acl::Credential;
-use lictor_backend::{Fetch, LocalInterface};
+use lictor_backend::{Fetch, LocalInterface, ServerReport};
 use lictor_base::query;
 use lictor_net::limits::Claimant;
 use lictor_proto::{
@@ -145,7 +145,10 @@ impl ServerDiscoveryService for ConsulServices {
                 if !permit.still_holds() {
                     return Err(Status::unauthenticated("the token or its permissions have changed"));
                 }
-                let servers = servers(&registry.reader().load(), &registry.backend().peers(), in_wan);
+                let report = registry.backend().servers(true, &permit.authority.own_credential()).await;
+                let servers = report
+                    .map(|report| servers(&registry.reader().load(), &report.servers, in_wan))
+                    .unwrap_or_default();
                 if servers != sent && !servers.is_empty() {
                     break servers;
                 }
@@ -162,11 +165,15 @@ impl ServerDiscoveryService for ConsulServices {
 }
 
 /// The voters that are alive. Clients send their tokens there, so the catalog alone is not enough: a token for the service can extend it.
-fn servers(state: &State, voters: &[String], in_wan: bool) -> Vec<Server> {
+/// Any node can claim a voter's address, but only a token for the voter's node can take its ID.
+fn servers(state: &State, members: &[ServerReport], in_wan: bool) -> Vec<Server> {
     let server = |instance: &Arc<Instance>| {
         let node = &instance.node;
         let rpc = SocketAddr::new(node.address.parse().ok()?, instance.service.port);
-        if instance.service.id.as_str() != SERVER_SERVICE || !voters.contains(&rpc.to_string()) {
+        let is_voter = |member: &ServerReport| {
+            member.voter && node.id == Some(member.node_id) && member.address == rpc.to_string()
+        };
+        if instance.service.id.as_str() != SERVER_SERVICE || !members.iter().any(is_voter) {
             return None;
         }
         let address = node.tagged_addresses.get("wan").filter(|_| in_wan).unwrap_or(&node.address);

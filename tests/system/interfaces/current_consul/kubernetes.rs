@@ -39,6 +39,11 @@ async fn a_controller_logs_in_and_watches_the_servers_until_it_logs_out() {
     let token = acl.login(login(bearer)).await.unwrap().into_inner().token.unwrap().secret_id;
     let supported = features.get_supported_dataplane_features(with_token(FeaturesRequest {}, &token)).await;
     assert!(supported.unwrap().into_inner().features[0].supported);
+    let service = json!({"Service": "consul", "Port": agent.ports.server, "Meta": {"version": "1.21.4"}});
+    let twin =
+        json!({"Node": "twin", "ID": uuid::Uuid::new_v4().to_string(), "Address": "127.0.0.1", "Service": service});
+    // A node with the address of a voter is no server.
+    agent.http().put("/v1/catalog/register", &twin).unwrap();
     let mut discovery = ServerDiscoveryServiceClient::new(channel);
     let mut servers =
         discovery.watch_servers(with_token(WatchServersRequest { wan: false }, &token)).await.unwrap().into_inner();

@@ -90,6 +90,7 @@ impl ExceededLimit {
             return;
         }
         tracing::warn!(
+            target: "lictor_telemetry::limits",
             from = client.map(|address| address.to_string()),
             limit = Self::LABELS[self as usize],
             "refusing a client: too many {} ({})",
