@@ -3,17 +3,23 @@
 //! It is independent of HTTP. Error messages use the wording of Go's `net` package, because scripts match on it:
 //! `dial tcp 127.0.0.1:8500: connect: connection refused`.
 
-use std::{io, path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use hyper::http::uri::Authority;
 use lictor_base::reason::system_reason;
-use lictor_net::{outbound::Stream, tls::client_settings::ClientTlsSettings};
+use lictor_net::{
+    outbound::{Stream, dial},
+    tls::client_settings::ClientTlsSettings,
+};
 use tokio::{
     net::{TcpStream, UnixStream},
     time::timeout,
 };
 
-/// Timeout for connecting to one address.
+/// Timeout for connecting, and for the TLS handshake.
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 
 /// Why an address is invalid.
@@ -100,10 +106,7 @@ impl Endpoint {
                 let secured = secured.map_err(|_| "tls: handshake timeout".to_owned())?;
                 Ok(Box::new(secured.map_err(|error| error.to_string())?))
             }
-            Self::Unix(path) => {
-                let stream = dial(format!("unix {}", path.display()), UnixStream::connect(path)).await?;
-                Ok(Box::new(stream))
-            }
+            Self::Unix(path) => Ok(Box::new(connect_unix(path).await?)),
         }
     }
 }
@@ -113,22 +116,19 @@ async fn connect_tcp(authority: &Authority, default_port: u16) -> Result<(TcpStr
     let (host, port) = (authority.host(), authority.port_u16().unwrap_or(default_port));
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let unknown = || format!("dial tcp: lookup {host}: no such host");
-    let addresses = tokio::net::lookup_host((host, port)).await.map_err(|_| unknown())?;
-    let mut first_failure = None;
-    for address in addresses {
-        match dial(format!("tcp {address}"), TcpStream::connect(address)).await {
-            Ok(stream) => return Ok((stream, host)),
-            Err(failure) => _ = first_failure.get_or_insert(failure),
-        }
-    }
-    Err(first_failure.unwrap_or_else(unknown))
+    let addresses: Vec<_> = tokio::net::lookup_host((host, port)).await.map_err(|_| unknown())?.collect();
+    let first = addresses.first().ok_or_else(unknown)?;
+
+    let stream =
+        timeout(CONNECT_LIMIT, dial(&addresses)).await.map_err(|_| format!("dial tcp {first}: i/o timeout"))?;
+    Ok((stream.map_err(|error| error.to_string())?, host))
 }
 
-async fn dial<T>(target: String, connecting: impl Future<Output = io::Result<T>>) -> Result<T, String> {
-    match timeout(CONNECT_LIMIT, connecting).await {
+async fn connect_unix(path: &Path) -> Result<UnixStream, String> {
+    match timeout(CONNECT_LIMIT, UnixStream::connect(path)).await {
         Ok(Ok(stream)) => Ok(stream),
-        Ok(Err(error)) => Err(format!("dial {target}: connect: {}", system_reason(&error))),
-        Err(_) => Err(format!("dial {target}: i/o timeout")),
+        Ok(Err(error)) => Err(format!("dial unix {}: connect: {}", path.display(), system_reason(&error))),
+        Err(_) => Err(format!("dial unix {}: i/o timeout", path.display())),
     }
 }
 

@@ -11,7 +11,7 @@ use http::{
 };
 use http_body_util::{BodyExt, Limited};
 use lictor_base::process::{self, ProcessInput};
-use lictor_net::outbound::{HttpUrl, Outbound, Trust, request_timeout, without_passwords};
+use lictor_net::outbound::{HttpRequest, HttpUrl, Outbound, Trust, request_timeout, without_passwords};
 use smol_str::SmolStr;
 
 use super::changes::Change;
@@ -173,7 +173,8 @@ impl Post {
         let mut headers = self.headers.clone();
         headers.insert(INDEX, change.index.into());
         let trust = Trust { accept_any: self.accept_any, ..Trust::default() };
-        let answer = outbound.request(&self.method, &self.url, &headers, change.document.clone(), trust).await?;
+        let request = HttpRequest::new(self.method.clone(), self.url.clone(), headers, change.document.clone());
+        let answer = outbound.request_following(&request, &|_| true, trust).await?;
         let status = answer.status();
         if status.is_success() {
             return Ok(());
@@ -219,6 +220,34 @@ mod tests {
         }
     }
 
+    /// Responds to one request with the document `111`, and returns the request.
+    async fn respond(listener: &TcpListener, response: &str) -> String {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let mut request = String::new();
+        while !request.ends_with("111") {
+            let mut piece = [0; 4096];
+            let length = stream.read(&mut piece).await.unwrap();
+            assert!(length > 0, "{request}");
+            request.push_str(std::str::from_utf8(&piece[..length]).unwrap());
+        }
+        stream.write_all(response.as_bytes()).await.unwrap();
+        request
+    }
+
+    #[tokio::test]
+    async fn a_change_follows_a_redirect() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let post = Post::to(&format!("http://{}/a", listener.local_addr().unwrap())).unwrap();
+        let server = tokio::spawn(async move {
+            respond(&listener, "HTTP/1.1 307 Moved\r\nLocation: /a/\r\n\r\n").await;
+            respond(&listener, "HTTP/1.1 204 No Content\r\n\r\n").await
+        });
+
+        assert_eq!(post.send(&Change { index: 42, document: "111".into() }, &Outbound::default()).await, Ok(()));
+        let request = server.await.unwrap();
+        assert!(request.starts_with("POST /a/ ") && request.contains("\r\nX-Consul-Index: 42\r\n"), "{request}");
+    }
+
     #[tokio::test]
     async fn a_password_is_sent_and_not_shown() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -228,18 +257,7 @@ mod tests {
         assert!(!format!("{post:?}").contains("5ecret"), "{post:?}");
         let handler = Handler::Server(Box::new(post));
         let (change, outbound) = (Change { index: 42, document: "111".into() }, Outbound::default());
-        let server = async {
-            let (mut stream, _) = listener.accept().await.unwrap();
-            let mut request = String::new();
-            while !request.ends_with("111") {
-                let mut piece = [0; 4096];
-                let length = stream.read(&mut piece).await.unwrap();
-                assert!(length > 0, "{request}");
-                request.push_str(std::str::from_utf8(&piece[..length]).unwrap());
-            }
-            stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
-            request
-        };
+        let server = respond(&listener, "HTTP/1.1 204 No Content\r\n\r\n");
         let (request, handled) = tokio::join!(server, handler.handle(&change, &outbound));
         assert_eq!(handled, Ok(()));
         let request = request.to_ascii_lowercase();

@@ -1,26 +1,42 @@
-//! Outgoing connections, plain or with TLS, for health checks and for sending changes to other hosts.
+//! Outgoing connections and HTTP requests of checks, handlers, logins and clouds. They reach what Go's client reaches.
 //!
-//! All connections of an agent share one [`Outbound`], and with it a resolver (lookups do not block a thread) and the
-//! trusted root certificates. The caller sets all timeouts.
+//! - `dial` connects to one of a host's addresses, `proxy` selects and passes a proxy, and `tls` does the handshake.
+//! - `request` builds a request from a `url` and selects the protocol, and `redirects` follows redirects.
+//! - `exchange` sends a request on a connection, and `lenient` adapts that to servers written by hand.
+//!
+//! Connections of one [`Outbound`] share the trusted root certificates. None is reused. The caller sets all timeouts.
 
+mod dial;
+mod exchange;
+mod lenient;
+mod proxy;
+mod redirects;
 mod request;
 mod tls;
 mod url;
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
-use lictor_base::reason::system_reason;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
 };
 
-use self::tls::Tls;
 pub(crate) use self::tls::system_roots;
 pub use self::{
-    request::{TransferError, exchange, request_error, request_timeout},
+    dial::{DialError, dial, host_and_port},
+    exchange::{TransferError, exchange},
+    request::{HttpRequest, request_error, request_timeout},
     tls::Protocol,
     url::{HttpUrl, without_passwords},
+};
+use self::{
+    dial::{bare, zoned_address},
+    proxy::Proxies,
+    tls::Tls,
 };
 use crate::resolve;
 
@@ -39,16 +55,22 @@ pub struct Trust<'a> {
 }
 
 /// The resources shared by an agent's connections.
-#[derive(Default)]
 pub struct Outbound {
     tls: Tls,
+    proxies: Arc<Proxies>,
+}
+
+impl Default for Outbound {
+    fn default() -> Self {
+        Self { tls: Tls::default(), proxies: Proxies::of_process() }
+    }
 }
 
 impl Outbound {
     /// Creates an instance that trusts only these root certificates.
     #[must_use]
     pub fn trusting(roots: rustls::RootCertStore) -> Self {
-        Self { tls: Tls::trusting(roots) }
+        Self { tls: Tls::trusting(roots), ..Self::default() }
     }
 
     /// Presents a certificate to servers that request one.
@@ -58,7 +80,7 @@ impl Outbound {
         chain: Vec<rustls::pki_types::CertificateDer<'static>>,
         key: rustls::pki_types::PrivateKeyDer<'static>,
     ) -> Self {
-        Self { tls: self.tls.identified_by(chain, key) }
+        Self { tls: self.tls.identified_by(chain, key), ..self }
     }
 
     /// Resolves a host: an IP address, optionally in brackets, or a name.
@@ -72,24 +94,20 @@ impl Outbound {
         }
     }
 
-    /// Connects to `host`, an IP address or a name. Tries all addresses of a name in turn.
+    /// Connects to `host`, an IP address or a name. Tries all addresses of a name, and uses no proxy.
     ///
     /// # Errors
     /// The error for the first address, in the wording of Go's client: `dial tcp
     /// 127.0.0.1:80: connect: connection refused`.
     pub async fn connect(&self, host: &str, port: u16) -> Result<TcpStream, String> {
-        let mut first_failure = None;
-        for ip in self.addresses(host).await.map_err(|error| format!("dial tcp: {error}"))? {
-            let address = SocketAddr::new(ip, port);
-            match TcpStream::connect(address).await {
-                Ok(stream) => return Ok(stream),
-                Err(error) => {
-                    let failure = || format!("dial tcp {address}: connect: {}", system_reason(&error));
-                    first_failure.get_or_insert_with(failure);
-                }
+        let addresses = match zoned_address(host, port) {
+            Some(address) => vec![address],
+            None => {
+                let ips = self.addresses(host).await.map_err(|error| format!("dial tcp: {error}"))?;
+                ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect()
             }
-        }
-        Err(first_failure.unwrap_or_else(|| format!("dial tcp: lookup {host}: no such host")))
+        };
+        dial(&addresses).await.map_err(|error| error.to_string())
     }
 
     /// As [`Outbound::connect`], followed by a TLS handshake if `tls` is set.
@@ -104,24 +122,33 @@ impl Outbound {
         trust: Trust<'_>,
     ) -> Result<Box<dyn Stream>, String> {
         let stream = self.connect(host, port).await?;
-        let Some(protocol) = tls else { return Ok(Box::new(stream)) };
-        let name = if trust.name.is_empty() { bare(host) } else { trust.name };
-        let stream = self.tls.handshake(stream, name, protocol, trust.accept_any).await;
-        stream.map(|stream| Box::new(stream) as Box<dyn Stream>)
+        self.secure(Box::new(stream), host, tls, trust).await
     }
-}
 
-/// Splits `host:port`. An empty host means `localhost`.
-///
-/// # Errors
-/// The port is missing or invalid.
-pub fn host_and_port(address: &str) -> Result<(&str, u16), String> {
-    let (host, port) =
-        address.rsplit_once(':').ok_or_else(|| format!("address {address}: missing port in address (HOST:PORT)"))?;
-    let port = port.parse().map_err(|_| format!("address {address}: invalid port (HOST:PORT)"))?;
-    Ok((if host.is_empty() { "localhost" } else { host }, port))
-}
+    /// As [`Outbound::open`], through the proxy in `HTTPS_PROXY` if it applies to the host.
+    ///
+    /// # Errors
+    /// A message that describes the failure.
+    pub async fn open_through_proxy(
+        &self,
+        host: &str,
+        port: u16,
+        tls: Option<Protocol>,
+        trust: Trust<'_>,
+    ) -> Result<Box<dyn Stream>, String> {
+        let stream = self.connect_through(self.proxies.for_https(host, port), host, port).await?;
+        self.secure(stream, host, tls, trust).await
+    }
 
-fn bare(host: &str) -> &str {
-    host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
+    async fn secure(
+        &self,
+        stream: Box<dyn Stream>,
+        host: &str,
+        tls: Option<Protocol>,
+        trust: Trust<'_>,
+    ) -> Result<Box<dyn Stream>, String> {
+        let Some(protocol) = tls else { return Ok(stream) };
+        let stream = self.tls.handshake(stream, host, protocol, trust).await.map_err(|error| error.to_string())?;
+        Ok(Box::new(stream))
+    }
 }

@@ -4,17 +4,23 @@
 //! The root certificates are loaded for the first TLS connection and not reloaded. Only ring is used: with a second
 //! crypto provider in the process, handshakes would panic.
 
-use std::sync::{Arc, OnceLock};
+use std::{io, net::Ipv4Addr, sync::Arc};
 
 use rustls::{
-    ClientConfig, Error, RootCertStore,
-    crypto::ring,
+    AlertDescription, ClientConfig, Error, RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName},
 };
-use tokio::{net::TcpStream, sync::OnceCell};
+use tokio::sync::OnceCell;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-use crate::tls::verify::{Accepted, ServerVerifier};
+use super::{
+    Stream, Trust,
+    dial::{bare, literal_ip},
+};
+use crate::tls::{
+    HTTP1, HTTP2, remedies,
+    services::{Identity, Trusted, client_config},
+};
 
 /// The protocol to negotiate in the handshake (ALPN).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,24 +29,52 @@ pub enum Protocol {
     Http1,
     /// HTTP/2.
     Http2,
+    /// HTTP/2 or HTTP/1.1, as the server prefers.
+    Http,
     /// No negotiation.
     Any,
+}
+
+impl Protocol {
+    fn names(self) -> Vec<Vec<u8>> {
+        match self {
+            Self::Http1 => vec![HTTP1.into()],
+            Self::Http2 => vec![HTTP2.into()],
+            Self::Http => vec![HTTP2.into(), HTTP1.into()],
+            Self::Any => Vec::new(),
+        }
+    }
+}
+
+/// Why a handshake failed, with a remedy if one is known.
+#[derive(Debug, thiserror::Error)]
+#[error("TLS with {name}: {}", remedies::for_service(.cause))]
+pub(super) struct HandshakeError {
+    name: String,
+    cause: io::Error,
+}
+
+impl HandshakeError {
+    /// Whether the server knows none of the offered protocols.
+    pub(super) fn is_protocol_refused(&self) -> bool {
+        remedies::tls_error(&self.cause) == Some(&Error::AlertReceived(AlertDescription::NoApplicationProtocol))
+    }
 }
 
 /// The client side of TLS.
 #[derive(Default)]
 pub(super) struct Tls {
-    roots: OnceCell<Arc<RootCertStore>>,
-    /// One configuration per protocol, with and without certificate verification.
-    configs: [OnceLock<Arc<ClientConfig>>; 6],
-    /// The certificate chain and the key that identify this client.
-    identity: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
+    /// `None`: those of the system.
+    roots: Option<Arc<RootCertStore>>,
+    identity: Option<Identity>,
+    verifying: OnceCell<Arc<ClientConfig>>,
+    accepting_any: OnceCell<Arc<ClientConfig>>,
 }
 
 impl Tls {
     /// Creates a client that trusts only these root certificates.
     pub(super) fn trusting(roots: RootCertStore) -> Self {
-        Self { roots: OnceCell::new_with(Some(Arc::new(roots))), ..Self::default() }
+        Self { roots: Some(Arc::new(roots)), ..Self::default() }
     }
 
     /// Presents a certificate to servers that request one.
@@ -48,51 +82,42 @@ impl Tls {
         Self { identity: Some((chain, key)), ..self }
     }
 
-    /// Performs the handshake. The server's certificate must be valid for `name`, unless `accept_any` is set.
-    ///
-    /// # Errors
-    /// A message that describes the problem with the certificate or the peer.
+    /// Performs the handshake with `host`.
     pub(super) async fn handshake(
         &self,
-        stream: TcpStream,
-        name: &str,
+        stream: Box<dyn Stream>,
+        host: &str,
         protocol: Protocol,
-        accept_any: bool,
-    ) -> Result<TlsStream<TcpStream>, String> {
-        let failed = |error: &dyn std::fmt::Display| format!("TLS with {name}: {error}");
-        let server = ServerName::try_from(name.to_string()).map_err(|error| failed(&error))?;
-        let config = &self.configs[protocol as usize * 2 + usize::from(accept_any)];
-        let config = match config.get() {
-            Some(ready) => ready.clone(),
-            None => {
-                let made = self.configure(protocol, accept_any).await.map_err(|error| failed(&error))?;
-                config.get_or_init(|| Arc::new(made)).clone()
-            }
-        };
-        TlsConnector::from(config).connect(server, stream).await.map_err(|error| failed(&error))
+        trust: Trust<'_>,
+    ) -> Result<TlsStream<Box<dyn Stream>>, HandshakeError> {
+        let name = if trust.name.is_empty() { bare(host) } else { trust.name };
+        let failed = |cause| HandshakeError { name: name.into(), cause };
+        let server = server_name(name, trust.accept_any).map_err(failed)?;
+
+        let config = if trust.accept_any { &self.accepting_any } else { &self.verifying };
+        let config = config.get_or_try_init(|| self.configure(trust.accept_any)).await.map_err(failed)?;
+        let connector = TlsConnector::from(config.clone());
+        connector.with_alpn(protocol.names()).connect(server, stream).await.map_err(failed)
     }
 
-    async fn configure(&self, protocol: Protocol, accept_any: bool) -> Result<ClientConfig, Error> {
-        let provider = Arc::new(ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions()?;
-        let builder = if accept_any {
-            let algorithms = provider.signature_verification_algorithms;
-            let verifier = ServerVerifier { accepted: Accepted::Any, algorithms };
-            builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
-        } else {
-            let roots = self.roots.get_or_init(system_roots).await;
-            builder.with_root_certificates(roots.clone())
+    async fn configure(&self, accept_any: bool) -> io::Result<Arc<ClientConfig>> {
+        let trusted = match &self.roots {
+            _ if accept_any => Trusted::Any,
+            Some(roots) => Trusted::Roots(roots.clone()),
+            None => Trusted::Roots(system_roots().await),
         };
-        let mut config = match &self.identity {
-            Some((chain, key)) => builder.with_client_auth_cert(chain.clone(), key.clone_key())?,
-            None => builder.with_no_client_auth(),
-        };
-        config.alpn_protocols = match protocol {
-            Protocol::Http1 => vec![b"http/1.1".to_vec()],
-            Protocol::Http2 => vec![b"h2".to_vec()],
-            Protocol::Any => Vec::new(),
-        };
-        Ok(config)
+        client_config(trusted, self.identity.as_ref()).map(Arc::new).map_err(io::Error::other)
+    }
+}
+
+fn server_name(name: &str, accept_any: bool) -> io::Result<ServerName<'static>> {
+    if let Some(ip) = literal_ip(name) {
+        return Ok(ip.into());
+    }
+    match ServerName::try_from(name.to_owned()) {
+        // rustls cannot send a name such as `web.1` or `*.example.com`. For an address, it sends none.
+        Err(_) if accept_any => Ok(Ipv4Addr::UNSPECIFIED.into()),
+        name => name.map_err(io::Error::other),
     }
 }
 

@@ -3,17 +3,25 @@
 use std::{fmt, ops::Range, str::FromStr};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use hickory_resolver::proto::rr::Name;
 use http::{HeaderValue, Uri, uri::Authority};
 use lictor_base::query::decode_bytes;
+use percent_encoding::{AsciiSet, utf8_percent_encode};
 
 /// Replaces a password in messages, as in Go's client.
 const HIDDEN: &str = "***";
+/// The characters that are percent-encoded in a query, beside those outside ASCII. Go sends them as they are; hyper cannot.
+const ENCODED_IN_QUERY: &AsciiSet = &AsciiSet::EMPTY.add(b' ').add(b'"').add(b'<').add(b'>');
+/// The characters that are percent-encoded in a path, as in Go.
+const ENCODED_IN_PATH: &AsciiSet = &ENCODED_IN_QUERY.add(b'\\').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
 
 /// An `http://` or `https://` URL. `Display` and `Debug` hide its password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct HttpUrl {
     uri: Uri,
     authority: Authority,
+    /// The host to connect to.
+    host: String,
     port: u16,
     /// The original URL without its password.
     shown: String,
@@ -31,8 +39,7 @@ impl HttpUrl {
         }
         let shown = without_passwords(text);
         let wrong = |problem: &dyn fmt::Display| format!("parse {shown:?}: {problem}");
-        // Go's client also accepts spaces in paths.
-        let uri = Uri::from_str(&text.replace(' ', "%20")).map_err(|error| wrong(&error))?;
+        let uri = Uri::from_str(&encoded(text)).map_err(|error| wrong(&error))?;
         let default_port = match uri.scheme_str() {
             Some("http") => 80,
             Some("https") => 443,
@@ -47,7 +54,14 @@ impl HttpUrl {
             "" | ":" => default_port,
             port => port[1..].parse().map_err(|_| wrong(&format_args!("invalid port {port:?} after host")))?,
         };
-        Ok(Self { uri, authority, port, shown })
+        // The zone of an IPv6 address follows an encoded percent sign (RFC 6874).
+        let host = authority.host().replacen("%25", "%", 1);
+        Ok(Self { uri, authority, host, port, shown })
+    }
+
+    /// The same URL, with this port unless it names one.
+    pub(super) fn with_default_port(self, port: u16) -> Self {
+        Self { port: self.authority.port_u16().unwrap_or(port), ..self }
     }
 
     /// Resolves the location of a redirect (RFC 3986, 5.2).
@@ -56,10 +70,12 @@ impl HttpUrl {
     /// The location is invalid.
     pub fn join(&self, location: &str) -> Result<Self, String> {
         let location = location.split('#').next().unwrap_or_default();
-        let scheme = self.uri.scheme_str().unwrap_or_default();
+        let scheme = self.scheme();
         if !Self::is_relative(location) {
             let scheme = if location.starts_with("//") { format!("{scheme}:") } else { String::new() };
-            return Self::parse(&(scheme + location));
+            let next = Self::parse(&(scheme + location))?;
+            let path = without_dots(next.uri.path());
+            return if path == next.uri.path() { Ok(next) } else { next.with_target(&path, next.uri.query()) };
         }
         let (path, query) = match location.split_once('?') {
             Some((path, query)) => (path, Some(query)),
@@ -73,8 +89,12 @@ impl HttpUrl {
                 without_dots(&format!("{folder}/{path}"))
             }
         };
+        self.with_target(&path, query)
+    }
+
+    fn with_target(&self, path: &str, query: Option<&str>) -> Result<Self, String> {
         let query = query.map(|query| format!("?{query}")).unwrap_or_default();
-        Self::parse(&format!("{scheme}://{}{path}{query}", self.authority))
+        Self::parse(&format!("{}://{}{path}{query}", self.scheme(), self.authority))
     }
 
     /// Whether a redirect's location has no host.
@@ -89,6 +109,19 @@ impl HttpUrl {
         other == own || other.strip_suffix(&own).is_some_and(|rest| rest.ends_with('.') && !other.starts_with('['))
     }
 
+    /// The `Referer` after a redirect to `next`. The URL may have a secret, so it goes only where credentials go, and
+    /// never from TLS to a plain connection.
+    pub(super) fn referer_for(&self, next: &Self) -> Option<HeaderValue> {
+        if !self.trusts(next) || (self.is_secured() && !next.is_secured()) {
+            return None;
+        }
+        format!("{}://{}{}", self.scheme(), without_user(&self.authority), self.target()).try_into().ok()
+    }
+
+    pub(super) fn scheme(&self) -> &str {
+        self.uri.scheme_str().unwrap_or_default()
+    }
+
     /// Whether the URL requires TLS.
     pub(super) fn is_secured(&self) -> bool {
         self.uri.scheme_str() == Some("https")
@@ -96,7 +129,7 @@ impl HttpUrl {
 
     /// The host to connect to. A URL like `http://:8080/` refers to this host.
     pub(super) fn host(&self) -> &str {
-        if self.authority.host().is_empty() { "localhost" } else { self.authority.host() }
+        if self.host.is_empty() { "localhost" } else { &self.host }
     }
 
     pub(super) fn port(&self) -> u16 {
@@ -110,16 +143,27 @@ impl HttpUrl {
         if target.starts_with('/') { target.into() } else { format!("/{target}") }
     }
 
-    /// The value of the `Host` header.
+    /// The value of the `Host` header. It has no zone, which means nothing to the server, and no empty port.
     pub(super) fn host_header(&self) -> Option<HeaderValue> {
-        HeaderValue::from_str(without_user(&self.authority)).ok()
+        let mut host = without_user(&self.authority).trim_end_matches(':').to_owned();
+        if let Some(start) = host.find('%') {
+            let length = host[start..].find(']')?;
+            host.drain(start..start + length);
+        }
+        host.try_into().ok()
+    }
+
+    /// The decoded user and password.
+    pub(super) fn login(&self) -> Option<(Vec<u8>, Vec<u8>)> {
+        let (login, _) = self.authority.as_str().rsplit_once('@')?;
+        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        Some((decode_bytes(user), decode_bytes(password)))
     }
 
     /// The user and the password as Basic authorization (RFC 7617).
     pub(super) fn authorization(&self) -> Option<HeaderValue> {
-        let (login, _) = self.authority.as_str().rsplit_once('@')?;
-        let (user, password) = login.split_once(':').unwrap_or((login, ""));
-        let login = [&decode_bytes(user)[..], b":", &decode_bytes(password)].concat();
+        let (user, password) = self.login()?;
+        let login = [user, password].join(&b':');
         let mut value = HeaderValue::from_str(&format!("Basic {}", BASE64_STANDARD.encode(login))).ok()?;
         value.set_sensitive(true);
         Some(value)
@@ -136,6 +180,23 @@ impl fmt::Debug for HttpUrl {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&self.shown, formatter)
     }
+}
+
+/// Encodes the characters that people write in a URL and a request cannot have, and removes the fragment.
+fn encoded(url: &str) -> String {
+    let url = url.split('#').next().unwrap_or_default();
+    let (scheme, rest) = url.split_once("://").unwrap_or_default();
+    let (rest, query) = rest.split_at(rest.find('?').unwrap_or(rest.len()));
+    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    let (login, address) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
+    let (host, port) = address.split_at(address.find(':').unwrap_or(address.len()));
+
+    let login = login.replace(' ', "%20");
+    let international = if host.is_ascii() { None } else { Name::from_utf8(host).ok() };
+    let host = international.map_or_else(|| host.to_owned(), |name| name.to_ascii());
+    let path = utf8_percent_encode(path, ENCODED_IN_PATH);
+    let query = utf8_percent_encode(query, ENCODED_IN_QUERY);
+    format!("{scheme}://{login}{host}{port}{path}{query}")
 }
 
 /// The authority without user and password.
@@ -235,6 +296,9 @@ mod tests {
             ("http://127.0.0.1:8080/health?a=b#c", "127.0.0.1", 8080, "/health?a=b", "127.0.0.1:8080"),
             ("https://user:secret@a.test", "a.test", 443, "/", "a.test"),
             ("http://[::1]:1/a b", "[::1]", 1, "/a%20b", "[::1]:1"),
+            ("http://a:/ü|%2F[1]?q={a=\"b\"}>0#ü", "a", 80, "/%C3%BC%7C%2F[1]?q={a=%22b%22}%3E0", "a"),
+            ("http://bücher.test:1/", "xn--bcher-kva.test", 1, "/", "xn--bcher-kva.test:1"),
+            ("http://[fe80::1%25eth0]:1/", "[fe80::1%eth0]", 1, "/", "[fe80::1]:1"),
             ("HTTP://a?b", "a", 80, "/?b", "a"),
             ("http://:8080/", "localhost", 8080, "/", ":8080"),
         ] {
@@ -283,6 +347,7 @@ mod tests {
         let base = HttpUrl::parse("http://u:p@a:1/b/c/d?q").unwrap();
         for (location, expected) in [
             ("https://b/x", "https://b/x"),
+            ("https://b/x/../y?z", "https://b/y?z"),
             ("//b/x", "http://b/x"),
             ("/login?next=http://b/", "http://u:***@a:1/login?next=http://b/"),
             ("x?y=http://b/", "http://u:***@a:1/b/c/x?y=http://b/"),
@@ -297,6 +362,14 @@ mod tests {
             assert_eq!(base.join(location).unwrap().to_string(), expected, "{location}");
         }
         assert!(base.join("ftp://a/").is_err());
+    }
+
+    #[test]
+    fn the_referer_reveals_no_secret() {
+        let url = HttpUrl::parse("https://u:p@a/b?key").unwrap();
+        for (next, expected) in [("/c", Some("https://a/b?key")), ("https://b/", None), ("http://a/", None)] {
+            assert_eq!(url.referer_for(&url.join(next).unwrap()), expected.map(HeaderValue::from_static), "{next}");
+        }
     }
 
     #[test]

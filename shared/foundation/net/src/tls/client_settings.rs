@@ -3,14 +3,16 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use rustls::{ClientConfig, crypto::ring, pki_types::ServerName};
+use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use super::{
+    HTTP1,
     files::{self, TlsError},
+    remedies,
+    services::{Trusted, client_config},
     settings::{Interface, Pair, Source},
-    verify::{Accepted, ServerVerifier},
 };
 use crate::outbound::system_roots;
 
@@ -55,32 +57,28 @@ impl ClientTlsSettings {
         let name = self.server_name.as_deref().unwrap_or(host).to_owned();
         let name = ServerName::try_from(name).map_err(|error| failed(&error))?;
         let config = Arc::new(self.config().await?);
-        TlsConnector::from(config).connect(name, stream).await.map_err(|error| failed(&error))
+        TlsConnector::from(config).connect(name, stream).await.map_err(|error| failed(&remedies::for_service(&error)))
     }
 
     async fn config(&self) -> Result<ClientConfig, AskingError> {
-        let provider = Arc::new(ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
-        let builder = builder.map_err(|error| AskingError::Handshake(error.to_string()))?;
-        let builder = if self.accept_any {
-            let algorithms = provider.signature_verification_algorithms;
-            let verifier = ServerVerifier { accepted: Accepted::Any, algorithms };
-            builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
+        let trusted = if self.accept_any {
+            Trusted::Any
         } else if self.ca_file.is_some() || self.ca_path.is_some() {
-            let (ca_file, ca_path) = (self.ca_file.clone(), self.ca_path.clone());
-            builder
-                .with_root_certificates(files::authorities(&Interface { ca_file, ca_path, ..Interface::default() })?.0)
+            let files =
+                Interface { ca_file: self.ca_file.clone(), ca_path: self.ca_path.clone(), ..Interface::default() };
+            Trusted::Roots(Arc::new(files::authorities(&files)?.0))
         } else {
-            builder.with_root_certificates(system_roots().await)
+            Trusted::Roots(system_roots().await)
         };
+
         let mut config = match &self.pair {
-            None => builder.with_no_client_auth(),
+            None => client_config(trusted, None).map_err(|error| AskingError::Handshake(error.to_string()))?,
             Some(Pair { certificate, key }) => {
-                let own = builder.with_client_auth_cert(files::certificates(certificate)?, files::key(key)?);
-                own.map_err(|error| TlsError::new(key, format!("cannot be used with the certificate: {error}")))?
+                let config = client_config(trusted, Some(&(files::certificates(certificate)?, files::key(key)?)));
+                config.map_err(|error| TlsError::new(key, format!("cannot be used with the certificate: {error}")))?
             }
         };
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        config.alpn_protocols = vec![HTTP1.into()];
         Ok(config)
     }
 }

@@ -8,7 +8,7 @@ use rustls::{
     client::Resumption,
     crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, PrivateKeyDer, UnixTime},
-    server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
+    server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier, danger::ClientCertVerifier},
     version::{TLS12, TLS13},
 };
 
@@ -17,6 +17,7 @@ use super::{
     files::{self, Stamp, TlsError},
     issued::{Issued, OwnCertificate, set_fingerprint, with_authorities},
     names::Names,
+    remedies::version_remedy,
     settings::{Interface, MinVersion, Pair, Settings, Source},
     validity::Validity,
     verify::{Accepted, ServerVerifier},
@@ -25,8 +26,8 @@ use super::{
 /// The name of the interface between nodes.
 const RPC: &str = "internal_rpc";
 /// The protocols offered in handshakes (ALPN).
-const HTTP1: &[u8] = b"http/1.1";
-pub(super) const HTTP2: &[u8] = b"h2";
+pub(crate) const HTTP1: &[u8] = b"http/1.1";
+pub(crate) const HTTP2: &[u8] = b"h2";
 const DNS: &[u8] = b"dot";
 const DNS_QUIC: &[u8] = b"doq";
 
@@ -230,6 +231,10 @@ impl TlsConfigs {
         };
         let chain = files::certificates(certificate)?;
         if let Some(first) = chain.first() {
+            if let Err(error) = ParsedCertificate::try_from(first) {
+                let problem = version_remedy(&error).map_or_else(|| format!("cannot be used: {error}"), String::from);
+                return Err(TlsError::new(certificate, problem));
+            }
             self.note(name, false, certificate.path.clone(), first);
         }
         Ok(Some((chain, files::key(key)?, key.clone())))

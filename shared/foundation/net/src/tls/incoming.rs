@@ -23,6 +23,7 @@ use tokio_rustls::{Accept, TlsAcceptor, server::TlsStream};
 use super::{
     Peer, PeerCell, Port, Tls, TlsRejection,
     configs::{HTTP2, TlsConfigs},
+    remedies,
 };
 
 /// Timeout of a handshake, from when the connection was accepted.
@@ -132,7 +133,7 @@ impl IncomingConnection {
     fn refuse(&mut self, error: io::Error) -> io::Error {
         self.state = State::Ended;
         if let Some(refusal) = TlsRejection::of(&error) {
-            refusal.count(self.port.name(), self.from, &error);
+            refusal.count(self.port.name(), self.from, remedies::for_agent(&error));
         }
         error
     }

@@ -6,6 +6,7 @@
 //!   `client_settings` is the HTTPS client of commands.
 //! - `issued` has the certificates that a node uses in addition to its files.
 //! - `names` determines a peer's role from its certificate ([`Peer`]), and `verify` verifies servers' certificates.
+//! - `services` has the more lenient rules of commands and of `outbound`, and `remedies` explains failed handshakes.
 //! - `rejections` counts and logs rejected connections, `watch` monitors files and expiry.
 //!
 //! A node has one [`Tls`]. When files change, its content is replaced as a whole. Existing connections continue, and
@@ -22,11 +23,13 @@ mod issued;
 mod names;
 mod peer;
 mod rejections;
+pub(crate) mod remedies;
+pub(crate) mod services;
 pub mod settings;
 #[cfg(test)]
 mod tests;
 mod validity;
-pub(crate) mod verify;
+mod verify;
 mod watch;
 
 use std::{
@@ -44,6 +47,7 @@ use rustls::{ServerConfig, pki_types::CertificateDer};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+pub(crate) use self::configs::{HTTP1, HTTP2};
 use self::{
     configs::{CertificateInUse, TlsConfigs},
     files::Stamp,
@@ -280,7 +284,7 @@ impl Tls {
         let connected = TlsConnector::from(config).connect(name, stream).await;
         connected.inspect_err(|error| {
             if let Some(refusal) = TlsRejection::of(error) {
-                refusal.count("outgoing", server, error);
+                refusal.count("outgoing", server, remedies::for_agent(error));
             }
         })
     }

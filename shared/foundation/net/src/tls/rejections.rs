@@ -1,7 +1,6 @@
 //! Counts connections and calls that TLS rejects, by reason, and logs some of them.
 
 use std::{
-    error::Error,
     fmt::{Debug, Display},
     io,
     time::{Duration, Instant},
@@ -10,6 +9,8 @@ use std::{
 use lictor_telemetry::metrics::{TLS_REFUSALS, TLS_REFUSED};
 use parking_lot::Mutex;
 use rustls::CertificateError;
+
+use super::remedies::tls_error;
 
 /// Minimum interval between two log lines with the same reason. Each line includes the
 /// number of events since the last one.
@@ -56,9 +57,7 @@ impl TlsRejection {
         if error.kind() == io::ErrorKind::TimedOut {
             return Some(Self::TooSlow);
         }
-        let tls =
-            error.get_ref().and_then(|inner| (inner as &(dyn Error + 'static)).downcast_ref::<rustls::Error>())?;
-        Some(match tls {
+        Some(match tls_error(error)? {
             rustls::Error::InvalidCertificate(reason) => match reason {
                 CertificateError::Expired | CertificateError::ExpiredContext { .. } => Self::Expired,
                 CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => Self::NotYetValid,

@@ -296,6 +296,8 @@ fn files_that_cannot_be_used_are_named() {
     let pair = settings.internal_rpc.pair.clone().unwrap();
     let other = authority.issue("other", &["server.dc1.consul"], 2100);
     let nowhere = Source::new("tls.internal_rpc.cert_file", "/nowhere/c.pem");
+    let version_1 = Source::new("tls.internal_rpc.cert_file", authority.directory.path().join("old.pem"));
+    fs::write(&version_1.path, lictor_test_support::VERSION_1_PEM).unwrap();
     let with = |certificate: &Source, key: &Source, ca: Source| {
         let mut settings = settings.clone();
         settings.internal_rpc.pair = Some(Pair { certificate: certificate.clone(), key: key.clone() });
@@ -304,6 +306,7 @@ fn files_that_cannot_be_used_are_named() {
     };
     for (error, expected) in [
         (with(&nowhere, &pair.key, authority.ca()), "tls.internal_rpc.cert_file: /nowhere/c.pem: cannot be read"),
+        (with(&version_1, &pair.key, authority.ca()), "old.pem: only certificates of version 3 are supported: issue"),
         (with(&pair.key, &pair.key, authority.ca()), "server-key.pem: contains no certificate"),
         (with(&pair.certificate, &pair.certificate, authority.ca()), "server.pem: contains no readable private key"),
         (with(&pair.certificate, &other.key, authority.ca()), "other-key.pem: does not match the certificate"),

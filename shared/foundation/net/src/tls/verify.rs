@@ -1,4 +1,4 @@
-//! Verifies the certificates of servers where the TLS library's own rules do not fit.
+//! Verifies the certificates of Lictor's servers, which have a role in place of a host name.
 
 use std::{fmt, sync::Arc};
 

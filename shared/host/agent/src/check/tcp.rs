@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use lictor_net::outbound::{Outbound, Protocol, host_and_port};
 use lictor_registry::model::{CheckDefinition, Status};
+use tokio::io::AsyncWriteExt;
 
 use super::{CheckKind, runner::Runner, trust};
 
@@ -31,10 +32,13 @@ async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outboun
     let (kind, tls) = if definition.tcp_use_tls { ("TCP+TLS", Some(Protocol::Any)) } else { ("TCP", None) };
     let connected = async {
         let (host, port) = host_and_port(address).map_err(|error| format!("dial tcp: {error}"))?;
-        outbound.open(host, port, tls, trust(definition)).await
+        let mut stream = outbound.open(host, port, tls, trust(definition)).await?;
+        // Servers log an error if TLS ends without its closing message.
+        let _ = stream.shutdown().await;
+        Ok(())
     };
     match tokio::time::timeout(limit, connected).await {
-        Ok(Ok(_)) => (Status::Passing, format!("{kind} connect {address}: Success")),
+        Ok(Ok(())) => (Status::Passing, format!("{kind} connect {address}: Success")),
         Ok(Err(failure)) => (Status::Critical, failure),
         Err(_) => (Status::Critical, format!("dial tcp {address}: i/o timeout")),
     }

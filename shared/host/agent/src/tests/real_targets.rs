@@ -74,7 +74,7 @@ async fn http_check_sends_the_configured_request() {
     output(&registry, &agent, Status::Critical).await;
     let requests = requests.lock();
     let first = requests[0].to_ascii_lowercase();
-    for part in ["post /health?x=1 http/1.1", "x-probe: yes", "user-agent: lictor health check", "\r\n\r\nping"] {
+    for part in ["post /health?x=1 http/1.1", "x-probe: yes", "user-agent: consul health check", "\r\n\r\nping"] {
         assert!(first.contains(part), "{part} in {first}");
     }
     assert!(first.contains(&format!("host: {address}")), "{first}");

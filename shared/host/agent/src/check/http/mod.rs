@@ -1,6 +1,10 @@
 //! HTTP checks: a run sends a request and judges the status code. 2xx passes, 429 warns, any other is critical.
-//!
-//! Redirects are followed as by Go's `net/http`: credentials are sent only to the first host and its subdomains.
+
+mod body;
+#[cfg(test)]
+mod endpoints;
+#[cfg(test)]
+mod tests;
 
 use std::{str::FromStr, time::Duration};
 
@@ -8,38 +12,18 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode,
-    header::{
-        ACCEPT, AUTHORIZATION, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_LOCATION, CONTENT_TYPE, COOKIE, HOST,
-        LOCATION, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, USER_AGENT, WWW_AUTHENTICATE,
-    },
+    header::{ACCEPT, ACCEPT_ENCODING, RANGE, USER_AGENT},
 };
-use http_body_util::BodyExt;
 use hyper::{body::Incoming, ext::ReasonPhrase};
 use lictor_base::process::Tail;
-use lictor_net::outbound::{HttpUrl, Outbound, Trust, request_error, request_timeout};
+use lictor_net::outbound::{HttpRequest, HttpUrl, Outbound, request_timeout};
 use lictor_registry::model::{CheckDefinition, Status};
 use tokio::time::{Instant, timeout_at};
 
 use super::{CheckKind, output, runner::Runner, trust};
 
-#[cfg(test)]
-mod tests;
-
-/// Maximum number of redirects in one run.
-const REDIRECTS_MAX: usize = 10;
-/// Maximum number of bytes read from a body. Only the last ones are kept, as in Consul.
-const BODY_READ_MAX: u64 = 1 << 20;
-/// Headers that are sent only to the host that they are configured for.
-const CREDENTIALS: [HeaderName; 6] = [
-    AUTHORIZATION,
-    COOKIE,
-    HeaderName::from_static("cookie2"),
-    PROXY_AUTHENTICATE,
-    PROXY_AUTHORIZATION,
-    WWW_AUTHENTICATE,
-];
-/// Headers that describe a body.
-const ABOUT_BODY: [HeaderName; 4] = [CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_LOCATION, CONTENT_TYPE];
+/// Applications recognize a check by this exact `User-Agent`, to grant access or to filter their logs.
+const CHECK_USER_AGENT: &str = "Consul Health Check";
 
 /// Requests a URL.
 pub(super) struct Http;
@@ -63,11 +47,12 @@ impl CheckKind for Http {
 async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
     let deadline = Instant::now() + limit;
     let answered = async {
-        let (url, mut request) = Request::of(definition)?;
-        let method = request.method.clone();
-        match timeout_at(deadline, request.send(!definition.disable_redirects, trust(definition), outbound)).await {
-            Ok(response) => Ok((format!("HTTP {method} {url}"), response?)),
-            Err(_) => Err(request_timeout(&method, &url)),
+        let request = request(definition)?;
+        let follows = |_: &str| !definition.disable_redirects;
+        let response = outbound.request_following(&request, &follows, trust(definition));
+        match timeout_at(deadline, response).await {
+            Ok(response) => Ok((format!("HTTP {} {}", request.method, request.url), response?)),
+            Err(_) => Err(request_timeout(&request.method, &request.url)),
         }
     };
     match answered.await {
@@ -76,87 +61,42 @@ async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outboun
     }
 }
 
-/// The current request. Each redirect changes it.
-struct Request {
-    method: Method,
-    url: HttpUrl,
-    headers: HeaderMap,
-    body: Bytes,
+fn request(definition: &CheckDefinition) -> Result<HttpRequest, String> {
+    let method = match definition.method.as_str() {
+        "" => Method::GET,
+        method => Method::from_str(method).map_err(|_| format!("net/http: invalid method {method:?}"))?,
+    };
+    Ok(HttpRequest {
+        url: HttpUrl::parse(&definition.http)?,
+        headers: headers(definition, &method)?,
+        header_names: definition.header.keys().cloned().collect(),
+        body: Bytes::copy_from_slice(definition.body.as_bytes()),
+        method,
+    })
 }
 
-impl Request {
-    /// Creates the first request of a check. Also returns its URL.
-    fn of(definition: &CheckDefinition) -> Result<(HttpUrl, Self), String> {
-        let method = match definition.method.as_str() {
-            "" => Method::GET,
-            method => Method::from_str(method).map_err(|_| format!("net/http: invalid method {method:?}"))?,
-        };
-        let url = HttpUrl::parse(&definition.http)?;
-        let body = Bytes::copy_from_slice(definition.body.as_bytes());
-        Ok((url.clone(), Self { method, url, headers: headers(definition)?, body }))
-    }
-
-    /// Sends the request and follows redirects.
-    async fn send(
-        &mut self,
-        follows: bool,
-        trust: Trust<'_>,
-        outbound: &Outbound,
-    ) -> Result<Response<Incoming>, String> {
-        let (method, first) = (self.method.clone(), self.url.clone());
-        for _ in 0..=REDIRECTS_MAX {
-            let Self { method, url, headers, body } = &*self;
-            let response = outbound.request(method, url, headers, body.clone(), trust).await?;
-            let Some(location) = location(&response).filter(|_| follows) else { return Ok(response) };
-            self.follow(response.status(), &location, &first)?;
-        }
-        Err(request_error(&method, &self.url, &format_args!("stopped after {REDIRECTS_MAX} redirects")))
-    }
-
-    /// Changes the request to follow a redirect.
-    fn follow(&mut self, status: StatusCode, location: &str, first: &HttpUrl) -> Result<(), String> {
-        let wrong = |problem| format!("failed to parse Location header: {problem}");
-        let next =
-            self.url.join(location).map_err(|problem| request_error(&self.method, &self.url, &wrong(problem)))?;
-        if !matches!(status, StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT) {
-            if self.method != Method::HEAD {
-                self.method = Method::GET;
-            }
-            self.body = Bytes::new();
-            ABOUT_BODY.iter().for_each(|name| _ = self.headers.remove(name));
-        }
-        if !first.trusts(&next) {
-            CREDENTIALS.iter().for_each(|name| _ = self.headers.remove(name));
-        }
-        // An absolute redirect may lead to another server, for which a configured `Host` header is wrong.
-        if !HttpUrl::is_relative(location) {
-            self.headers.remove(HOST);
-        }
-        self.url = next;
-        Ok(())
-    }
-}
-
-fn headers(definition: &CheckDefinition) -> Result<HeaderMap, String> {
+fn headers(definition: &CheckDefinition, method: &Method) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
     for (name, values) in &definition.header {
         let header = HeaderName::from_str(name).map_err(|_| format!("net/http: invalid header field name {name:?}"))?;
         for value in values {
             // The value may be a secret, so the error omits it.
             let wrong = |_| format!("net/http: invalid header field value for {name:?}");
-            headers.append(header.clone(), HeaderValue::from_str(value).map_err(wrong)?);
+            let value = value.trim_matches([' ', '\t']);
+            headers.append(header.clone(), HeaderValue::from_bytes(value.as_bytes()).map_err(wrong)?);
         }
     }
-    headers.entry(USER_AGENT).or_insert(HeaderValue::from_static("Lictor Health Check"));
-    headers.entry(ACCEPT).or_insert(HeaderValue::from_static("text/plain, text/*, */*"));
-    Ok(headers)
-}
 
-/// Returns the target of a redirect, or `None` if the response is final.
-fn location(response: &Response<Incoming>) -> Option<String> {
-    let redirects = matches!(response.status().as_u16(), 301 | 302 | 303 | 307 | 308);
-    let location = response.headers().get(LOCATION).filter(|location| redirects && !location.is_empty())?;
-    Some(String::from_utf8_lossy(location.as_bytes()).into_owned())
+    for (name, default) in [(USER_AGENT, CHECK_USER_AGENT), (ACCEPT, "text/plain, text/*, */*")] {
+        if headers.get(&name).is_none_or(HeaderValue::is_empty) {
+            headers.insert(name, HeaderValue::from_static(default));
+        }
+    }
+    // A part of a compressed body cannot be decoded.
+    if method != Method::HEAD && !headers.contains_key(RANGE) {
+        headers.entry(ACCEPT_ENCODING).or_insert(HeaderValue::from_static("gzip"));
+    }
+    Ok(headers)
 }
 
 async fn judge(request: &str, response: Response<Incoming>, limit: usize, deadline: Instant) -> (Status, String) {
@@ -173,15 +113,6 @@ async fn judge(request: &str, response: Response<Incoming>, limit: usize, deadli
     let status_line = format!("{} {reason}", code.as_u16());
     let mut tail = Tail::new(limit);
     // A body that is cut off or too slow does not change the result.
-    let _ = timeout_at(deadline, read(response.into_body(), &mut tail)).await;
+    let _ = timeout_at(deadline, body::read(response, &mut tail)).await;
     (status, format!("{request}: {} Output: {}", status_line.trim_end(), tail.text()))
-}
-
-async fn read(mut body: Incoming, into: &mut Tail) {
-    while into.total() < BODY_READ_MAX {
-        let Some(Ok(frame)) = body.frame().await else { return };
-        if let Some(data) = frame.data_ref() {
-            into.push(data);
-        }
-    }
 }

@@ -5,10 +5,11 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use lictor_net::outbound::Stream;
 use smol_str::SmolStr;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpSocket, TcpStream},
+    net::{TcpListener, TcpSocket},
     sync::oneshot,
 };
 
@@ -40,13 +41,13 @@ async fn serve(ip: &str, answer: impl Fn(&str) -> String + Send + 'static) -> (S
 }
 
 /// Reads a request's head, and its body if the head has its length.
-async fn read_request(stream: &mut TcpStream) -> String {
+pub(super) async fn read_request(stream: &mut impl Stream) -> String {
     let mut request = String::new();
     loop {
         let mut piece = [0; 4096];
         let length = stream.read(&mut piece).await.unwrap();
         assert!(length > 0, "{request}");
-        request.push_str(std::str::from_utf8(&piece[..length]).unwrap());
+        request.push_str(&String::from_utf8_lossy(&piece[..length]));
         let Some((head, body)) = request.split_once("\r\n\r\n") else { continue };
         let length = head
             .to_ascii_lowercase()
@@ -59,7 +60,7 @@ async fn read_request(stream: &mut TcpStream) -> String {
     }
 }
 
-fn redirect(status: u16, location: &str) -> String {
+pub(super) fn redirect(status: u16, location: &str) -> String {
     format!("HTTP/1.1 {status} Moved\r\nLocation: {location}\r\nContent-Length: 0\r\n\r\n")
 }
 

@@ -1,0 +1,102 @@
+//! Connects through a proxy, with `CONNECT` (RFC 9110, section 9.3.6) or SOCKS 5 (RFC 1928). The proxy resolves the host.
+
+use std::{
+    future::{Ready, ready},
+    io,
+    task::{Context, Poll},
+};
+
+use bytes::Bytes;
+use http::{
+    Request, StatusCode, Uri,
+    header::{HOST, PROXY_AUTHORIZATION, USER_AGENT},
+};
+use http_body_util::Full;
+use hyper_util::{client::legacy::connect::proxy::SocksV5, rt::TokioIo};
+use tower::Service;
+
+use super::Proxy;
+use crate::outbound::{
+    HttpUrl, Outbound, Protocol, Stream, TransferError, Trust,
+    exchange::{Capitalized, exchange},
+    request::DEFAULT_USER_AGENT,
+};
+
+/// Why a proxy has not opened a tunnel.
+#[derive(Debug, thiserror::Error)]
+enum TunnelError {
+    #[error(transparent)]
+    Target(#[from] http::Error),
+    #[error(transparent)]
+    Transfer(#[from] TransferError),
+    #[error("{0}")]
+    Refused(StatusCode),
+}
+
+impl Outbound {
+    /// Connects to a host through `proxy`, or directly without one.
+    pub(in crate::outbound) async fn connect_through(
+        &self,
+        proxy: Option<&Proxy>,
+        host: &str,
+        port: u16,
+    ) -> Result<Box<dyn Stream>, String> {
+        let target = format!("{host}:{port}");
+        let (url, tunnel) = match proxy {
+            None => return Ok(Box::new(self.connect(host, port).await?)),
+            Some(Proxy::Http(url)) => (url, http_tunnel(self.open_proxy(url).await?, url, &target).await),
+            Some(Proxy::Socks(url)) => (url, socks_tunnel(self.open_proxy(url).await?, url, &target).await),
+        };
+        tunnel.map_err(|error| {
+            format!("proxy {}:{}: {error} (to connect directly, add {host} to NO_PROXY)", url.host(), url.port())
+        })
+    }
+
+    /// Connects to a proxy. Its certificate is always verified, because it receives its password.
+    pub(in crate::outbound) async fn open_proxy(&self, proxy: &HttpUrl) -> Result<Box<dyn Stream>, String> {
+        let tls = proxy.is_secured().then_some(Protocol::Http1);
+        let stream = self.open(proxy.host(), proxy.port(), tls, Trust::default()).await;
+        stream.map_err(|error| format!("proxyconnect tcp: {error}"))
+    }
+}
+
+async fn http_tunnel(stream: Box<dyn Stream>, proxy: &HttpUrl, target: &str) -> Result<Box<dyn Stream>, TunnelError> {
+    let request = Request::connect(target).header(HOST, target).header(USER_AGENT, DEFAULT_USER_AGENT);
+    let mut request = request.extension(Capitalized::default()).body(Full::new(Bytes::new()))?;
+    request.headers_mut().extend(proxy.authorization().map(|value| (PROXY_AUTHORIZATION, value)));
+
+    let response = exchange(stream, request).await?;
+    if !response.status().is_success() {
+        return Err(TunnelError::Refused(response.status()));
+    }
+    let tunnel = hyper::upgrade::on(response).await.map_err(TransferError::from)?;
+    Ok(Box::new(TokioIo::new(tunnel)))
+}
+
+async fn socks_tunnel(stream: Box<dyn Stream>, proxy: &HttpUrl, target: &str) -> Result<Box<dyn Stream>, TunnelError> {
+    let mut socks = SocksV5::new(Uri::default(), Connected(Some(stream)));
+    if let Some((user, password)) = proxy.login() {
+        socks = socks.with_auth(String::from_utf8_lossy(&user).into(), String::from_utf8_lossy(&password).into());
+    }
+
+    let target = Uri::builder().authority(target).build()?;
+    let tunnel = socks.call(target).await.map_err(|error| TransferError(error.into()))?;
+    Ok(tunnel.into_inner())
+}
+
+/// Gives an open connection to hyper-util, which expects a connector.
+struct Connected(Option<Box<dyn Stream>>);
+
+impl Service<Uri> for Connected {
+    type Response = TokioIo<Box<dyn Stream>>;
+    type Error = io::Error;
+    type Future = Ready<io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        ready(self.0.take().map(TokioIo::new).ok_or_else(|| io::ErrorKind::NotConnected.into()))
+    }
+}
