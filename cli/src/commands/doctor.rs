@@ -9,7 +9,7 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
-use lictor_doctor::{Cluster, Diagnosis, Finding, Kind, Levels, Severity, diagnose};
+use lictor_doctor::{Cluster, Diagnosis, Finding, Kind, Severity, diagnose};
 use lictor_terminal::{
     format::{self, FormatFlags},
     text::one_line,
@@ -56,7 +56,7 @@ pub async fn run(flags: DoctorFlags, out: &mut impl io::Write) -> anyhow::Result
             Ok(found) => found,
             // Before its first leader, an agent cannot check the token, and shows nothing.
             Err(ClientError::Status { reason, .. }) if reason.starts_with("No cluster leader") => {
-                diagnose(&Cluster { datacenter: "", members: Vec::new(), servers: None, levels: Levels::default() })
+                diagnose(&Cluster::default())
             }
             Err(error) => return Err(explain(error, "cannot examine the cluster")),
         };

@@ -123,6 +123,10 @@ impl ArchiveService {
             tracing::warn!(snapshot = %manifest.id, %reason, "restore may cut hosts off");
             found.push(reason);
         }
+        for (policy, error) in &summary.unparsable_policies {
+            tracing::warn!(%policy, %error, "snapshot has a policy that cannot be parsed");
+        }
+        found.extend(warnings::unparsable_policies(summary));
         found.extend(warnings::newer_consul(summary, &present));
         let server = &self.node_name;
         if let Some(PreviousArchive { path, .. }) = previous {

@@ -1,28 +1,36 @@
-//! Finds signs that an archive is the wrong one for this registry, and auth methods in it that do not work here.
+//! Finds signs that an archive is the wrong one for this registry, and auth methods and policies in it that do not work here.
 //!
 //! They do not prevent the restore: an operator may rename a datacenter, or fill a new cluster, on purpose.
 
 use std::{collections::HashSet, sync::Arc};
 
-use lictor_acl::login::{Method, MethodError};
+use lictor_acl::{
+    Rules, RulesError,
+    login::{Method, MethodError},
+};
 use lictor_archive::{Entry, Manifest};
 use lictor_backend::PreviousArchive;
-use lictor_base::consul_version;
+use lictor_base::{consul_version, text::beginning};
 use lictor_registry::{
     model::{ANONYMOUS, AccessToken, Key, SERVER_SERVICE, Service},
     state::{AccessRow, Record, State},
 };
+use smol_str::SmolStr;
 
 use super::hosts::is_membership;
 
 /// The most characters of a name from the archive that a warning repeats. It has to fit into an HTTP header.
 const MAX_NAME_CHARACTERS: usize = 128;
+/// The most policies that a warning names, for the same reason.
+const MAX_NAMED_POLICIES: usize = 32;
 
 /// The tokens of an archive, except the anonymous one, its nodes, and the release of Consul that its servers report.
 #[derive(Default)]
 pub struct ArchiveSummary {
     pub tokens: Vec<Arc<AccessToken>>,
     pub nodes: HashSet<Key>,
+    /// The names of the policies that cannot be parsed, with the reasons.
+    pub unparsable_policies: Vec<(SmolStr, RulesError)>,
     is_bootstrapped: bool,
     release: Option<(u32, u32)>,
 }
@@ -34,6 +42,10 @@ impl ArchiveSummary {
             match record {
                 Record::Access(AccessRow::Token(token)) if token.accessor != ANONYMOUS => {
                     self.tokens.push(token.clone());
+                }
+                Record::Access(AccessRow::Policy(policy)) => {
+                    let error = Rules::of_stored(&policy.rules).err();
+                    self.unparsable_policies.extend(error.map(|error| (policy.name.clone(), error)));
                 }
                 Record::Node(node, ..) => _ = self.nodes.insert(node.name.key()),
                 Record::Access(AccessRow::Bootstrapped(_)) => self.is_bootstrapped = true,
@@ -88,6 +100,22 @@ pub fn unusable_auth_methods(restored: &State) -> impl Iterator<Item = (&str, Me
     methods.filter_map(|method| Some((method.name.as_str(), Method::parse(&method.kind, &method.config).err()?)))
 }
 
+/// A warning that names the policies that cannot be parsed.
+pub fn unparsable_policies(archived: &ArchiveSummary) -> Option<String> {
+    let policies = &archived.unparsable_policies;
+    let named = policies.iter().take(MAX_NAMED_POLICIES);
+    let mut names: Vec<_> = named.map(|(name, _)| format!("{:?}", beginning(name, MAX_NAME_CHARACTERS))).collect();
+    if policies.len() > names.len() {
+        names.push(format!("and {} more", policies.len() - names.len()));
+    }
+    (!names.is_empty()).then(|| {
+        format!(
+            "these policies cannot be parsed, and deny their tokens everything: {}. `lictor doctor` says what to correct",
+            names.join(", ")
+        )
+    })
+}
+
 /// Adds the way back to a warning.
 pub fn with_remedy(warning: &str, previous: Option<&PreviousArchive>) -> String {
     match previous {
@@ -99,7 +127,7 @@ pub fn with_remedy(warning: &str, previous: Option<&PreviousArchive>) -> String 
 #[cfg(test)]
 mod tests {
     use lictor_registry::{
-        model::{AuthMethod, Index, Secret},
+        model::{AuthMethod, Index, Policy, Secret},
         state::Loader,
     };
     use uuid::Uuid;
@@ -163,5 +191,21 @@ mod tests {
         ["ES256", "ES512"].into_iter().for_each(|name| loader.push(method(name)));
         let state = loader.finish(Index(1));
         assert_eq!(unusable_auth_methods(&state).map(|(name, _)| name).collect::<Vec<_>>(), ["ES512"]);
+    }
+
+    #[test]
+    fn policies_that_cannot_be_parsed_are_named() {
+        let warning = |rules: &[&str]| {
+            let records = rules.iter().enumerate().map(|(number, rules)| {
+                let policy = Policy { name: format!("p{number}").into(), rules: (*rules).into(), ..Policy::default() };
+                Record::Access(AccessRow::Policy(Arc::new(policy)))
+            });
+            let mut archived = ArchiveSummary::default();
+            archived.add(&Entry { kind: "ACLPolicy".into(), bytes: 0, records: records.collect() });
+            unparsable_policies(&archived)
+        };
+        assert_eq!(warning(&["", r#"key "a" { policy = "Read" }"#]), None);
+        assert!(warning(&["key", "", "node"]).unwrap().contains(r#": "p0", "p2". "#));
+        assert!(warning(&["key"; 40]).unwrap().contains(r#""p31", and 8 more. "#));
     }
 }

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use crate::{Checkup, Diagnosis, Kind, Symptom, findings::Findings};
 
 /// What the answering agent knows about its datacenter.
+#[derive(Default)]
 pub struct Cluster<'a> {
     pub datacenter: &'a str,
     /// Sorted by name, without those that have left.
@@ -12,6 +13,8 @@ pub struct Cluster<'a> {
     /// `None`: no leader has answered, so only the answering agent's own checkup is known.
     pub servers: Option<Servers<'a>>,
     pub levels: Levels,
+    /// What is wrong with the content of the registry.
+    pub symptoms: Vec<Symptom>,
 }
 
 /// A member of the pool.
@@ -60,6 +63,7 @@ pub fn diagnose(cluster: &Cluster<'_>) -> Diagnosis {
                 .add(Some(member.name), Symptom::warning(Kind::Silent, "Agents do not report to the leader", remedy));
         }
     }
+    cluster.symptoms.iter().for_each(|symptom| findings.add(None, symptom.clone()));
     levels(cluster, &alive, &mut findings);
     differences(&alive, &mut findings);
     Diagnosis {
@@ -161,7 +165,7 @@ mod tests {
     fn healthy() -> Cluster<'static> {
         let members = ["h1", "h2", "s1"].map(|name| member(name, "consul")).into();
         let servers = Some(Servers { voters: 3, tolerance: 1, unhealthy: vec![] });
-        Cluster { datacenter: "dc1", members, servers, levels: Levels::default() }
+        Cluster { datacenter: "dc1", members, servers, ..Cluster::default() }
     }
 
     #[test]

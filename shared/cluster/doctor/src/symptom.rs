@@ -42,6 +42,7 @@ pub enum Kind {
     Backup,
     Join,
     Replication,
+    Policy,
     Refused,
     Containers,
     Loop,

@@ -34,6 +34,11 @@ impl ClusterLevel {
         RELEASES.get(self.0.checked_sub(1)? as usize).copied()
     }
 
+    /// The releases of all lower levels.
+    pub fn earlier_releases(self) -> impl Iterator<Item = &'static str> {
+        (1..self.0).map(Self).map_while(Self::release)
+    }
+
     #[must_use]
     pub fn has(self, feature: Feature) -> bool {
         self >= feature.level()
@@ -64,6 +69,8 @@ pub enum Feature {
     WholeTreeDeletion,
     /// The servers' secret can be replaced.
     SecretRotation,
+    /// Policies may have the spellings that only Consul accepted before.
+    PolicySpellings,
 }
 
 impl Feature {
@@ -77,6 +84,7 @@ impl Feature {
             | Self::SessionChecks
             | Self::WholeTreeDeletion
             | Self::SecretRotation => ClusterLevel::V2,
+            Self::PolicySpellings => ClusterLevel::V3,
         }
     }
 }

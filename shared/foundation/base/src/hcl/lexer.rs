@@ -1,6 +1,6 @@
 //! Splits HCL into tokens for the parser. Comments and white space are skipped.
 
-use super::{SyntaxError, text};
+use super::{DEPTH_MAX, SyntaxError, text};
 
 /// Maximum length of a number, in bytes.
 const NUMBER_BYTES_MAX: usize = 512;
@@ -106,6 +106,14 @@ impl<'a> Lexer<'a> {
         }
     }
 
+    /// Fails if the block or list at `source_offset` is nested too deeply.
+    pub fn refuse_depth(&self, source_offset: SourceOffset, depth: usize) -> Result<(), SyntaxError> {
+        if depth > DEPTH_MAX {
+            return Err(self.error(source_offset, format!("more than {DEPTH_MAX} nested blocks")));
+        }
+        Ok(())
+    }
+
     fn skip_blanks(&mut self) -> Result<(), SyntaxError> {
         loop {
             let rest = self.rest();
@@ -113,7 +121,7 @@ impl<'a> Lexer<'a> {
             self.advance(blank);
             let rest = self.rest();
             if rest.starts_with('#') || rest.starts_with("//") {
-                self.advance(rest.find('\n').unwrap_or(rest.len()));
+                self.advance(rest.find(['\n', '\r']).unwrap_or(rest.len()));
             } else if let Some(comment) = rest.strip_prefix("/*") {
                 let end = comment.find("*/");
                 let end =

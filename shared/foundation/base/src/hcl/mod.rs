@@ -7,7 +7,7 @@
 //! ```
 //!
 //! `lexer` creates tokens, `text` parses quoted strings and heredocs, `parser` builds the tree, `repeats` combines
-//! repeated keys, and `print` writes a tree.
+//! repeated keys, and `print` writes a tree. `lenient_json` reads the invalid JSON that HCL 1 accepts.
 //!
 //! As in HCL 1's own decoder, several objects with the same key become a list, a label becomes
 //! an object around its block, and `${...}` in a string stays as it is. A body that starts with `{` is JSON.
@@ -15,6 +15,7 @@
 //! HCL 2 (expressions, functions, `for`) is not supported. This
 //! module does not interpret settings: `super::decode` does.
 
+mod lenient_json;
 mod lexer;
 mod parser;
 mod print;
@@ -58,6 +59,17 @@ pub fn parse(text: &str) -> Result<Map<String, Value>, SyntaxError> {
 /// As [`parse`].
 pub fn parse_with_repeats(text: &str) -> Result<Map<String, Value>, SyntaxError> {
     parser::Parser::new(text, Repeats::AllCount).body()
+}
+
+/// As [`parse_with_repeats`], and accepts the mistakes that HCL 1's own parser overlooks, unless that parser loses a value by them.
+///
+/// # Errors
+/// As [`parse`].
+pub fn parse_leniently(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+    match text.trim_start().starts_with('{') {
+        true => lenient_json::body(text),
+        false => parser::Parser::lenient(text).body(),
+    }
 }
 
 /// Parses JSON as people write it: with comments, and with commas after last items.

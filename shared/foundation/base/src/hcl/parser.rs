@@ -15,11 +15,17 @@ pub struct Parser<'a> {
     lexer: Lexer<'a>,
     ahead: Option<(Token, SourceOffset)>,
     repeats: Repeats,
+    is_lenient: bool,
 }
 
 impl<'a> Parser<'a> {
     pub fn new(text: &'a str, repeats: Repeats) -> Self {
-        Self { text, lexer: Lexer::new(text), ahead: None, repeats }
+        Self { text, lexer: Lexer::new(text), ahead: None, repeats, is_lenient: false }
+    }
+
+    /// A parser that also accepts surplus commas in lists, and a last setting without a value.
+    pub fn lenient(text: &'a str) -> Self {
+        Self { is_lenient: true, ..Self::new(text, Repeats::AllCount) }
     }
 
     /// Parses the whole text.
@@ -109,13 +115,14 @@ impl<'a> Parser<'a> {
             }
             Token::Sign('{') => self.object(source_offset, depth + 1),
             Token::Sign('[') => self.list(source_offset, depth + 1),
+            Token::End if self.is_lenient => Ok(Value::Null),
             token => Err(self.lexer.error(source_offset, format!("expected a value, found {}", token.describe()))),
         }
     }
 
     /// Parses an object after its opening brace.
     fn object(&mut self, start: SourceOffset, depth: usize) -> Result<Value, SyntaxError> {
-        self.refuse_depth(start, depth)?;
+        self.lexer.refuse_depth(start, depth)?;
         let object = self.items(depth)?;
         let (token, source_offset) = self.take()?;
         match token {
@@ -129,9 +136,12 @@ impl<'a> Parser<'a> {
 
     /// Parses a list after its opening bracket.
     fn list(&mut self, start: SourceOffset, depth: usize) -> Result<Value, SyntaxError> {
-        self.refuse_depth(start, depth)?;
+        self.lexer.refuse_depth(start, depth)?;
         let mut list = Vec::new();
         loop {
+            while self.is_lenient && *self.peek()? == Token::Sign(',') {
+                self.take()?;
+            }
             if *self.peek()? == Token::Sign(']') {
                 self.take()?;
                 return Ok(Value::Array(list));
@@ -151,12 +161,5 @@ impl<'a> Parser<'a> {
                 }
             }
         }
-    }
-
-    fn refuse_depth(&self, source_offset: SourceOffset, depth: usize) -> Result<(), SyntaxError> {
-        if depth > DEPTH_MAX {
-            return Err(self.lexer.error(source_offset, format!("more than {DEPTH_MAX} nested blocks")));
-        }
-        Ok(())
     }
 }

@@ -23,6 +23,7 @@ fn hcl_reads_as_the_same_settings_in_json() {
             json!({"a": 420, "b": 1.5, "c": 2000.0, "d": 0.5, "e": -0.0125, "f": 0}),
         ),
         ("# one\na = 1 // two\n/* three\n b = 2 */ c = 3", json!({"a": 1, "c": 3})),
+        ("# one\ra = 1 // two\rb = 2\r", json!({"a": 1, "b": 2})),
         ("\"quoted key\" = \"v\"", json!({"quoted key": "v"})),
         (r#"a = "tab\t quote\" back\\ \u00e9 \x41 \101 \U0001F600""#, json!({"a": "tab\t quote\" back\\ é A A 😀"})),
         (
@@ -95,6 +96,9 @@ fn depth_is_limited_whatever_makes_it() {
     for deep in ["a {".repeat(count), format!("a = {}", "[".repeat(count)), format!("a {} {{", "b ".repeat(count))] {
         parse(&deep).expect_err("too deep");
     }
+    for deep in ["{\"a\":".repeat(count), format!("{{\"a\": {}", "[".repeat(count))] {
+        parse_leniently(&deep).expect_err("too deep");
+    }
     let fits = format!("{}{}", "a {".repeat(DEPTH_MAX), "}".repeat(DEPTH_MAX));
     parse(&fits).expect("as deep as allowed");
 }
@@ -121,6 +125,7 @@ proptest! {
     #[test]
     fn no_text_panics(text in ".*") {
         let _ = parse(&text);
+        let _ = parse_leniently(&format!("{{\"a\": {text}"));
     }
 
     #[test]

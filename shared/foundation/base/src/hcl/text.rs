@@ -5,6 +5,15 @@ use super::{SyntaxError, lexer::Lexer};
 /// Parses a quoted string, starting at its opening quote. The escape sequences
 /// are Go's. `${...}` is copied unchanged, including any quotes in it.
 pub fn quoted(lexer: &mut Lexer<'_>) -> Result<String, SyntaxError> {
+    string(lexer, true)
+}
+
+/// As [`quoted`], but `${` has no meaning.
+pub fn quoted_in_json(lexer: &mut Lexer<'_>) -> Result<String, SyntaxError> {
+    string(lexer, false)
+}
+
+fn string(lexer: &mut Lexer<'_>, has_interpolations: bool) -> Result<String, SyntaxError> {
     let start = lexer.source_offset();
     lexer.advance(1);
     // Bytes, because `\x` and octal escape sequences denote bytes, not characters.
@@ -18,7 +27,7 @@ pub fn quoted(lexer: &mut Lexer<'_>) -> Result<String, SyntaxError> {
             '"' => break,
             '\n' => return Err(lexer.error(start, "this string spans several lines (use a heredoc, <<EOF)")),
             '\\' => escape(lexer, &mut text)?,
-            '$' if rest.starts_with("${") => {
+            '$' if has_interpolations && rest.starts_with("${") => {
                 let Some(end) = interpolation(rest) else {
                     return Err(lexer.error(lexer.source_offset(), "\"${\" without its \"}\""));
                 };

@@ -7,7 +7,10 @@ use lictor_base::time::Time;
 use lictor_doctor::{Checkup, Cluster, Member, Receipt};
 use lictor_gossip::{MemberStatus, tags};
 
-use super::leader_memory::{self, leads};
+use super::{
+    acl::unparsable_policies,
+    leader_memory::{self, leads},
+};
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
@@ -47,10 +50,12 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
     });
     let members = members.collect();
     let levels = report.as_ref().map(upgrade::for_doctor).unwrap_or_default();
-    let cluster = Cluster { datacenter: context.datacenter(), members, servers, levels };
-    Ok(Answer::json(
-        scans::run(request.claimant, || encode(&lictor_doctor::diagnose(&cluster), request.query.has("pretty"))).await,
-    ))
+    let diagnosis = scans::run(request.claimant, || {
+        let symptoms = unparsable_policies(context, &state, &request.caller.rights);
+        let cluster = Cluster { datacenter: context.datacenter(), members, servers, levels, symptoms };
+        encode(&lictor_doctor::diagnose(&cluster), request.query.has("pretty"))
+    });
+    Ok(Answer::json(diagnosis.await))
 }
 
 /// Takes the checkup of an agent.

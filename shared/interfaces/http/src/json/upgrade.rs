@@ -90,8 +90,8 @@ pub fn for_doctor(report: &ServersReport) -> lictor_doctor::Levels {
         Some(Progress::Held { by, .. }) => by.iter().map(ToString::to_string).collect(),
         _ => Vec::new(),
     };
-    let lower_levels = report.level.iter().flat_map(|rise| 1..rise.level.0).map(ClusterLevel);
-    lictor_doctor::Levels { holding, refused_releases: lower_levels.filter_map(ClusterLevel::release).collect() }
+    let refused_releases = report.level.iter().flat_map(|rise| rise.level.earlier_releases()).collect();
+    lictor_doctor::Levels { holding, refused_releases }
 }
 
 /// The state of an upgrade.

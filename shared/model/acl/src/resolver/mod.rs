@@ -434,7 +434,9 @@ fn rules_of(state: &State, grants: &Grants, datacenter: &str) -> Vec<Rules> {
             if *id == MANAGEMENT_POLICY {
                 rules.push(Rules::management());
             } else if let Some(policy) = state.access_policy(*id).filter(|policy| counts(&policy.datacenters)) {
-                rules.push(Rules::of_stored(&policy.rules));
+                // Its denials are unknown, and could apply to any name that the other policies allow.
+                let Ok(parsed) = Rules::of_stored(&policy.rules) else { return vec![Rules::denial()] };
+                rules.push(parsed);
             }
         }
         let services = grants.services.iter().filter(|identity| counts(&identity.datacenters));

@@ -8,6 +8,7 @@
 mod authorize;
 mod builtin;
 pub(crate) mod invitations;
+mod spellings;
 mod templates;
 mod tokens;
 
@@ -26,6 +27,7 @@ use uuid::Uuid;
 
 pub(crate) use self::{
     authorize::authorize,
+    spellings::unparsable_policies,
     templates::{preview, template, templates},
     tokens::{LIFE_MIN, change_token, create_token, delete_token, own_token, token, tokens},
 };
@@ -296,6 +298,7 @@ async fn put_policy(
     if !context.holds_keys() {
         return remote::fetch_once(context, request).await;
     }
+    spellings::check_portable(context, &policy).await?;
     let id = policy.id;
     let command = AccessCommand::Put { row: AccessRow::Policy(Arc::new(policy)), named: Named::default(), presence };
     write(context, request, command, |state, rows| Some(rows.value(&PolicyRow::new(state.access_policy(id)?)))).await

@@ -1,0 +1,213 @@
+//! Parses the rules of a policy (HCL or JSON, see "ACL rules" in Consul's documentation):
+//!
+//! ```hcl
+//! service_prefix "web" { policy = "write" }
+//! key "secret"         { policy = "deny" }
+//! operator = "read"
+//! ```
+//!
+//! `..._prefix` applies to all names that start with its label, the others to one name. `acl`, `keyring`, `operator`
+//! and the service mesh's resources have no label. `intentions` in a service's block, `mesh` and `peering` are parsed
+//! but have no effect, because Lictor has no service mesh.
+//!
+//! A repeated key never replaces a rule. Several blocks for one name are combined by [`Level::merge`], also in JSON. If one
+//! field has several values, the lowest level counts.
+//!
+//! Unknown resources and fields are ignored with their content, as in Consul. This accepts policies for its enterprise
+//! edition (`namespace_prefix`, `partition`) and for newer versions (`identity`).
+
+mod decode;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeMap, fmt};
+
+use lictor_base::hcl;
+use serde_json::Value;
+use smol_str::SmolStr;
+
+use self::decode::Dialect;
+
+/// A level of access.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Level {
+    /// No access.
+    #[default]
+    Deny,
+    /// Read access.
+    Read,
+    /// Read access, including listing all keys with a prefix.
+    List,
+    /// Read and write access.
+    Write,
+}
+
+impl Level {
+    fn parse(text: &str) -> Option<Self> {
+        Some(match text {
+            "deny" => Self::Deny,
+            "read" => Self::Read,
+            "list" => Self::List,
+            "write" => Self::Write,
+            _ => return None,
+        })
+    }
+
+    /// Combines two rules for the same name: a denial wins, then the higher level (Consul's "Rule precedence").
+    #[must_use]
+    pub fn merge(self, other: Self) -> Self {
+        if self == Self::Deny || other == Self::Deny { Self::Deny } else { self.max(other) }
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Deny => "deny",
+            Self::Read => "read",
+            Self::List => "list",
+            Self::Write => "write",
+        })
+    }
+}
+
+/// A type of resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Resource {
+    /// Tokens, policies, roles, and everything else that requires the same permission.
+    Acl,
+    /// An agent, by its node's name.
+    Agent,
+    /// User events, by name.
+    Event,
+    Key,
+    /// The encryption keys of the gossip pools.
+    Keyring,
+    /// Nodes of the catalog, by name.
+    Node,
+    /// The servers and their configuration.
+    Operator,
+    /// Prepared queries, by name.
+    Query,
+    /// Services, by name.
+    Service,
+    /// Sessions, by their node's name.
+    Session,
+}
+
+impl Resource {
+    /// The resources whose rules apply to names.
+    pub const NAMED: [Self; 7] =
+        [Self::Agent, Self::Event, Self::Key, Self::Node, Self::Query, Self::Service, Self::Session];
+    /// The resources without names.
+    pub const SINGLE: [Self; 3] = [Self::Acl, Self::Keyring, Self::Operator];
+
+    /// The name in rules.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Acl => "acl",
+            Self::Agent => "agent",
+            Self::Event => "event",
+            Self::Key => "key",
+            Self::Keyring => "keyring",
+            Self::Node => "node",
+            Self::Operator => "operator",
+            Self::Query => "query",
+            Self::Service => "service",
+            Self::Session => "session",
+        }
+    }
+}
+
+impl fmt::Display for Resource {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.as_str())
+    }
+}
+
+/// Why rules are invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Failed to parse ACL rules: {0}")]
+pub struct RulesError(String);
+
+/// The rules of one policy.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rules {
+    /// The rules for exact names.
+    pub exact: BTreeMap<(Resource, SmolStr), Level>,
+    /// The rules for prefixes.
+    pub prefix: BTreeMap<(Resource, SmolStr), Level>,
+    /// The rules for resources without names.
+    pub single: BTreeMap<Resource, Level>,
+}
+
+impl fmt::Display for Rules {
+    /// Writes HCL.
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (resource, level) in &self.single {
+            writeln!(formatter, "{resource} = \"{level}\"")?;
+        }
+        for (ending, rules) in [("", &self.exact), ("_prefix", &self.prefix)] {
+            for ((resource, name), level) in rules {
+                writeln!(
+                    formatter,
+                    "{resource}{ending} {} {{\n  policy = \"{level}\"\n}}",
+                    Value::from(name.as_str())
+                )?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Rules {
+    /// Allows everything.
+    #[must_use]
+    pub fn management() -> Self {
+        Self::about_all(Level::Write)
+    }
+
+    /// Denies everything, even if other rules allow all names.
+    #[must_use]
+    pub fn denial() -> Self {
+        Self::about_all(Level::Deny)
+    }
+
+    fn about_all(level: Level) -> Self {
+        Self {
+            exact: BTreeMap::new(),
+            prefix: Resource::NAMED.map(|resource| ((resource, SmolStr::default()), level)).into(),
+            single: Resource::SINGLE.map(|resource| (resource, level)).into(),
+        }
+    }
+
+    /// Parses the rules of a policy.
+    ///
+    /// # Errors
+    /// The error and its position.
+    pub fn parse(text: &str) -> Result<Self, RulesError> {
+        Dialect::Consul.parse(text, hcl::parse_with_repeats)
+    }
+
+    /// The rules of a stored policy, which Consul or another release may have validated. Those may read only the last value of a
+    /// repeated key, and continue a comment after a carriage return.
+    ///
+    /// # Errors
+    /// As [`Rules::parse`].
+    pub fn of_stored(text: &str) -> Result<Self, RulesError> {
+        let parse = |text: &str| Dialect::Consul.parse_stored(text);
+        parse(text).or_else(|error| parse(&text.replace('\r', " ")).map_err(|_| error))
+    }
+
+    /// Whether release 0.2.0 reads the same rules from a stored policy.
+    #[must_use]
+    pub fn is_portable(text: &str) -> bool {
+        Dialect::Portable.parse_stored(&text.replace('\r', " ")).ok() == Self::of_stored(text).ok()
+    }
+}
+
+/// Adds a rule. If there is already one for the same name, both are combined by [`Level::merge`].
+pub(super) fn add<K: Ord>(map: &mut BTreeMap<K, Level>, key: K, level: Level) {
+    map.entry(key).and_modify(|old| *old = old.merge(level)).or_insert(level);
+}

@@ -1,0 +1,120 @@
+//! Texts of policies, and their rules or errors.
+
+use super::*;
+
+#[test]
+fn unknown_resources_and_fields_are_ignored() {
+    let own = r#"operator = "write" node_prefix "" { policy = "read" } service "web" { policy = "write" }"#;
+    let rules = Rules::parse(own).unwrap();
+    for others in [
+        r#"namespace_prefix "prod" { key_prefix "" { policy = "write" } acl = "write" }"#,
+        r#"namespace "a" { policy = "write" } partition "b" { node_prefix "" { policy = "write" } }"#,
+        r#"partition_prefix "" {} identity "x" { policy = "read" } identity_prefix "" { policy = "write" }"#,
+        r#"keys = "write" colour "red" { policy = "maybe" }"#,
+    ] {
+        assert_eq!(Rules::parse(&format!("{own} {others}")).as_ref(), Ok(&rules), "{others}");
+    }
+    let sentinel = r#"key "a" { policy = "write" sentinel { code = "x" } colour = "red" }"#;
+    assert_eq!(Rules::parse(sentinel), Rules::parse(r#"key "a" { policy = "write" }"#));
+}
+
+#[test]
+fn errors_in_known_resources_are_reported() {
+    for (rules, expected) in [
+        (r#"key "a" { polcy = "write" }"#, "missing policy"),
+        (r#"key "a" { policy = "maybe" }"#, "Invalid key policy"),
+        (r#"key "a" { policy = 1 }"#, "policy must be a string"),
+        (r#"service "a" { policy = "read" intentions = "maybe" }"#, "Invalid service intentions policy"),
+        (r#"operator = "maybe""#, "Invalid operator policy"),
+        (r#"node_prefix = "read""#, "write it as node_prefix"),
+    ] {
+        let error = Rules::parse(rules).unwrap_err().to_string();
+        assert!(error.contains(expected), "{rules}: {error}");
+    }
+}
+
+#[test]
+fn a_repeated_key_replaces_no_rule() {
+    let denied = r#"key "a" { policy = "deny" }"#;
+    for (repeated, expected) in [
+        (r#"{"key": {"a": {"policy": "deny"}, "a": {"policy": "write"}}}"#, denied),
+        (r#"{"key": {"a": {"policy": "deny"}}, "key": {"a": {"policy": "write"}}}"#, denied),
+        (r#"{"key": {"a": {"policy": "deny", "policy": "write"}}}"#, denied),
+        (r#"{"key": {"a": {"policy": "deny"}}, "key": {}}"#, denied),
+        (r#"key "a" { policy = "deny" policy = "write" }"#, denied),
+        (r#"key "a" { Policy = "deny" policy = "write" }"#, denied),
+        (r#"key "a" { policy = "deny" } key = [{ a { policy = "write" } }]"#, denied),
+        (r#"key "a" { policy = "read" policy = "write" }"#, r#"key "a" { policy = "read" }"#),
+        (r#"key "a" { policy = "write" policy = "read" }"#, r#"key "a" { policy = "read" }"#),
+        (r#"operator = "deny" operator = "write""#, r#"operator = "deny""#),
+        (r#"{"acl": "read", "acl": {"policy": "write"}}"#, r#"acl = "read""#),
+    ] {
+        assert_eq!(Rules::parse(repeated).unwrap(), Rules::parse(expected).unwrap(), "{repeated}");
+    }
+}
+
+#[test]
+fn a_stored_policy_may_have_an_invalid_value_that_was_replaced() {
+    let stored = r#"operator = "maybe" operator = "read""#;
+    assert!(Rules::parse(stored).is_err());
+    assert_eq!(Rules::of_stored(stored).unwrap(), Rules::parse(r#"operator = "read""#).unwrap());
+    assert!(Rules::of_stored(r#"operator = "maybe""#).is_err());
+}
+
+const READ: &str = r#"key "a" { policy = "read" }"#;
+
+/// Consul 1.7.3 accepts each text, and grants the same.
+#[test]
+fn spellings_of_consul_have_its_meaning() {
+    for (text, expected, is_portable) in [
+        (r#"KEY a { POLICY = "read", },"#, READ, true),
+        (r#""key" = { "a" = { "policy" = "re\x61d" } }"#, READ, true),
+        ("# a\r\nkey \"a\" {\r\npolicy = \"read\"\r\n}\r\n", READ, true),
+        (r#"{"Key": [{"a": [{"Policy": "read"}]}], "node": [], "event": {}}"#, READ, true),
+        (r#"key "a" { policy = "READ" }"#, READ, false),
+        (r#"key_prefix "A" { policy = "List" }"#, r#"key_prefix "A" { policy = "list" }"#, false),
+        (r#"node "a" { policy = "Deny" }"#, r#"node "a" { policy = "deny" }"#, false),
+        (r#"service "a" { policy = "read" intentions = "Write" }"#, r#"service "a" { policy = "read" }"#, false),
+        (r#"service "a" { policy = "read" intentions = "" }"#, r#"service "a" { policy = "read" }"#, false),
+        (r#"key "a" { policy = "read" intentions = true }"#, READ, false),
+        (r#"acl = "Write" operator = "READ""#, "", false),
+        (r#"acl = "" keyring = "" mesh = """#, "", false),
+        (r#"acl = "write" acl = """#, "", false),
+        (r#"acl = "" acl = "read""#, r#"acl = "read""#, false),
+        (r#"key "a" { policy = "read" } operator ="#, READ, false),
+        (r#"key "a" { policy = "read" } owners = [, "b",, "c"]"#, READ, false),
+        (r#"key { policy = "read" }"#, r#"key "policy" { policy = "read" }"#, false),
+        (r#"{"key": {"Policy": "read"}}"#, r#"key "Policy" { policy = "read" }"#, false),
+        (r#"{"operator": null}"#, "", false),
+        (r#"{"key": {"a": {"policy": "read",},},}"#, READ, false),
+        (r#"{"key": {"a": {"policy": "read"}"#, READ, false),
+        (r#"{"key": {"a": {"policy": "read"}}}} # end"#, READ, false),
+        (r#"{"key": {"a": {"policy": "read"}}, "node": }"#, READ, false),
+        (r#"{"key": [, {} {"\x61": {"policy": "re\141d"}},,]}"#, READ, false),
+        (r#"{"note": "${", "key": {"a": {"policy": "read"}},}"#, READ, false),
+    ] {
+        assert_eq!(Rules::parse(text), Ok(Rules::parse(expected).unwrap()), "{text}");
+        assert_eq!(Rules::is_portable(text), is_portable, "{text}");
+    }
+}
+
+/// Consul accepts each text, and ignores its denial.
+#[test]
+fn no_denial_is_lost() {
+    let denied = Rules::parse(r#"operator = "deny""#).ok();
+    for (text, expected) in [
+        (r#"operator = "Deny""#, &denied),
+        ("# a\roperator = \"deny\"\r", &denied),
+        (r#"{"acl": "read" "operator": "deny"}"#, &None),
+        (r#"{"key": {}}, "operator": "deny"}"#, &None),
+        (r#"node "a" "b" "c" { policy = "deny" }"#, &None),
+    ] {
+        assert_eq!(Rules::of_stored(text).ok(), *expected, "{text}");
+        assert_eq!(Rules::is_portable(text), expected.is_none(), "{text}");
+    }
+}
+
+#[test]
+fn a_stored_comment_may_continue_after_a_carriage_return() {
+    assert_eq!(Rules::of_stored(&format!("# a\rb: c\n{READ}")).unwrap(), Rules::parse(READ).unwrap());
+}
