@@ -29,6 +29,19 @@ pub fn uuid(text: &str) -> Result<Uuid, String> {
     Uuid::try_parse(text).map_err(|error| error.to_string())
 }
 
+/// Parses an ID to look up. Consul takes any 36 characters that are whole hexadecimal bytes and at most four hyphens.
+/// `None`: it has more bytes than a UUID, so nothing has this ID.
+///
+/// # Errors
+/// As [`uuid()`].
+pub fn lookup_id(text: &str) -> Result<Option<Uuid>, String> {
+    uuid(text).map(Some).or_else(|reason| {
+        let digits = text.replace('-', "");
+        let is_bytes = matches!(digits.len(), 32 | 34 | 36) && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+        if text.len() == 36 && is_bytes { Ok(Uuid::try_parse(&digits).ok()) } else { Err(reason) }
+    })
+}
+
 /// Parses a body as JSON. Null is accepted and means that no field is set.
 ///
 /// # Errors

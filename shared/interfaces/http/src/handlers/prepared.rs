@@ -10,10 +10,9 @@ use bytes::Bytes;
 use lictor_acl::{AuthenticatedCaller, Credential, Denial, Level, Resource};
 use lictor_backend::prepared::{ExecutionOptions, execute};
 use lictor_consul_json::{
-    AccessControlled,
+    AccessControlled, lookup_id,
     prepared::{ExecutionRow, ExplanationRow, FreshnessRow, QueryRow, query},
     session::created,
-    uuid,
 };
 use lictor_reads::Source;
 use lictor_registry::{
@@ -255,9 +254,10 @@ fn not_found() -> Failure {
     Failure::NotFound("Query not found".into())
 }
 
+/// An ID that is too long for a UUID becomes the nil ID, which no query has.
 fn id(text: &str) -> Result<Uuid, Failure> {
     let failed = |reason| format!("Prepared Query lookup failed: failed prepared query lookup: index error: {reason}");
-    uuid(text).map_err(|reason| Failure::Rejected(failed(reason)))
+    lookup_id(text).map(Option::unwrap_or_default).map_err(|reason| Failure::Rejected(failed(reason)))
 }
 
 /// Parses a limit on the number of instances. Negative values mean no limit.

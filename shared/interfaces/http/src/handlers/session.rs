@@ -8,8 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use lictor_acl::{Level, Resource};
 use lictor_consul_json::{
+    lookup_id,
     session::{SessionRow, created, session},
-    uuid,
 };
 use lictor_reads::Mode;
 use lictor_registry::{
@@ -57,7 +57,7 @@ pub(crate) async fn renew(context: &Context, request: &Request) -> Result<Answer
     context.reads.ensure(Mode::Leader).await?;
     match context.reader.load_full().session(id).filter(|_| known) {
         Some(session) => Ok(Answer::json(encode(&[SessionRow::new(session)], request.query.has("pretty")))),
-        None => Err(Failure::NotFound(format!("Session id '{id}' not found"))),
+        None => Err(Failure::NotFound(format!("Session id '{}' not found", request.parameter))),
     }
 }
 
@@ -107,7 +107,9 @@ fn asked(request: &Request) -> Result<Result<Uuid, String>, Failure> {
     Ok(id(named(&request.parameter, "Missing session")?))
 }
 
-/// Parses a session ID.
+/// Parses a session ID. One that is too long for a UUID becomes the nil ID, which no session has.
 pub(crate) fn id(text: &str) -> Result<Uuid, String> {
-    uuid(text).map_err(|reason| format!("failed session lookup: index error: {reason}"))
+    lookup_id(text)
+        .map(Option::unwrap_or_default)
+        .map_err(|reason| format!("failed session lookup: index error: {reason}"))
 }

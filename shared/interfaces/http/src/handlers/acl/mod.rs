@@ -36,7 +36,7 @@ use lictor_consul_json::{
         FirstTokenRow, PolicyListRow, PolicyRow, ReplicationRow, RoleRow, TokenRow, policy as policy_body,
         role as role_body,
     },
-    uuid,
+    lookup_id, uuid,
 };
 use lictor_reads::Mode;
 
@@ -239,8 +239,8 @@ pub(crate) async fn policies(context: &Context, request: &Request) -> Result<Ans
 pub(crate) async fn policy(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
     let id = named(&request.parameter, "Missing policy ID")?;
-    uuid(id).map_err(|reason| Failure::Rejected(format!("failed acl policy lookup: {reason}")))?;
-    show_policy(context, request, |state| state.access_policy(Uuid::try_parse(id).ok()?)).await
+    let id = lookup_id(id).map_err(|reason| Failure::Rejected(format!("failed acl policy lookup: {reason}")))?;
+    show_policy(context, request, |state| state.access_policy(id?)).await
 }
 
 pub(crate) async fn policy_named(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -332,8 +332,8 @@ pub(crate) async fn roles(context: &Context, request: &Request) -> Result<Answer
 pub(crate) async fn role(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
     let id = named(&request.parameter, "Missing role ID")?;
-    let id = uuid(id).map_err(|reason| Failure::Rejected(format!("failed acl role lookup: {reason}")))?;
-    ask(context, request, |state, rows| match state.access_role(id) {
+    let id = lookup_id(id).map_err(|reason| Failure::Rejected(format!("failed acl role lookup: {reason}")))?;
+    ask(context, request, |state, rows| match id.and_then(|id| state.access_role(id)) {
         Some(role) => rows.value(&RoleRow::new(role, state)).into(),
         None => context.missing(AclObject::Role).into(),
     })

@@ -13,7 +13,7 @@ use lictor_base::{
 };
 use lictor_consul_json::{
     acl::{ExpandedTokenRow, TokenBody, TokenRow, token as token_body},
-    uuid,
+    lookup_id, uuid,
 };
 use lictor_reads::Mode;
 use lictor_registry::{
@@ -63,10 +63,10 @@ fn sees_secrets(rows: &Rows) -> bool {
 
 pub(crate) async fn token(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
-    let accessor = uuid(named(&request.parameter, "Missing token ID")?)
+    let accessor = lookup_id(named(&request.parameter, "Missing token ID")?)
         .map_err(|reason| Failure::Rejected(format!("failed acl token lookup: {reason}")))?;
     ask(context, request, |state, rows| {
-        let token = state.access_token(accessor).filter(|token| token.is_valid_at(Time::now()));
+        let token = accessor.and_then(|id| state.access_token(id)).filter(|token| token.is_valid_at(Time::now()));
         let Some(token) = token else { return context.missing(AclObject::Token).into() };
         show(context, request, token, state, rows, sees_secrets(rows))
     })

@@ -40,7 +40,7 @@ use lictor_consul_json::{
     login::{
         AuthMethodListRow, AuthMethodRow, BindingRuleRow, LoginBody, auth_method, binding_rule, login as login_body,
     },
-    uuid,
+    lookup_id, uuid,
 };
 use lictor_reads::Mode;
 
@@ -136,9 +136,9 @@ pub(crate) async fn rules(context: &Context, request: &Request) -> Result<Answer
 
 pub(crate) async fn rule(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
-    let id = uuid(named(&request.parameter, "Missing binding rule ID")?)
+    let id = lookup_id(named(&request.parameter, "Missing binding rule ID")?)
         .map_err(|reason| Failure::Rejected(format!("failed acl binding rule lookup: {reason}")))?;
-    ask(context, request, |state, rows| match state.binding_rule(id) {
+    ask(context, request, |state, rows| match id.and_then(|id| state.binding_rule(id)) {
         Some(rule) => rows.value(&BindingRuleRow::new(rule)).into(),
         None => context.missing(AclObject::BindingRule).into(),
     })
