@@ -6,8 +6,8 @@ use lictor_base::time::Time;
 use lictor_registry::{
     command::{AccessCommand, Named, Presence},
     model::{
-        AccessToken, AuthMethod, Bind, BindingRule, Grants, Index, NodeIdentity, Policy, Role, Secret, SecretDigest,
-        ServiceIdentity, SubMillisecondNanos, TemplatedPolicy,
+        AccessToken, AuthMethod, Bind, BindingRule, Capitals, Grants, Index, NodeIdentity, Policy, Role, Secret,
+        SecretDigest, ServiceIdentity, SubMillisecondNanos, TemplatedPolicy,
     },
     state::AccessRow,
 };
@@ -87,6 +87,7 @@ impl From<&AccessToken> for internal::AccessToken {
         let secret = token.secret.text();
         Self {
             accessor: id_bytes(token.accessor),
+            accessor_capitals: token.accessor_capitals.0,
             secret: secret.unwrap_or_default().into(),
             secret_digest: match secret {
                 Some(_) => bytes::Bytes::new(),
@@ -118,6 +119,7 @@ impl TryFrom<internal::AccessToken> for AccessToken {
             if token.secret.is_empty() { Secret::digested(digest()?) } else { Secret::new(token.secret.as_str()) };
         Ok(Self {
             accessor: id(&token.accessor, "AccessToken.accessor")?,
+            accessor_capitals: Capitals(token.accessor_capitals),
             secret,
             description: token.description.into(),
             grants: token.grants.unwrap_or_default().try_into()?,

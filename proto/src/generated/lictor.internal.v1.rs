@@ -33,6 +33,9 @@ pub struct AccessToken {
     pub created_ns: u32,
     #[prost(uint32, tag = "13")]
     pub expires_ns: u32,
+    /// A bit for each character of the hyphenated accessor ID that is in upper case.
+    #[prost(uint64, tag = "14")]
+    pub accessor_capitals: u64,
 }
 /// The permissions of a token or a role.
 #[derive(Clone, PartialEq, ::prost::Message)]

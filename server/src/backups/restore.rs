@@ -18,6 +18,7 @@ use lictor_backend::{ByteStream, PreviousArchive, Restored, forward::AskError};
 use lictor_base::durable_files;
 use lictor_registry::{
     command::{Command, Outcome, RestoreCommand},
+    level::ClusterLevel,
     model::{Index, timeline::Author},
     state::{AccessRow, Record, State},
 };
@@ -164,8 +165,9 @@ impl ArchiveService {
         let digests: Vec<_> = summary.tokens.iter().map(|token| token.secret.digest()).collect();
         let mut kept = self.initial_tokens.kept(manifest, &digests, &self.reader.base());
         let reader = self.reader.clone();
+        let level = reader.base().level();
         let reading = tokio::task::spawn_blocking(move || {
-            read_parts(file, present.as_deref(), &sender);
+            read_parts(file, present.as_deref(), level, &sender);
             // Last, because hosts join while a large archive is restored.
             kept.extend(hosts::memberships(&summary.tokens, &reader.base_with_keys()));
             for part in kept.chunks(PART_TOKENS) {
@@ -277,13 +279,24 @@ fn check(mut file: File) -> Result<Checked, AskError> {
 
 /// Reads a verified archive again and sends it in parts, without the tokens of hosts. Returns early if the receiver is closed.
 /// For an archive of Consul, `present` is the current state of the registry.
-fn read_parts(file: impl Read, present: Option<&State>, sender: &mpsc::Sender<Result<Arc<[Record]>, ArchiveError>>) {
+fn read_parts(
+    file: impl Read,
+    present: Option<&State>,
+    level: ClusterLevel,
+    sender: &mpsc::Sender<Result<Arc<[Record]>, ArchiveError>>,
+) {
     let (mut part, mut part_bytes) = (Vec::new(), 0);
     let gone = || ArchiveError::Io(io::ErrorKind::BrokenPipe.into());
     let is_membership =
         |record: &Record| matches!(record, Record::Access(AccessRow::Token(token)) if hosts::is_membership(token));
     let all = read(file, |entry| {
         let records = entry.records.into_iter().filter(|record| !is_membership(record));
+        let records = records.map(|record| match record {
+            Record::Access(AccessRow::Token(token)) => {
+                Record::Access(AccessRow::Token(Arc::unwrap_or_clone(token).at_level(level).into()))
+            }
+            record => record,
+        });
         part.extend(records.map(|record| match present {
             Some(present) => consul::fit(record, present),
             None => record,

@@ -70,7 +70,7 @@ fn expire(state: &State, now: Time) -> Option<AccessCommand> {
 mod tests {
     use lictor_acl::{Credential, Settings};
     use lictor_registry::{
-        model::{Grants, SubMillisecondNanos},
+        model::{Capitals, Grants, SubMillisecondNanos},
         state::{Loader, Record},
     };
 
@@ -153,6 +153,7 @@ mod tests {
             auth_method: "".into(),
             expires: Some(Time(100)),
             created: Time(0),
+            accessor_capitals: Capitals::NONE,
             beyond_ms: SubMillisecondNanos::default(),
             create_index: Index(0),
             modify_index: Index(0),

@@ -53,7 +53,7 @@ pub async fn id(asked: &AclClient, kind: &Kind, beginning: &str) -> anyhow::Resu
     }
     let rows = asked.rows(Query::new(kind.list)).await.with_context(|| format!("Error looking up the {noun}"))?;
     let ids = rows.iter().filter_map(|row| row[kind.id].as_str());
-    let found: Vec<&str> = ids.filter(|id| id.starts_with(&beginning.to_lowercase())).collect();
+    let found: Vec<&str> = ids.filter(|id| id.to_lowercase().starts_with(&beginning.to_lowercase())).collect();
     match found.as_slice() {
         [id] => Ok((*id).into()),
         [] => bail!("No {noun} has an ID that starts with {shown}"),

@@ -7,8 +7,8 @@ use lictor_consul_json::{BodyError, acl, login};
 use lictor_registry::{
     fields::Strictness::Lenient,
     model::{
-        ANONYMOUS, ANONYMOUS_SECRET, AccessToken, AuthMethod, BindingRule, Index, MANAGEMENT_POLICY, Policy, Role,
-        Secret,
+        ANONYMOUS, ANONYMOUS_SECRET, AccessToken, AuthMethod, BindingRule, Capitals, Index, MANAGEMENT_POLICY, Policy,
+        Role, Secret,
     },
     state::{AccessRow, State},
 };
@@ -212,14 +212,16 @@ fn created(token: &Value) -> Time {
 }
 
 fn token(accessor: Uuid, row: &Value, state: &State) -> Result<AccessToken, RowError> {
-    Ok(AccessToken {
+    let token = AccessToken {
+        accessor_capitals: Capitals::of(text(row, "AccessorID")),
         description: text(row, "Description").into(),
         grants: acl::granted(row)?,
         auth_method: text(row, "AuthMethod").into(),
         expires: parse_moment(text(row, "ExpirationTime")),
         created: created(row),
         ..AccessToken::new(accessor, secret(accessor, row, state).ok_or(RowError::HiddenSecret)?)
-    })
+    };
+    Ok(token.at_level(state.level()))
 }
 
 /// The most that either datacenter knows of a token's secret. After a restore, the primary knows only the digest.

@@ -71,6 +71,8 @@ pub enum Feature {
     SecretRotation,
     /// Policies may have the spellings that only Consul accepted before.
     PolicySpellings,
+    /// A token keeps the letter case of its accessor ID.
+    AccessorCapitals,
 }
 
 impl Feature {
@@ -84,7 +86,7 @@ impl Feature {
             | Self::SessionChecks
             | Self::WholeTreeDeletion
             | Self::SecretRotation => ClusterLevel::V2,
-            Self::PolicySpellings => ClusterLevel::V3,
+            Self::PolicySpellings | Self::AccessorCapitals => ClusterLevel::V3,
         }
     }
 }

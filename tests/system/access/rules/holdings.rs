@@ -49,7 +49,11 @@ const SHARED: [(&str, &str); 11] = [
         "address create_index enable_tag_override id mesh meta modify_index name node origin port sent_empty \
          tagged_addresses tags weights",
     ),
-    ("token", "accessor auth_method beyond_ms create_index created description expires grants is_local modify_index"),
+    (
+        "token",
+        "accessor accessor_capitals auth_method beyond_ms create_index created description expires grants is_local \
+         modify_index",
+    ),
 ];
 /// The fields with secrets. Hosts get a digest of the first, a placeholder for the second, and the third of their own checks.
 const WITHHELD: [&str; 3] = ["token.secret", "query.token", "check.runs"];

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use lictor_registry::{
     model::{
-        AccessToken, AuthMethod, Bind, BindingRule, Grants, Index, MANAGEMENT_POLICY, NodeIdentity, Policy, Role,
-        Secret, ServiceIdentity, SubMillisecondNanos, TemplatedPolicy,
+        AccessToken, AuthMethod, Bind, BindingRule, Capitals, Grants, Index, MANAGEMENT_POLICY, NodeIdentity, Policy,
+        Role, Secret, ServiceIdentity, SubMillisecondNanos, TemplatedPolicy,
     },
     state::{AccessRow, Record},
 };
@@ -33,6 +33,7 @@ pub fn token(value: &[u8], archive: Index) -> ConvertedRecords {
     let (created, created_ns) = row.create_time.0.unwrap_or_default();
     let expires = row.expiration_time.0;
     let token = AccessToken {
+        accessor_capitals: Capitals::of(&row.accessor.0),
         description: row.description.0,
         grants,
         is_local: row.local,

@@ -50,7 +50,7 @@ fn token_row(token: &AccessToken, secret: &str, state: &State) -> TokenRow {
     let roles = roles.map(|role| Link { id: role.id.into(), name: Text(role.name.clone()) }).collect();
     let GrantRows { policies, services, nodes, templated } = GrantRows::new(&token.grants, state);
     TokenRow {
-        accessor: token.accessor.into(),
+        accessor: token.accessor_capitals.spell(token.accessor).as_str().into(),
         secret: secret.into(),
         description: Text(token.description.clone()),
         policies,

@@ -12,7 +12,7 @@ use lictor_base::time::{Time, parse_moment};
 use lictor_registry::{
     command::Named,
     fields::{DefinitionError, Fields, Strictness},
-    model::{Grants, Index, NodeIdentity, Policy, Role, ServiceIdentity, TemplatedPolicy},
+    model::{Capitals, Grants, Index, NodeIdentity, Policy, Role, ServiceIdentity, TemplatedPolicy},
 };
 use serde_json::Value;
 use smol_str::SmolStr;
@@ -38,6 +38,7 @@ const REPEATED: [&str; 5] = ["hash", "createtime", "legacy", "templateid", "auth
 pub struct TokenBody {
     /// The accessor ID: chosen by the client for a new token, or the same as in the path.
     pub accessor: Option<Uuid>,
+    pub accessor_capitals: Capitals,
     /// The secret: chosen by the client for a new token, or repeated from an earlier response; empty: not set.
     pub secret: SmolStr,
     /// A description for operators.
@@ -83,8 +84,10 @@ pub fn token(body: &[u8], strictness: Strictness) -> Result<TokenBody, BodyError
         let problem = "cannot specify a list of datacenters on a local token";
         return Err(BodyError::Rejected(format!("{what} {:?} {problem}", name.as_str())));
     }
+    let accessor = fields.text("accessorid")?;
     let token = TokenBody {
-        accessor: optional_id(&fields.text("accessorid")?, "AccessorID")?,
+        accessor: optional_id(&accessor, "AccessorID")?,
+        accessor_capitals: Capitals::of(&accessor),
         secret: fields.text("secretid")?,
         description: fields.text("description")?,
         grants,

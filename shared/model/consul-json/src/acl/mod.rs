@@ -127,7 +127,8 @@ impl<'a> GrantRows<'a> {
 #[serde(rename = "Token", rename_all = "PascalCase")]
 pub struct TokenRow<'a> {
     #[serde(rename = "AccessorID")]
-    accessor: Uuid,
+    #[schemars(with = "Uuid")]
+    accessor: String,
     #[serde(rename = "SecretID")]
     secret: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -153,7 +154,7 @@ impl<'a> TokenRow<'a> {
     #[must_use]
     pub fn new(token: &'a AccessToken, state: &'a State, shows_secret: bool) -> Self {
         Self {
-            accessor: token.accessor,
+            accessor: token.accessor_capitals.spell(token.accessor),
             secret: token.secret.text().filter(|_| shows_secret).unwrap_or(Token::HIDDEN),
             secret_digest: None,
             description: &token.description,

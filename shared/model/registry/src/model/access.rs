@@ -10,7 +10,8 @@ use smol_str::SmolStr;
 use subtle::ConstantTimeEq;
 use uuid::{Uuid, uuid};
 
-use super::Index;
+use super::{Capitals, Index};
+use crate::level::{ClusterLevel, Feature};
 
 /// The ID of the policy that allows everything.
 pub const MANAGEMENT_POLICY: Uuid = uuid!("00000000-0000-0000-0000-000000000001");
@@ -157,6 +158,8 @@ pub struct SubMillisecondNanos {
 pub struct AccessToken {
     /// The accessor ID, which refers to the token without revealing the secret.
     pub accessor: Uuid,
+    #[serde(default)]
+    pub accessor_capitals: Capitals,
     /// The secret that the client sends.
     pub secret: Secret,
     /// A description for operators.
@@ -186,6 +189,7 @@ impl AccessToken {
     pub fn new(accessor: Uuid, secret: Secret) -> Self {
         Self {
             accessor,
+            accessor_capitals: Capitals::NONE,
             secret,
             description: SmolStr::default(),
             grants: Grants::default(),
@@ -206,6 +210,12 @@ impl AccessToken {
             return self.clone();
         }
         Arc::new(Self { secret: Secret::digested(self.secret.digest), ..(**self).clone() })
+    }
+
+    /// The token as a cluster of this level can store it.
+    #[must_use]
+    pub fn at_level(self, level: ClusterLevel) -> Self {
+        if level.has(Feature::AccessorCapitals) { self } else { Self { accessor_capitals: Capitals::NONE, ..self } }
     }
 
     /// Whether the token has not expired.

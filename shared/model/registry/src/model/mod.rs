@@ -5,6 +5,7 @@
 //! Consul. So maps use [`Key`], the folded form, while rows keep the name as written.
 
 mod access;
+mod capitals;
 mod consul;
 mod coordination;
 mod drain;
@@ -26,6 +27,7 @@ pub use self::{
         MANAGEMENT_POLICY_NAME, MANAGEMENT_RULES, NodeIdentity, Policy, Role, Secret, SecretDigest, ServiceIdentity,
         SubMillisecondNanos, TemplatedPolicy,
     },
+    capitals::Capitals,
     consul::ConsulRecord,
     coordination::{Behavior, KeyValue, Session},
     drain::{Drain, NODE_MAINTENANCE, SERVICE_MAINTENANCE, SERVICE_MAINTENANCE_NAME, Selector},

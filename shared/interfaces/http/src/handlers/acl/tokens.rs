@@ -123,6 +123,7 @@ pub(crate) async fn create_token(context: &Context, request: &Request) -> Result
     if !context.holds_keys() {
         return remote::fetch_once(context, request).await;
     }
+    let token = token.at_level(context.reader.load().level());
     put_token(context, request, token, named, Presence::Absent).await
 }
 
@@ -149,6 +150,7 @@ fn made(body: TokenBody) -> Result<(AccessToken, Named), Failure> {
     }
     let secret = if body.secret.is_empty() { new_secret() } else { Secret::new(body.secret) };
     let token = AccessToken {
+        accessor_capitals: body.accessor_capitals,
         description: body.description,
         grants: body.grants,
         is_local: body.is_local,

@@ -10,8 +10,8 @@ use lictor_base::time::Time;
 use lictor_registry::{
     command::{AccessCommand, KeyCommand, KeyEntry, Named, Presence, QueryCommand, SessionCommand},
     model::{
-        AccessToken, BindingRule, Grants, Index, NodeCoordinate, Policy, PreparedQuery, Role, Secret, ServiceQuery,
-        Session, SubMillisecondNanos,
+        AccessToken, BindingRule, Capitals, Grants, Index, NodeCoordinate, Policy, PreparedQuery, Role, Secret,
+        ServiceQuery, Session, SubMillisecondNanos,
     },
     state::AccessRow,
 };
@@ -350,6 +350,7 @@ fn put_token(backend: &Fake, accessor: Uuid, secret: &str, grants: Grants, expir
         auth_method: "".into(),
         expires,
         created: Time(0),
+        accessor_capitals: Capitals::NONE,
         beyond_ms: SubMillisecondNanos::default(),
         create_index: Index(0),
         modify_index: Index(0),
