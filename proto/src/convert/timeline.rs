@@ -155,6 +155,7 @@ impl From<&Head> for internal::TimelineHead {
             events_forgotten,
             restored: encode_mark(head.restored),
             last_event: head.last_event.0,
+            excluded_deleted: head.excluded_deleted.map(|index| index.0),
         }
     }
 }
@@ -167,6 +168,7 @@ impl From<internal::TimelineHead> for Head {
             forgotten: [head.versions_forgotten, head.events_forgotten].map(decode_mark),
             restored: decode_mark(head.restored),
             last_event: Index(head.last_event),
+            excluded_deleted: head.excluded_deleted.map(Index),
         }
     }
 }

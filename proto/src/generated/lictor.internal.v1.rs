@@ -1077,6 +1077,9 @@ pub struct TimelineHead {
     pub restored: ::core::option::Option<Mark>,
     #[prost(uint64, tag = "6")]
     pub last_event: u64,
+    /// No excluded key was deleted after this index.
+    #[prost(uint64, optional, tag = "7")]
+    pub excluded_deleted: ::core::option::Option<u64>,
 }
 /// Consecutive entries of one log, the newest first.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -98,7 +98,14 @@ fn block(content: BoxedStrategy<Content>) -> impl Strategy<Value = Record> {
 
 pub fn record() -> BoxedStrategy<Record> {
     let head = |(exclusions, term, [versions, events, restored], last_event): (_, _, [Mark; 3], _)| {
-        Record::TimelineHead(Head { exclusions, term, forgotten: [versions, events], restored, last_event })
+        Record::TimelineHead(Head {
+            exclusions,
+            term,
+            forgotten: [versions, events],
+            restored,
+            last_event,
+            excluded_deleted: Some(restored.index),
+        })
     };
     prop_oneof![
         (exclusions(), any::<u64>(), prop::array::uniform3(mark()), index()).prop_map(head),

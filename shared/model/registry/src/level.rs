@@ -73,6 +73,8 @@ pub enum Feature {
     PolicySpellings,
     /// A token keeps the letter case of its accessor ID.
     AccessorCapitals,
+    /// The timeline knows when an excluded key was last deleted.
+    ExcludedDeletions,
 }
 
 impl Feature {
@@ -86,7 +88,7 @@ impl Feature {
             | Self::SessionChecks
             | Self::WholeTreeDeletion
             | Self::SecretRotation => ClusterLevel::V2,
-            Self::PolicySpellings | Self::AccessorCapitals => ClusterLevel::V3,
+            Self::PolicySpellings | Self::AccessorCapitals | Self::ExcludedDeletions => ClusterLevel::V3,
         }
     }
 }

@@ -75,6 +75,30 @@ async fn a_restore_undoes_all_changes_except_those_of_locks_and_purged_keys() {
 }
 
 #[tokio::test]
+async fn a_restore_skips_an_excluded_prefix_only_if_it_has_changed() {
+    // A tree of 70 keys leaves no tombstones.
+    for (keys, other, deleted, is_skipped) in [
+        (2, "b", "", false),
+        (70, "b", "", false),
+        (70, "vault/a", "a/", false),
+        (2, "vault/a", "", true),
+        (70, "vault/a", "", true),
+        (2, "vault/a", "vault/", true),
+    ] {
+        let server = server().await;
+        server.raise_level();
+        for number in 0..keys {
+            put(&server, &format!("a/{number}"), "1").await;
+        }
+        let before = put(&server, other, "1").await;
+        assert_eq!(server.send(Method::DELETE, &format!("/v1/kv/{deleted}?recurse"), "").await.json(), true);
+
+        let page = server.send(Method::POST, &format!("{HISTORY}/restore/?recurse&to={before}"), "").await.json();
+        assert_eq!(page["Gaps"].as_array().unwrap().len(), usize::from(is_skipped), "{keys} {other} {deleted}");
+    }
+}
+
+#[tokio::test]
 async fn a_question_without_an_answer_says_why() {
     let server = kv::server().await;
     let reply = server.get(&format!("{HISTORY}/events")).await;

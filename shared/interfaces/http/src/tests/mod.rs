@@ -37,6 +37,7 @@ use lictor_config::http::{Limits, Page};
 use lictor_reads::RemoteService;
 use lictor_registry::{
     command::{Command, Registration, TimelineCommand},
+    level::{ClusterLevel, LevelRise},
     model::{Check, Node, SERF_HEALTH, SERVER_SERVICE, Service, Status, timeline::Exclusions},
 };
 use lictor_telemetry::monitor::Monitor;
@@ -128,6 +129,11 @@ impl TestServer {
         server.agent.start(&server.tasks);
         server.agent.adopted().await;
         server
+    }
+
+    /// Finishes the upgrade to this program.
+    fn raise_level(&self) {
+        self.backend.apply(&Command::RaiseLevel(LevelRise::without_archive(ClusterLevel::SUPPORTED).into()));
     }
 
     /// Begins the history, as a leader with the default settings does.

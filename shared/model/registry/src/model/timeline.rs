@@ -364,6 +364,8 @@ pub struct Head {
     pub restored: Mark,
     /// The index of the last event.
     pub last_event: Index,
+    /// No excluded key was deleted after this index. `None`: unknown.
+    pub excluded_deleted: Option<Index>,
 }
 
 /// Consecutive entries of one log, the newest first. A database stores it as one record.

@@ -10,7 +10,7 @@ use lictor_reads::Mode;
 use lictor_registry::{
     command::{Command, KeyCommand, KeyEntry, Operation, Outcome},
     model::{Index, timeline::Cause},
-    state::{AllKeys, KeyDifference},
+    state::{AllKeys, GapReason, KeyDifference},
 };
 
 use super::{
@@ -51,7 +51,10 @@ pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answ
     let plan = scans::run(request.claimant, || {
         let state = context.reader.base_with_keys();
         let to = state.keys_index_at(to)?;
-        Ok::<_, Failure>((to, state.key_differences(&scope, (to, state.index()), page_limits(request, &AllKeys)?)?))
+        let mut page = state.key_differences(&scope, (to, state.index()), page_limits(request, &AllKeys)?)?;
+        page.gaps
+            .retain(|gap| gap.reason != GapReason::Excluded || !state.is_excluded_prefix_unchanged(&gap.scope.key, to));
+        Ok::<_, Failure>((to, page))
     });
     let (to, page) = plan.await?;
     let is_held = |difference: &&KeyDifference| difference.after.as_ref().is_some_and(|row| row.session.is_some());

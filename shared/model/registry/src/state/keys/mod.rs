@@ -28,7 +28,10 @@ use super::{State, StoredKeys, Topic, apply::Changes};
 use crate::{
     command::{KeyCommand, KeyEntry, Refusal},
     level::Feature,
-    model::{Behavior, Index, KeyValue, Session, timeline::KeyOperation},
+    model::{
+        Behavior, Index, KeyValue, Session,
+        timeline::{KeyOperation, Scope},
+    },
 };
 
 /// How long a deletion is remembered: Consul's `tombstone_ttl`.
@@ -274,6 +277,7 @@ impl State {
 
     fn delete_key(&mut self, key: &SmolStr, operation: KeyOperation, changes: &mut Changes) {
         let Some(old) = self.key(key) else { return };
+        self.note_deletion(&Scope { key: key.clone(), is_prefix: false });
         self.record_key(key, operation, Some(old.clone()), changes);
         self.keys.rows.remove(key, self.index);
         if let Some(session) = old.session {
@@ -291,6 +295,7 @@ impl State {
             // The timeline is read backwards, and then has them in their order.
             return keys.iter().rev().for_each(|key| self.delete_key(key, KeyOperation::DeleteTree, changes));
         }
+        self.note_deletion(&Scope::prefix(prefix.clone()));
         self.record_tree(prefix, changes);
         self.keys.rows.remove_tree(prefix, self.index);
         let locks = self.keys.held.iter().filter(|(_, key)| key.starts_with(prefix.as_str()));

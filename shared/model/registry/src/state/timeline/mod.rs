@@ -16,6 +16,7 @@
 //! Sidecars and archives get none of this, and a restore keeps it.
 
 mod events;
+mod excluded;
 mod expiry;
 mod health;
 mod logs;
@@ -163,6 +164,9 @@ impl Timeline {
     }
 
     fn configure(&mut self, exclusions: Option<&Arc<Exclusions>>, now: Mark) {
+        if self.head.exclusions.as_ref() != exclusions {
+            self.head.excluded_deleted = None;
+        }
         match (std::mem::replace(&mut self.head.exclusions, exclusions.cloned()), exclusions) {
             (None, None) => {}
             (None, Some(_)) => self.head.forgotten = [Mark { index: Index(now.index.0.saturating_sub(1)), ..now }; 2],
