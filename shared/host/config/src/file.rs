@@ -100,6 +100,7 @@ fn read_file(path: &Path, format: Format) -> Result<Partial, ConfigError> {
     let bytes = fs::read(path).map_err(unreadable)?;
     let text = String::from_utf8_lossy(&bytes);
     let mut partial = settings(path, format, &text)?;
+    partial.file = Some(path.into());
     for value in partial.tls.values_mut() {
         if let Some((name, directory)) = value.strip_prefix(OWN_DIRECTORY).zip(path.parent()) {
             *value = directory.join(name).to_string_lossy().into();

@@ -12,6 +12,11 @@ pub trait Field: Default {
     /// The type of the setting's value.
     type Value;
 
+    /// Whether [`Field::then`] keeps the earlier value.
+    const EXTENDS: bool = true;
+
+    fn is_set(&self) -> bool;
+
     /// Merges the field of a later layer into this one: single values are replaced, lists and maps are extended.
     #[must_use]
     fn then(self, later: Self) -> Self;
@@ -22,6 +27,12 @@ pub trait Field: Default {
 
 impl<T: Clone> Field for Option<T> {
     type Value = T;
+
+    const EXTENDS: bool = false;
+
+    fn is_set(&self) -> bool {
+        self.is_some()
+    }
 
     fn then(self, later: Self) -> Self {
         later.or(self)
@@ -35,6 +46,10 @@ impl<T: Clone> Field for Option<T> {
 impl<T: Clone> Field for Vec<T> {
     type Value = Self;
 
+    fn is_set(&self) -> bool {
+        !self.is_empty()
+    }
+
     fn then(mut self, later: Self) -> Self {
         self.extend(later);
         self
@@ -47,6 +62,10 @@ impl<T: Clone> Field for Vec<T> {
 
 impl<K: Clone + Ord, V: Clone> Field for BTreeMap<K, V> {
     type Value = Self;
+
+    fn is_set(&self) -> bool {
+        !self.is_empty()
+    }
 
     fn then(mut self, later: Self) -> Self {
         self.extend(later);
@@ -87,6 +106,15 @@ macro_rules! settings {
                     $($($name: self.$name.then(later.$name),)*)*
                     $($other: self.$other.then(later.$other),)*
                 }
+            }
+
+            /// The settings of the table that this layer has.
+            pub fn given(&self) -> Vec<Given> {
+                let mut given = Vec::new();
+                $($(if self.$name.is_set() {
+                    given.push(Given { keys: $keys, flag: concat!($($flag)?), extends: <$type>::EXTENDS });
+                })*)*
+                given
             }
 
             /// The values of the settings that are used as written.

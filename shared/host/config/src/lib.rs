@@ -22,6 +22,7 @@ mod flags;
 mod host;
 mod keys;
 mod layer;
+mod origins;
 mod reload;
 mod resolve;
 mod sections;
@@ -312,16 +313,18 @@ impl Config {
             Some(settings) => file::read_issued(settings)?,
             None => Partial::default(),
         };
+        let mut origins = origins::Origins::default();
         for path in flags.files() {
             for read in file::read(path, flags.format())? {
-                merged = merged.then(read);
+                merged = origins.merge(merged, read);
             }
         }
         for fragment in flags.fragments() {
-            merged = merged.then(file::read_text("-hcl", fragment)?);
+            merged = origins.merge(merged, file::read_text("-hcl", fragment)?);
         }
         sections::definitions::remove_repeated_ids(&mut merged);
-        resolve::resolve(merged.then(host.partial()?).then(flags.partial()?), host)
+        merged = origins.merge(merged, host.partial()?.then(flags.partial()?));
+        resolve::resolve(merged, host).map_err(|error| origins.locate(error))
     }
 
     /// Logs ignored settings and other warnings.

@@ -32,6 +32,7 @@ use crate::{
     error::ConfigError,
     flags::AgentFlags,
     layer::{Field, if_default, settings},
+    origins::Given,
     stanzas::Stanzas,
 };
 
@@ -672,6 +673,7 @@ settings! {
     }
 
     others {
+        file: Option<PathBuf>,
         dev: Option<bool>,
         audit_enabled: Option<bool>,
         audit_path: Option<PathBuf>,

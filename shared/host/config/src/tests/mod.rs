@@ -75,6 +75,23 @@ fn copies_of_remote_services_are_named_with_their_datacenter() {
 }
 
 #[test]
+fn an_invalid_value_is_reported_where_it_was_given() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().display();
+    fs::write(directory.path().join("a.hcl"), r#"datacenter = "dc1""#).unwrap();
+    for (text, flag, expected) in [
+        (r#"datacenter = "d/c""#, "-ui", format!("{path}/b.hcl: datacenter: invalid")),
+        ("ports { http = 70000 }", "-ui", format!("{path}/b.hcl: ports.http: invalid")),
+        (r#"docker { socket = "a" }"#, "-ui", format!("{path}/b.hcl: docker.socket: invalid")),
+        ("", "-datacenter=d/c", "-datacenter: invalid".into()),
+    ] {
+        fs::write(directory.path().join("b.hcl"), text).unwrap();
+        let error = load(&["-dev", &format!("-config-dir={path}"), flag]).unwrap_err();
+        assert!(error.starts_with(&expected), "{error}");
+    }
+}
+
+#[test]
 fn a_sidecar_needs_nothing_but_an_address() {
     let config = load(&["-bind=127.0.0.1", "-node=n1", "-retry-join=a", "-retry-join", "b:1"]).unwrap();
     assert_eq!(config.role, RoleConfig::Sidecar);

@@ -1,0 +1,42 @@
+//! Remembers which file has set each setting. Values are validated after the merge, and an error must lead to its file.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use crate::{error::ConfigError, layer::Partial};
+
+/// A setting that a layer has.
+pub struct Given {
+    /// Its key, followed by older names.
+    pub keys: &'static str,
+    /// Empty if it has none.
+    pub flag: &'static str,
+    /// Whether it adds to the value of earlier layers.
+    pub extends: bool,
+}
+
+/// The file and the key of each setting, by its key and by its flag. `None`: the value is not from one file.
+#[derive(Default)]
+pub struct Origins(BTreeMap<&'static str, Option<(PathBuf, &'static str)>>);
+
+impl Origins {
+    /// Merges a later layer into `merged`.
+    pub fn merge(&mut self, merged: Partial, later: Partial) -> Partial {
+        for Given { keys, flag, extends } in later.given() {
+            let key = keys.split(' ').next().unwrap_or(keys);
+            let is_mixed = extends && self.0.contains_key(key);
+            let origin = later.file.clone().filter(|_| !is_mixed).map(|file| (file, key));
+            self.0.extend([(key, origin.clone()), (flag, origin)]);
+        }
+        merged.then(later)
+    }
+
+    /// Adds the file to the error of a setting, and replaces the flag by the key.
+    pub fn locate(&self, error: ConfigError) -> ConfigError {
+        if let ConfigError::Setting { setting, problem } = &error
+            && let Some(Some((path, key))) = self.0.get(&**setting)
+        {
+            return ConfigError::File { path: path.clone(), problem: format!("{key}: {problem}") };
+        }
+        error
+    }
+}
