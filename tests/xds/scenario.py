@@ -143,7 +143,8 @@ class Agent:
     def register(self, name: str, instance: Instance) -> None:
         check = f'{{"CheckID": "{name}", "TTL": "10m", "Status": "passing"}}'
         address = f'"Address": "127.0.0.1", "Port": {instance.port}'
-        meta = '"Meta": {"proxy-protocol": "grpc"}, ' if instance.kind == "grpc" else ""
+        # Instances crash during calls, and clients repeat those only on request.
+        meta = '"Meta": {"proxy-protocol": "grpc", "proxy-retry": "unavailable"}, ' if instance.kind == "grpc" else ""
         body = f'{{"ID": "{name}", "Name": "{SERVICE}", {address}, {meta}"Check": {check}}}'
         self.put("/v1/agent/service/register", body)
 

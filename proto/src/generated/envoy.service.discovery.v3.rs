@@ -341,6 +341,12 @@ pub struct CircuitBreakers {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Thresholds {
+    #[prost(message, optional, tag = "2")]
+    pub max_connections: ::core::option::Option<UInt32Value>,
+    #[prost(message, optional, tag = "3")]
+    pub max_pending_requests: ::core::option::Option<UInt32Value>,
+    #[prost(message, optional, tag = "4")]
+    pub max_requests: ::core::option::Option<UInt32Value>,
     /// The most concurrent retries of a cluster.
     #[prost(message, optional, tag = "5")]
     pub max_retries: ::core::option::Option<UInt32Value>,

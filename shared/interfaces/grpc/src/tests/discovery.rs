@@ -6,6 +6,7 @@ use lictor_proto::discovery::{
     self, Cluster, ClusterLoadAssignment, DeltaDiscoveryRequest, DeltaDiscoveryResponse, DiscoveryRequest,
     DiscoveryResponse, HealthStatus, HttpProtocolOptions, LbPolicy, Listener, RouteConfiguration,
     aggregated_discovery_service_client::AggregatedDiscoveryServiceClient, explicit_http_config::ProtocolConfig,
+    http_connection_manager::RouteSpecifier,
 };
 use lictor_registry::{
     command::{Command, Registration},
@@ -189,7 +190,10 @@ async fn a_service_sets_how_clients_use_it() {
     assert!(matches!(protocol, ProtocolConfig::Http2ProtocolOptions(_)), "the last registration decides");
     assert_eq!(options.common_http_protocol_options.unwrap().max_stream_duration.unwrap().seconds, 60);
     assert_eq!(cluster.lb_policy(), LbPolicy::RoundRobin);
-    assert_eq!(cluster.circuit_breakers.unwrap().thresholds[0].max_retries.unwrap().value, 1024);
+    let limits = cluster.circuit_breakers.unwrap().thresholds[0];
+    for limit in [limits.max_connections, limits.max_pending_requests, limits.max_requests, limits.max_retries] {
+        assert_eq!(limit.unwrap().value, 0x7fff_ffff);
+    }
     let found = proxy.ask(subscribe(ENDPOINTS, &["web"])).await;
     let resource = found.resources[0].resource.as_ref().unwrap();
     assert_eq!(
@@ -204,6 +208,25 @@ async fn a_service_sets_how_clients_use_it() {
     let listener = Listener::decode(listener.resources[0].resource.as_ref().unwrap().value.clone()).unwrap();
     let manager = discovery::HttpConnectionManager::decode(listener.api_listener.unwrap().api_listener.unwrap().value);
     assert_eq!(manager.unwrap().common_http_protocol_options.unwrap().max_stream_duration.unwrap().seconds, 60);
+}
+
+#[tokio::test]
+async fn calls_are_repeated_only_if_their_service_asks() {
+    for (key, expected) in [("other", None), ("proxy-retry", Some("unavailable"))] {
+        let mut world = World::new();
+        let meta = [(key.into(), "unavailable".into())].into_iter().collect();
+        let service = Some(Service { id: "pay".into(), name: "pay".into(), port: 80, meta, ..Service::default() });
+        let node = Node { name: "n1".into(), address: "10.0.0.1".into(), ..Node::default() };
+        world.apply(&Command::Register(Box::new(Registration { node, service, ..Default::default() })));
+
+        let listener = incremental(&world).await.ask(subscribe(LISTENER, &["pay"])).await;
+        let listener = Listener::decode(listener.resources[0].resource.as_ref().unwrap().value.clone()).unwrap();
+        let manager =
+            discovery::HttpConnectionManager::decode(listener.api_listener.unwrap().api_listener.unwrap().value);
+        let Some(RouteSpecifier::RouteConfig(routes)) = manager.unwrap().route_specifier else { panic!("no routes") };
+        let policy = routes.virtual_hosts[0].routes[0].route.as_ref().unwrap().retry_policy.as_ref();
+        assert_eq!(policy.map(|policy| policy.retry_on.as_str()), expected);
+    }
 }
 
 #[tokio::test]

@@ -18,12 +18,13 @@ use super::{client::ClientSettings, service_settings::ServiceSettings};
 pub(super) const SERVICES: &str = "services";
 /// How often a request is sent again.
 const RETRIES: u32 = 3;
-/// The most concurrent retries of a cluster: Envoy's limit on requests. With its default of 3, requests fail when an instance
-/// crashes under load.
-const CONCURRENT_RETRIES: u32 = 1024;
+/// Switches a circuit breaker off. By default, clients allow 1,024 requests and connections, and 3 retries (gRFC A32).
+/// The value fits Java's signed integers.
+const UNLIMITED: Option<UInt32Value> = Some(UInt32Value { value: i32::MAX.cast_unsigned() });
 /// The failures after which a request was certainly not executed.
 const RETRIED: &str = "connect-failure,refused-stream,reset-before-request";
-/// The same for gRPC clients. An instance that ends without an answer counts as unavailable.
+/// The status after which gRPC clients repeat a call if its service asks for that. They cannot tell whether the instance has
+/// crashed or has answered with it. Without a policy, they repeat only calls that no handler has seen (gRFC A6).
 const RETRIED_CALLS: &str = "unavailable";
 /// The failures after which a request that changes nothing is sent again.
 const RETRIED_READS: &str = "connect-failure,refused-stream,reset,gateway-error";
@@ -98,7 +99,12 @@ pub(super) fn cluster(name: &str, settings: ServiceSettings, client: &ClientSett
         connect_timeout: Some(time(settings.connect_timeout)),
         lb_policy: balance.into(),
         circuit_breakers: Some(CircuitBreakers {
-            thresholds: vec![Thresholds { max_retries: Some(UInt32Value { value: CONCURRENT_RETRIES }) }],
+            thresholds: vec![Thresholds {
+                max_connections: UNLIMITED,
+                max_pending_requests: UNLIMITED,
+                max_requests: UNLIMITED,
+                max_retries: UNLIMITED,
+            }],
         }),
         outlier_detection: Some(OutlierDetection {}),
         // Otherwise, a proxy would use unhealthy instances when they are the majority.
@@ -130,7 +136,7 @@ pub(super) fn proxy_listener(client: &ClientSettings) -> Listener {
 
 /// The listener of a gRPC client for `xds:///NAME`, which leads to the cluster with this name.
 pub(super) fn client_listener(name: &str, settings: ServiceSettings) -> Listener {
-    let routes = vec![route(name, Vec::new(), RETRIED_CALLS)];
+    let routes = vec![route(name, Vec::new(), settings.repeats_calls.then_some(RETRIED_CALLS))];
     let host = VirtualHost { name: name.to_owned(), domains: vec!["*".to_owned()], routes };
     let routes = RouteConfiguration { name: name.to_owned(), virtual_hosts: vec![host] };
     // gRPC clients read the time limit here, and not in the cluster (gRFC A31).
@@ -168,30 +174,31 @@ pub(super) fn routes(clusters: impl Iterator<Item = (String, Vec<String>)>) -> R
     let mut known = BTreeSet::new();
     let hosts = clusters.map(|(name, mut domains)| {
         domains.retain(|domain| known.insert(domain.clone()));
-        let routes = vec![route(&name, vec![reads.clone()], RETRIED_READS), route(&name, Vec::new(), RETRIED)];
+        let routes =
+            vec![route(&name, vec![reads.clone()], Some(RETRIED_READS)), route(&name, Vec::new(), Some(RETRIED))];
         VirtualHost { name, domains, routes }
     });
     let hosts = hosts.filter(|host| !host.domains.is_empty());
     RouteConfiguration { name: SERVICES.to_owned(), virtual_hosts: hosts.collect() }
 }
 
-fn route(cluster: &str, headers: Vec<HeaderMatcher>, retry_on: &str) -> Route {
+fn route(cluster: &str, headers: Vec<HeaderMatcher>, retry_on: Option<&str>) -> Route {
     let other_instance = "envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate";
     let predicate = RetryHostPredicate {
         name: "envoy.retry_host_predicates.previous_hosts".to_owned(),
         typed_config: Some(any(other_instance, &Empty {})),
     };
-    let retries = RetryPolicy {
+    let retries = retry_on.map(|retry_on| RetryPolicy {
         retry_on: retry_on.to_owned(),
         num_retries: Some(UInt32Value { value: RETRIES }),
         retry_host_predicate: vec![predicate],
         host_selection_retry_max_attempts: RETRIES.into(),
-    };
+    });
     let action = RouteAction {
         cluster: cluster.to_owned(),
         // The cluster limits the time.
         timeout: Some(time(Duration::ZERO)),
-        retry_policy: Some(retries),
+        retry_policy: retries,
     };
     let matches = RouteMatch { path_specifier: Some(PathSpecifier::Prefix("/".to_owned())), headers };
     Route { r#match: Some(matches), route: Some(action) }

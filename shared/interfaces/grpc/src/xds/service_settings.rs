@@ -20,12 +20,19 @@ pub(super) struct ServiceSettings {
     pub connect_timeout: Duration,
     /// `proxy-balance`
     pub balance: LbPolicy,
+    /// `proxy-retry`: whether gRPC clients may repeat a call that was possibly executed.
+    pub repeats_calls: bool,
 }
 
 impl Default for ServiceSettings {
     fn default() -> Self {
-        let (is_http2, timeout, balance) = (false, None, LbPolicy::RoundRobin);
-        Self { is_http2, timeout, connect_timeout: CONNECT_TIMEOUT, balance }
+        Self {
+            is_http2: false,
+            timeout: None,
+            connect_timeout: CONNECT_TIMEOUT,
+            balance: LbPolicy::RoundRobin,
+            repeats_calls: false,
+        }
     }
 }
 
@@ -41,6 +48,7 @@ impl ServiceSettings {
             is_http2: matches!(text("proxy-protocol"), Some("http2" | "grpc")),
             timeout: time("proxy-timeout"),
             connect_timeout: time("proxy-connect-timeout").unwrap_or(CONNECT_TIMEOUT),
+            repeats_calls: text("proxy-retry") == Some("unavailable"),
             balance: match text("proxy-balance") {
                 Some("least-request") => LbPolicy::LeastRequest,
                 Some("random") => LbPolicy::Random,
