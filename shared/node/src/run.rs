@@ -276,6 +276,7 @@ fn start_agent(
         let opened = agent.open_journal(directory, was_used, tasks);
         opened.map_err(|error| format!("cannot read the registration journal in data_dir: {error}"))?;
     }
+    agent.set_docker_socket(config.docker.socket.clone());
     agent.start(tasks);
     Ok(Containers::start(agent.clone(), config.docker.clone(), notices.clone(), tasks))
 }
@@ -379,6 +380,7 @@ impl<R: Role> Running<R> {
             Ok((new, tokens)) => {
                 self.authority.set_own(tokens);
                 self.watches.set(&new.watches);
+                self.agent.set_docker_socket(new.docker.socket.clone());
                 self.containers.set(new.docker.clone());
                 self.level.set(&new.log.level);
                 for setting in needs_restart(&self.started, &new) {

@@ -1,13 +1,13 @@
-//! Requests to the Docker Engine API at its unix socket, which Podman offers as well. Docker checks and the registration
+//! Requests to the Docker Engine API, which Podman offers as well. Docker checks and the registration
 //! of containers use them. The caller limits their duration.
 
-use std::path::{Path, PathBuf};
+use std::{fmt, path::PathBuf};
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
-use lictor_net::outbound::exchange;
+use lictor_net::outbound::{Outbound, Stream, exchange, host_and_port};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::net::UnixStream;
@@ -46,28 +46,70 @@ impl From<EngineError> for String {
     }
 }
 
-/// The socket that `DOCKER_HOST` names, or Docker's usual one.
-///
-/// # Errors
-/// The variable has another kind of address.
-pub fn default_socket() -> Result<PathBuf, EngineError> {
-    socket(std::env::var("DOCKER_HOST").ok().as_deref())
+/// Where an engine listens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Socket {
+    Unix(PathBuf),
+    /// Without TLS, as in Consul.
+    Tcp {
+        host: String,
+        port: u16,
+    },
 }
 
-fn socket(host: Option<&str>) -> Result<PathBuf, EngineError> {
-    let Some(host) = host.filter(|host| !host.is_empty()) else { return Ok(SOCKET.into()) };
-    let path = host.strip_prefix("unix://").filter(|path| path.starts_with('/'));
-    let unsupported = || EngineError::Failed(format!("DOCKER_HOST={host}: only unix:///path is supported"));
-    path.map(PathBuf::from).ok_or_else(unsupported)
+impl Socket {
+    /// The socket of `docker.socket`, otherwise that of `DOCKER_HOST`, otherwise Docker's usual one.
+    ///
+    /// # Errors
+    /// The variable has another kind of address.
+    pub fn select(configured: Option<PathBuf>) -> Result<Self, EngineError> {
+        match configured {
+            Some(path) => Ok(Self::Unix(path)),
+            None => Self::of_variable(&std::env::var("DOCKER_HOST").unwrap_or_default()),
+        }
+    }
+
+    fn of_variable(value: &str) -> Result<Self, EngineError> {
+        let invalid = || EngineError::Failed(format!("DOCKER_HOST={value}: give unix:///PATH or tcp://HOST:PORT"));
+        match value.split_once("://") {
+            None if value.is_empty() => Ok(Self::Unix(SOCKET.into())),
+            Some(("unix", path)) if path.starts_with('/') => Ok(Self::Unix(path.into())),
+            Some(("tcp", address)) => {
+                let (host, port) = host_and_port(address.trim_end_matches('/')).map_err(|_| invalid())?;
+                Ok(Self::Tcp { host: host.into(), port })
+            }
+            _ => Err(invalid()),
+        }
+    }
+
+    async fn connect(&self) -> Result<Box<dyn Stream>, EngineError> {
+        Ok(match self {
+            Self::Unix(path) => {
+                let stream = UnixStream::connect(path).await;
+                Box::new(stream.map_err(|error| EngineError::Failed(format!("{self}: {error}")))?)
+            }
+            Self::Tcp { host, port } => {
+                Box::new(Outbound::default().connect(host, *port).await.map_err(EngineError::failed)?)
+            }
+        })
+    }
+}
+
+impl fmt::Display for Socket {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unix(path) => write!(formatter, "{}", path.display()),
+            Self::Tcp { host, port } => write!(formatter, "tcp://{host}:{port}"),
+        }
+    }
 }
 
 /// Sends a request on a new connection and returns the body of a successful response. A null `body` is omitted.
 ///
 /// # Errors
 /// The connection fails, or the engine responds with an error.
-pub async fn call(socket: &Path, method: Method, path: &str, body: &Value) -> Result<Incoming, EngineError> {
-    let stream = UnixStream::connect(socket).await;
-    let stream = stream.map_err(|error| EngineError::Failed(format!("{}: {error}", socket.display())))?;
+pub async fn call(socket: &Socket, method: Method, path: &str, body: &Value) -> Result<Incoming, EngineError> {
+    let stream = socket.connect().await?;
     let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
     let request = Request::builder()
         .method(method)
@@ -101,9 +143,17 @@ mod tests {
 
     #[test]
     fn sockets() {
-        assert_eq!(socket(None), Ok(SOCKET.into()));
-        assert_eq!(socket(Some("")), Ok(SOCKET.into()));
-        assert_eq!(socket(Some("unix:///run/user/1/docker.sock")), Ok("/run/user/1/docker.sock".into()));
-        assert!(socket(Some("tcp://10.0.0.1:2375")).is_err());
+        for (variable, expected) in [
+            ("", Some(SOCKET)),
+            ("unix:///run/user/1/docker.sock", Some("/run/user/1/docker.sock")),
+            ("tcp://10.0.0.1:2375", Some("tcp://10.0.0.1:2375")),
+            ("tcp://[::1]:2375/", Some("tcp://[::1]:2375")),
+            ("tcp://engine", None),
+            ("ssh://engine", None),
+        ] {
+            let found = Socket::of_variable(variable).ok().map(|socket| socket.to_string());
+            assert_eq!(found.as_deref(), expected, "{variable}");
+        }
+        assert_eq!(Socket::select(Some("/a".into())), Ok(Socket::Unix("/a".into())));
     }
 }

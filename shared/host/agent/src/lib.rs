@@ -35,6 +35,7 @@ mod tests;
 use std::{
     collections::BTreeSet,
     ops::RangeInclusive,
+    path::PathBuf,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicUsize, Ordering},
@@ -198,6 +199,8 @@ struct Inner {
     host_file: OnceLock<(HostFile, Registered)>,
     started: Instant,
     tasks: OnceLock<Tasks>,
+    /// The setting `docker.socket`.
+    docker_socket: Mutex<Option<PathBuf>>,
     script_checks: ScriptChecks,
     turns: Semaphore,
     process_turns: Semaphore,
@@ -257,6 +260,7 @@ impl Agent {
                 host_file: OnceLock::new(),
                 started: Instant::now(),
                 tasks: OnceLock::new(),
+                docker_socket: Mutex::default(),
                 script_checks: settings.script_checks,
                 turns: Semaphore::new(RUNS_AT_ONCE),
                 process_turns: Semaphore::new(PROCESSES_AT_ONCE),
@@ -276,6 +280,11 @@ impl Agent {
             }
             self.change(|_| ());
         }
+    }
+
+    /// Selects the engine for Docker checks, from their next run on; `None`: the default one.
+    pub fn set_docker_socket(&self, socket: Option<PathBuf>) {
+        *self.inner.docker_socket.lock() = socket;
     }
 
     /// Resolves when the registrations of an earlier process have been restored.

@@ -162,8 +162,8 @@ pub struct Config {
     pub checks: Vec<CheckRegistration>,
     /// Watches defined in files.
     pub watches: Vec<lictor_watch::Definition>,
-    /// The registration of containers; `None`: disabled.
-    pub docker: Option<Docker>,
+    /// The registration of containers.
+    pub docker: Docker,
     /// The log settings.
     pub log: Log,
     /// The file for the process ID.

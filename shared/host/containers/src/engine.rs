@@ -1,12 +1,12 @@
 //! Reads containers and events from Docker or Podman. It sends only `GET` requests, and limits the time and the size of
 //! every response. Paths have no version, so each engine answers in its own.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use http::Method;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use lictor_agent::docker_api::{self, EngineError};
+use lictor_agent::docker_api::{self, EngineError, Socket};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -23,10 +23,10 @@ const ID_MAX: usize = 128;
 /// The filter is `{"type":["container","network"]}`.
 const EVENTS: &str = "/events?filters=%7B%22type%22%3A%5B%22container%22%2C%22network%22%5D%7D";
 
-/// An engine at its unix socket.
+/// An engine at its socket.
 #[derive(Clone)]
 pub struct Engine {
-    pub socket: Arc<Path>,
+    pub socket: Arc<Socket>,
 }
 
 /// A running container in the engine's list.

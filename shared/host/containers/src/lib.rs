@@ -20,28 +20,28 @@ use tokio::sync::watch;
 
 /// The registration of this host's containers. It runs until its tasks stop.
 pub struct Containers {
-    settings: watch::Sender<Option<Docker>>,
+    settings: watch::Sender<Docker>,
 }
 
 impl Containers {
-    /// Starts to follow the engine. Without settings, it only removes the containers that an earlier process has
+    /// Starts to follow the engine. If that is disabled, it only removes the containers that an earlier process has
     /// registered.
     #[must_use]
-    pub fn start(agent: Agent, settings: Option<Docker>, notices: Notices, tasks: &Tasks) -> Self {
+    pub fn start(agent: Agent, settings: Docker, notices: Notices, tasks: &Tasks) -> Self {
         let settings = watch::Sender::new(settings);
         tasks.spawn_loop("containers", run(agent, settings.clone(), notices));
         Self { settings }
     }
 
     /// Applies reloaded settings. Services that stay the same remain registered meanwhile.
-    pub fn set(&self, settings: Option<Docker>) {
+    pub fn set(&self, settings: Docker) {
         if *self.settings.borrow() != settings {
             self.settings.send_replace(settings);
         }
     }
 }
 
-async fn run(agent: Agent, settings: watch::Sender<Option<Docker>>, notices: Notices) {
+async fn run(agent: Agent, settings: watch::Sender<Docker>, notices: Notices) {
     let mut changes = settings.subscribe();
     // Before the agent has restored its services, a container could take their IDs. Without servers, the wait ends after a few
     // seconds, because ended containers would stay in this host's lookups.
@@ -56,8 +56,8 @@ async fn run(agent: Agent, settings: watch::Sender<Option<Docker>>, notices: Not
 }
 
 /// Never returns.
-async fn apply(agent: &Agent, settings: Option<Docker>, notices: &Notices) {
-    if let Some(settings) = settings {
+async fn apply(agent: &Agent, settings: Docker, notices: &Notices) {
+    if settings.enabled {
         return reconciler::run(agent, &settings, notices).await;
     }
     agent.load_containers(&[], &BTreeSet::new());

@@ -15,7 +15,7 @@ use std::{
 use lictor_agent::{
     Agent, LOCAL_ROWS_MAX,
     containers::ContainerService,
-    docker_api::{EngineError, default_socket},
+    docker_api::{EngineError, Socket},
 };
 use lictor_base::{backoff::Backoff, text::beginning};
 use lictor_config::Docker;
@@ -134,11 +134,11 @@ impl Inspections {
 
 impl Reconciler<'_> {
     async fn follow(&mut self) -> Result<Infallible, EngineError> {
-        let engine = Engine { socket: self.settings.socket.clone().map_or_else(default_socket, Ok)?.into() };
+        let engine = Engine { socket: Socket::select(self.settings.socket.clone())?.into() };
         let mut events = engine.events().await?;
         let mut inspections = Inspections::default();
         self.list(&engine, &mut inspections).await?;
-        tracing::info!(socket = %engine.socket.display(), "following the container engine");
+        tracing::info!(socket = %engine.socket, "following the container engine");
         self.is_failing = false;
         let [mut retries, mut lists] = [RETRY_INTERVAL, LIST_INTERVAL].map(|period| {
             let mut ticks = interval(period);

@@ -1,9 +1,9 @@
 //! Docker checks: a run starts the command inside a container through the Docker Engine API
-//! (`exec`), over its unix socket. Exit code 0 passes, 1 warns, any other is critical.
+//! (`exec`). Exit code 0 passes, 1 warns, any other is critical.
 //!
 //! The API cannot kill a command, so a command keeps running inside its container after its timeout.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http::Method;
@@ -18,7 +18,7 @@ use super::{
     runner::Runner,
     script::{status_of, timed_out},
 };
-use crate::docker_api::{call, decode, default_socket};
+use crate::docker_api::{Socket, call, decode};
 
 /// Maximum size of a JSON response, in bytes.
 const ANSWER_MAX: usize = 64 << 10;
@@ -53,20 +53,20 @@ impl CheckKind for Docker {
     }
 
     fn run<'a>(&self, runner: &'a Runner) -> BoxFuture<'a, ()> {
-        Box::pin(runner.repeat_command(probe))
+        let agent = runner.agent.clone();
+        Box::pin(runner.repeat_command(async move |definition: &CheckDefinition, limit, begun: &mut Vec<String>| {
+            let configured = agent.inner.docker_socket.lock().clone();
+            match Socket::select(configured) {
+                Ok(socket) => probe(&socket, definition, limit, begun).await,
+                Err(failure) => (Status::Critical, failure.into()),
+            }
+        }))
     }
 }
 
 /// Runs the command of `definition` in its container. `begun` has the engine's IDs of commands that may still run.
-async fn probe(definition: &CheckDefinition, limit: Duration, begun: &mut Vec<String>) -> (Status, String) {
-    match default_socket() {
-        Ok(socket) => probe_by(&socket, definition, limit, begun).await,
-        Err(failure) => (Status::Critical, failure.into()),
-    }
-}
-
-async fn probe_by(
-    socket: &Path,
+async fn probe(
+    socket: &Socket,
     definition: &CheckDefinition,
     limit: Duration,
     begun: &mut Vec<String>,
@@ -80,7 +80,7 @@ async fn probe_by(
 }
 
 async fn exec(
-    socket: &Path,
+    socket: &Socket,
     definition: &CheckDefinition,
     begun: &mut Vec<String>,
     frames: &mut Frames,
@@ -119,12 +119,12 @@ async fn exec(
     ended["ExitCode"].as_i64().ok_or_else(|| "the engine returned no exit code".into())
 }
 
-async fn inspect(socket: &Path, id: &str) -> Result<Value, String> {
+async fn inspect(socket: &Socket, id: &str) -> Result<Value, String> {
     answer(call(socket, Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?).await
 }
 
 /// Fails if too many commands still run after their timeouts.
-async fn check_leftover_limit(socket: &Path, begun: &mut Vec<String>) -> Result<(), String> {
+async fn check_leftover_limit(socket: &Socket, begun: &mut Vec<String>) -> Result<(), String> {
     let mut at = 0;
     while begun.len() >= UNFINISHED_MAX && at < begun.len() {
         match inspect(socket, &begun[at]).await {
@@ -237,8 +237,9 @@ mod tests {
             let path = directory.path().join(format!("{code}.sock"));
             let listener = UnixListener::bind(&path).unwrap();
             let (definition, mut begun) = (runs_true(), Vec::new());
+            let socket = Socket::Unix(path);
             let (lines, (status, output)) =
-                tokio::join!(engine(listener, code), probe_by(&path, &definition, limit, &mut begun));
+                tokio::join!(engine(listener, code), probe(&socket, &definition, limit, &mut begun));
             assert_eq!((status, output.as_str()), (expected, "hello"));
             assert_eq!(
                 lines,
@@ -247,7 +248,10 @@ mod tests {
             assert!(begun.is_empty());
         }
         let definition = CheckDefinition { docker_container_id: "../x".into(), ..CheckDefinition::default() };
-        assert_eq!(probe_by(Path::new("/nonexistent"), &definition, limit, &mut vec![]).await.0, Status::Critical);
+        assert_eq!(
+            probe(&Socket::Unix("/nonexistent".into()), &definition, limit, &mut vec![]).await.0,
+            Status::Critical
+        );
     }
 
     /// An engine that keeps the output of each command open. `state` is what it says about all of them.
@@ -280,12 +284,13 @@ mod tests {
         let path = directory.path().join("docker.sock");
         let state = json!({"Running": true, "ExitCode": 0});
         let engine = tokio::spawn(engine_with_open_output(UnixListener::bind(&path).unwrap(), state));
+        let socket = Socket::Unix(path);
         let (definition, mut begun) = (runs_true(), Vec::new());
         for _ in 0..UNFINISHED_MAX {
-            let (status, output) = probe_by(&path, &definition, Duration::from_secs(2), &mut begun).await;
+            let (status, output) = probe(&socket, &definition, Duration::from_secs(2), &mut begun).await;
             assert_eq!((status, output.as_str()), (Status::Critical, "Timed out (2s) running check\n\nasked"));
         }
-        let (status, output) = probe_by(&path, &definition, Duration::from_secs(30), &mut begun).await;
+        let (status, output) = probe(&socket, &definition, Duration::from_secs(30), &mut begun).await;
         assert_eq!(status, Status::Critical);
         assert!(output.contains("4 timed-out commands are still running"), "{output}");
         engine.abort();
@@ -297,8 +302,9 @@ mod tests {
         let path = directory.path().join("docker.sock");
         let state = json!({"Running": false, "ExitCode": 1});
         let engine = tokio::spawn(engine_with_open_output(UnixListener::bind(&path).unwrap(), state));
+        let socket = Socket::Unix(path);
         let mut begun = Vec::new();
-        let result = probe_by(&path, &runs_true(), Duration::from_secs(30), &mut begun).await;
+        let result = probe(&socket, &runs_true(), Duration::from_secs(30), &mut begun).await;
         assert_eq!(result, (Status::Warning, "asked".into()));
         assert!(begun.is_empty());
         engine.abort();

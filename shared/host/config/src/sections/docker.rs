@@ -10,7 +10,9 @@ use crate::{error::ConfigError, layer::Partial};
 /// Which containers are registered, and how.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Docker {
-    /// The engine's socket; `None`: the default one.
+    /// Whether any are registered.
+    pub enabled: bool,
+    /// The engine's socket, also for Docker checks; `None`: the default one.
     pub socket: Option<PathBuf>,
     /// The token for writing the services to the registry; none: the agent's own.
     pub token: Credential,
@@ -22,21 +24,20 @@ pub struct Docker {
     pub registrator: bool,
 }
 
-/// Resolves the settings; `None` if no containers are registered.
-pub(crate) fn docker(given: &Partial) -> Result<Option<Docker>, ConfigError> {
+pub(crate) fn docker(given: &Partial) -> Result<Docker, ConfigError> {
     if let Some(socket) = given.docker_socket.as_ref().filter(|socket| !socket.is_absolute()) {
         let problem = format!("invalid value {socket:?} (give an absolute path, such as \"/run/podman/podman.sock\")");
         return Err(ConfigError::setting("docker.socket", problem));
     }
     let required_labels = given.docker_required_labels.iter().map(|label| required_label(label));
-    let docker = Docker {
+    Ok(Docker {
+        enabled: given.docker_enabled.unwrap_or(false),
         socket: given.docker_socket.clone(),
         token: Credential::new(given.docker_token.as_deref().unwrap_or_default()),
         network: given.docker_network.clone(),
         required_labels: required_labels.collect::<Result<_, _>>()?,
         registrator: given.docker_registrator.unwrap_or(true),
-    };
-    Ok((given.docker_enabled == Some(true)).then_some(docker))
+    })
 }
 
 fn required_label(label: &str) -> Result<(SmolStr, Option<SmolStr>), ConfigError> {

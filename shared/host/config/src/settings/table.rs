@@ -578,7 +578,7 @@ settings! {
     section DOCKER {
         /// Register the containers of this host by their labels.
         docker_enabled: Option<bool>, "docker.enabled", SWITCH, RELOAD, OFF;
-        /// The unix socket of Docker or Podman.
+        /// The unix socket of Docker or Podman, also for Docker checks.
         docker_socket: Option<PathBuf>, "docker.socket", PATH, RELOAD,
             words("that in `DOCKER_HOST`, otherwise `/var/run/docker.sock`");
         /// The token for registering the services of containers.
