@@ -69,6 +69,11 @@ pub struct Config {
     /// By keys such as `80/tcp`.
     #[serde(deserialize_with = "or_default")]
     pub exposed_ports: BTreeMap<String, IgnoredAny>,
+    /// A name or a number.
+    #[serde(deserialize_with = "or_default")]
+    pub stop_signal: String,
+    /// In seconds.
+    pub stop_timeout: Option<i64>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -104,11 +109,19 @@ pub struct Network {
     pub ipv4: String,
     #[serde(rename = "GlobalIPv6Address")]
     pub ipv6: String,
+    /// Whether it is the network of Swarm's routing mesh, which no client is in.
+    #[serde(skip)]
+    pub is_ingress: bool,
 }
 
 impl Container {
     pub fn name(&self) -> &str {
         self.name.trim_start_matches('/')
+    }
+
+    /// The name of its service, if it is a task of Docker Swarm.
+    pub fn swarm_service(&self) -> Option<&str> {
+        self.config.labels.get("com.docker.swarm.service.name").map(String::as_str)
     }
 
     /// The ID of the container whose network namespace this one uses.

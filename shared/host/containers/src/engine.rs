@@ -44,6 +44,8 @@ pub enum Event {
     /// Has the container's labels, among other attributes.
     Started(String, Labels),
     Changed(String),
+    /// Has the number of the signal that the engine has sent.
+    Signalled(String, i32),
     Ended(String),
 }
 
@@ -62,6 +64,11 @@ impl Engine {
             let owner = self.describe(owner).await?;
             container.share_network(owner.unwrap_or_default());
         }
+        if container.swarm_service().is_some() {
+            for (name, network) in &mut container.network_settings.networks {
+                network.is_ingress = self.is_ingress(name).await?;
+            }
+        }
         Ok(Some(container))
     }
 
@@ -69,6 +76,18 @@ impl Engine {
     pub async fn events(&self) -> Result<Events, EngineError> {
         let body = in_time(EVENTS, docker_api::call(&self.socket, Method::GET, EVENTS, &Value::Null)).await?;
         Ok(Events { body, buffer: Vec::new() })
+    }
+
+    /// The usual name decides if the engine, or a proxy before it, does not describe the network.
+    async fn is_ingress(&self, network: &str) -> Result<bool, EngineError> {
+        if !is_id(network) {
+            return Ok(false);
+        }
+        let flag = match self.get::<Value>(&format!("/networks/{network}"), OBJECT_MAX).await {
+            Err(EngineError::Refused { .. }) => None,
+            described => described?["Ingress"].as_bool(),
+        };
+        Ok(flag.unwrap_or(network == "ingress"))
     }
 
     async fn describe(&self, id: &str) -> Result<Option<Container>, EngineError> {
@@ -155,6 +174,10 @@ fn parse(line: &[u8]) -> Result<Option<Event>, EngineError> {
     Ok(match (r#type.as_str(), action.split(':').next().unwrap_or_default()) {
         ("container", "start") if is_id(&id) => Some(Event::Started(id, attributes)),
         ("container", "health_status" | "pause" | "unpause" | "rename") => Some(Event::Changed(id)),
+        ("container", "kill") => {
+            let signal = attributes.get("signal").and_then(|signal| signal.parse().ok());
+            signal.map(|signal| Event::Signalled(id, signal))
+        }
         // Podman has the second name of each.
         ("container", "die" | "died" | "destroy" | "remove") => Some(Event::Ended(id)),
         ("network", "connect" | "disconnect") => Some(Event::Changed(attributes.remove("container").unwrap_or(id))),
@@ -179,7 +202,8 @@ mod tests {
             ("container", "health_status", "c1", json!({}), changed()),
             ("container", "exec_start: /health", "c1", json!({}), None),
             ("container", "exec_die", "c1", json!({}), None),
-            ("container", "kill", "c1", json!({"signal": "1"}), None),
+            ("container", "kill", "c1", json!({"signal": "1"}), Some(Event::Signalled("c1".into(), 1))),
+            ("container", "kill", "c1", json!({}), None),
             ("container", "die", "c1", json!({}), ended()),
             ("container", "died", "c1", json!({}), ended()),
             ("network", "connect", "n1", json!({"container": "c1"}), changed()),

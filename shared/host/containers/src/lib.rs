@@ -2,13 +2,15 @@
 //!
 //! `engine` reads containers and events from Docker or Podman, and `container` has what it reports about one.
 //! `services` derives the services of a container, as pure functions. `reconciler` is the loop that keeps the agent
-//! equal to the engine. Nothing is stored here: after a restart, the agent restores the services from the registry, and
-//! the loop corrects them.
+//! equal to the engine, `tracked` is its memory of a container, and `stop` recognizes one that is being stopped.
+//! Nothing is stored here: after a restart, the agent restores the services from the registry, and the loop corrects them.
 
 mod container;
 mod engine;
 mod reconciler;
 mod services;
+mod stop;
+mod tracked;
 
 use std::{collections::BTreeSet, future::pending};
 

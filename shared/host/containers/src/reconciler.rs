@@ -14,10 +14,9 @@ use std::{
 
 use lictor_agent::{
     Agent, LOCAL_ROWS_MAX,
-    containers::ContainerService,
     docker_api::{EngineError, Socket},
 };
-use lictor_base::{backoff::Backoff, text::beginning};
+use lictor_base::backoff::Backoff;
 use lictor_config::Docker;
 use lictor_doctor::{Kind, Notices, Symptom};
 use tokio::{
@@ -29,22 +28,28 @@ use crate::{
     container::Container,
     engine::{Engine, Event},
     services::{is_selected, services},
+    tracked::Tracked,
 };
 
 const RECONNECT_FIRST: Duration = Duration::from_millis(100);
 const RECONNECT_MAX: Duration = Duration::from_secs(1);
-/// The interval of further attempts for containers that could not be inspected or registered.
+/// The interval of further attempts for containers that could not be inspected or registered, or have just changed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval between two inspections of all containers.
 const LIST_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of concurrent inspections. One waits while the engine works on its container.
 const INSPECTIONS_AT_ONCE: usize = 32;
-/// Maximum length of a reason in the log, in bytes. It may quote a label.
-const REASON_MAX: usize = 512;
 
 /// Follows the engine, and connects again after each failure. Never returns.
 pub async fn run(agent: &Agent, settings: &Docker, notices: &Notices) {
-    let mut reconciler = Reconciler { agent, settings, notices, containers: BTreeMap::new(), is_failing: false };
+    let mut reconciler = Reconciler {
+        agent,
+        settings,
+        notices,
+        containers: BTreeMap::new(),
+        is_failing: false,
+        has_explained_swarm: false,
+    };
     let mut backoff = Backoff::new(RECONNECT_FIRST, RECONNECT_MAX);
     loop {
         let began = Instant::now();
@@ -70,31 +75,7 @@ struct Reconciler<'a> {
     containers: BTreeMap<String, Tracked>,
     /// Whether a failure was logged since the last connection.
     is_failing: bool,
-}
-
-#[derive(Default)]
-struct Tracked {
-    /// Empty before the first inspection.
-    name: String,
-    /// The result of the last inspection; `None` before the first one.
-    services: Option<Vec<ContainerService>>,
-    /// The ID of the container whose addresses it has.
-    network_of: Option<String>,
-    /// Whether the last inspection has failed.
-    is_unreadable: bool,
-    /// Why the last inspection has given no services, with the container's name or ID.
-    problem: Option<String>,
-    /// The reasons that were logged for not registering it.
-    warned: BTreeSet<String>,
-}
-
-impl Tracked {
-    fn warn_once(&mut self, reason: &str) {
-        let reason = beginning(reason, REASON_MAX);
-        if self.warned.insert(reason.to_owned()) {
-            tracing::warn!(container = %self.name, reason, "container not registered");
-        }
-    }
+    has_explained_swarm: bool,
 }
 
 type Inspected = Result<Option<Container>, EngineError>;
@@ -155,9 +136,9 @@ impl Reconciler<'_> {
                     let (id, inspected) = done.map_err(EngineError::failed)?;
                     inspections.running.remove(&id) == Some(true) && self.record(&id, inspected)
                 }
-                _ = retries.tick() => {
-                    let unreadable = self.containers.iter().filter(|(_, tracked)| tracked.is_unreadable);
-                    inspections.waiting.extend(unreadable.map(|(id, _)| id.clone()));
+                now = retries.tick() => {
+                    let due = self.containers.iter_mut().filter_map(|(id, tracked)| tracked.tick(now).then_some(id));
+                    inspections.waiting.extend(due.cloned());
                     // An ID may have become free, or a client may have deregistered a service.
                     true
                 }
@@ -174,27 +155,32 @@ impl Reconciler<'_> {
         let listed = engine.list().await?.into_iter().filter(|listed| is_selected(&listed.labels, self.settings));
         let running: BTreeSet<String> = listed.map(|listed| listed.id).collect();
         self.containers.retain(|id, _| running.contains(id));
-        running.into_iter().try_for_each(|id| self.track(id, inspections))
+        running.into_iter().try_for_each(|id| self.track(id, inspections).map(drop))
     }
 
-    fn track(&mut self, id: String, inspections: &mut Inspections) -> Result<(), EngineError> {
+    fn track(&mut self, id: String, inspections: &mut Inspections) -> Result<&mut Tracked, EngineError> {
         if self.containers.len() >= LOCAL_ROWS_MAX && !self.containers.contains_key(&id) {
             return Err(EngineError::Failed(format!("the engine reports more than {LOCAL_ROWS_MAX} containers")));
         }
-        self.containers.entry(id.clone()).or_default();
-        inspections.waiting.insert(id);
-        Ok(())
+        inspections.waiting.insert(id.clone());
+        Ok(self.containers.entry(id).or_default())
     }
 
-    /// Returns whether the event has removed a container.
+    /// Returns whether the event has changed any services.
     fn handle(&mut self, event: Event, inspections: &mut Inspections) -> Result<bool, EngineError> {
-        let (Event::Started(id, _) | Event::Changed(id) | Event::Ended(id)) = &event;
+        let (Event::Started(id, _) | Event::Changed(id) | Event::Signalled(id, _) | Event::Ended(id)) = &event;
         let dependants = self.containers.iter().filter(|(_, tracked)| tracked.network_of.as_ref() == Some(id));
         inspections.waiting.extend(dependants.map(|(id, _)| id.clone()));
         match event {
-            Event::Started(id, labels) if is_selected(&labels, self.settings) => self.track(id, inspections)?,
-            Event::Changed(id) if self.containers.contains_key(&id) => self.track(id, inspections)?,
+            Event::Started(id, labels) if is_selected(&labels, self.settings) => self.track(id, inspections)?.started(),
+            Event::Changed(id) if self.containers.contains_key(&id) => self.track(id, inspections)?.changed(),
             Event::Started(..) | Event::Changed(_) => {}
+            Event::Signalled(id, signal) => {
+                return Ok(self
+                    .containers
+                    .get_mut(&id)
+                    .is_some_and(|tracked| tracked.signalled(signal, Instant::now())));
+            }
             Event::Ended(id) => {
                 inspections.cancel(&id);
                 return Ok(self.containers.remove(&id).is_some());
@@ -212,11 +198,14 @@ impl Reconciler<'_> {
             // The attributes of its event include its name and its image, which are no labels.
             Ok(Some(container)) if !is_selected(&container.config.labels, self.settings) => Vec::new(),
             Ok(Some(container)) => {
-                tracked.name = container.name().into();
-                tracked.network_of.clone_from(&container.network_of);
-                let found = services(&container, self.agent.node(), self.settings);
-                tracked.problem = found.as_ref().err().map(|reason| format!("{}: {reason}", tracked.name));
-                found.inspect_err(|reason| tracked.warn_once(reason)).unwrap_or_default()
+                let declared = services(&container, self.agent.node(), self.settings);
+                if let Some(service) =
+                    container.swarm_service().filter(|_| declared.is_empty() && !self.has_explained_swarm)
+                {
+                    tracing::info!(service, "task of Swarm declares no service; only labels of containers count");
+                    self.has_explained_swarm = true;
+                }
+                tracked.inspected(&container, declared)
             }
             // It stays tracked: the event of its next start may have arrived already.
             Ok(None) => Vec::new(),

@@ -42,7 +42,7 @@ enum Kind {
 #[derive(Default)]
 pub struct DeclaredCheck<'a> {
     /// With the label that selects it, and that label's value.
-    kind: Option<(Kind, &'a str, &'a str)>,
+    kind: Option<(Kind, &'a str, String)>,
     /// `None`: the service's port.
     port: Option<Port>,
     options: Map<String, Value>,
@@ -52,7 +52,7 @@ pub struct DeclaredCheck<'a> {
 
 impl<'a> DeclaredCheck<'a> {
     /// Adds the label or variable `written`, whose last part is `key`.
-    pub fn set(&mut self, written: &'a str, key: &str, value: &'a str) -> Result<(), String> {
+    pub fn set(&mut self, written: &'a str, key: &str, value: &str) -> Result<(), String> {
         if let Some((_, kind)) = KINDS.into_iter().find(|(name, _)| *name == key) {
             return self.set_kind(kind, written, value);
         }
@@ -70,7 +70,7 @@ impl<'a> DeclaredCheck<'a> {
         Ok(())
     }
 
-    fn set_kind(&mut self, kind: Kind, written: &'a str, value: &'a str) -> Result<(), String> {
+    fn set_kind(&mut self, kind: Kind, written: &'a str, value: &str) -> Result<(), String> {
         let invalid = |remedy| Err(format!("{written}: invalid value {value:?} ({remedy})"));
         match (kind, boolean::parse(value)) {
             (Kind::Http | Kind::Https, _) if !value.starts_with('/') => return invalid("give a path, such as /health"),
@@ -78,16 +78,9 @@ impl<'a> DeclaredCheck<'a> {
             (Kind::Tcp | Kind::Grpc, Some(false)) => return Ok(()),
             _ => {}
         }
-        match self.kind.replace((kind, written, value)) {
+        match self.kind.replace((kind, written, value.into())) {
             Some((_, other, _)) => Err(format!("{other} and {written} both declare a check (remove one)")),
             None => Ok(()),
-        }
-    }
-
-    /// Forgets the options if no label selects a kind of check.
-    pub fn drop_unused_options(&mut self) {
-        if self.kind.is_none() {
-            *self = Self::default();
         }
     }
 
@@ -106,7 +99,7 @@ impl<'a> DeclaredCheck<'a> {
             Kind::Https => ("http", format!("https://{}{value}", target()?)),
             Kind::Tcp => ("tcp", target()?),
             Kind::Grpc => ("grpc", target()?),
-            Kind::Ttl => ("ttl", value.into()),
+            Kind::Ttl => ("ttl", value),
         };
         if matches!(kind, Kind::Ttl) {
             self.options.remove("interval");

@@ -5,7 +5,7 @@
 //! | uses the host's network | the node's | the container's |
 //! | is in the selected network | its address there | the container's |
 //! | publishes the port | that of the binding, or the node's | the host's |
-//! | has an address | that address | the container's |
+//! | has an address outside Swarm's routing mesh | that address | the container's |
 
 use std::{
     collections::BTreeSet,
@@ -24,7 +24,7 @@ pub struct Port {
 
 impl Port {
     /// Parses `80`, `80/tcp` or `53/udp`.
-    fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
         let number = number.parse().ok().filter(|number| *number > 0)?;
         matches!(protocol, "tcp" | "udp").then(|| Self { number, is_udp: protocol == "udp" })
@@ -85,8 +85,12 @@ impl<'a> Endpoints<'a> {
             return Ok(published);
         }
         let first = networks.get(&self.container.host_config.network_mode);
-        match first.into_iter().chain(networks.values()).find_map(address) {
+        match first.into_iter().chain(networks.values()).filter(|network| !network.is_ingress).find_map(address) {
             Some(address) => Ok(at(Some(address))),
+            None if networks.values().any(|network| network.is_ingress) => {
+                let remedy = "attach its service to another network, or publish the port with mode=host";
+                Err(format!("the task has an address only in Swarm's routing mesh ({remedy})"))
+            }
             None => Err("the container has no address (connect it to a network, or publish its port)".into()),
         }
     }
@@ -103,7 +107,7 @@ impl<'a> Endpoints<'a> {
     }
 
     /// The best binding of a port: at the node's address, otherwise at another one that other hosts can use.
-    fn published(&self, port: Port) -> Option<Endpoint> {
+    pub fn published(&self, port: Port) -> Option<Endpoint> {
         let ports = self.container.network_settings.ports.iter().filter(|(key, _)| Port::parse(key) == Some(port));
         let bindings = ports.flat_map(|(_, bindings)| bindings.iter().flatten());
         let has_other_family =

@@ -47,29 +47,43 @@ pub fn is_selected(labels: &Labels, settings: &Docker) -> bool {
     })
 }
 
-/// The services of a running container; none if it declares none.
-///
-/// # Errors
-/// The first mistake in its declaration, with the remedy.
-pub fn services(container: &Container, node: &Node, settings: &Docker) -> Result<Vec<ContainerService>, String> {
+/// Why a declared service is not registered, with the remedy.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Problem {
+    Mistake(String),
+    /// Registrator skips such a container, too. Many images use `SERVICE_NAME` for something else.
+    NoPort(String),
+}
+
+impl Problem {
+    pub fn reason(&self) -> &str {
+        let (Self::Mistake(reason) | Self::NoPort(reason)) = self;
+        reason
+    }
+}
+
+/// The services that a running container declares. A mistake in one of them does not affect the others.
+pub fn services(container: &Container, node: &Node, settings: &Docker) -> Vec<Result<ContainerService, Problem>> {
     let endpoints = Endpoints::new(container, &node.address, settings.network.as_deref());
-    let declared = match labels::read(container)? {
-        Some(declared) => vec![declared],
-        None if settings.registrator => registrator::read(container, &endpoints)?,
+    let declared = match labels::read(container).transpose() {
+        Some(declared) => vec![declared.map_err(Problem::Mistake)],
+        None if settings.registrator => registrator::read(container, &endpoints),
         None => Vec::new(),
     };
-    let (mut services, mut ids) = (Vec::new(), BTreeSet::new());
-    for declared in declared {
-        let mut definition = define(declared, container, node, &endpoints)?;
+
+    let mut ids = BTreeSet::new();
+    let services = declared.into_iter().map(|declared| {
+        let mut definition = define(declared?, container, node, &endpoints).map_err(Problem::Mistake)?;
         if !ids.insert(definition.service.id.key()) {
             let id = &definition.service.id;
-            return Err(format!("two ports have the ID \"{id}\" (give each its own with SERVICE_<port>_ID)"));
+            let reason = format!("two ports have the ID \"{id}\" (give each its own with SERVICE_<port>_ID)");
+            return Err(Problem::Mistake(reason));
         }
         definition.token = settings.token.clone();
         let (status, output) = container.state.health();
-        services.push(ContainerService { container: container.id.as_str().into(), definition, status, output });
-    }
-    Ok(services)
+        Ok(ContainerService { container: container.id.as_str().into(), definition, status, output })
+    });
+    services.collect()
 }
 
 fn define(

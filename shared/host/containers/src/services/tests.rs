@@ -31,6 +31,10 @@ fn container(declaration: &str, ports: &[&str]) -> Value {
 }
 
 fn derive(container: &Value, settings: &Docker) -> Result<Vec<ContainerService>, String> {
+    derive_each(container, settings).into_iter().map(|found| found.map_err(|problem| problem.reason().into())).collect()
+}
+
+fn derive_each(container: &Value, settings: &Docker) -> Vec<Result<ContainerService, Problem>> {
     let node = Node { name: "n".into(), address: "10.0.0.1".into(), ..Node::default() };
     services(&Container::deserialize(container).unwrap(), &node, settings)
 }
@@ -111,14 +115,17 @@ fn networks_select_the_address() {
 #[test]
 fn a_shared_network_has_the_addresses_of_its_owner() {
     let node = Node { address: "10.0.0.1".into(), ..Node::default() };
-    for (labels, expected) in
-        [("", ("172.17.0.9", 0)), ("lictor.port=80", ("", 8080)), ("lictor.port=81", ("172.17.0.9", 81))]
-    {
+    for (labels, expected) in [
+        ("", ("172.17.0.9", 0)),
+        ("lictor.port=80", ("", 8080)),
+        ("lictor.port=81", ("172.17.0.9", 81)),
+        ("lictor.service= SERVICE_80_NAME=web", ("", 8080)),
+    ] {
         let mut owner = container("", &["80/tcp=:8080"]);
         owner["NetworkSettings"]["Networks"]["bridge"]["IPAddress"] = "172.17.0.9".into();
         let mut guest = Container::deserialize(container(&format!("lictor.service=web {labels}"), &[])).unwrap();
         guest.share_network(Container::deserialize(owner).unwrap());
-        let service = services(&guest, &node, &settings()).unwrap().remove(0).definition.service;
+        let service = services(&guest, &node, &settings()).remove(0).unwrap().definition.service;
         assert_eq!((service.address.as_str(), service.port), expected, "{labels}");
     }
 }
@@ -134,6 +141,10 @@ fn variables_of_registrator_declare_services() {
         ("SERVICE_NAME=web SERVICE_443_NAME=tls SERVICE_80_IGNORE=yes", two, "tls n:app:443 :8443 []"),
         ("SERVICE_80_NAME=web SERVICE_TAGS=a SERVICE_80_TAGS=b", two, "web n:app:80 :8080 [b]"),
         ("SERVICE_NAME=dns", &["53/udp=:5353"], "dns n:app:53:udp :5353 [udp]"),
+        ("SERVICE_NAME=web SERVICE_IGNORE=true SERVICE_80_IGNORE=", two, "web-80 n:app:80 :8080 []"),
+        ("SERVICE_NAME=web SERVICE_443_NAME= SERVICE_TAGS=a SERVICE_80_TAGS=", two, "web-80 n:app:80 :8080 []"),
+        ("SERVICE_name=old SERVICE_NAME=web", one, "web n:app:80 :8080 []"),
+        ("SERVICE_53_NAME=dns SERVICE_ID=d1", &["53/tcp=:1", "53/udp=:2"], "dns d1 :1 []"),
         ("SERVICE_81_NAME=admin lictor.network=bridge", one, "admin n:app:81 172.17.0.2:81 []"),
         (
             "SERVICE_NAME=web SERVICE_80_CHECK_HTTP=/up SERVICE_CHECK_INTERVAL=5s SERVICE_CHECK_DEREGISTER_AFTER=1m",
@@ -147,6 +158,58 @@ fn variables_of_registrator_declare_services() {
     labelled["Config"]["Labels"] = json!({"SERVICE_NAME": "api"});
     assert_eq!(summary(&labelled, &settings()), "api n:app:80 :8080 []");
     assert_eq!(summary(&labelled, &Docker::default()), "");
+}
+
+#[test]
+fn variables_select_the_check_that_registrator_selects() {
+    let http = " http=http://10.0.0.1:8080/up 10s";
+    let tcp = " tcp=10.0.0.1:8080 10s";
+    for (variables, expected) in [
+        ("SERVICE_CHECK_TCP=yes", tcp),
+        ("SERVICE_80_CHECK_TCP=/", tcp),
+        ("SERVICE_CHECK_TCP=false", ""),
+        ("SERVICE_CHECK_TCP=true SERVICE_80_CHECK_HTTP=/up", http),
+        ("SERVICE_CHECK_HTTP=/up SERVICE_80_CHECK_HTTPS=/ SERVICE_CHECK_SCRIPT=true", http),
+        ("SERVICE_CHECK_HTTP=/up SERVICE_80_CHECK_HTTP= SERVICE_CHECK_TCP=1 SERVICE_CHECK_GRPC=1", tcp),
+        ("SERVICE_CHECK_HTTP=up", http),
+        ("SERVICE_CHECK_HTTP=@127.0.0.9/", " http=http://10.0.0.1:8080/@127.0.0.9/ 10s"),
+        ("SERVICE_CHECK_TTL=30s SERVICE_CHECK_TCP=true SERVICE_CHECK_TIMEOUT=x", " ttl= 30s"),
+        ("SERVICE_CHECK_GRPC=on SERVICE_CHECK_GRPC_USE_TLS=yes", " grpc=10.0.0.1:8080 10s"),
+        ("SERVICE_CHECK_URL=/status SERVICE_CHECK_INTERVAL=x", ""),
+        ("SERVICE_CHECK_HTTP=/up SERVICE_CHECK_STATUS=200 SERVICE_CHECK_PORT=web SERVICE_CHECK_ARGS=a", http),
+        ("SERVICE_CHECK_TCP=true SERVICE_CHECK_PORT=81", " tcp=172.17.0.2:81 10s"),
+    ] {
+        let found = summary(&container(&format!("SERVICE_NAME=web {variables}"), &["80/tcp=:8080"]), &settings());
+        assert_eq!(found, format!("web n:app:80 :8080 []{expected}"), "{variables}");
+    }
+}
+
+#[test]
+fn a_mistake_at_one_port_leaves_the_others() {
+    for mistake in ["SERVICE_ID=w1", "SERVICE_81_CHECK_CMD=true", "SERVICE_81_CHECK_TTL=long"] {
+        let container = container(&format!("SERVICE_NAME=web {mistake}"), &["80/tcp=:1", "81/tcp=:2"]);
+        let found = derive_each(&container, &settings());
+        assert!(matches!(found[..], [Ok(_), Err(Problem::Mistake(_))]), "{mistake}: {found:?}");
+    }
+}
+
+#[test]
+fn the_routing_mesh_of_swarm_gives_no_address() {
+    for (other, ports, expected) in [
+        ("10.0.1.3", "80/tcp", "10.0.1.3:80"),
+        ("", "80/tcp=:8080", ":8080"),
+        ("", "80/tcp", "the task has an address only in Swarm's routing mesh"),
+    ] {
+        let mut task = container("lictor.service=web", &[ports]);
+        task["NetworkSettings"]["Networks"] = json!({"mesh": {"IPAddress": "10.0.0.4"}, "shop": {"IPAddress": other}});
+        let mut task = Container::deserialize(task).unwrap();
+        task.network_settings.networks.get_mut("mesh").unwrap().is_ingress = true;
+        let found = match services(&task, &Node::default(), &settings()).remove(0) {
+            Ok(found) => format!("{}:{}", found.definition.service.address, found.definition.service.port),
+            Err(problem) => problem.reason().into(),
+        };
+        assert!(found.starts_with(expected), "{found}");
+    }
 }
 
 #[test]
