@@ -167,7 +167,7 @@ impl RowId {
         }
         let body = || row.to_string().into_bytes();
         Ok(match self {
-            Self::Policy(id) => unless_equal!(Policy, Policy, acl::policy(&body(), Lenient)?, state.access_policy(*id)),
+            Self::Policy(id) => unless_equal!(Policy, Policy, policy(row)?, state.access_policy(*id)),
             // A role contains the names of its policies next to their IDs. Only the IDs are used.
             Self::Role(id) => unless_equal!(Role, Role, acl::role(&body(), Lenient)?.0, state.access_role(*id)),
             Self::AuthMethod(name) => {
@@ -209,6 +209,15 @@ fn text<'a>(row: &'a Value, key: &str) -> &'a str {
 
 fn created(token: &Value) -> Time {
     parse_moment(text(token, "CreateTime")).unwrap_or_default()
+}
+
+/// Copies the rules even if they cannot be parsed. Without the policy, its tokens would escape its denials in this datacenter.
+fn policy(row: &Value) -> Result<Policy, RowError> {
+    let mut rest = row.clone();
+    if let Some(rules) = rest.get_mut("Rules") {
+        *rules = "".into();
+    }
+    Ok(Policy { rules: text(row, "Rules").into(), ..acl::policy(rest.to_string().as_bytes(), Lenient)? })
 }
 
 fn token(accessor: Uuid, row: &Value, state: &State) -> Result<AccessToken, RowError> {
@@ -295,5 +304,12 @@ mod tests {
         assert_eq!(id.change(&listed(&token, true), &state).unwrap(), None);
         let changed = AccessToken { description: "other".into(), ..token };
         assert!(id.change(&listed(&changed, true), &state).unwrap().is_some());
+    }
+
+    #[test]
+    fn a_policy_that_cannot_be_parsed_is_copied() {
+        let row = serde_json::json!({"ID": ACCESSOR, "Name": "broken", "Rules": "key"});
+        let change = RowId::Policy(ACCESSOR).change(&row, &State::default()).unwrap();
+        assert!(matches!(change, Some(AccessRow::Policy(policy)) if policy.rules == "key"));
     }
 }

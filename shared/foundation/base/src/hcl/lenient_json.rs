@@ -36,11 +36,8 @@ impl Parser<'_> {
                 return Err(self.expected("a string"));
             }
             let key = quoted_in_json(&mut self.lexer)?;
-            if !self.is_at_end_of_object() {
-                self.expect(':')?;
-            }
-            if !self.is_at_end_of_object() {
-                Repeats::AllCount.put(&mut object, key, self.value(depth + 1)?);
+            if let Some(value) = self.member(depth + 1)? {
+                Repeats::AllCount.put(&mut object, key, value);
             }
             if !self.is_at_end_of_object() {
                 self.expect(',')?;
@@ -48,6 +45,19 @@ impl Parser<'_> {
         }
         self.skip('}');
         Ok(object)
+    }
+
+    /// Parses a member after its key. Further keys are labels, as in HCL. `None`: the object ends before a value.
+    fn member(&mut self, depth: usize) -> Result<Option<Value>, SyntaxError> {
+        self.lexer.refuse_depth(self.lexer.source_offset(), depth)?;
+        if self.peek() == Some('"') {
+            let label = quoted_in_json(&mut self.lexer)?;
+            return Ok(self.member(depth + 1)?.map(|value| Value::from_iter([(label, value)])));
+        }
+        if !self.is_at_end_of_object() {
+            self.expect(':')?;
+        }
+        if self.is_at_end_of_object() { Ok(None) } else { self.value(depth).map(Some) }
     }
 
     /// Parses a list after its opening bracket.

@@ -91,6 +91,7 @@ fn spellings_of_consul_have_its_meaning() {
         (r#"{"key": {"a": {"policy": "read"}}}} # end"#, READ, false),
         (r#"{"key": {"a": {"policy": "read"}}, "node": }"#, READ, false),
         (r#"{"key": [, {} {"\x61": {"policy": "re\141d"}},,]}"#, READ, false),
+        (r#"{"key" "a": {"policy": "read"}}"#, READ, false),
         (r#"{"note": "${", "key": {"a": {"policy": "read"}},}"#, READ, false),
     ] {
         assert_eq!(Rules::parse(text), Ok(Rules::parse(expected).unwrap()), "{text}");

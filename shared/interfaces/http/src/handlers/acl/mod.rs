@@ -316,7 +316,8 @@ fn id_to_delete(context: &Context, request: &Request, missing: &str) -> Result<U
     enabled(context)?;
     let id = named(&request.parameter, missing)?;
     in_primary(context)?;
-    uuid(id).map_err(|reason| Failure::BadRequest(format!("Invalid ID: {reason}")))
+    // No policy or role has the nil ID.
+    lookup_id(id).map(Option::unwrap_or_default).map_err(|reason| Failure::BadRequest(format!("Invalid ID: {reason}")))
 }
 
 pub(crate) async fn roles(context: &Context, request: &Request) -> Result<Answer, Failure> {

@@ -40,7 +40,7 @@ use lictor_consul_json::{
     login::{
         AuthMethodListRow, AuthMethodRow, BindingRuleRow, LoginBody, auth_method, binding_rule, login as login_body,
     },
-    lookup_id, uuid,
+    lookup_id,
 };
 use lictor_reads::Mode;
 
@@ -171,7 +171,10 @@ pub(crate) async fn change_rule(context: &Context, request: &Request) -> Result<
 
 fn rule_id(request: &Request) -> Result<Uuid, Failure> {
     let id = named(&request.parameter, "Missing binding rule ID")?;
-    uuid(id).map_err(|reason| Failure::BadRequest(format!("Invalid binding rule ID: {reason}")))
+    // No rule has the nil ID.
+    lookup_id(id)
+        .map(Option::unwrap_or_default)
+        .map_err(|reason| Failure::BadRequest(format!("Invalid binding rule ID: {reason}")))
 }
 
 async fn put_rule(

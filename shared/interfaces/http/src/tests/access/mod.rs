@@ -6,5 +6,6 @@ mod issuers;
 mod login;
 mod reach;
 mod rights;
+mod spellings;
 
 use super::*;

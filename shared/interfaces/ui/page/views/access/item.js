@@ -45,7 +45,7 @@ class Item extends Part {
 
   show() {
     const { kind, id } = this, data = this.#data, { title, word, id: key } = KINDS[kind];
-    const back = [to("access", kind), title], listed = data[kind]?.find((row) => row[key] === id);
+    const back = [to("access", kind), title], listed = data[kind]?.find((row) => row[key].toLowerCase() === id.toLowerCase());
     if (!listed) return [head(id, { back }), data[kind] ? empty(`This ${word} does not exist.`) : waiting()];
     const row = kind === "policies" || kind === "auth-methods" ? this.#detail ?? listed : listed;
     const users = data.uses(row, kind);
@@ -58,7 +58,7 @@ class Item extends Part {
     ];
   }
 
-  get #isOwn() { return this.id === this.#data.own?.AccessorID; }
+  get #isOwn() { return this.id.toLowerCase() === this.#data.own?.AccessorID?.toLowerCase(); }
 
   #actions(row, { tokens, roles, rules }) {
     const { kind } = this, data = this.#data;

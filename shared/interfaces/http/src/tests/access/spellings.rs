@@ -1,0 +1,114 @@
+//! IDs and policies in the unusual spellings that Consul accepts.
+
+use lictor_acl::{Level, Resource, Rights};
+use lictor_gossip::{Pool, PoolConfig};
+use lictor_registry::{
+    command::{AccessCommand, Named, Presence},
+    model::Policy,
+    state::AccessRow,
+};
+use serde_json::json;
+use uuid::Uuid;
+
+use super::{
+    login::{put, send, server, status_and_text},
+    *,
+};
+use crate::handlers::acl::unparsable_policies;
+
+const WITH_CAPITALS: &str = r#"key "app/secret" { policy = "Deny" }"#;
+
+/// Stores a policy without validation, as a restore does.
+fn store(server: &TestServer, name: &str, rules: &str) {
+    let policy = Policy { id: Uuid::new_v4(), name: name.into(), rules: rules.into(), ..Policy::default() };
+    let row = AccessRow::Policy(policy.into());
+    server.backend.apply(&Command::Access(AccessCommand::Put {
+        row,
+        named: Named::default(),
+        presence: Presence::Absent,
+    }));
+}
+
+async fn create(server: &TestServer, name: &str, rules: &str) -> (u16, String) {
+    status_and_text(&send(server, Method::PUT, "/v1/acl/policy", &json!({"Name": name, "Rules": rules})).await)
+}
+
+fn findings(server: &TestServer, rights: &Rights) -> Vec<String> {
+    let symptoms = unparsable_policies(&server.context, &server.context.reader.load(), rights);
+    symptoms.into_iter().map(|symptom| symptom.summary).collect()
+}
+
+#[tokio::test]
+async fn an_id_of_36_digits_is_unknown() {
+    let server = server().await;
+    for (method, path, expected) in [
+        (Method::GET, "session/info", 200),
+        (Method::PUT, "session/renew", 404),
+        (Method::PUT, "session/destroy", 200),
+        (Method::GET, "query", 404),
+        (Method::GET, "acl/token", 403),
+        (Method::GET, "acl/policy", 403),
+        (Method::GET, "acl/role", 404),
+        (Method::GET, "acl/binding-rule", 404),
+    ] {
+        for (id, expected) in [("1".repeat(36), expected), ("1".repeat(34), 500), ("x".repeat(36), 500)] {
+            let reply = send(&server, method.clone(), &format!("/v1/{path}/{id}"), &Value::Null).await;
+            assert_eq!(reply.status, expected, "{path}/{id}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_token_keeps_its_capitals_once_the_cluster_can_store_them() {
+    let server = server().await;
+    let early = put(&server, "/v1/acl/token", &json!({"AccessorID": "00000000-0000-A5A5-0000-000000000000"})).await;
+    assert_eq!(early["AccessorID"], "00000000-0000-a5a5-0000-000000000000");
+
+    server.raise_level();
+    let ids = ["A0000000-DEAD-beef-0000-00000000000F", "DEADBEEF-0000-0000-0000-000000000000"];
+    let path = format!("/v1/acl/token/{}", ids[0].to_lowercase());
+    for token in [
+        put(&server, "/v1/acl/token", &json!({"AccessorID": ids[0], "SecretID": ids[1]})).await,
+        put(&server, &path, &json!({"Description": "changed"})).await,
+        send(&server, Method::GET, &path, &Value::Null).await.json(),
+    ] {
+        assert_eq!([&token["AccessorID"], &token["SecretID"]], ids);
+    }
+}
+
+#[tokio::test]
+async fn an_unparsable_policy_denies_everything_and_is_named() {
+    let server = server().await;
+    store(&server, "app", r#"key_prefix "app/" { policy = "write" }"#);
+    store(&server, "broken", r#"key "app/secret" "b" "c" { policy = "deny" }"#);
+    let token = put(&server, "/v1/acl/token", &json!({"Policies": [{"Name": "app"}, {"Name": "broken"}]})).await;
+    let rights = server.context.authority.rights_of(token["AccessorID"].as_str().unwrap().parse().unwrap()).unwrap();
+    assert!(!rights.allow(Resource::Key, Level::Read, "app/secret"));
+
+    let reason = r#"Failed to parse ACL rules: key "app/secret": missing policy"#;
+    assert_eq!(
+        findings(&server, &Rights::all()),
+        [format!("The policy \"broken\" denies its tokens everything. {reason}")]
+    );
+    assert_eq!(findings(&server, &Rights::none()), ["Policies cannot be parsed"]);
+}
+
+#[tokio::test]
+async fn new_spellings_wait_until_no_older_agent_can_read_them() {
+    let server = server().await;
+    server.backend.apply(&Command::SetAutopilot { autopilot: Box::default(), expected: None });
+    let (status, text) = create(&server, "a", WITH_CAPITALS).await;
+    assert!(status == 500 && text.contains("to which the servers can return"), "{text}");
+    server.raise_level();
+    assert_eq!(create(&server, "a", WITH_CAPITALS).await.0, 200);
+    assert!(findings(&server, &Rights::all()).is_empty());
+
+    let tags = [("build".into(), "1.10.12:lictor-0.2.0".into())].into();
+    let older = PoolConfig { tags, ..PoolConfig::new("old", "127.0.0.1:0".parse().unwrap()) };
+    let older = Pool::start(older, &server.tasks).await.unwrap();
+    server.context.members.join(&[older.local_address()]).await.unwrap();
+    let (status, text) = create(&server, "b", WITH_CAPITALS).await;
+    assert!(status == 500 && text.contains("which old runs"), "{text}");
+    assert_eq!(create(&server, "b", &WITH_CAPITALS.to_lowercase()).await.0, 200);
+    assert_eq!(findings(&server, &Rights::all()), ["The policy \"a\" cannot be parsed by older agents, such as old"]);
+}
