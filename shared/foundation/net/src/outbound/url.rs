@@ -82,6 +82,13 @@ impl HttpUrl {
         !has_scheme(location, ":") && !location.starts_with("//")
     }
 
+    /// Whether a redirect's location has the scheme, the host and the port of this URL.
+    pub fn is_own_address(&self, location: &str) -> bool {
+        self.join(location).is_ok_and(|next| {
+            (next.is_secured(), next.host(), next.port) == (self.is_secured(), self.host(), self.port)
+        })
+    }
+
     /// Whether credentials for this URL's host may be sent to the host of `other`: the same
     /// host or a subdomain, as in Go's client.
     pub fn trusts(&self, other: &Self) -> bool {

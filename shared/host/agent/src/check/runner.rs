@@ -77,6 +77,12 @@ impl Runner {
         }
     }
 
+    /// Whether the labels or variables of a container declare this check.
+    pub(super) fn is_from_container(&self) -> bool {
+        let service = self.key.as_str().strip_prefix("service:");
+        service.is_some_and(|service| self.agent.inner.local().is_from_container(&Key::new(service)))
+    }
+
     /// Records a result.
     pub(super) fn record(&self, status: Status, output: &str) {
         self.agent.record(&self.key, self.run, status, output);

@@ -107,7 +107,8 @@ impl<'a> DeclaredCheck<'a> {
             self.options.entry("interval").or_insert(INTERVAL.into());
         }
         if key == "http" {
-            // A redirect would let the container choose what the agent requests.
+            // A redirect would let the container choose what the agent requests. The agent still follows those to the
+            // same address and port.
             self.options.insert("disable_redirects".into(), true.into());
         }
         self.options.insert(key.into(), value.into());

@@ -54,18 +54,31 @@ impl CheckKind for Http {
     }
 
     fn run<'a>(&self, runner: &'a Runner) -> BoxFuture<'a, ()> {
-        Box::pin(runner.repeat_request(probe))
+        Box::pin(async move {
+            let in_container = runner.is_from_container();
+            let probe = async move |definition: &CheckDefinition, limit, outbound: &Outbound| {
+                probe(definition, in_container, limit, outbound).await
+            };
+            runner.repeat_request(probe).await;
+        })
     }
 }
 
 /// Sends the request of `definition`, follows redirects unless they are disabled,
 /// and judges the response, even if its body is not complete within `limit`.
-async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
+/// The check of a container follows those to its own address and port.
+async fn probe(
+    definition: &CheckDefinition,
+    in_container: bool,
+    limit: Duration,
+    outbound: &Outbound,
+) -> (Status, String) {
     let deadline = Instant::now() + limit;
     let answered = async {
         let (url, mut request) = Request::of(definition)?;
         let method = request.method.clone();
-        match timeout_at(deadline, request.send(!definition.disable_redirects, trust(definition), outbound)).await {
+        let follows = |location: &str| !definition.disable_redirects || (in_container && url.is_own_address(location));
+        match timeout_at(deadline, request.send(follows, trust(definition), outbound)).await {
             Ok(response) => Ok((format!("HTTP {method} {url}"), response?)),
             Err(_) => Err(request_timeout(&method, &url)),
         }
@@ -99,7 +112,7 @@ impl Request {
     /// Sends the request and follows redirects.
     async fn send(
         &mut self,
-        follows: bool,
+        follows: impl Fn(&str) -> bool,
         trust: Trust<'_>,
         outbound: &Outbound,
     ) -> Result<Response<Incoming>, String> {
@@ -107,7 +120,7 @@ impl Request {
         for _ in 0..=REDIRECTS_MAX {
             let Self { method, url, headers, body } = &*self;
             let response = outbound.request(method, url, headers, body.clone(), trust).await?;
-            let Some(location) = location(&response).filter(|_| follows) else { return Ok(response) };
+            let Some(location) = location(&response).filter(|location| follows(location)) else { return Ok(response) };
             self.follow(response.status(), &location, &first)?;
         }
         Err(request_error(&method, &self.url, &format_args!("stopped after {REDIRECTS_MAX} redirects")))

@@ -70,7 +70,7 @@ fn asks(url: String, headers: &[(&str, &str)]) -> CheckDefinition {
 }
 
 async fn run(definition: &CheckDefinition) -> (Status, String) {
-    probe(definition, LIMIT, &Outbound::default()).await
+    probe(definition, false, LIMIT, &Outbound::default()).await
 }
 
 #[tokio::test]
@@ -218,4 +218,20 @@ async fn the_end_of_a_body_is_kept() {
     let definition = CheckDefinition { output_max_size: 4, ..asks(format!("http://{address}/"), &[]) };
     let expected = format!("HTTP GET http://{address}/: 200 Well done Output: 6789");
     assert_eq!(run(&definition).await, (Status::Passing, expected));
+}
+
+#[tokio::test]
+async fn the_check_of_a_container_follows_redirects_only_to_itself() {
+    let (other, requests) = serve("127.0.0.1", |_| FINE.into()).await;
+    let answer = move |path: &str| match path {
+        "/app" => redirect(302, "/app/"),
+        "/away" => redirect(302, &format!("http://{other}/")),
+        _ => FINE.into(),
+    };
+    let (address, _) = serve("127.0.0.1", answer).await;
+    for (path, expected) in [("/app", Status::Passing), ("/away", Status::Critical)] {
+        let definition = CheckDefinition { disable_redirects: true, ..asks(format!("http://{address}{path}"), &[]) };
+        assert_eq!(probe(&definition, true, LIMIT, &Outbound::default()).await.0, expected, "{path}");
+    }
+    assert!(requests.lock().unwrap().is_empty());
 }
