@@ -32,6 +32,7 @@ use crate::{
     error::ConfigError,
     flags::AgentFlags,
     layer::{Field, if_default, settings},
+    origins::Given,
     stanzas::Stanzas,
 };
 
@@ -577,7 +578,7 @@ settings! {
     section DOCKER {
         /// Register the containers of this host by their labels.
         docker_enabled: Option<bool>, "docker.enabled", SWITCH, RELOAD, OFF;
-        /// The unix socket of Docker or Podman.
+        /// The unix socket of Docker or Podman, also for Docker checks.
         docker_socket: Option<PathBuf>, "docker.socket", PATH, RELOAD,
             words("that in `DOCKER_HOST`, otherwise `/var/run/docker.sock`");
         /// The token for registering the services of containers.
@@ -672,6 +673,7 @@ settings! {
     }
 
     others {
+        file: Option<PathBuf>,
         dev: Option<bool>,
         audit_enabled: Option<bool>,
         audit_path: Option<PathBuf>,

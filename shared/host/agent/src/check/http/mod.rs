@@ -38,17 +38,30 @@ impl CheckKind for Http {
     }
 
     fn run<'a>(&self, runner: &'a Runner) -> BoxFuture<'a, ()> {
-        Box::pin(runner.repeat_request(probe))
+        Box::pin(async move {
+            let in_container = runner.is_from_container();
+            let probe = async move |definition: &CheckDefinition, limit, outbound: &Outbound| {
+                probe(definition, in_container, limit, outbound).await
+            };
+            runner.repeat_request(probe).await;
+        })
     }
 }
 
 /// Sends the request of `definition`, follows redirects unless they are disabled,
 /// and judges the response, even if its body is not complete within `limit`.
-async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
+/// The check of a container follows those to its own address and port.
+async fn probe(
+    definition: &CheckDefinition,
+    in_container: bool,
+    limit: Duration,
+    outbound: &Outbound,
+) -> (Status, String) {
     let deadline = Instant::now() + limit;
     let answered = async {
         let request = request(definition)?;
-        let follows = |_: &str| !definition.disable_redirects;
+        let follows =
+            |location: &str| !definition.disable_redirects || (in_container && request.url.is_own_address(location));
         let response = outbound.request_following(&request, &follows, trust(definition));
         match timeout_at(deadline, response).await {
             Ok(response) => Ok((format!("HTTP {} {}", request.method, request.url), response?)),

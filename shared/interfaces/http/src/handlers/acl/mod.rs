@@ -8,6 +8,7 @@
 mod authorize;
 mod builtin;
 pub(crate) mod invitations;
+mod spellings;
 mod templates;
 mod tokens;
 
@@ -26,6 +27,7 @@ use uuid::Uuid;
 
 pub(crate) use self::{
     authorize::authorize,
+    spellings::unparsable_policies,
     templates::{preview, template, templates},
     tokens::{LIFE_MIN, change_token, create_token, delete_token, own_token, token, tokens},
 };
@@ -34,7 +36,7 @@ use lictor_consul_json::{
         FirstTokenRow, PolicyListRow, PolicyRow, ReplicationRow, RoleRow, TokenRow, policy as policy_body,
         role as role_body,
     },
-    uuid,
+    lookup_id, uuid,
 };
 use lictor_reads::Mode;
 
@@ -237,8 +239,8 @@ pub(crate) async fn policies(context: &Context, request: &Request) -> Result<Ans
 pub(crate) async fn policy(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
     let id = named(&request.parameter, "Missing policy ID")?;
-    uuid(id).map_err(|reason| Failure::Rejected(format!("failed acl policy lookup: {reason}")))?;
-    show_policy(context, request, |state| state.access_policy(Uuid::try_parse(id).ok()?)).await
+    let id = lookup_id(id).map_err(|reason| Failure::Rejected(format!("failed acl policy lookup: {reason}")))?;
+    show_policy(context, request, |state| state.access_policy(id?)).await
 }
 
 pub(crate) async fn policy_named(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -296,6 +298,7 @@ async fn put_policy(
     if !context.holds_keys() {
         return remote::fetch_once(context, request).await;
     }
+    spellings::check_portable(context, &policy).await?;
     let id = policy.id;
     let command = AccessCommand::Put { row: AccessRow::Policy(Arc::new(policy)), named: Named::default(), presence };
     write(context, request, command, |state, rows| Some(rows.value(&PolicyRow::new(state.access_policy(id)?)))).await
@@ -313,7 +316,8 @@ fn id_to_delete(context: &Context, request: &Request, missing: &str) -> Result<U
     enabled(context)?;
     let id = named(&request.parameter, missing)?;
     in_primary(context)?;
-    uuid(id).map_err(|reason| Failure::BadRequest(format!("Invalid ID: {reason}")))
+    // No policy or role has the nil ID.
+    lookup_id(id).map(Option::unwrap_or_default).map_err(|reason| Failure::BadRequest(format!("Invalid ID: {reason}")))
 }
 
 pub(crate) async fn roles(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -329,8 +333,8 @@ pub(crate) async fn roles(context: &Context, request: &Request) -> Result<Answer
 pub(crate) async fn role(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
     let id = named(&request.parameter, "Missing role ID")?;
-    let id = uuid(id).map_err(|reason| Failure::Rejected(format!("failed acl role lookup: {reason}")))?;
-    ask(context, request, |state, rows| match state.access_role(id) {
+    let id = lookup_id(id).map_err(|reason| Failure::Rejected(format!("failed acl role lookup: {reason}")))?;
+    ask(context, request, |state, rows| match id.and_then(|id| state.access_role(id)) {
         Some(role) => rows.value(&RoleRow::new(role, state)).into(),
         None => context.missing(AclObject::Role).into(),
     })

@@ -13,7 +13,7 @@ use lictor_base::{
 };
 use lictor_consul_json::{
     acl::{ExpandedTokenRow, TokenBody, TokenRow, token as token_body},
-    uuid,
+    lookup_id, uuid,
 };
 use lictor_reads::Mode;
 use lictor_registry::{
@@ -63,10 +63,10 @@ fn sees_secrets(rows: &Rows) -> bool {
 
 pub(crate) async fn token(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
-    let accessor = uuid(named(&request.parameter, "Missing token ID")?)
+    let accessor = lookup_id(named(&request.parameter, "Missing token ID")?)
         .map_err(|reason| Failure::Rejected(format!("failed acl token lookup: {reason}")))?;
     ask(context, request, |state, rows| {
-        let token = state.access_token(accessor).filter(|token| token.is_valid_at(Time::now()));
+        let token = accessor.and_then(|id| state.access_token(id)).filter(|token| token.is_valid_at(Time::now()));
         let Some(token) = token else { return context.missing(AclObject::Token).into() };
         show(context, request, token, state, rows, sees_secrets(rows))
     })
@@ -123,6 +123,7 @@ pub(crate) async fn create_token(context: &Context, request: &Request) -> Result
     if !context.holds_keys() {
         return remote::fetch_once(context, request).await;
     }
+    let token = token.at_level(context.reader.load().level());
     put_token(context, request, token, named, Presence::Absent).await
 }
 
@@ -149,6 +150,7 @@ fn made(body: TokenBody) -> Result<(AccessToken, Named), Failure> {
     }
     let secret = if body.secret.is_empty() { new_secret() } else { Secret::new(body.secret) };
     let token = AccessToken {
+        accessor_capitals: body.accessor_capitals,
         description: body.description,
         grants: body.grants,
         is_local: body.is_local,

@@ -40,7 +40,7 @@ use lictor_consul_json::{
     login::{
         AuthMethodListRow, AuthMethodRow, BindingRuleRow, LoginBody, auth_method, binding_rule, login as login_body,
     },
-    uuid,
+    lookup_id,
 };
 use lictor_reads::Mode;
 
@@ -136,9 +136,9 @@ pub(crate) async fn rules(context: &Context, request: &Request) -> Result<Answer
 
 pub(crate) async fn rule(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
-    let id = uuid(named(&request.parameter, "Missing binding rule ID")?)
+    let id = lookup_id(named(&request.parameter, "Missing binding rule ID")?)
         .map_err(|reason| Failure::Rejected(format!("failed acl binding rule lookup: {reason}")))?;
-    ask(context, request, |state, rows| match state.binding_rule(id) {
+    ask(context, request, |state, rows| match id.and_then(|id| state.binding_rule(id)) {
         Some(rule) => rows.value(&BindingRuleRow::new(rule)).into(),
         None => context.missing(AclObject::BindingRule).into(),
     })
@@ -171,7 +171,10 @@ pub(crate) async fn change_rule(context: &Context, request: &Request) -> Result<
 
 fn rule_id(request: &Request) -> Result<Uuid, Failure> {
     let id = named(&request.parameter, "Missing binding rule ID")?;
-    uuid(id).map_err(|reason| Failure::BadRequest(format!("Invalid binding rule ID: {reason}")))
+    // No rule has the nil ID.
+    lookup_id(id)
+        .map(Option::unwrap_or_default)
+        .map_err(|reason| Failure::BadRequest(format!("Invalid binding rule ID: {reason}")))
 }
 
 async fn put_rule(
