@@ -33,6 +33,9 @@ pub struct AccessToken {
     pub created_ns: u32,
     #[prost(uint32, tag = "13")]
     pub expires_ns: u32,
+    /// A bit for each character of the hyphenated accessor ID that is in upper case.
+    #[prost(uint64, tag = "14")]
+    pub accessor_capitals: u64,
 }
 /// The permissions of a token or a role.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1074,6 +1077,9 @@ pub struct TimelineHead {
     pub restored: ::core::option::Option<Mark>,
     #[prost(uint64, tag = "6")]
     pub last_event: u64,
+    /// No excluded key was deleted after this index.
+    #[prost(uint64, optional, tag = "7")]
+    pub excluded_deleted: ::core::option::Option<u64>,
 }
 /// Consecutive entries of one log, the newest first.
 #[derive(Clone, PartialEq, ::prost::Message)]

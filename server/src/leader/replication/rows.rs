@@ -7,8 +7,8 @@ use lictor_consul_json::{BodyError, acl, login};
 use lictor_registry::{
     fields::Strictness::Lenient,
     model::{
-        ANONYMOUS, ANONYMOUS_SECRET, AccessToken, AuthMethod, BindingRule, Index, MANAGEMENT_POLICY, Policy, Role,
-        Secret,
+        ANONYMOUS, ANONYMOUS_SECRET, AccessToken, AuthMethod, BindingRule, Capitals, Index, MANAGEMENT_POLICY, Policy,
+        Role, Secret,
     },
     state::{AccessRow, State},
 };
@@ -167,7 +167,7 @@ impl RowId {
         }
         let body = || row.to_string().into_bytes();
         Ok(match self {
-            Self::Policy(id) => unless_equal!(Policy, Policy, acl::policy(&body(), Lenient)?, state.access_policy(*id)),
+            Self::Policy(id) => unless_equal!(Policy, Policy, policy(row)?, state.access_policy(*id)),
             // A role contains the names of its policies next to their IDs. Only the IDs are used.
             Self::Role(id) => unless_equal!(Role, Role, acl::role(&body(), Lenient)?.0, state.access_role(*id)),
             Self::AuthMethod(name) => {
@@ -211,15 +211,26 @@ fn created(token: &Value) -> Time {
     parse_moment(text(token, "CreateTime")).unwrap_or_default()
 }
 
+/// Copies the rules even if they cannot be parsed. Without the policy, its tokens would escape its denials in this datacenter.
+fn policy(row: &Value) -> Result<Policy, RowError> {
+    let mut rest = row.clone();
+    if let Some(rules) = rest.get_mut("Rules") {
+        *rules = "".into();
+    }
+    Ok(Policy { rules: text(row, "Rules").into(), ..acl::policy(rest.to_string().as_bytes(), Lenient)? })
+}
+
 fn token(accessor: Uuid, row: &Value, state: &State) -> Result<AccessToken, RowError> {
-    Ok(AccessToken {
+    let token = AccessToken {
+        accessor_capitals: Capitals::of(text(row, "AccessorID")),
         description: text(row, "Description").into(),
         grants: acl::granted(row)?,
         auth_method: text(row, "AuthMethod").into(),
         expires: parse_moment(text(row, "ExpirationTime")),
         created: created(row),
         ..AccessToken::new(accessor, secret(accessor, row, state).ok_or(RowError::HiddenSecret)?)
-    })
+    };
+    Ok(token.at_level(state.level()))
 }
 
 /// The most that either datacenter knows of a token's secret. After a restore, the primary knows only the digest.
@@ -293,5 +304,12 @@ mod tests {
         assert_eq!(id.change(&listed(&token, true), &state).unwrap(), None);
         let changed = AccessToken { description: "other".into(), ..token };
         assert!(id.change(&listed(&changed, true), &state).unwrap().is_some());
+    }
+
+    #[test]
+    fn a_policy_that_cannot_be_parsed_is_copied() {
+        let row = serde_json::json!({"ID": ACCESSOR, "Name": "broken", "Rules": "key"});
+        let change = RowId::Policy(ACCESSOR).change(&row, &State::default()).unwrap();
+        assert!(matches!(change, Some(AccessRow::Policy(policy)) if policy.rules == "key"));
     }
 }

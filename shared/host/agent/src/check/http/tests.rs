@@ -5,10 +5,11 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use lictor_net::outbound::Stream;
 use smol_str::SmolStr;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpSocket, TcpStream},
+    net::{TcpListener, TcpSocket},
     sync::oneshot,
 };
 
@@ -40,13 +41,13 @@ async fn serve(ip: &str, answer: impl Fn(&str) -> String + Send + 'static) -> (S
 }
 
 /// Reads a request's head, and its body if the head has its length.
-async fn read_request(stream: &mut TcpStream) -> String {
+pub(super) async fn read_request(stream: &mut impl Stream) -> String {
     let mut request = String::new();
     loop {
         let mut piece = [0; 4096];
         let length = stream.read(&mut piece).await.unwrap();
         assert!(length > 0, "{request}");
-        request.push_str(std::str::from_utf8(&piece[..length]).unwrap());
+        request.push_str(&String::from_utf8_lossy(&piece[..length]));
         let Some((head, body)) = request.split_once("\r\n\r\n") else { continue };
         let length = head
             .to_ascii_lowercase()
@@ -59,7 +60,7 @@ async fn read_request(stream: &mut TcpStream) -> String {
     }
 }
 
-fn redirect(status: u16, location: &str) -> String {
+pub(super) fn redirect(status: u16, location: &str) -> String {
     format!("HTTP/1.1 {status} Moved\r\nLocation: {location}\r\nContent-Length: 0\r\n\r\n")
 }
 
@@ -70,7 +71,7 @@ fn asks(url: String, headers: &[(&str, &str)]) -> CheckDefinition {
 }
 
 async fn run(definition: &CheckDefinition) -> (Status, String) {
-    probe(definition, LIMIT, &Outbound::default()).await
+    probe(definition, false, LIMIT, &Outbound::default()).await
 }
 
 #[tokio::test]
@@ -218,4 +219,20 @@ async fn the_end_of_a_body_is_kept() {
     let definition = CheckDefinition { output_max_size: 4, ..asks(format!("http://{address}/"), &[]) };
     let expected = format!("HTTP GET http://{address}/: 200 Well done Output: 6789");
     assert_eq!(run(&definition).await, (Status::Passing, expected));
+}
+
+#[tokio::test]
+async fn the_check_of_a_container_follows_redirects_only_to_itself() {
+    let (other, requests) = serve("127.0.0.1", |_| FINE.into()).await;
+    let answer = move |path: &str| match path {
+        "/app" => redirect(302, "/app/"),
+        "/away" => redirect(302, &format!("http://{other}/")),
+        _ => FINE.into(),
+    };
+    let (address, _) = serve("127.0.0.1", answer).await;
+    for (path, expected) in [("/app", Status::Passing), ("/away", Status::Critical)] {
+        let definition = CheckDefinition { disable_redirects: true, ..asks(format!("http://{address}{path}"), &[]) };
+        assert_eq!(probe(&definition, true, LIMIT, &Outbound::default()).await.0, expected, "{path}");
+    }
+    assert!(requests.lock().unwrap().is_empty());
 }
