@@ -1,7 +1,8 @@
 //! Saves the registry as an archive (`save`), and restores it from one (`restore`). Before a restore, `warnings` looks for
 //! signs of a wrong archive, `previous` keeps the current state, and `hosts` the tokens of hosts. The leader
-//! also saves archives at regular times (`scheduled`).
+//! also saves archives at regular times (`scheduled`), in a directory or a `bucket`.
 
+pub mod bucket;
 mod hosts;
 mod initial_tokens;
 mod previous;

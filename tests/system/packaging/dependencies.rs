@@ -46,7 +46,10 @@ const LONGEST_CHAIN: usize = 9;
 fn crates_that_are_never_linked() {
     for (package, unwanted) in [
         ("lictor", vec!["lictor-features", "lictor-test-support"]),
-        ("lictor-sidecar", vec!["openraft", "redb", "lictor-server", "opentelemetry-proto", "pprof", "backtrace"]),
+        (
+            "lictor-sidecar",
+            vec!["openraft", "redb", "object_store", "lictor-server", "opentelemetry-proto", "pprof", "backtrace"],
+        ),
         ("lictor-server", vec!["lictor-sidecar", "lictor-linear", "lictor-test-support", "turmoil"]),
         ("lictor-proto", vec!["openraft", "redb"]),
         ("lictor-client", vec!["lictor-base", "lictor-registry", "lictor-grpc", "openraft"]),

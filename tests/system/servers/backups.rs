@@ -3,7 +3,7 @@
 use std::{fs, path::Path, time::Duration};
 
 use lictor_tests::{
-    agent::Agent, child, cluster::Cluster, doctor, http, installed, ports, process::Process, tier, wait,
+    agent::Agent, binary, child, cluster::Cluster, doctor, http, installed, ports, process::Process, tier, wait,
 };
 use serde_json::json;
 use tempfile::TempDir;
@@ -71,8 +71,12 @@ fn a_directory_keeps_the_last_backups_through_a_failure_and_a_change_of_the_lead
 
 /// SeaweedFS with the bucket `safe`. Returns the ports of S3, and of the same files without authentication.
 fn start_s3(weed: &Path, home: &Path) -> (Process, u16, u16) {
-    let key = json!({"accessKey": "lictor", "secretKey": "right"});
-    let identities = json!({"identities": [{"name": "lictor", "credentials": [key], "actions": ["Admin"]}]});
+    let identity = |(name, action): (&str, &str)| {
+        let key = json!({"accessKey": name, "secretKey": "right"});
+        json!({"name": name, "credentials": [key], "actions": [action]})
+    };
+    let identities = [("lictor", "Admin"), ("writer", "Write"), ("reader", "Read")].map(identity);
+    let identities = json!({"identities": identities});
     fs::write(home.join("s3.json"), identities.to_string()).unwrap();
     let (s3, files, mut command) = (ports::free(), ports::free(), child::command(weed));
     command.current_dir(home).args([
@@ -140,4 +144,48 @@ fn a_bucket_gets_backups_in_parts_and_only_with_the_right_key() {
     assert!(newest.len() > 8 << 20, "{}", newest.len());
     fs::write(home.path().join("newest.snap"), newest).unwrap();
     assert_eq!(restored(&home.path().join("newest.snap"), "saved"), "in a bucket");
+}
+
+#[tier(programs)]
+#[test]
+fn one_key_may_only_write_backups_and_another_restores_them() {
+    let Some(weed) = installed::find_or("weed", "conda-forge: seaweedfs") else { return };
+    let home = TempDir::new().unwrap();
+    let (_s3, port, _) = start_s3(&weed, home.path());
+    let endpoint = format!("http://127.0.0.1:{port}");
+    let folder = "s3://safe/a+b &ü%/";
+    let start = |path: &str, retain: usize| {
+        let s3 = format!(r#"endpoint = "{endpoint}" access_key_id = "writer" secret_access_key = "right""#);
+        let backup = format!(r#"-hcl=backup {{ interval = "1s" retain = {retain} path = "{path}" s3 {{ {s3} }} }}"#);
+        Cluster::init_with(&binary::path("lictor"), 1, 0, |agent| agent.argument(&backup))
+    };
+
+    let rotating = start("s3://safe/rotating", 1);
+    wait_for_new_backup(&rotating.servers[0]);
+    doctor::wait_for(&rotating.servers[0], &[("warning backup", "Old backups cannot be removed")]);
+    drop(rotating);
+
+    let cluster = start(folder, 0);
+    let server = &cluster.servers[0];
+    server.http().put("/v1/kv/saved", &json!("in a bucket")).unwrap();
+    wait_for_new_backup(server);
+    assert!(!server.log().contains("AccessDenied"), "{}", server.log());
+
+    let snapshot = |command: &str, key: &str, name: &str| {
+        let mut command = cluster.files().admin(&["snapshot", command, &format!("{folder}{name}")]);
+        command.env("AWS_ENDPOINT_URL", &endpoint).env("AWS_REGION", "us-east-1");
+        let output = command.env("AWS_ACCESS_KEY_ID", key).env("AWS_SECRET_ACCESS_KEY", "right").output().unwrap();
+        if output.status.success() { Ok(()) } else { Err(String::from_utf8(output.stderr).unwrap()) }
+    };
+    let listed = snapshot("restore", "lictor", "").unwrap_err();
+    let newest = listed.split_whitespace().last().unwrap();
+    server.http().put("/v1/kv/saved", &json!("later")).unwrap();
+    for (key, name, expected) in [("writer", newest, "403: AccessDenied"), ("lictor", "typo", "404: NoSuchKey")] {
+        let error = snapshot("restore", key, name).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+    for command in ["inspect", "decode", "restore"] {
+        assert_eq!(snapshot(command, "reader", newest), Ok(()));
+    }
+    assert_eq!(server.http().json("/v1/kv/saved?raw"), Ok(json!("in a bucket")));
 }

@@ -3,7 +3,6 @@
 use std::{
     fs::File,
     io::{self, BufReader, BufWriter, Write},
-    path::PathBuf,
     process::ExitCode,
 };
 
@@ -17,7 +16,7 @@ use lictor_consul_json::{
 use lictor_registry::state::Record;
 use serde_json::{Value, json};
 
-use super::read;
+use super::{read, source::SourceFlags};
 
 const EXAMPLES: &str = "\
 Each line is an object with Type and Data. The output contains values of keys, and may contain secrets.
@@ -30,20 +29,20 @@ Example:
 #[derive(Args, Debug)]
 #[command(after_long_help = EXAMPLES)]
 pub struct DecodeFlags {
-    /// File created by `snapshot save` of Lictor or Consul
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    #[command(flatten)]
+    source: SourceFlags,
 }
 
 /// Verifies the file, and then prints its rows.
 ///
 /// # Errors The file is not a valid snapshot, or `out` cannot be written to.
-pub fn run(flags: &DecodeFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let unreadable = |error| anyhow!("Error reading snapshot: {} {error}", flags.file.display());
-    let manifest = read(&flags.file, |_| {}).map_err(unreadable)?;
+pub async fn run(flags: &DecodeFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+    let local = flags.source.fetch().await?;
+    let unreadable = |error| anyhow!("Error reading snapshot: {} {error}", flags.source);
+    let manifest = read(local.path(), |_| {}).map_err(unreadable)?;
     let (datacenter, mut out) = (manifest.origin().unwrap_or_default(), BufWriter::new(out));
     let mut written = writeln!(out, "{}", json!({"Type": "SnapshotHeader", "Data": {"LastIndex": manifest.index}}));
-    let printed = lictor_archive::read(BufReader::new(File::open(&flags.file)?), |entry| {
+    let printed = lictor_archive::read(BufReader::new(File::open(local.path())?), |entry| {
         for record in &entry.records {
             if written.is_ok() {
                 written = writeln!(out, "{}", json!({"Type": entry.kind, "Data": data(record, datacenter)}));

@@ -1,13 +1,13 @@
 //! `lictor snapshot extract`: prints keys of a file of Lictor or Consul in the format of `kv export`. Sends no request to an agent.
 
-use std::{io, path::PathBuf, process::ExitCode};
+use std::{io, process::ExitCode};
 
 use anyhow::{anyhow, ensure};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::Args;
 use lictor_registry::state::Record;
 
-use super::read;
+use super::{read, source::SourceFlags};
 use crate::commands::kv::export_format::{self, Exported};
 
 const EXAMPLES: &str = "\
@@ -22,18 +22,20 @@ pub struct ExtractFlags {
     /// Prefix of the keys; -kv= selects all
     #[arg(long, value_name = "PREFIX", required = true)]
     kv: String,
-    /// File created by `snapshot save` of Lictor or Consul
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    #[command(flatten)]
+    source: SourceFlags,
 }
 
 /// Verifies the file, and then prints the keys.
 ///
 /// # Errors
 /// The file is not a valid snapshot or has no such key, or `out` cannot be written to.
-pub fn run(flags: &ExtractFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let (prefix, file, mut keys) = (flags.kv.strip_prefix('/').unwrap_or(&flags.kv), flags.file.display(), Vec::new());
-    let verified = read(&flags.file, |entry| {
+pub async fn run(flags: &ExtractFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+    let local = flags.source.fetch().await?;
+    let prefix = flags.kv.strip_prefix('/').unwrap_or(&flags.kv);
+    let file = &flags.source;
+    let mut keys = Vec::new();
+    let verified = read(local.path(), |entry| {
         keys.extend(entry.records.iter().filter_map(|record| match record {
             Record::Key(row) if row.key.starts_with(prefix) => {
                 Some(Exported { key: row.key.to_string(), flags: row.flags, value: BASE64_STANDARD.encode(&row.value) })

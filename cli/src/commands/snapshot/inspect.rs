@@ -1,7 +1,7 @@
 //! `lictor snapshot inspect`: verifies a file of Lictor or Consul and summarizes its content. Sends no request to an
 //! agent.
 
-use std::{collections::BTreeMap, io, path::PathBuf, process::ExitCode};
+use std::{collections::BTreeMap, io, process::ExitCode};
 
 use anyhow::anyhow;
 use clap::Args;
@@ -13,7 +13,7 @@ use lictor_terminal::{
 };
 use serde::Serialize;
 
-use super::read;
+use super::{read, source::SourceFlags};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -26,9 +26,8 @@ Examples:
 #[derive(Args, Debug, Default)]
 #[command(after_long_help = EXAMPLES)]
 pub struct InspectFlags {
-    /// File created by `snapshot save` of Lictor or Consul
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    #[command(flatten)]
+    source: SourceFlags,
     /// Also print the size of the keys by prefix
     #[arg(long)]
     kvdetails: bool,
@@ -102,9 +101,10 @@ impl Tally {
 /// Verifies the file and prints the summary.
 ///
 /// # Errors The file is not a valid snapshot.
-pub fn run(flags: &InspectFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+pub async fn run(flags: &InspectFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+    let local = flags.source.fetch().await?;
     let (mut kinds, mut keys) = (Tally::default(), Tally::default());
-    let manifest = read(&flags.file, |entry| {
+    let manifest = read(local.path(), |entry| {
         kinds.add(&entry.kind, entry.bytes);
         if let [Record::Key(row)] = &entry.records[..]
             && flags.kvdetails
@@ -113,7 +113,7 @@ pub fn run(flags: &InspectFlags, out: &mut impl io::Write) -> anyhow::Result<Exi
             keys.add(prefix(&row.key, flags.kvdepth), entry.bytes);
         }
     });
-    let manifest = manifest.map_err(|error| anyhow!("Error reading snapshot: {} {error}", flags.file.display()))?;
+    let manifest = manifest.map_err(|error| anyhow!("Error reading snapshot: {} {error}", flags.source))?;
     let report = Report::new(manifest, kinds.sorted(), keys.sorted());
     if flags.format.is_json() {
         write!(out, "{}", json(&report)?)?;

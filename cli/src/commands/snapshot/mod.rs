@@ -6,6 +6,7 @@ mod inspect;
 mod notices;
 mod restore;
 mod save;
+mod source;
 
 use std::{
     fs::File,
@@ -43,9 +44,9 @@ pub async fn run(command: SnapshotCommand, out: &mut impl io::Write) -> anyhow::
     match command {
         SnapshotCommand::Save(flags) => save::run(flags, out).await,
         SnapshotCommand::Restore(flags) => restore::run(flags, out).await,
-        SnapshotCommand::Inspect(flags) => inspect::run(&flags, out),
-        SnapshotCommand::Decode(flags) => decode::run(&flags, out),
-        SnapshotCommand::Extract(flags) => extract::run(&flags, out),
+        SnapshotCommand::Inspect(flags) => inspect::run(&flags, out).await,
+        SnapshotCommand::Decode(flags) => decode::run(&flags, out).await,
+        SnapshotCommand::Extract(flags) => extract::run(&flags, out).await,
     }
 }
 

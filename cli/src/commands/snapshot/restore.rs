@@ -1,11 +1,6 @@
 //! `lictor snapshot restore`: replaces the registry with the content of a file.
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-    process::ExitCode,
-    thread,
-};
+use std::{io, path::Path, process::ExitCode, thread};
 
 use anyhow::Context;
 use clap::Args;
@@ -16,14 +11,13 @@ use lictor_api_client::{
 use lictor_archive::UnusedRecords;
 use tokio::fs::File;
 
-use super::{TRANSFER_LIMIT, notices, read};
+use super::{TRANSFER_LIMIT, notices, read, source::SourceFlags};
 
 /// Flags of `snapshot restore`.
 #[derive(Args, Debug, Default)]
 pub struct RestoreFlags {
-    /// File created by `snapshot save` of Lictor or Consul
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    #[command(flatten)]
+    source: SourceFlags,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -33,11 +27,12 @@ pub struct RestoreFlags {
 /// # Errors The file cannot be read or is invalid, or the request fails.
 pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let agent = target::agent(&flags.http)?.with_limit(TRANSFER_LIMIT);
-    let file = File::open(&flags.file).await;
-    let file = file.with_context(|| format!("Error opening snapshot file {}", flags.file.display()))?;
+    let local = flags.source.fetch().await?;
+    let file = File::open(local.path()).await;
+    let file = file.with_context(|| format!("Error opening snapshot file {}", flags.source))?;
     let query = Query::new("/v1/snapshot").in_datacenter(&flags.http);
     // Read the file while the servers verify it. If they reject it, the thread ends with the process.
-    let reading = thread::spawn(move || unused(&flags.file));
+    let reading = thread::spawn(move || unused(local.path()));
     let answer = agent.put_file(query.as_str(), file).await.context("Error restoring snapshot")?;
     writeln!(out, "Restored snapshot")?;
     notices::print(&answer.headers);

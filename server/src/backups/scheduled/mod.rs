@@ -1,13 +1,13 @@
 //! Backups by the leader: it saves an archive at regular times, and removes the oldest ones.
 //!
 //! The files are the only record. A new leader lists them, and continues the schedule where they end. If it has a directory of its own,
-//! it therefore takes a backup at once.
+//! or may not list the bucket, it therefore takes a backup at once.
 
 mod names;
 mod space;
 mod store;
 
-use std::{sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use lictor_base::{
     backoff::Backoff,
@@ -15,7 +15,7 @@ use lictor_base::{
     tasks::Tasks,
     time::{Time, moment},
 };
-use lictor_config::{Backup, Config};
+use lictor_config::{Backup, BackupPlace, Config};
 use lictor_doctor::{Kind, Notices, Symptom};
 use lictor_telemetry::metrics::{BACKUP_INTERVAL, LAST_BACKUP};
 use tokio::time::{Instant, sleep, timeout};
@@ -73,9 +73,18 @@ struct Schedule {
     fitting: Option<usize>,
 }
 
+/// The step that has failed, with the reason.
+enum Failure {
+    Backup(String),
+    /// The newest backup is recent, but older ones cannot be listed or removed.
+    Cleanup(String),
+}
+
 impl Schedule {
     async fn run(mut self) {
-        let (mut due, mut retries, mut logged) = (Instant::now(), Backoff::new(RETRY.0, RETRY.1), None);
+        let mut due = Instant::now();
+        let mut retries = Backoff::new(RETRY.0, RETRY.1);
+        let mut logged: Option<(mem::Discriminant<Failure>, Instant)> = None;
         loop {
             sleep(PAUSE).await;
             self.watch_space().await;
@@ -89,11 +98,16 @@ impl Schedule {
             }
             let names = Names::new(&self.archives.datacenter, cluster);
             let outcome = timeout(LIMIT, self.catch_up(&names)).await;
-            let failure = outcome.unwrap_or_else(|_| Err(format!("not finished within {}", show(LIMIT)))).err();
-            let pause = if let Some(error) = &failure {
-                if logged.is_none_or(|at: Instant| at.elapsed() >= self.settings.interval.max(RETRY.1)) {
-                    tracing::error!(error, "backup failed");
-                    logged = Some(Instant::now());
+            let failure =
+                outcome.unwrap_or_else(|_| Err(Failure::Backup(format!("not finished within {}", show(LIMIT))))).err();
+            let pause = if let Some(failure) = &failure {
+                let step = mem::discriminant(failure);
+                if logged.is_none_or(|(last, at)| last != step || at.elapsed() >= self.settings.interval.max(RETRY.1)) {
+                    match failure {
+                        Failure::Backup(error) => tracing::error!(error, "backup failed"),
+                        Failure::Cleanup(error) => tracing::warn!(error, "cannot remove old backups"),
+                    }
+                    logged = Some((step, Instant::now()));
                 }
                 retries.pause().min(self.settings.interval)
             } else {
@@ -102,7 +116,10 @@ impl Schedule {
                 self.settings.interval.saturating_sub(self.age())
             };
             due = Instant::now() + pause;
-            let symptom = failure.map(|error| self.symptom(&error));
+            let symptom = failure.map(|failure| match failure {
+                Failure::Backup(error) => self.symptom(&error),
+                Failure::Cleanup(error) => failed_cleanup(error),
+            });
             self.notices.set(Kind::Backup, symptom.or_else(|| self.fitting.map(lack_of_space)));
         }
     }
@@ -119,29 +136,54 @@ impl Schedule {
             && let Ok(files) = self.store.list(&names.start).await
             && let Err(error) = self.make_room(&names, &mut names.times(&files, Time::now())).await
         {
-            tracing::debug!(error, "cannot remove old backups");
+            tracing::debug!(error, "cannot make room for the registry");
         }
     }
 
     /// Takes a backup if one is due, and removes those beyond `retain`.
-    async fn catch_up(&mut self, names: &Names) -> Result<(), String> {
-        let mut times = names.times(&self.store.list(&names.start).await?, Time::now());
+    async fn catch_up(&mut self, names: &Names) -> Result<(), Failure> {
+        let files = match (self.store.list(&names.start).await, &self.settings.place) {
+            (Ok(files), _) => files,
+            (Err(error), BackupPlace::Directory(_)) => return Err(Failure::Backup(error)),
+            (Err(error), BackupPlace::Bucket(_)) => return self.catch_up_without_list(names, error).await,
+        };
+        let mut times = names.times(&files, Time::now());
         self.note(times.last().copied());
+
         // Before the backup too, because it may need that space. A failure is reported after the backup.
         let _ = self.prune(names, &mut times).await;
-        if self.age() >= self.settings.interval {
-            // A leader that has been replaced must not save an old state under a new time.
-            let index = self.archives.consensus.read_index().await.map_err(|error| error.to_string())?;
-            self.archives.reader.reach(index).await;
-            let (time, state) = (Time(Time::now().0 / 1000 * 1000), self.archives.reader.base_with_keys());
-            let (file, index) = (names.of(time), state.index().0);
-            self.store.add(&file, self.archives.manifest(), state).await?;
-            tracing::info!(file, index, "backup written");
+        if let Some(time) = self.save_if_due(names).await.map_err(Failure::Backup)? {
             times.retain(|earlier| *earlier < time);
             times.push(time);
-            self.note(Some(time));
         }
-        self.prune(names, &mut times).await
+        self.prune(names, &mut times).await.map_err(Failure::Cleanup)
+    }
+
+    /// Continues from the newest backup that this server knows, because the bucket's key may be allowed only to write.
+    async fn catch_up_without_list(&mut self, names: &Names, list_error: String) -> Result<(), Failure> {
+        // The clock may have been set back.
+        self.note(self.newest.filter(|time| *time <= Time::now()));
+        self.save_if_due(names).await.map_err(Failure::Backup)?;
+        if self.settings.retain.is_some() { Err(Failure::Cleanup(list_error)) } else { Ok(()) }
+    }
+
+    /// Returns the time of the new backup.
+    async fn save_if_due(&mut self, names: &Names) -> Result<Option<Time>, String> {
+        if self.age() < self.settings.interval {
+            return Ok(None);
+        }
+        // A leader that has been replaced must not save an old state under a new time.
+        let index = self.archives.consensus.read_index().await.map_err(|error| error.to_string())?;
+        self.archives.reader.reach(index).await;
+
+        let time = Time(Time::now().0 / 1000 * 1000);
+        let state = self.archives.reader.base_with_keys();
+        let file = names.of(time);
+        let index = state.index().0;
+        self.store.add(&file, self.archives.manifest(), state).await?;
+        tracing::info!(file, index, "backup written");
+        self.note(Some(time));
+        Ok(Some(time))
     }
 
     async fn prune(&mut self, names: &Names, times: &mut Vec<Time>) -> Result<(), String> {
@@ -188,6 +230,11 @@ impl Schedule {
         };
         symptom.with(format!("{error}; the last good one: {}", self.newest.map_or_else(|| "none known".into(), moment)))
     }
+}
+
+fn failed_cleanup(error: String) -> Symptom {
+    let remedy = "Remove the cause that the leader names, or set backup.retain to 0";
+    Symptom::warning(Kind::Backup, "Old backups cannot be removed", remedy).with(error)
 }
 
 fn lack_of_space(fitting: usize) -> Symptom {

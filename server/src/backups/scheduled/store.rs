@@ -10,12 +10,12 @@ use std::{
 
 use lictor_archive::Manifest;
 use lictor_base::{durable_files, query, reason::system_reason, tasks::detached};
-use lictor_cloud_join::Bucket;
 use lictor_config::{BackupPlace, Config};
 use lictor_registry::state::State;
 use lictor_telemetry::host;
 
 use super::space::Space;
+use crate::backups::bucket::Bucket;
 
 /// A backup leaves a tenth of the data directory's disk free, or this many bytes: a server stops when that disk is full.
 const RESERVE_BYTES: u64 = 1 << 30;
@@ -40,7 +40,7 @@ impl Store {
         let (directory, bucket) = match place {
             BackupPlace::Directory(directory) => (directory.clone(), None),
             BackupPlace::Bucket(settings) => {
-                let bucket = Bucket::open(settings, &|name| env::var(name).ok())?;
+                let bucket = Bucket::open(settings, &|name| env::var(name).ok()).map_err(|error| error.to_string())?;
                 (data_dir.clone().unwrap_or_else(env::temp_dir), Some(bucket))
             }
         };
@@ -67,7 +67,10 @@ impl Store {
             on_disk(self.unfinished.clone(), move |path| write(path, manifest, &state, data_dir.as_deref())).await?;
             let unfinished = self.unfinished.clone();
             match &self.bucket {
-                Some(bucket) => bucket.put(name, &unfinished).await.map_err(|error| error.to_string()),
+                Some(bucket) => {
+                    let file = on_disk(unfinished, |path| fs::File::open(path)).await?;
+                    bucket.put(name, tokio::fs::File::from_std(file)).await.map_err(|error| error.to_string())
+                }
                 None => on_disk(self.directory.join(name), move |path| durable_files::rename(&unfinished, path)).await,
             }
         };

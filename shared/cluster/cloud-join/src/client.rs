@@ -38,7 +38,7 @@ const THROTTLED: [&str; 4] = ["RequestLimitExceeded", "Throttling", "Throttled",
 /// Sends the requests of providers. It is created without I/O.
 #[derive(Clone)]
 pub struct Client {
-    outbound: Arc<Outbound>,
+    pub(super) outbound: Arc<Outbound>,
     accepts_any_certificate: bool,
     /// The expected name in certificates; empty: the host.
     server_name: String,
@@ -213,20 +213,26 @@ pub fn reason(body: &str) -> String {
         let nested = || body.as_object()?.values().find_map(|fault| fault.get("message")?.as_str());
         direct.or_else(nested).map(str::to_owned)
     };
-    let element = |name: &str| {
-        let (_, rest) = body.split_once(&format!("<{name}>"))?;
-        rest.split_once(&format!("</{name}>")).map(|(text, _)| text)
-    };
-    let in_xml = || Some(format!("{}: {}", element("Code")?, element("Message")?));
+    let in_xml = || Some(format!("{}: {}", xml_element(body, "Code")?, xml_element(body, "Message")?));
     let message = in_json().or_else(in_xml).unwrap_or_default();
     let message = message.split("Trace ID:").next().unwrap_or_default();
     let words = message.split_whitespace().collect::<Vec<_>>().join(" ");
     words.chars().take(REASON_MAX).collect()
 }
 
+/// The text of the first element with this name in an error response, which need not be valid XML.
+pub fn xml_element<'a>(body: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = body.split_once(&format!("<{name}>"))?;
+    rest.split_once(&format!("</{name}>")).map(|(text, _)| text)
+}
+
 /// Hides the values of the request's headers.
 fn hidden(reason: String, headers: &[(HeaderName, String)]) -> String {
     let secrets = headers.iter().filter(|(name, _)| name != CONTENT_TYPE);
-    let words = secrets.filter_map(|(_, value)| value.split_whitespace().last()).filter(|word| word.len() > 7);
-    words.fold(reason, |reason, word| reason.replace(word, HIDDEN))
+    without_secrets(reason, secrets.filter_map(|(_, value)| value.split_whitespace().last()))
+}
+
+/// Hides secrets in a text, except those so short that they may be a part of ordinary words.
+pub fn without_secrets<'a>(text: String, secrets: impl Iterator<Item = &'a str>) -> String {
+    secrets.filter(|secret| secret.len() > 7).fold(text, |text, secret| text.replace(secret, HIDDEN))
 }

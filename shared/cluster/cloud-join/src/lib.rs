@@ -6,7 +6,7 @@
 //! To add a provider, implement `Provider` in a new file, and add a row to `KINDS`. A test then requires its keys
 //! in `docs/src/operations/cloud-discovery.md`.
 //!
-//! A [`Bucket`] of S3 stores backups, with the same credentials as `provider=aws`.
+//! [`BucketAccess`] finds the bucket for backups, with the same credentials as `provider=aws`.
 
 mod arguments;
 mod aws;
@@ -20,6 +20,7 @@ mod mdns;
 #[cfg(test)]
 mod mock;
 mod openstack;
+mod pem;
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -28,8 +29,11 @@ use lictor_base::suggestion::nearest;
 
 use self::arguments::Arguments;
 pub use self::{
-    aws::s3::{Bucket, BucketSettings},
-    client::Client,
+    aws::{
+        bucket::{AddressingStyle, BucketAccess, BucketSession, BucketSettings, Encryption},
+        credentials::Credentials as AwsCredentials,
+    },
+    client::{Client, reason as error_reason, xml_element},
 };
 
 /// Time limit of a lookup with all its requests, pages and retries.

@@ -1,5 +1,5 @@
 //! Finds AWS credentials, in the order of AWS's own clients: the arguments, environment variables, the role of a
-//! Kubernetes service account, the shared credentials file, the container's role, the instance's role. They are read
+//! Kubernetes service account, a profile in the shared files, the container's role, the instance's role. They are read
 //! again for each lookup.
 
 use std::path::{Path, PathBuf};
@@ -9,10 +9,11 @@ use lictor_base::query;
 use roxmltree::Document;
 use serde::Deserialize;
 
-use super::super::{
+use super::profile::Profile;
+use crate::{
     DiscoveryError,
     arguments::Arguments,
-    client::{Client, Request, reason},
+    client::{Client, Request, reason, without_secrets},
 };
 
 /// The metadata service of an instance without IPv4.
@@ -32,14 +33,21 @@ pub struct Credentials {
     pub session_token: Option<String>,
 }
 
+impl Credentials {
+    /// Hides the secrets in a response.
+    #[must_use]
+    pub fn hide(&self, text: &str) -> String {
+        without_secrets(text.into(), self.session_token.as_deref().into_iter().chain([self.secret_key.as_str()]))
+    }
+}
+
 /// Where to look for credentials.
 pub struct CredentialSources {
     /// From the arguments or the environment.
     given: Option<Credentials>,
     /// A role, and the file with the token of the Kubernetes service account that may assume it.
     web_identity: Option<(String, PathBuf)>,
-    /// The shared credentials file, and the section to use.
-    file: Option<(PathBuf, String)>,
+    pub profile: Profile,
     /// The address for the credentials of a container's role.
     container: Option<Container>,
     metadata: Option<MetadataSource>,
@@ -72,9 +80,6 @@ impl CredentialSources {
             pair(variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY"), variable("AWS_SESSION_TOKEN"))
         });
         let web_identity = variable("AWS_ROLE_ARN").zip(variable("AWS_WEB_IDENTITY_TOKEN_FILE").map(PathBuf::from));
-        let home = || Some(PathBuf::from(variable("HOME")?).join(".aws/credentials"));
-        let file = variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from).or_else(home);
-        let section = variable("AWS_PROFILE").unwrap_or_else(|| "default".into());
         let relative = variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI").map(ContainerUrl::Relative);
         let full = || variable("AWS_CONTAINER_CREDENTIALS_FULL_URI").map(ContainerUrl::Full);
         let container = relative.or_else(full).map(|url| Container {
@@ -85,7 +90,7 @@ impl CredentialSources {
         let metadata = MetadataSource::of(arguments);
         arguments.hide(given.as_ref().map(|credentials| &credentials.secret_key));
         arguments.hide(given.as_ref().and_then(|credentials| credentials.session_token.as_ref()));
-        Ok(Self { given, web_identity, file: file.map(|file| (file, section)), container, metadata })
+        Ok(Self { given, web_identity, profile: Profile::of(arguments), container, metadata })
     }
 
     /// Returns the first credentials found.
@@ -96,23 +101,24 @@ impl CredentialSources {
         if let Some((role, token)) = &self.web_identity {
             return assume(role, &read(token).await?, client, region).await;
         }
-        if let Some((path, section)) = &self.file {
-            let text = tokio::fs::read_to_string(path).await.unwrap_or_default();
-            if let Some(found) = of_section(&text, section) {
-                return Ok(found);
-            }
+        if let Some(found) = self.profile.credentials().await? {
+            return Ok(found);
         }
         if let Some(container) = &self.container {
             return container.credentials(client).await;
         }
         let Some(source) = &self.metadata else {
-            return Err("no AWS credentials (add access_key_id and secret_access_key)".to_owned().into());
+            let remedy =
+                "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or an agent's access_key_id and secret_access_key";
+            return Err(format!("no AWS credentials ({remedy})").into());
         };
         let roles = "/latest/meta-data/iam/security-credentials/";
         let metadata = source.open(client).await;
         // The status is 404 if the instance has no role.
         let role = metadata.get(roles).await;
-        let role = role.map_err(|DiscoveryError(error)| format!("{error} (attach an IAM role to the instance)"))?;
+        let role = role.map_err(|DiscoveryError(error)| {
+            format!("no AWS access key is set, and no role was found: {error} (attach an IAM role to the instance)")
+        })?;
         let role = role.lines().next().unwrap_or_default();
         let credentials = metadata.get(&format!("{roles}{role}")).await?;
         serde_json::from_str(&credentials).map_err(|error| {
@@ -207,20 +213,4 @@ impl Metadata<'_> {
             }
         }
     }
-}
-
-/// Reads a section of a shared credentials file.
-fn of_section(text: &str, section: &str) -> Option<Credentials> {
-    let header = format!("[{section}]");
-    let lines = text.lines().map(str::trim).skip_while(|line| *line != header).skip(1);
-    let lines: Vec<&str> = lines.take_while(|line| !line.starts_with('[')).collect();
-    let value = |wanted: &str| {
-        let mut pairs = lines.iter().filter_map(|line| line.split_once('='));
-        pairs.find(|(key, _)| key.trim() == wanted).map(|(_, value)| value.trim().to_owned())
-    };
-    Some(Credentials {
-        key_id: value("aws_access_key_id")?,
-        secret_key: value("aws_secret_access_key")?,
-        session_token: value("aws_session_token"),
-    })
 }

@@ -1,28 +1,33 @@
 //! `provider=aws`: the addresses of running EC2 instances or ECS tasks with a tag.
 
-mod credentials;
+pub mod bucket;
+pub mod credentials;
 mod ec2;
 mod ecs;
-pub mod s3;
+mod profile;
 mod signature;
 #[cfg(test)]
 mod tests;
 
+use std::path::{Path, PathBuf};
+
 use async_trait::async_trait;
 use http::{Method, Uri};
 use lictor_base::time::Time;
+use lictor_net::outbound::Outbound;
 use serde::Deserialize;
 
 use self::{
     credentials::{CredentialSources, Credentials, MetadataSource},
     ec2::AddressType,
     ecs::Tasks,
-    signature::{Signable, digest},
+    signature::Signable,
 };
 use super::{
     DiscoveryError, Provider,
     arguments::Arguments,
     client::{Client, REQUEST_LIMIT, Reply, Request},
+    pem,
 };
 
 pub const KEYS: [&str; 11] = [
@@ -46,6 +51,7 @@ pub struct Aws {
     region: Region,
     endpoint: Option<String>,
     credentials: CredentialSources,
+    ca_bundle: Option<PathBuf>,
 }
 
 struct Tag {
@@ -86,6 +92,7 @@ impl Aws {
             region,
             endpoint: arguments.get("endpoint"),
             credentials: CredentialSources::open(arguments)?,
+            ca_bundle: ca_bundle(arguments),
         })
     }
 }
@@ -93,6 +100,7 @@ impl Aws {
 #[async_trait]
 impl Provider for Aws {
     async fn addresses(&self, client: &Client) -> Result<Vec<String>, DiscoveryError> {
+        let client = &trusting(client, self.ca_bundle.as_deref()).await?;
         let region = self.region.find(client).await?;
         let credentials = self.credentials.find(client, &region).await?;
         let service = match self.members {
@@ -108,12 +116,29 @@ impl Provider for Aws {
     }
 }
 
+/// The file with the CAs that replace those of the system.
+fn ca_bundle(arguments: &Arguments<'_>) -> Option<PathBuf> {
+    arguments.variable("AWS_CA_BUNDLE").map(PathBuf::from)
+}
+
+/// The same client, which trusts only the CAs of the bundle if there is one.
+async fn trusting(client: &Client, ca_bundle: Option<&Path>) -> Result<Client, DiscoveryError> {
+    let Some(path) = ca_bundle else { return Ok(client.clone()) };
+    let roots = pem::read(path).await.and_then(|text| pem::roots(&text));
+    let roots = roots.map_err(|error| format!("AWS_CA_BUNDLE: {error}"))?;
+    Ok(client.with_tls(Some(Outbound::trusting(roots)), false))
+}
+
 impl Region {
     fn open(arguments: &Arguments<'_>) -> Result<Self, String> {
         let region = arguments.get("region").or_else(|| arguments.variable("AWS_REGION")).map(Region::Known);
-        let of_task = || arguments.variable("ECS_CONTAINER_METADATA_URI_V4").map(Region::OfTask);
-        let of_instance = || MetadataSource::of(arguments).map(Region::OfInstance);
-        region.or_else(of_task).or_else(of_instance).ok_or_else(|| "region is missing (add region=REGION)".into())
+        region.or_else(|| Self::of_host(arguments)).ok_or_else(|| "region is missing (add region=REGION)".into())
+    }
+
+    /// The region of this task or instance; `None` if no metadata service may be asked.
+    fn of_host(arguments: &Arguments<'_>) -> Option<Self> {
+        let of_task = arguments.variable("ECS_CONTAINER_METADATA_URI_V4").map(Region::OfTask);
+        of_task.or_else(|| MetadataSource::of(arguments).map(Region::OfInstance))
     }
 
     async fn find(&self, client: &Client) -> Result<String, DiscoveryError> {
@@ -154,10 +179,8 @@ impl Api<'_> {
         let host = uri.authority().map_or("", |authority| authority.as_str());
         let headers = [("content-type", content_type), ("host", host)];
         let headers: Vec<_> = headers.into_iter().chain(target.map(|target| ("x-amz-target", target))).collect();
-        let (region, service) = (self.region.as_str(), self.service);
-        let (method, body_digest) = (&Method::POST, &digest(body));
         let signable =
-            Signable { method, target: "/", region, service, time: Time::now(), headers: &headers, body_digest };
+            Signable { region: &self.region, service: self.service, time: Time::now(), headers: &headers, body };
         let request = Request::new(Method::POST, &self.url, body.to_owned().into(), REQUEST_LIMIT);
         self.client.send(&signable.sign(request, &self.credentials)).await
     }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use http::{HeaderName, Method, header::AUTHORIZATION};
+use http::{HeaderName, header::AUTHORIZATION};
 use lictor_base::time::{Time, moment};
 use ring::{digest, hmac};
 
@@ -11,19 +11,15 @@ use crate::client::Request;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
-/// A request to a service.
+/// A POST request to the path `/` of a service.
 pub struct Signable<'a> {
-    pub method: &'a Method,
-    /// As it is sent, with all but unreserved characters encoded. Each parameter has `=`, and they are sorted.
-    pub target: &'a str,
     pub region: &'a str,
     /// The service's name in signatures, such as `ec2`.
     pub service: &'a str,
     pub time: Time,
     /// The headers to sign, with names in lower case. The headers of the signature itself are added.
     pub headers: &'a [(&'static str, &'a str)],
-    /// The [`digest`] of the body.
-    pub body_digest: &'a str,
+    pub body: &'a str,
 }
 
 impl Signable<'_> {
@@ -57,8 +53,7 @@ impl Signable<'_> {
         let names: Vec<&str> = headers.iter().map(|(name, _)| *name).collect();
         let names = names.join(";");
         let lines: String = headers.iter().map(|(name, value)| format!("{name}:{}\n", value.trim())).collect();
-        let (path, query) = self.target.split_once('?').unwrap_or((self.target, ""));
-        let request = format!("{}\n{path}\n{query}\n{lines}\n{names}\n{}", self.method, self.body_digest);
+        let request = format!("POST\n/\n\n{lines}\n{names}\n{}", digest(self.body));
         let text = format!("{ALGORITHM}\n{date}\n{scope}\n{}", digest(&request));
         let first = format!("AWS4{}", credentials.secret_key);
         let key = scope.split('/').fold(first.into_bytes(), |key, part| sign(&key, part));
@@ -73,7 +68,7 @@ fn sign(key: &[u8], text: &str) -> Vec<u8> {
 }
 
 /// The SHA-256 in hexadecimal digits.
-pub fn digest(bytes: impl AsRef<[u8]>) -> String {
+fn digest(bytes: impl AsRef<[u8]>) -> String {
     hex(digest::digest(&digest::SHA256, bytes.as_ref()).as_ref())
 }
 
@@ -105,9 +100,7 @@ mod tests {
             (&[form, host], "Param1=value1", "ff11897932ad3f4e8b18135d722051e5ac45fc38421b1da7b9d196a0fe09473a"),
         ] {
             let time = parse_moment("2015-08-30T12:36:00Z").unwrap();
-            let (method, body_digest) = (&Method::POST, &digest(body));
-            let request =
-                Signable { method, target: "/", region: "us-east-1", service: "service", time, headers, body_digest };
+            let request = Signable { region: "us-east-1", service: "service", time, headers, body };
             assert_eq!(request.date(), "20150830T123600Z");
             let signed = request.authorization(&credentials);
             let scope = "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/service/aws4_request, ";

@@ -1,12 +1,14 @@
 //! A mock server with the responses of the APIs of EC2, ECS and STS, and of the metadata services.
 
-use std::fs;
+use std::{fs, sync::Arc};
 
+use rustls::{ServerConfig, crypto::ring};
 use serde_json::{Value, json};
 
 use crate::{
     Source,
     mock::{Mock, Received, Scripted, ok, source},
+    pem,
 };
 
 const ENTRY: &str = "provider=aws tag_key=role tag_value=\"lictor server\" region=eu-west-1";
@@ -199,10 +201,30 @@ async fn sources_of_credentials() {
     }
     let disabled = [("AWS_EC2_METADATA_DISABLED", "true")];
     let error = mock.addresses(ENTRY, &disabled).await.unwrap_err().to_string();
-    assert_eq!(error, "no AWS credentials (add access_key_id and secret_access_key)");
+    let remedy = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or an agent's access_key_id and secret_access_key";
+    assert_eq!(error, format!("no AWS credentials ({remedy})"));
     let entry = "provider=aws tag_key=a tag_value=b";
     let (_, error) = Source::parse(entry, &|name| (name == disabled[0].0).then(|| "true".into())).unwrap_err();
     assert_eq!(error, "region is missing (add region=REGION)");
+}
+
+#[tokio::test]
+async fn a_bundle_names_the_trusted_authorities() {
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let key = pem::key(own.signing_key.serialize_pem().as_bytes()).unwrap();
+    let tls = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let tls = tls.with_single_cert(vec![own.cert.der().clone()], key).unwrap();
+    let mock = Mock::start_tls(tls, |_| page(&[&[1]], "")).await;
+    let entry = format!("{ENTRY} {KEYS}");
+    mock.addresses(&entry, &[]).await.unwrap_err();
+
+    let bundle = tempfile::NamedTempFile::new().unwrap();
+    let variables = [("AWS_CA_BUNDLE", bundle.path().to_str().unwrap())];
+    let error = mock.addresses(&entry, &variables).await.unwrap_err().to_string();
+    assert_eq!(error, "AWS_CA_BUNDLE: no usable CA certificate");
+    fs::write(&bundle, own.cert.pem()).unwrap();
+    assert_eq!(mock.addresses(&entry, &variables).await.unwrap(), ["10.0.0.1"]);
 }
 
 #[tokio::test]

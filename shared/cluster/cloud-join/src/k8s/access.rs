@@ -5,15 +5,12 @@ use std::path::{Path, PathBuf};
 
 use http::header::AUTHORIZATION;
 use lictor_net::outbound::Outbound;
-use rustls::{
-    RootCertStore,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-};
 
 use super::{
     super::{
         DiscoveryError,
         client::{Client, Reply, Request},
+        pem::{read, roots},
     },
     kubeconfig::Kubeconfig,
 };
@@ -78,27 +75,4 @@ impl Access {
 /// The `Authorization` header for the token in a file.
 pub fn bearer(file: &[u8]) -> String {
     format!("Bearer {}", String::from_utf8_lossy(file).trim())
-}
-
-/// Reads a file.
-pub async fn read(path: &Path) -> Result<Vec<u8>, DiscoveryError> {
-    tokio::fs::read(path).await.map_err(|error| format!("cannot read {}: {error}", path.display()).into())
-}
-
-/// Parses the certificates of trusted CAs.
-pub fn roots(pem: &[u8]) -> Result<RootCertStore, DiscoveryError> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates(pem)?);
-    if roots.is_empty() { Err("no usable CA certificate".to_owned().into()) } else { Ok(roots) }
-}
-
-/// Parses certificates.
-pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, DiscoveryError> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    found.map_err(|error| format!("invalid certificate: {error}").into())
-}
-
-/// Parses a private key.
-pub fn key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, DiscoveryError> {
-    PrivateKeyDer::from_pem_slice(pem).map_err(|error| format!("invalid private key: {error}").into())
 }

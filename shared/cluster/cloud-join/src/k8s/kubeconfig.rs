@@ -10,8 +10,12 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::{
-    super::{DiscoveryError, client::Client},
-    access::{ApiServer, bearer, certificates, key, read, roots},
+    super::{
+        DiscoveryError,
+        client::Client,
+        pem::{certificates, key, read, roots},
+    },
+    access::{ApiServer, bearer},
 };
 
 /// The used fields of a kubeconfig file.

@@ -7,11 +7,11 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedKey, IsCa, Issuer, Key
 use rustls::{ServerConfig, crypto::ring, server::WebPkiClientVerifier};
 use serde_json::{Value, json};
 
-use super::access::{key, roots};
 use crate::{
     client::Client,
     endpoints::Endpoints,
     mock::{Mock, ok, source},
+    pem::{key, roots},
 };
 
 /// A file as `kubectl config` writes it.

@@ -559,9 +559,18 @@ settings! {
         backup_path: Option<SmolStr>, "backup.path", PATH_TEXT, RESTART, words("`backups` in `data_dir`");
         /// The URL of a service that is compatible with S3.
         backup_endpoint: Option<SmolStr>, "backup.s3.endpoint", TEXT.shown("URL", "\"http://127.0.0.7\""), RESTART, words("AWS");
-        /// The bucket's region.
+        /// The bucket's region. If the service names another one, that is used.
         backup_region: Option<SmolStr>, "backup.s3.region", TEXT, RESTART,
-            words("`AWS_REGION`; else `us-east-1` with an `endpoint`, and the instance's region without");
+            words("`AWS_REGION`, `AWS_DEFAULT_REGION` or the profile's; else `us-east-1` with an `endpoint`, and the instance's region without");
+        /// Where requests name the bucket: `HOST/BUCKET`, or with `virtual`, `BUCKET.HOST`.
+        backup_addressing_style: Option<SmolStr>, "backup.s3.addressing_style",
+            TEXT.shown("`path` or `virtual`", "\"virtual\""), RESTART, words("`path`");
+        /// How the service encrypts the backups.
+        backup_encryption: Option<SmolStr>, "backup.s3.server_side_encryption",
+            TEXT.shown("`AES256`, `aws:kms` or `aws:kms:dsse`", "\"AES256\""), RESTART,
+            words("`aws:kms` with a `kms_key_id`; otherwise the bucket's default");
+        /// The ID, ARN or alias of the KMS key for that.
+        backup_kms_key_id: Option<SmolStr>, "backup.s3.kms_key_id", TEXT, RESTART, words("the service's own key");
         /// The ID of an access key.
         backup_key_id: Option<SmolStr>, "backup.s3.access_key_id", TEXT, RESTART,
             words("as for [`provider=aws`](operations/cloud-discovery.md)");

@@ -1,0 +1,104 @@
+//! The snapshot that a command reads: a local file, or a file in a bucket, which is downloaded first.
+
+use std::{
+    env, fmt,
+    os::fd::AsRawFd,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, anyhow};
+use clap::Args;
+use lictor_net::outbound::without_passwords;
+use lictor_server::backups::bucket::{AddressingStyle, Bucket, BucketError, BucketSettings};
+use tokio::fs::File;
+
+/// How many files of a folder an error names.
+const SUGGESTIONS: usize = 10;
+
+/// Where a snapshot is. `Display` gives its name for messages.
+#[derive(Args, Debug, Default)]
+pub struct SourceFlags {
+    /// File created by `snapshot save` of Lictor or Consul, or s3://BUCKET/FOLDER/FILE
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Service that is compatible with S3; default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or AWS
+    #[arg(long, value_name = "URL")]
+    s3_endpoint: Option<String>,
+    /// Region of the bucket; default: AWS_REGION
+    #[arg(long, value_name = "REGION")]
+    s3_region: Option<String>,
+    /// Where requests name the bucket: path (the default) or virtual
+    #[arg(long, value_name = "STYLE")]
+    s3_addressing_style: Option<AddressingStyle>,
+}
+
+/// A snapshot on this host.
+pub struct LocalFile {
+    path: PathBuf,
+    /// A download has no name in any directory, so an interrupted command leaves no secrets behind.
+    _download: Option<File>,
+}
+
+impl LocalFile {
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+}
+
+impl SourceFlags {
+    /// Downloads the snapshot if it is in a bucket.
+    pub async fn fetch(&self) -> anyhow::Result<LocalFile> {
+        let Some(place) = self.file.to_str().and_then(|text| text.strip_prefix("s3://")) else {
+            return Ok(LocalFile { path: self.file.clone(), _download: None });
+        };
+        let file = self.download(place).await.with_context(|| format!("Error downloading snapshot {self}"))?;
+        Ok(LocalFile { path: format!("/proc/self/fd/{}", file.as_raw_fd()).into(), _download: Some(file) })
+    }
+
+    /// `place` is `BUCKET/FOLDER/FILE`.
+    async fn download(&self, place: &str) -> anyhow::Result<File> {
+        let (folder, name) = place.rsplit_once('/').unwrap_or((place, ""));
+        let bucket = self.open(folder)?;
+        if name.is_empty() {
+            return Err(anyhow!("it is a folder; {}", suggestions(bucket.list("").await?)));
+        }
+
+        let no_room = || format!("cannot write to {} (set TMPDIR to another directory)", env::temp_dir().display());
+        let mut file = File::from_std(tempfile::tempfile().with_context(no_room)?);
+        match bucket.get(name, &mut file).await {
+            Ok(()) => Ok(file),
+            Err(BucketError::LocalFile(reason)) => Err(anyhow!(reason).context(no_room())),
+            Err(error) if error.is_missing_file() => Err(anyhow!("{error} (end a folder with / to see its files)")),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn open(&self, folder: &str) -> Result<Bucket, BucketError> {
+        let variable = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
+        let in_environment = || variable("AWS_ENDPOINT_URL_S3").or_else(|| variable("AWS_ENDPOINT_URL"));
+        let settings = BucketSettings {
+            url: format!("s3://{folder}"),
+            endpoint: self.s3_endpoint.clone().or_else(in_environment),
+            region: self.s3_region.clone(),
+            addressing_style: self.s3_addressing_style.unwrap_or_default(),
+            ..BucketSettings::default()
+        };
+        Bucket::open(&settings, &variable)
+    }
+}
+
+impl fmt::Display for SourceFlags {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&without_passwords(&self.file.to_string_lossy()))
+    }
+}
+
+/// Names the last files of a folder. None is chosen for the user, because the newest backup may be that of an empty cluster.
+fn suggestions(mut names: Vec<String>) -> String {
+    if names.is_empty() {
+        return "it has no files".into();
+    }
+    names.sort_unstable();
+    let last = &names[names.len().saturating_sub(SUGGESTIONS)..];
+    format!("add the name of a file. The last {} of {}:\n  {}", last.len(), names.len(), last.join("\n  "))
+}
