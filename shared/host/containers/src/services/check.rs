@@ -1,7 +1,9 @@
 //! The check that a container declares. Images bring their own labels, so these are not trusted: a check runs no command,
 //! and its target is a port of the container.
 
-use lictor_base::boolean;
+use std::time::Duration;
+
+use lictor_base::{boolean, duration};
 use serde_json::{Map, Value};
 
 use super::{
@@ -11,6 +13,8 @@ use super::{
 
 /// Registrator's default.
 const INTERVAL: &str = "10s";
+/// An image must not keep the agent busy.
+const MIN_INTERVAL: Duration = Duration::from_millis(100);
 const KINDS: [(&str, Kind); 5] =
     [("http", Kind::Http), ("https", Kind::Https), ("tcp", Kind::Tcp), ("grpc", Kind::Grpc), ("ttl", Kind::Ttl)];
 /// The keys that mean the same as in a configuration file.
@@ -60,6 +64,8 @@ impl<'a> DeclaredCheck<'a> {
             return Err(format!("{written}: a container cannot make the agent run a command (use HEALTHCHECK)"));
         } else if key == "port" {
             self.port = Some(Port::from_label(written, value)?);
+        } else if key == "interval" && duration::parse(value).is_ok_and(|time| !time.is_zero() && time < MIN_INTERVAL) {
+            self.options.insert(key.into(), duration::show(MIN_INTERVAL).into());
         } else if OPTIONS.contains(&key) {
             self.options.insert(key.into(), value.into());
         } else {

@@ -84,6 +84,7 @@ fn checks_go_to_the_container() {
         ("lictor.check.http=/up?a=b", " http=http://10.0.0.1:8080/up?a=b 10s"),
         ("lictor.check.https=/ lictor.check.tls_skip_verify=true", " http=https://10.0.0.1:8080/ 10s"),
         ("lictor.check.tcp=true lictor.check.interval=2s", " tcp=10.0.0.1:8080 2s"),
+        ("lictor.check.tcp=true lictor.check.interval=1ns", " tcp=10.0.0.1:8080 100ms"),
         ("lictor.check.tcp=false", ""),
         ("lictor.check.grpc=1 lictor.check.port=9090", " grpc=172.17.0.2:9090 10s"),
         ("lictor.check.ttl=30s lictor.check.interval=1s", " ttl= 30s"),
