@@ -61,7 +61,7 @@ pub fn parse_with_repeats(text: &str) -> Result<Map<String, Value>, SyntaxError>
     parser::Parser::new(text, Repeats::AllCount).body()
 }
 
-/// As [`parse_with_repeats`], and accepts the mistakes that HCL 1's own parser overlooks, unless that parser loses a value by them.
+/// As [`parse_with_repeats`], and accepts the common mistakes that HCL 1's own parser overlooks, unless that parser loses a value by them.
 ///
 /// # Errors
 /// As [`parse`].

@@ -65,7 +65,10 @@ impl<'a> Parser<'a> {
         let mut object = Map::new();
         while !matches!(self.peek()?, Token::End | Token::Sign('}' | ']' | '[' | '{' | '=' | ',')) {
             let (key, value) = self.item(depth)?;
-            self.repeats.put(&mut object, key, value);
+            // HCL has no null: it stands for a missing value.
+            if !value.is_null() {
+                self.repeats.put(&mut object, key, value);
+            }
             if *self.peek()? == Token::Sign(',') {
                 self.take()?;
             }

@@ -108,7 +108,7 @@ fn check<'a>(variables: &OfPort<'_, 'a>) -> Result<DeclaredCheck<'a>, String> {
     let mut kinds = CHECK_KINDS.into_iter().filter_map(|kind| Some((kind, variables.get(&*format!("check_{kind}"))?)));
     let selected = kinds.find(|(kind, variable)| !matches!(*kind, "tcp" | "grpc") || is_on(variable.value));
     let Some((kind, variable)) = selected else { return Ok(check) };
-    let value = match kind {
+    let value: &str = match kind {
         "http" | "https" if !variable.value.starts_with('/') => &format!("/{}", variable.value),
         "tcp" | "grpc" => "true",
         _ => variable.value,

@@ -277,7 +277,7 @@ impl State {
 
     fn delete_key(&mut self, key: &SmolStr, operation: KeyOperation, changes: &mut Changes) {
         let Some(old) = self.key(key) else { return };
-        self.note_deletion(&Scope { key: key.clone(), is_prefix: false });
+        self.note_deletion(&Scope::key(key.clone()));
         self.record_key(key, operation, Some(old.clone()), changes);
         self.keys.rows.remove(key, self.index);
         if let Some(session) = old.session {
