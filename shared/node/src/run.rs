@@ -87,8 +87,8 @@ pub async fn run(
         tokio::select! {
             asked = signals.next() => match asked {
                 ReceivedSignal::Reload => drop(running.reload(&notifier)),
-                ReceivedSignal::Interrupt => break Ended::Requested { leave: !running.config.skip_leave_on_interrupt, answer: None },
-                ReceivedSignal::Terminate => break Ended::Requested { leave: running.config.leave_on_terminate, answer: None },
+                ReceivedSignal::Interrupt => break Ended::Requested { leave: !running.configs.current.skip_leave_on_interrupt, answer: None },
+                ReceivedSignal::Terminate => break Ended::Requested { leave: running.configs.current.leave_on_terminate, answer: None },
                 ReceivedSignal::Restart => break Ended::Restart,
             },
             request = requests.recv() => match request {
@@ -100,7 +100,7 @@ pub async fn run(
                 Some(Request::Leave(answer)) => break Ended::Requested { leave: true, answer: Some(answer) },
                 None => break Ended::Failed("no channel is left to control this agent".into()),
             },
-            () = files.next(&running.flags, &running.config), if running.config.values.auto_reload_config => {
+            () = files.next(&running.configs.flags, &running.configs.current), if running.configs.current.values.auto_reload_config => {
                 tracing::info!("a file has changed (auto_reload_config)");
                 drop(running.reload(&notifier));
             }
@@ -138,12 +138,17 @@ enum Ended {
     Failed(String),
 }
 
-struct Running<R> {
+/// The configuration of a running node.
+struct Configs {
     flags: AgentFlags,
-    /// The configuration at startup, for settings that cannot change at runtime.
+    /// As at startup, for settings that cannot change at runtime.
     started: Arc<Config>,
-    /// The configuration as last loaded.
-    config: Arc<Config>,
+    /// As last loaded.
+    current: Arc<Config>,
+}
+
+struct Running<R> {
+    configs: Configs,
     level: Level,
     role: R,
     tls: Arc<Tls>,
@@ -228,23 +233,8 @@ async fn start<R: Role>(
     sockets.serve(&config, &context, interface, &tls, &responder, &groups.requests);
     Examiner { config: config.clone(), context, tls: tls.clone(), dns: dns.clone(), notices, link }
         .start(R::CONNECTION_PROBE, &tasks);
-    let started = config.clone();
-    Ok(Running {
-        flags,
-        started,
-        config,
-        level,
-        role,
-        tls,
-        authority,
-        pool,
-        wan,
-        agent,
-        containers,
-        dns,
-        watches,
-        groups,
-    })
+    let configs = Configs { flags, started: config.clone(), current: config };
+    Ok(Running { configs, level, role, tls, authority, pool, wan, agent, containers, dns, watches, groups })
 }
 
 /// Starts the recursors and the local names, which the agent's own lookups may need from now on.
@@ -402,10 +392,11 @@ impl<R: Role> Running<R> {
     }
 
     fn read_again(&mut self) -> Result<(), String> {
-        let result = Config::load(&self.flags).map_err(|error| error.to_string()).and_then(|new| {
+        let result = Config::load(&self.configs.flags).map_err(|error| error.to_string()).and_then(|new| {
             let certificates = self.tls.read(&new.tls).map_err(|error| error.to_string())?;
             let tokens = own_tokens(&new).map_err(|error| error.to_string())?;
-            let dns = LoadedSettings::read(self.started.dns.reloaded(&new.dns)).map_err(|error| error.to_string())?;
+            let dns =
+                LoadedSettings::read(self.configs.started.dns.reloaded(&new.dns)).map_err(|error| error.to_string())?;
             self.agent.load_files(&new.services, &new.checks).map_err(|error| error.to_string())?;
             self.tls.take(certificates);
             self.dns.apply(dns);
@@ -418,12 +409,12 @@ impl<R: Role> Running<R> {
                 self.agent.set_docker_socket(new.docker.socket.clone());
                 self.containers.set(new.docker.clone());
                 self.level.set(&new.log.level);
-                for setting in needs_restart(&self.started, &new) {
+                for setting in needs_restart(&self.configs.started, &new) {
                     tracing::warn!(setting, "changed setting requires a restart");
                 }
                 new.log_warnings();
-                self.config = Arc::new(new);
-                self.role.reload(&self.config);
+                self.configs.current = Arc::new(new);
+                self.role.reload(&self.configs.current);
                 tracing::info!("configuration reloaded");
                 Ok(())
             }
@@ -483,7 +474,7 @@ impl<R: Role> Running<R> {
             tracing::warn!(limit = ?DRAIN, "some tasks did not stop in time");
         }
         if left {
-            rejoin_addresses::set_aside(&self.started);
+            rejoin_addresses::set_aside(&self.configs.started);
         }
         self.role.stop().await;
         tracing::info!("stopped");
