@@ -69,6 +69,12 @@ fn silent_names_and_servers_fail_no_other_check() {
         add_check(host, name, web.port);
         wait::until(name, WITHIN, || passes(host, name));
     }
+
+    fs::write(host.directory().join("resolv.conf"), "nameserver 127.0.0.51\n").unwrap();
+    wait::until("a closed port is no timeout", WITHIN, || {
+        let state = passes(host, "web").err().unwrap_or_default();
+        wait::ensure(state.contains("name server 127.0.0.51") && state.contains("refused"), || state.clone())
+    });
 }
 
 #[test]

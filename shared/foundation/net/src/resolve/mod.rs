@@ -20,6 +20,7 @@ use hickory_resolver::{
     net::NetError,
     proto::rr::{RData, RecordType},
 };
+use tokio::net::UdpSocket;
 
 use self::host_files::HostFiles;
 pub use self::{
@@ -106,6 +107,14 @@ async fn srv_targets(name: &str, port: Option<u16>) -> Result<Vec<SocketAddr>, R
         }
     };
     merged(join_all(records.into_iter().map(resolve)).await)
+}
+
+/// A socket with a random port, which receives only from `server`.
+pub async fn connected_socket(server: SocketAddr) -> io::Result<UdpSocket> {
+    let any: IpAddr = if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).await?;
+    socket.connect(server).await?;
+    Ok(socket)
 }
 
 /// The items of all results. Without any, the error that says most.

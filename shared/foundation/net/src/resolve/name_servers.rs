@@ -4,6 +4,7 @@
 //! libraries do, and would give a silent first server all the time.
 
 use std::{
+    io,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -22,10 +23,12 @@ use hickory_resolver::{
 };
 use tokio::time::{sleep, timeout};
 
-use super::{DNS_PORT, MAX_RECORDS, ResolveError, listed_servers, merged, own_dns};
+use super::{DNS_PORT, MAX_RECORDS, ResolveError, connected_socket, listed_servers, merged, own_dns};
 
 /// How long a server may be silent before the next server is asked, too.
 const HEAD_START: Duration = Duration::from_secs(2);
+/// How long a server may be silent before its port is tested.
+const PORT_TEST_AFTER: Duration = Duration::from_millis(100);
 /// The bounds for `options timeout`. The upper one is that of the C library.
 const MIN_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_TIMEOUT: Duration = Duration::from_secs(30);
@@ -119,14 +122,27 @@ impl NameServers {
     }
 
     async fn exchange(&self, server: IpAddr, request: DnsRequest) -> Result<DnsResponse, NetError> {
-        if let Some(own) = own_dns::at(SocketAddr::new(server, DNS_PORT)) {
-            let response = own.answer(request.to_vec()?).await.ok_or(NetError::Timeout)?;
+        let address = SocketAddr::new(server, DNS_PORT);
+        let packet = request.to_vec()?;
+        if let Some(own) = own_dns::at(address) {
+            let response = own.answer(packet).await.ok_or(NetError::Timeout)?;
             return Ok(DnsError::from_response(DnsResponse::from_buffer(response)?)?);
         }
         let config = [NameServerConfig::udp_and_tcp(server)];
         let pool = NameServerPool::from_config(config, self.context.clone(), TokioRuntimeProvider::new());
-        pool.send(request).first_answer().await
+        tokio::select! {
+            response = pool.send(request).first_answer() => response,
+            Err(error) = test_port(address, &packet) => Err(error.into()),
+        }
     }
+}
+
+/// Fails if the server's port is closed. Only a connected socket learns that, and those of the library are not connected.
+async fn test_port(server: SocketAddr, query: &[u8]) -> io::Result<()> {
+    sleep(PORT_TEST_AFTER).await;
+    let socket = connected_socket(server).await?;
+    socket.send(query).await?;
+    socket.recv(&mut [0]).await.map(drop)
 }
 
 #[cfg(test)]

@@ -3,10 +3,11 @@
 
 use std::{
     io::{self, ErrorKind},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::SocketAddr,
     time::Duration,
 };
 
+use lictor_net::resolve::connected_socket;
 use tokio::{net::UdpSocket, time::timeout};
 
 use super::{
@@ -21,13 +22,7 @@ const RESPONSE_BYTES: usize = 8192;
 
 /// Sends a query and one retry. Takes at most `limit`.
 pub(super) async fn ask(recursor: SocketAddr, asked: &ForwardedQuery, limit: Duration) -> io::Result<Received> {
-    let any: IpAddr = match recursor {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    // Port 0 lets the kernel select a random port. A connected socket drops packets from other addresses.
-    let socket = UdpSocket::bind((any, 0)).await?;
-    socket.connect(recursor).await?;
+    let socket = connected_socket(recursor).await?;
     let id = rand::random();
     for _ in 0..DATAGRAMS {
         socket.send(&asked.packet(id)).await?;
