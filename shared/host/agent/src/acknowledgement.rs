@@ -110,15 +110,21 @@ impl Agent {
         inner.overdue().insert(group.clone());
         inner.changed.notify_one();
         // An empty view shows nothing. An agent that has just started soon has the servers' state or its stored one.
-        if inner.reader.base().index() == Index(0) && inner.started.elapsed() >= LOAD_LIMIT {
-            return;
-        }
+        let expects_state = inner.started.elapsed() < LOAD_LIMIT;
         let changes = inner.reader.wait_for(&Topic::Node(inner.node.name.key()));
         let shown = async {
             loop {
                 let next = changes.next();
                 let state = inner.reader.load_full();
-                if state.index() > Index(0) && inner.local().commands(group, &state, Instant::now()).is_empty() {
+                let is_shown = {
+                    // `sync` holds this lock from taking the overdue groups until the view has them.
+                    let local = inner.local();
+                    match state.index() {
+                        Index(0) => !expects_state && !inner.overdue().contains(group),
+                        _ => local.commands(group, &state, Instant::now()).is_empty(),
+                    }
+                };
+                if is_shown {
                     return;
                 }
                 next.await;

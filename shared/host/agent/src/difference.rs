@@ -76,9 +76,9 @@ impl Local {
         commands
     }
 
-    /// The commands that give a service's group its wanted state, whatever state it has.
+    /// The commands that give a group its wanted state, whatever state it has. They remove no single check.
     pub(super) fn whole_commands(&self, group: &Key, now: Instant) -> Vec<Command> {
-        if self.services.contains_key(group) {
+        if group.as_str().is_empty() || self.services.contains_key(group) {
             return self.commands(group, &State::default(), now);
         }
         vec![Command::Deregister(Deregistration::Service(self.node.name.clone(), group.as_str().into()))]

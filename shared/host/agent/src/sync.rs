@@ -364,13 +364,15 @@ impl Sync {
             self.agent.inner.unsent.store(0, Ordering::Relaxed);
             return;
         }
-        // Without any state from the servers, the view stays empty.
-        if !self.show_due || now < self.next_show || base.index() == Index(0) {
+        if !self.show_due || now < self.next_show {
             return;
         }
         self.show_due = false;
         self.next_show = now + SHOW_SPACING;
         let overdue = std::mem::take(&mut *self.agent.inner.overdue());
+        if base.index() == Index(0) {
+            return self.show_with_first_state(overdue, local, now);
+        }
         let unsent = self.pending.iter().chain(self.flying.keys()).filter(|_| cut_off);
         let unsent = unsent.chain(self.shown.keys()).chain(&overdue);
         let refused = |group: &Key| self.held.get(group).is_some_and(|hold| hold.failures > 0);
@@ -382,6 +384,14 @@ impl Sync {
             self.agent.inner.reader.show(unsent.values().flatten().cloned().collect(), Time::now());
             self.shown = unsent;
         }
+    }
+
+    /// Without any state from the servers, the view stays empty. But no reader may see the first state without an acknowledged change.
+    fn show_with_first_state(&mut self, acknowledged: BTreeSet<Key>, local: &Local, now: Instant) {
+        let inner = &self.agent.inner;
+        self.shown.extend(acknowledged.into_iter().map(|group| (group.clone(), local.whole_commands(&group, now))));
+        inner.reader.show(self.shown.values().flatten().cloned().collect(), Time::now());
+        inner.reader.wake(Topic::Node(inner.node.name.key()));
     }
 
     fn commands_to_show(&self, group: &Key, local: &Local, base: &State, now: Instant) -> Vec<Command> {

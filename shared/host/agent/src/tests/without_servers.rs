@@ -113,3 +113,24 @@ async fn offline_registrations_reach_the_registry() {
     assert_eq!(base.node_services("here").map(|s| s.port).collect::<Vec<_>>(), [2, 0, 1]);
     assert_eq!((status(&base, "same"), status(&base, "moved")), (Some(Status::Critical), Some(Status::Passing)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_first_state_shows_what_was_acknowledged_before_it() {
+    let registry = Registry::new();
+    registry.leads.store(false, Ordering::SeqCst);
+    let agent = idle(&registry, false);
+    let tasks = Tasks::new();
+    agent.start(&tasks);
+    tokio::time::sleep(LOAD_LIMIT).await;
+
+    for name in ["new", "gone"] {
+        agent.register_service(service(&json!({"Name": name})), false, &Credential::none()).await.unwrap();
+    }
+    agent.deregister_service(&"gone".into()).await.unwrap();
+    let shown = || registry.reader.load().node_services("here").map(|own| own.id.to_string()).collect::<Vec<_>>();
+    assert!(shown().is_empty());
+
+    // The agent's task does not run between these lines.
+    registry.apply(&foreign(Some(Service { id: "gone".into(), name: "gone".into(), ..Service::default() }), vec![]));
+    assert_eq!(shown(), ["new"]);
+}

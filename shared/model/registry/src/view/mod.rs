@@ -226,7 +226,7 @@ impl Shared {
         let index = state.index();
         // Include the topics that the previous commands changed, because they may change back now.
         let mut touched = std::mem::take(&mut layers.local_touched);
-        for command in &layers.local {
+        for command in layers.local.iter().filter(|_| index > Index(0)) {
             layers.local_touched.extend(state.apply(index, layers.local_time, command).touched);
         }
         touched.extend(layers.local_touched.iter().cloned());
@@ -300,14 +300,16 @@ impl Reader {
     }
 
     /// Replaces this node's pending commands, which are applied on top of the base. They cannot be sent to the servers
-    /// at the moment. Called only by the node's agent.
+    /// at the moment. Called only by the node's agent. An empty view shows them together with its first state.
     pub fn show(&self, commands: Vec<Command>, time: Time) {
         let mut layers = self.shared.layers.lock();
         if commands.is_empty() && layers.local.is_empty() {
             return;
         }
         (layers.local, layers.local_time) = (commands, time);
-        self.shared.show(&mut layers, &Step::ChangedTopics(&ChangedTopics::new()));
+        if layers.base.index() > Index(0) {
+            self.shared.show(&mut layers, &Step::ChangedTopics(&ChangedTopics::new()));
+        }
     }
 
     /// The current snapshot, without keys.
