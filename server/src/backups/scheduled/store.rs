@@ -44,7 +44,10 @@ impl Store {
                 (data_dir.clone().unwrap_or_else(env::temp_dir), Some(bucket))
             }
         };
-        let unfinished = directory.join(format!(".backup-{}.unfinished", query::encode(&config.node_name)));
+        // The temporary directory is shared with other users, and with agents of the same name.
+        let is_temporary = bucket.is_some() && data_dir.is_none();
+        let owner = if is_temporary { uuid::Uuid::new_v4().to_string() } else { config.node_name.to_string() };
+        let unfinished = directory.join(format!(".backup-{}.unfinished", query::encode(&owner)));
         Ok(Self { directory, bucket, unfinished, data_dir, failed_bytes: 0 })
     }
 
