@@ -8,8 +8,11 @@ use regex::Regex;
 use serde_json::json;
 
 const PAGE: &str = include_str!("../../../docs/src/metrics.md");
-/// The file that contains the name of every metric.
-const TABLE: &str = include_str!("../../../shared/foundation/telemetry/src/metrics/table.rs");
+/// The files that contain the name of every metric.
+const TABLE: &str = concat!(
+    include_str!("../../../shared/foundation/telemetry/src/metrics/table.rs"),
+    include_str!("../../../shared/foundation/telemetry/src/metrics/recursors.rs")
+);
 /// Files that mention metrics.
 const SPEAKERS: [(&str, &str); 4] = [
     ("alerts.yml", include_str!("../../../examples/monitoring/alerts.yml")),

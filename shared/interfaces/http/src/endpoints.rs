@@ -259,7 +259,7 @@ endpoints! {
     GET "/v1/openapi.json" => openapi::describe, Open,
         Local "This description." => [200: Object];
     GET "/v1/internal/ui/agent" => internal::agent, Member,
-        Local "Information about this agent for the web page." => [200: objects::PageAgent];
+        Local "Information about this agent for the web page." => [200: objects::PageAgent, 500];
     GET "/v1/internal/ui/changes" => changes::changes, Filtered,
         Plain "Streams a line of JSON for each change until the client disconnects."
         right "node:read service:read" query "dc" => [200: Text];
