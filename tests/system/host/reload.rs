@@ -106,9 +106,9 @@ fn a_reload_is_all_or_nothing() {
         }
         agent.remove_file(file);
     }
-    // A value that is invalid only after merging all files is reported with the name of its setting.
+    // A value that is invalid only after merging all files is reported with its file and key, too.
     agent.write_file("level.hcl", "log_level = \"loud\"\n");
-    wrong.extend(refused(&mut agent, "log-level", &["loud", "debug"]));
+    wrong.extend(refused(&mut agent, "level.hcl: log_level", &["loud", "debug"]));
     assert_eq!(state(&agent), before);
     agent.remove_file("level.hcl");
     symlink("/nowhere/at/all", agent.config_directory().join("unreadable.json")).unwrap();

@@ -28,8 +28,10 @@ impl Installation {
             settings["backup"] = json!({"interval": "10s", "retain": 2});
         }
         if !node.runs_previous_release {
-            settings["dns_config"] =
-                json!({"zone_files": {"corp.example": source::root().join("tests/campaign/local.zone")}});
+            settings["dns_config"] = json!({
+                "zone_files": {"corp.example": source::root().join("tests/campaign/local.zone")},
+                "recursion_networks": ["198.18.0.0/15"],
+            });
         }
         if let Some(engine) = &node.engine {
             settings["docker"] = json!({"enabled": true, "socket": engine.socket(), "token": tokens::WRITER});
