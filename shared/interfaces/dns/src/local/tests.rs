@@ -22,7 +22,7 @@ mail 7 A   10.0.0.2
 mail 7 A   10.0.0.2
 my_db  a   10.0.0.3
 www    CNAME @
-shop   CNAME web.service.consul.
+shop   CNAME my_web.service.consul.
 key    TXT ( "v=1; a (b)"
              " \"c\"" )
 _sip._tcp SRV 1 2 5060 mail
@@ -74,7 +74,7 @@ fn records_of_zones_hosts_and_reserved_names() {
     }
     assert_eq!(data(&answer("corp.example.", MX, 0).unwrap().additional), "7 10.0.0.2");
     assert_eq!(answer("none.corp.example.", A, 0).unwrap().authority[0].ttl, 30);
-    assert_eq!(answer("shop.corp.example.", A, 0).unwrap().unresolved[0].to_ascii(), "web.service.consul.");
+    assert_eq!(answer("shop.corp.example.", A, 0).unwrap().unresolved[0].to_ascii(), "my_web.service.consul.");
 }
 
 #[test]

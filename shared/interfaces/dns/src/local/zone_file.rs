@@ -7,7 +7,10 @@ use std::{iter::Peekable, mem, str::Chars};
 
 use hickory_proto::{
     ProtoError,
-    rr::{DNSClass, Name, Record},
+    rr::{
+        DNSClass, Name, RData, Record,
+        rdata::{CNAME, MX, NS, PTR, SRV},
+    },
     serialize::{
         binary::BinEncodable,
         txt::{ParseError, Parser},
@@ -100,6 +103,25 @@ impl Context {
 
     /// Parses the words after a record's name.
     fn record(&self, words: &[String]) -> Result<Record, ParseError> {
+        self.parse_record(words).or_else(|error| self.with_relaxed_target(words).ok_or(error))
+    }
+
+    /// The library refuses an underscore within a target, as in `my_db.service.consul.`.
+    fn with_relaxed_target(&self, words: &[String]) -> Option<Record> {
+        let (last, before) = words.split_last()?;
+        let mut record = self.parse_record(&[before, &["@".into()]].concat()).ok()?;
+        match &mut record.data {
+            RData::CNAME(CNAME(target))
+            | RData::NS(NS(target))
+            | RData::PTR(PTR(target))
+            | RData::MX(MX { exchange: target, .. })
+            | RData::SRV(SRV { target, .. }) => *target = self.name(last).ok()?,
+            _ => return None,
+        }
+        Some(record)
+    }
+
+    fn parse_record(&self, words: &[String]) -> Result<Record, ParseError> {
         let origin = self.origin.to_ascii();
         let words: Vec<&str> = words.iter().map(|word| if word == "@" { origin.as_str() } else { word }).collect();
         let (_, sets) = self.parser(&format!("@ {}", words.join(" "))).parse()?;
