@@ -4,4 +4,5 @@ pub mod limits;
 pub mod listeners;
 pub mod outbound;
 pub mod resolve;
+mod staggered;
 pub mod tls;

@@ -9,13 +9,15 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use futures_util::TryFutureExt;
 use lictor_base::reason::system_reason;
 use rustix::{
     io::Errno,
     net::{AddressFamily, SocketFlags, SocketType, netdevice::name_to_index},
 };
-use tokio::{net::TcpStream, time::sleep};
+use tokio::net::TcpStream;
+
+use crate::staggered::first_success;
 
 /// How long an attempt may take before the next one starts beside it (RFC 8305, section 5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
@@ -33,23 +35,13 @@ pub enum DialError {
 
 /// Connects to the address that accepts first. Earlier addresses are preferred. The caller sets the timeout.
 pub async fn dial(addresses: &[SocketAddr]) -> Result<TcpStream, DialError> {
-    let mut waiting = in_order_of_attempts(addresses).into_iter();
-    let mut attempts = FuturesUnordered::new();
-    let mut failure = DialError::NoAddress;
+    let attempt = |address| connect(address).map_err(move |error| (address, error));
+    let attempts = in_order_of_attempts(addresses).into_iter().map(attempt).collect();
 
-    loop {
-        attempts.extend(waiting.next().map(|address| async move { (address, connect(address).await) }));
-        let finished = tokio::select! {
-            finished = attempts.next() => finished,
-            () = sleep(ATTEMPT_DELAY), if !waiting.as_slice().is_empty() => continue,
-        };
-        match finished {
-            Some((_, Ok(stream))) => return Ok(stream),
-            Some((address, Err(error))) if address == addresses[0] => failure = DialError::Failed(address, error),
-            Some(_) => {}
-            None => return Err(failure),
-        }
-    }
+    first_success(attempts, ATTEMPT_DELAY).await.map_err(|errors| {
+        let first = errors.into_iter().find(|(address, _)| *address == addresses[0]);
+        first.map_or(DialError::NoAddress, |(address, error)| DialError::Failed(address, error))
+    })
 }
 
 /// Alternates between IPv4 and IPv6, because a fault often affects a whole family.

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
+use futures_util::future::join_all;
 use hickory_resolver::{
     NameServerPool, PoolContext, TlsConfig,
     config::NameServerConfig,
@@ -24,6 +24,7 @@ use hickory_resolver::{
 use tokio::time::{sleep, timeout};
 
 use super::{DNS_PORT, MAX_RECORDS, ResolveError, connected_socket, listed_servers, merged, own_dns};
+use crate::staggered::first_success;
 
 /// How long a server may be silent before the next server is asked, too.
 const HEAD_START: Duration = Duration::from_secs(2);
@@ -88,20 +89,8 @@ impl NameServers {
     }
 
     async fn ask_in_turn(&self, query: Query) -> Result<Vec<RData>, ResolveError> {
-        let mut unasked = self.addresses.iter();
-        let mut running = FuturesUnordered::new();
-        let mut failure = ResolveError::Timeout;
-        loop {
-            running.extend(unasked.next().map(|server| self.ask(*server, &query)));
-            tokio::select! {
-                result = running.next() => match result {
-                    Some(Ok(records)) => return Ok(records),
-                    Some(Err(error)) => failure = error,
-                    None => return Err(failure),
-                },
-                () = sleep(HEAD_START) => {}
-            }
-        }
+        let attempts = self.addresses.iter().map(|server| self.ask(*server, &query)).collect();
+        first_success(attempts, HEAD_START).await.map_err(|mut errors| errors.pop().unwrap_or(ResolveError::Timeout))
     }
 
     /// The records of the queried type; none if the name does not exist.

@@ -2,16 +2,15 @@
 //! and also if none does, since most services ignore a datagram that they do not
 //! understand. Only an ICMP error (port unreachable) is critical. As in Consul.
 
-use std::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    time::Duration,
-};
+use std::{net::SocketAddr, time::Duration};
 
 use futures_util::future::BoxFuture;
 use lictor_base::reason::system_reason;
-use lictor_net::outbound::{Outbound, host_and_port};
+use lictor_net::{
+    outbound::{Outbound, host_and_port},
+    resolve::connected_socket,
+};
 use lictor_registry::model::{CheckDefinition, Status};
-use tokio::net::UdpSocket;
 
 use super::{CheckKind, runner::Runner};
 
@@ -52,10 +51,8 @@ async fn ask(address: &str, patience: Duration, outbound: &Outbound) -> Result<(
     let (host, port) = host_and_port(address).map_err(failed)?;
     let found = outbound.addresses(host).await.map_err(failed)?;
     let ip = *found.first().ok_or_else(|| failed(format!("lookup {host}: no such host")))?;
-    let any: IpAddr = if ip.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let exchange = async {
-        let socket = UdpSocket::bind(SocketAddr::new(any, 0)).await?;
-        socket.connect(SocketAddr::new(ip, port)).await?;
+        let socket = connected_socket(SocketAddr::new(ip, port)).await?;
         socket.send(QUESTION).await?;
         match tokio::time::timeout(patience, socket.recv(&mut [0; 1])).await {
             Ok(Err(error)) => Err(error),
