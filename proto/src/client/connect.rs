@@ -1,5 +1,5 @@
 //! Establishes connections to servers, either plain or with a TLS handshake in which the server
-//! must prove that it is one (`lictor_net::tls`). The caller limits the time for both.
+//! must prove that it is one (`lictor_net::tls`). The caller limits the time for the handshake.
 
 use std::{
     future::Future,
@@ -10,72 +10,83 @@ use std::{
     time::{Duration, Instant},
 };
 
-use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
+use hyper_util::rt::TokioIo;
 use lictor_net::{
     limits::{Rate, RateLimiter},
+    peers,
     tls::{Tls, TlsStream},
 };
-use tokio::net::TcpStream;
+use tokio::{net::TcpStream, time::timeout};
+use tokio_util::either::Either;
 use tonic::codegen::{Service, http::Uri};
 
 /// The most handshakes of a client with one server. Each retry of a request opens a connection, so hosts whose certificates are
 /// rejected would otherwise keep the servers busy.
 const HANDSHAKES: Rate = Rate { interval: Duration::from_millis(500), burst: 10 };
+/// The time for the TCP connection, which the server's system accepts even if the server is busy.
+const CONNECT_LIMIT: Duration = Duration::from_secs(1);
+/// The TCP user timeout: a connection is closed if sent data is not acknowledged for this long. A
+/// write to a partitioned leader therefore fails soon after the other servers have elected a new one.
+const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(3);
 
-/// A connector for plain connections. They are closed if sent data is not acknowledged within
-/// the limit; `None` uses the system's default.
-pub(super) fn plain(unacknowledged_limit: Option<Duration>) -> HttpConnector {
-    let mut connector = HttpConnector::new();
-    connector.set_nodelay(true);
-    connector.set_tcp_user_timeout(unacknowledged_limit);
-    connector
-}
-
-/// A connector for TLS connections to the servers of one datacenter. The URI has the scheme
-/// `http`, the protocol inside the TLS connection.
+/// Connects to the servers of one datacenter, with TLS if the node is configured for it. The URI has the scheme `http` in both cases.
 #[derive(Clone, Debug)]
-pub struct Secured {
-    connector: HttpConnector,
+pub struct Connector {
     tls: Arc<Tls>,
     datacenter: Arc<str>,
+    /// `None` if the caller sets all limits.
     handshakes: Option<Arc<RateLimiter>>,
 }
 
-impl Secured {
-    /// Creates a connector for servers of this datacenter. The caller paces its attempts.
+impl Connector {
+    /// Creates a connector whose caller paces its attempts, and detects a lost server.
     #[must_use]
-    pub fn of(tls: Arc<Tls>, datacenter: &str) -> Self {
-        Self { handshakes: None, ..Self::new(plain(None), tls, datacenter) }
+    pub fn new(tls: Arc<Tls>, datacenter: &str) -> Self {
+        Self { tls, datacenter: datacenter.into(), handshakes: None }
     }
 
-    pub(super) fn new(connector: HttpConnector, tls: Arc<Tls>, datacenter: &str) -> Self {
-        Self { connector, tls, datacenter: datacenter.into(), handshakes: Some(Arc::new(RateLimiter::new(HANDSHAKES))) }
+    /// Applies the limits of this module.
+    pub(super) fn limited(self) -> Self {
+        Self { handshakes: Some(Arc::new(RateLimiter::new(HANDSHAKES))), ..self }
+    }
+
+    async fn open(&self, server: &str) -> io::Result<TcpStream> {
+        if self.handshakes.is_none() {
+            return peers::connect_to(server).await;
+        }
+        let stream = timeout(CONNECT_LIMIT, peers::connect_to(server)).await??;
+        peers::close_when_unacknowledged(&stream, UNACKNOWLEDGED_LIMIT)?;
+        Ok(stream)
+    }
+
+    async fn secure(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+        if self.handshakes.as_ref().is_some_and(|limiter| limiter.take(Instant::now()).is_err()) {
+            return Err(io::Error::other("TLS connections to this server keep failing; its log may have the reason"));
+        }
+        self.tls.connect(stream, &self.datacenter).await
     }
 }
 
-type Connection = TokioIo<TlsStream<TcpStream>>;
+type Connection = TokioIo<Either<TcpStream, TlsStream<TcpStream>>>;
 type Connecting = Pin<Box<dyn Future<Output = io::Result<Connection>> + Send>>;
 
-impl Service<Uri> for Secured {
+impl Service<Uri> for Connector {
     type Response = Connection;
     type Error = io::Error;
     type Future = Connecting;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.connector.poll_ready(cx).map_err(io::Error::other)
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, server: Uri) -> Self::Future {
-        let connecting = self.connector.call(server);
-        let Self { tls, datacenter, handshakes, .. } = self.clone();
+        let connector = self.clone();
         Box::pin(async move {
-            let stream: TcpStream = connecting.await.map_err(io::Error::other)?.into_inner();
-            if handshakes.is_some_and(|limiter| limiter.take(Instant::now()).is_err()) {
-                return Err(io::Error::other(
-                    "TLS connections to this server keep failing; its log may have the reason",
-                ));
-            }
-            Ok(TokioIo::new(tls.connect(stream, &datacenter).await?))
+            let stream = connector.open(server.authority().map_or("", |authority| authority.as_str())).await?;
+            Ok(TokioIo::new(match connector.tls.asks_by_tls() {
+                true => Either::Right(connector.secure(stream).await?),
+                false => Either::Left(stream),
+            }))
         })
     }
 }
@@ -89,14 +100,14 @@ mod tests {
     #[tokio::test]
     async fn failing_handshakes_are_limited() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let server: Uri = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
+        let server = listener.local_addr().unwrap();
         tokio::spawn(async move { while listener.accept().await.is_ok() {} });
 
         let start = Instant::now();
-        let mut connector = Secured::new(plain(None), Arc::default(), "dc1");
+        let connector = Connector::new(Arc::default(), "dc1").limited();
         let mut handshakes = 0;
         for _ in 0..100 {
-            let error = connector.call(server.clone()).await.unwrap_err();
+            let error = connector.secure(TcpStream::connect(server).await.unwrap()).await.unwrap_err();
             handshakes += u32::from(!error.to_string().contains("keep failing"));
         }
         assert!(HANDSHAKES.interval * (handshakes - HANDSHAKES.burst) <= start.elapsed(), "{handshakes}");

@@ -26,7 +26,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-pub use self::connect::Secured;
+pub use self::connect::Connector;
 use self::{
     errors::{missing, refused},
     writes::Server,
@@ -50,13 +50,11 @@ pub const PROTOCOL_VERSION: u32 = 1;
 const MAX_CONNECTIONS: usize = 128;
 /// The most HTTP requests on one connection: half of what a server accepts, so that other calls never wait for a stream.
 const FETCHES_OF_CONNECTION: usize = 1024;
-const CONNECT_LIMIT: Duration = Duration::from_secs(1);
-/// An idle connection whose peer has disappeared is closed after the sum of these two times.
+/// The time for a new connection with its handshake. To give up sooner would only give a busy server another handshake.
+const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+/// A connection with open calls is closed if the server is silent for the sum of these two times. Only the server pings on an idle one.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEPALIVE_LIMIT: Duration = Duration::from_secs(3);
-/// The TCP user timeout: a connection is closed if sent data is not acknowledged for this long. A
-/// write to a partitioned leader therefore fails soon after the other servers have elected a new one.
-const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(3);
 
 /// The metadata key for the secret of the caller's token.
 pub const TOKEN: &str = "x-consul-token";
@@ -231,14 +229,9 @@ impl Client {
             .map_err(|error| AskError::Unsent(format!("invalid server address {server:?}: {error}")))?
             .connect_timeout(CONNECT_LIMIT)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-            .keep_alive_timeout(KEEPALIVE_LIMIT)
-            .keep_alive_while_idle(true);
-        let connector = connect::plain(Some(UNACKNOWLEDGED_LIMIT));
-        let channel = if self.tls.asks_by_tls() {
-            endpoint.connect_with_connector_lazy(Secured::new(connector, self.tls.clone(), &self.datacenter))
-        } else {
-            endpoint.connect_with_connector_lazy(connector)
-        };
+            .keep_alive_timeout(KEEPALIVE_LIMIT);
+        let channel =
+            endpoint.connect_with_connector_lazy(Connector::new(self.tls.clone(), &self.datacenter).limited());
         let (service, origin) = (TracedChannel::new(channel, server), self.origin.clone());
         let channel = OriginChannel { service, origin, wants_relay: self.wants_relay, server: server.into() };
         Ok(Connection { writes: WriteBatches::new(Server(channel.clone())), channel, renewals, users: Arc::default() })

@@ -7,6 +7,7 @@
 use std::io;
 
 use lictor_base::time::Time;
+use lictor_proto::client::Connector;
 use tonic::transport::{Channel, Endpoint};
 
 #[cfg(test)]
@@ -66,7 +67,7 @@ pub(super) async fn connect(address: &str) -> io::Result<()> {
     if simulation::shared_state::is_active() {
         return simulation::network::connect(address).await;
     }
-    tokio::net::TcpStream::connect(address).await.map(drop)
+    lictor_net::peers::connect_to(address).await.map(drop)
 }
 
 /// A direct connection to another server. Outside a simulation, `open` makes it.
@@ -87,10 +88,10 @@ pub(super) async fn stream<'a, S, F: Future<Output = io::Result<S>>>(
 }
 
 /// A lazy connection to another server: it is established on first use.
-pub(super) fn channel(endpoint: &Endpoint) -> Channel {
+pub(super) fn channel(endpoint: &Endpoint, connector: Connector) -> Channel {
     #[cfg(test)]
     if simulation::shared_state::is_active() {
         return simulation::network::channel(endpoint);
     }
-    endpoint.connect_lazy()
+    endpoint.connect_with_connector_lazy(connector)
 }

@@ -18,7 +18,9 @@ use lictor_http::{
     audit::Audit,
     control::{self, Control, Request},
 };
-use lictor_net::{limits::raise_descriptors, listeners::Listeners, resolve::set_own_dns, tls::Tls};
+use lictor_net::{
+    limits::raise_descriptors, listeners::Listeners, peers::set_bound_address, resolve::set_own_dns, tls::Tls,
+};
 use lictor_reads::Reads;
 use lictor_registry::view;
 use lictor_usage::Usage;
@@ -172,6 +174,7 @@ async fn start<R: Role>(
     listeners: &mut Listeners,
 ) -> Result<Running<R>, RoleError> {
     raise_descriptors();
+    set_bound_address(config.listen.bind);
     let was_used = config.data_dir.as_deref().is_some_and(lictor_agent::was_used);
     let groups = TaskGroups::default();
     let dns = start_dns(&config, &groups.dns)?;

@@ -19,7 +19,7 @@ use std::{
 
 use bytes::Bytes;
 use lictor_net::tls::Tls;
-use lictor_proto::client::Secured;
+use lictor_proto::client::Connector;
 use lictor_registry::level::ClusterLevel;
 use lictor_telemetry::{
     metrics::consul::{RAFT_APPEND_ENTRIES, RAFT_APPENDED_ENTRIES, RAFT_HEARTBEAT},
@@ -178,15 +178,10 @@ impl Peers {
     fn connection(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?
             .connect_timeout(CONNECT)
-            .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)
             .keep_alive_while_idle(true);
-        Ok(if self.tls.asks_by_tls() {
-            endpoint.connect_with_connector_lazy(Secured::of(self.tls.clone(), &self.datacenter))
-        } else {
-            environment::channel(&endpoint)
-        })
+        Ok(environment::channel(&endpoint, Connector::new(self.tls.clone(), &self.datacenter)))
     }
 }
 

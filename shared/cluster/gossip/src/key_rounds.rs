@@ -10,6 +10,7 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use futures_util::{StreamExt, stream};
+use lictor_net::peers;
 use serde::{Deserialize, Serialize};
 use tokio::{net::TcpStream, time::timeout};
 
@@ -146,7 +147,7 @@ pub(super) async fn serve(stream: &mut TcpStream, envelope: &Envelope, hello: &[
 /// Sends a request to the member at `address`.
 pub(super) async fn ask(address: SocketAddr, envelope: &Envelope, request: &KeyRequest) -> Result<KeyReply, String> {
     let exchange = async {
-        let mut stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
+        let mut stream = peers::connect(address).await.map_err(|error| error.to_string())?;
         let hello = envelope.seal(Kind::Keys, &[]);
         let hello_nonce = Envelope::nonce_of(&hello);
         write_frame(&mut stream, hello).await.map_err(|error| error.to_string())?;

@@ -4,6 +4,7 @@
 
 use std::{io, net::SocketAddr};
 
+use lictor_net::peers;
 use lictor_telemetry::{
     metrics::{
         GOSSIP_DROPPED,
@@ -58,7 +59,7 @@ pub(super) async fn ask(
     envelope: &Envelope,
     request: &Request,
 ) -> Result<Knowledge, ExchangeError> {
-    let connected = timeout(CONNECT_LIMIT, TcpStream::connect(address)).await;
+    let connected = timeout(CONNECT_LIMIT, peers::connect(address)).await;
     let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     let mut stream = connected.map_err(|reason| ExchangeError::Connect { address, reason })?;
     GOSSIP_TCP_CONNECT.increment();

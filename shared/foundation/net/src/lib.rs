@@ -1,8 +1,9 @@
-//! A node's connections: listening sockets, TLS, name resolution, requests to other hosts, and limits for clients.
+//! A node's connections: listening sockets, TLS, name resolution, other nodes, requests to other hosts, and limits for clients.
 
 pub mod limits;
 pub mod listeners;
 pub mod outbound;
+pub mod peers;
 pub mod resolve;
 mod staggered;
 pub mod tls;

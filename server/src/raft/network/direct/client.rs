@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
-use lictor_net::tls::{Tls, TlsStream};
+use lictor_net::{
+    peers,
+    tls::{Tls, TlsStream},
+};
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf},
@@ -77,10 +80,8 @@ pub async fn connect(
 }
 
 async fn open_socket(address: &str, tls: &Tls, datacenter: &str) -> io::Result<Socket> {
-    let stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
-    let limit_ms = u32::try_from(UNACKNOWLEDGED_LIMIT.as_millis()).unwrap_or(u32::MAX);
-    rustix::net::sockopt::set_tcp_user_timeout(&stream, limit_ms)?;
+    let stream = peers::connect_to(address).await?;
+    peers::close_when_unacknowledged(&stream, UNACKNOWLEDGED_LIMIT)?;
     Ok(match tls.asks_by_tls() {
         true => Either::Right(tls.connect(stream, datacenter).await?),
         false => Either::Left(stream),
