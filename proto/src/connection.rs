@@ -17,8 +17,8 @@ use std::{
 
 use futures_util::{Stream, stream};
 use lictor_net::{
-    limits::{Acceptor, Claimant, Lease, Paced},
-    tls::{IncomingConnection, PeerCell, Port, Tls},
+    limits::{Acceptor, Claimant, Paced, Place, Proof},
+    tls::{IncomingConnection, Peer, PeerCell, Port, Tls},
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
@@ -65,7 +65,7 @@ pub struct Connection {
     awaited: Option<(usize, Pin<Box<Sleep>>)>,
     closed: CancellationToken,
     _closes: DropGuard,
-    _seat: Lease,
+    place: Place,
 }
 
 /// The peer of a connection, available to its requests.
@@ -80,10 +80,12 @@ pub struct ConnectInfo {
 }
 
 impl ConnectInfo {
-    /// The peer of a call.
+    /// The peer of a call. Nodes at one address are told apart by their certificates.
     #[must_use]
     pub fn claimant(extensions: &http::Extensions) -> Claimant {
-        Claimant::client(extensions.get::<Self>().and_then(|info| info.remote).map(|address| address.ip()))
+        let info = extensions.get::<Self>();
+        let client = Claimant::client(info.and_then(|info| info.remote).map(|address| address.ip()));
+        info.and_then(|info| info.seen.certificate()).map_or(client, |certificate| client.part(certificate))
     }
 }
 
@@ -94,7 +96,7 @@ pub fn accept(
     acceptor: Arc<Acceptor>,
 ) -> impl Stream<Item = io::Result<Connection>> {
     stream::unfold((listener, tls, acceptor), |(listener, tls, acceptor)| async {
-        let (stream, connection_permit) = acceptor.next(&listener).await;
+        let (stream, place) = acceptor.next(&listener).await;
         // Fails if the peer has already disconnected, which the connection will notice.
         let _ = stream.set_nodelay(true);
         let remote = stream.peer_addr().ok();
@@ -118,17 +120,7 @@ pub fn accept(
         let closed = CancellationToken::new();
         let _closes = closed.clone().drop_guard();
         Some((
-            Ok(Connection {
-                stream,
-                seen,
-                expiry,
-                remote,
-                ahead: None,
-                awaited,
-                closed,
-                _closes,
-                _seat: connection_permit,
-            }),
+            Ok(Connection { stream, seen, expiry, remote, ahead: None, awaited, closed, _closes, place }),
             (listener, tls, acceptor),
         ))
     })
@@ -143,6 +135,14 @@ impl Connection {
         let first = self.read_u8().await?;
         self.ahead = Some(first);
         Ok(first)
+    }
+
+    /// Counts the connection for its peer instead of its address, after the handshake. Closes it if that peer has no room.
+    #[must_use]
+    pub fn identified(self, acceptor: &Acceptor, speaks_raft: bool) -> Option<Self> {
+        let certificate = self.seen.certificate();
+        let is_server = matches!(self.seen.peer(), Peer::Server { .. }) || (certificate.is_none() && speaks_raft);
+        Some(Self { place: acceptor.identify(self.place, Proof { certificate, is_server })?, ..self })
     }
 
     fn check_expiry(&mut self, cx: &mut Context<'_>) -> io::Result<()> {

@@ -309,9 +309,9 @@ fn serve(
     let policy = CallMemory::new(config.http_limits.memory_per_client);
     let registry = Metered { service: TracedService::nodes(registry.into_server()), policy };
     let registry = PeerAuthorization::new(registry, tls, &config.datacenter);
-    let raft = raft.service();
-    let direct = DirectRaft::new(raft.direct(), tls, &config.datacenter);
-    let raft = PeerAuthorization::new(raft, tls, &config.datacenter);
+    let service = raft.service();
+    let direct = DirectRaft::new(raft.clone(), service.direct(), tls, &config.datacenter);
+    let raft = PeerAuthorization::new(service, tls, &config.datacenter);
     let router = grpc::server().add_service(registry).add_service(raft);
     tasks.spawn("RPC", grpc::serve(router, Some(direct), listener, tls.clone(), config.rpc_limits, tasks.stopping()));
 }

@@ -1,9 +1,13 @@
 //! Serves Raft's direct connections on the RPC port, and passes all others on to gRPC.
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 use futures_util::{Stream, StreamExt, pin_mut};
-use lictor_net::tls::Tls;
+use lictor_net::{limits::Acceptor, tls::Tls};
 use lictor_proto::connection::Connection;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -11,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
 use super::peer_authorization::PeerPolicy;
-use crate::raft::{DirectService, is_direct};
+use crate::raft::{DirectService, RaftNode, is_direct};
 
 /// Connections that wait until gRPC accepts them.
 const WAITING: usize = 64;
@@ -21,6 +25,7 @@ const METHOD: &str = "/lictor.raft.v1.Raft/Append";
 /// Raft's service for direct connections, for peers with the certificate of a server.
 #[derive(Clone)]
 pub struct DirectRaft {
+    node: RaftNode,
     service: DirectService,
     policy: Option<Arc<PeerPolicy>>,
 }
@@ -28,8 +33,14 @@ pub struct DirectRaft {
 impl DirectRaft {
     /// Creates the service of a server in this datacenter.
     #[must_use]
-    pub fn new(service: DirectService, tls: &Arc<Tls>, datacenter: &str) -> Self {
-        Self { service, policy: PeerPolicy::new(tls, datacenter) }
+    pub fn new(node: RaftNode, service: DirectService, tls: &Arc<Tls>, datacenter: &str) -> Self {
+        Self { node, service, policy: PeerPolicy::new(tls, datacenter) }
+    }
+
+    /// Whether another member of Raft has this address.
+    pub(super) fn has_peer_at(&self, address: IpAddr) -> bool {
+        let mut others = self.node.servers().into_iter().filter(|server| server.raft_id != self.node.id());
+        others.any(|server| server.address.rpc.parse().is_ok_and(|rpc: SocketAddr| rpc.ip() == address))
     }
 
     async fn serve(&self, connection: Connection) {
@@ -47,6 +58,7 @@ impl DirectRaft {
 pub(super) fn separate(
     incoming: impl Stream<Item = io::Result<Connection>> + Send + 'static,
     raft: DirectRaft,
+    acceptor: Arc<Acceptor>,
     stopping: CancellationToken,
 ) -> impl Stream<Item = io::Result<Connection>> {
     let (sender, others) = mpsc::channel(WAITING);
@@ -54,14 +66,17 @@ pub(super) fn separate(
     let receiving = async move {
         pin_mut!(incoming);
         while let Some(Ok(mut connection)) = incoming.next().await {
-            let (raft, sender) = (raft.clone(), sender.clone());
+            let raft = raft.clone();
+            let sender = sender.clone();
+            let acceptor = acceptor.clone();
             let serving = async move {
-                match connection.first_byte().await {
-                    Ok(first) if is_direct(first) => raft.serve(connection).await,
+                // The connection and the acceptor count and log the reasons for which it may end here.
+                let Ok(speaks_raft) = connection.first_byte().await.map(is_direct) else { return };
+                match connection.identified(&acceptor, speaks_raft) {
+                    Some(connection) if speaks_raft => raft.serve(connection).await,
                     // Fails only if the port has been closed.
-                    Ok(_) => drop(sender.send(Ok(connection)).await),
-                    // The connection has counted and logged the reason.
-                    Err(_) => {}
+                    Some(connection) => drop(sender.send(Ok(connection)).await),
+                    None => {}
                 }
             };
             let stopping = stopping.clone();

@@ -215,11 +215,14 @@ pub async fn serve(
     limits: Connections,
     stopping: CancellationToken,
 ) -> Result<(), tonic::transport::Error> {
-    let acceptor = Arc::new(Acceptor::new(Port::Rpc, MAX_CONNECTIONS, limits));
+    let members = raft.clone();
+    let is_server = move |address| members.as_ref().is_some_and(|raft| raft.has_peer_at(address));
+    let acceptor = Arc::new(Acceptor::new(Port::Rpc, MAX_CONNECTIONS, limits).with_servers(is_server));
+
     let secured = tls.secures_rpc().then_some((tls, tls::Port::Rpc));
-    let incoming = connection::accept(listener, secured, acceptor);
+    let incoming = connection::accept(listener, secured, acceptor.clone());
     let incoming = match raft {
-        Some(raft) => direct::separate(incoming, raft, stopping.clone()).left_stream(),
+        Some(raft) => direct::separate(incoming, raft, acceptor, stopping.clone()).left_stream(),
         None => incoming.right_stream(),
     };
     let drained = async {

@@ -3,6 +3,9 @@
 //!
 //! Accepting never waits for a permit, so clients learn of the rejection immediately
 //! and no queue builds up in the kernel.
+//!
+//! On the servers' port, a connection counts for its address only until the peer has given a [`Proof`]. So any number of hosts can
+//! share an address. Other servers also have a reserve, which they use when the port or their share is full.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -16,13 +19,33 @@ use super::{Capacity, Claimant, Connections, Lease, Port, share};
 
 /// Pause after accepting a connection has failed for lack of system resources.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// The size of the servers' reserve, as a part of all connections.
+const RESERVE_DIVISOR: usize = 8;
 
 /// Accepts connections to a port.
-#[derive(Debug)]
 pub struct Acceptor {
     port: Port,
     places: Capacity,
+    reserve: Capacity,
+    is_server_address: Box<dyn Fn(IpAddr) -> bool + Send + Sync>,
     first_words: Duration,
+}
+
+/// A connection's part of the limits.
+#[derive(Debug)]
+pub struct Place {
+    peer: IpAddr,
+    is_reserved: bool,
+    lease: Lease,
+}
+
+/// What the beginning of a connection says about its peer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Proof {
+    /// See [`PeerCell::certificate`](crate::tls::PeerCell::certificate).
+    pub certificate: Option<u64>,
+    /// Whether it has a server's certificate or, without any, speaks Raft.
+    pub is_server: bool,
 }
 
 impl Acceptor {
@@ -31,7 +54,20 @@ impl Acceptor {
     pub fn new(port: Port, most: usize, limits: Connections) -> Self {
         let Connections { per_client, first_words } = limits;
         let limit = if port == Port::Rpc { ExceededLimit::RpcConnections } else { ExceededLimit::GrpcConnections };
-        Self { port, places: Capacity::new(limit, share(port, most), per_client), first_words }
+        let total = share(port, most);
+        Self {
+            port,
+            places: Capacity::new(limit, total, per_client),
+            reserve: Capacity::new(limit, total / RESERVE_DIVISOR, per_client),
+            is_server_address: Box::new(|_| false),
+            first_words,
+        }
+    }
+
+    /// Opens the reserve to the addresses of the other servers.
+    #[must_use]
+    pub fn with_servers(self, is_server_address: impl Fn(IpAddr) -> bool + Send + Sync + 'static) -> Self {
+        Self { is_server_address: Box::new(is_server_address), ..self }
     }
 
     /// Timeout for the first data of a peer.
@@ -47,7 +83,7 @@ impl Acceptor {
     }
 
     /// Returns the next connection within the limits.
-    pub async fn next(&self, listener: &TcpListener) -> (TcpStream, Lease) {
+    pub async fn next(&self, listener: &TcpListener) -> (TcpStream, Place) {
         loop {
             match listener.accept().await {
                 Ok((stream, peer)) => {
@@ -63,14 +99,77 @@ impl Acceptor {
         }
     }
 
-    fn connection_permit(&self, peer: IpAddr) -> Option<Lease> {
-        self.places.take(Claimant::client(peer), 1).ok()
+    /// Counts a connection for the peer that it has proven to be. Returns `None` if that one has no room.
+    #[must_use]
+    pub fn identify(&self, place: Place, proof: Proof) -> Option<Place> {
+        let is_proven = proof.certificate.is_some() || (proof.is_server && (self.is_server_address)(place.peer));
+        if !is_proven && !place.is_reserved {
+            return Some(place);
+        }
+
+        drop(place.lease);
+        let may_be_server = proof.is_server || proof.certificate.is_none();
+        self.take(place.peer, Claimant::client(place.peer).part(proof), may_be_server)
+    }
+
+    fn connection_permit(&self, peer: IpAddr) -> Option<Place> {
+        self.take(peer.to_canonical(), Claimant::client(peer), true)
+    }
+
+    fn take(&self, peer: IpAddr, claimant: Claimant, may_be_server: bool) -> Option<Place> {
+        if let Some(lease) = self.places.take_if_free(claimant, 1) {
+            return Some(Place { peer, is_reserved: false, lease });
+        }
+
+        let is_reserved = may_be_server && (self.is_server_address)(peer);
+        let pool = if is_reserved { &self.reserve } else { &self.places };
+        Some(Place { peer, is_reserved, lease: pool.take(claimant, 1).ok()? })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const SERVER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
+    const RAFT: Proof = Proof { certificate: None, is_server: true };
+
+    fn acceptor_of_server() -> Acceptor {
+        Acceptor::new(Port::Rpc, 64, Connections { per_client: 2, ..Connections::default() })
+            .with_servers(|peer| peer == SERVER)
+    }
+
+    fn open(acceptor: &Acceptor, peer: IpAddr, proof: Proof) -> Option<Place> {
+        acceptor.identify(acceptor.connection_permit(peer)?, proof)
+    }
+
+    fn host(certificate: u64) -> Proof {
+        Proof { certificate: Some(certificate), is_server: false }
+    }
+
+    #[test]
+    fn hosts_at_one_address_are_counted_by_their_certificates() {
+        let cases: [(fn(u64) -> Proof, usize); 4] =
+            [(host, 20), (|_| host(1), 2), (|_| Proof::default(), 2), (|_| RAFT, 2)];
+        for (proof, expected) in cases {
+            let acceptor = acceptor_of_server();
+            let held: Vec<_> =
+                (0..20).filter_map(|number| open(&acceptor, [10, 0, 0, 2].into(), proof(number))).collect();
+            assert_eq!(held.len(), expected, "{:?}", proof(0));
+        }
+    }
+
+    #[test]
+    fn sidecars_at_its_address_leave_room_for_a_server() {
+        let cases: [(fn(u64) -> Proof, Proof); 2] =
+            [(host, Proof { is_server: true, ..host(1000) }), (|_| Proof::default(), RAFT)];
+        for (sidecar, server) in cases {
+            let acceptor = acceptor_of_server();
+            let held: Vec<_> = (0..100).filter_map(|number| open(&acceptor, SERVER, sidecar(number))).collect();
+            assert!(held.len() <= 64);
+            assert!(open(&acceptor, SERVER, server).is_some(), "{server:?}");
+        }
+    }
 
     #[test]
     fn one_client_has_its_share_and_all_have_theirs() {
@@ -85,7 +184,7 @@ mod tests {
         assert!(acceptor.connection_permit(client(1)).is_some());
         drop(others);
         let narrow = Acceptor::new(Port::Rpc, 4, Connections { per_client: 100, ..limits });
-        let held: Vec<Lease> = (0..3).map(|_| narrow.connection_permit(client(1)).unwrap()).collect();
+        let held: Vec<Place> = (0..3).map(|_| narrow.connection_permit(client(1)).unwrap()).collect();
         assert!(
             narrow.connection_permit(client(1)).is_none() && narrow.connection_permit(client(2)).is_some(),
             "the last is for others"

@@ -79,7 +79,8 @@ impl Claimant {
     }
 }
 
-fn digest(value: impl Hash) -> u64 {
+/// A hash that a peer cannot predict.
+pub(crate) fn digest(value: impl Hash) -> u64 {
     static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
     HASHER.hash_one(value)
 }

@@ -17,8 +17,9 @@ use std::{
     time::Duration,
 };
 
+pub(crate) use self::claimant::digest;
 pub use self::{
-    acceptor::Acceptor,
+    acceptor::{Acceptor, Place, Proof},
     buckets::{Buckets, RateLimiter},
     capacity::{Capacity, Exhausted, Lease},
     claimant::{Claimant, Duty},

@@ -94,7 +94,9 @@ impl IncomingConnection {
                 }
                 State::Shaking(accept, configs, limit) => match Pin::new(accept).poll(cx) {
                     Poll::Ready(Ok(stream)) => {
-                        self.seen.set(self.tls.peer(configs, self.port, stream.get_ref().1.peer_certificates()));
+                        let chain = stream.get_ref().1.peer_certificates();
+                        let own = chain.and_then(<[_]>::first).filter(|_| self.port == Port::Rpc);
+                        self.seen.set(self.tls.peer(configs, self.port, chain), own.map(AsRef::as_ref));
                         self.state = State::Secured(Box::new(stream));
                     }
                     Poll::Ready(Err(error)) => return Poll::Ready(Err(self.refuse(error))),
@@ -115,7 +117,7 @@ impl IncomingConnection {
                 self.state = State::Shaking(Box::new(TlsAcceptor::from(config).accept(stream)), configs, limit);
             }
             (false, _) if self.port == Port::Rpc && !self.tls.rpc_verifies() => {
-                self.seen.set(Peer::Plain);
+                self.seen.set(Peer::Plain, None);
                 self.state = State::Plain(stream);
             }
             _ => {

@@ -8,6 +8,8 @@ use std::sync::{Arc, OnceLock};
 
 use smol_str::SmolStr;
 
+use crate::limits::digest;
+
 /// The peer. "Verified" means that its certificate was issued by a trusted CA and was valid at the handshake.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Peer {
@@ -52,17 +54,24 @@ impl Peer {
 
 /// Provides the peer of a connection after the handshake.
 #[derive(Clone, Debug, Default)]
-pub struct PeerCell(Arc<OnceLock<Peer>>);
+pub struct PeerCell(Arc<OnceLock<(Peer, Option<u64>)>>);
 
 impl PeerCell {
     /// The peer; [`Peer::Plain`] before the handshake.
     #[must_use]
     pub fn peer(&self) -> Peer {
-        self.0.get().cloned().unwrap_or_default()
+        self.0.get().map(|(peer, _)| peer.clone()).unwrap_or_default()
     }
 
-    pub(super) fn set(&self, peer: Peer) {
+    /// Identifies the certificate of a verified node within this process.
+    #[must_use]
+    pub fn certificate(&self) -> Option<u64> {
+        self.0.get()?.1
+    }
+
+    pub(super) fn set(&self, peer: Peer, certificate: Option<&[u8]>) {
+        let certificate = certificate.filter(|_| peer.is_node()).map(digest);
         // Cannot fail: a connection has one handshake.
-        let _ = self.0.set(peer);
+        let _ = self.0.set((peer, certificate));
     }
 }
