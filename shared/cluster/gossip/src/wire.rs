@@ -3,8 +3,8 @@
 //! A frame consists of its length (4 bytes, big-endian) and the sealed bytes. An
 //! exchange is one frame in each direction.
 //!
-//! **No compression.** The table of 1,000 members has 157 kB, or 39 kB with deflate (0.5 ms), and is sent about every
-//! 90 s. Compression would save 1.3 kB per second and node. That does not justify a second frame format, a limit on the
+//! **No compression.** The table of 1,000 members has 157 kB, or 39 kB with deflate (0.5 ms), and is sent only between
+//! members whose tables differ. That does not justify a second frame format, a limit on the
 //! decompressed size, and lengths that reveal something about the encrypted content.
 
 use std::{fmt, marker::PhantomData};
@@ -44,6 +44,8 @@ pub(super) enum Request {
     PushPull(Knowledge),
     /// Request the receiver's own record.
     Describe,
+    /// Exchange only events, if the receiver's table has this digest. Otherwise it refuses, as releases before 0.3.0 always do.
+    Compare([u8; 16], Knowledge),
 }
 
 /// The response.
@@ -117,7 +119,7 @@ pub(super) trait ContainsKnowledge {
 impl ContainsKnowledge for Request {
     fn knowledge(&self) -> Option<&Knowledge> {
         match self {
-            Self::PushPull(knowledge) => Some(knowledge),
+            Self::PushPull(knowledge) | Self::Compare(_, knowledge) => Some(knowledge),
             Self::Describe => None,
         }
     }

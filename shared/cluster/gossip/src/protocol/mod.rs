@@ -4,7 +4,7 @@
 //! [`Protocol::take_output`]. [`super::runtime`] does this with sockets, the simulation in the tests with queues.
 //!
 //! Foca decides which members are alive. The table adds names, tags and intents to leave, and
-//! [`self::pending_updates`] updates it from foca. This module also keeps foca's timers, so their durations can be
+//! [`self::pending_updates`] updates it from foca. [`self::timers`] keeps foca's timers, so their durations can be
 //! adapted: [`self::health_score`] extends the probe timeouts, [`self::suspicion`] sets the suspicion timeouts.
 //! [`self::push_pull`] merges the tables of peers, [`self::dissemination`] their broadcasts.
 
@@ -18,6 +18,7 @@ pub mod push_pull;
 pub mod round_trip;
 pub mod suspicion;
 pub mod tcp_probe;
+mod timers;
 
 use std::{
     cmp::Reverse,
@@ -44,6 +45,7 @@ use self::{
     round_trip::RoundTrips,
     suspicion::Suspicions,
     tcp_probe::TcpProbe,
+    timers::Due,
 };
 use super::{
     config::{PoolConfig, Timing},
@@ -100,13 +102,15 @@ pub(super) struct Protocol {
     received: mpsc::Receiver<Broadcast>,
     timers: BinaryHeap<Reverse<Due>>,
     timer_count: u64,
+    /// The timers for rounds of gossip, while there is nothing to spread.
+    paused_timers: Vec<Timer<Identity>>,
     pub(super) unswept: PendingUpdates,
     /// Alive members whose description is missing or outdated, with the time to request it.
     pub(super) undescribed: BTreeMap<SocketAddr, Duration>,
     /// Down identities without a record, as found when expired members were last removed.
     forgettable: HashSet<Identity>,
-    /// The addresses of the exchanges in progress, and whether each requests only a description.
-    in_flight: HashMap<SocketAddr, bool>,
+    /// The exchanges in progress.
+    in_flight: HashMap<SocketAddr, Exchange>,
     pub(super) expelled: Expelled,
     pub(super) rejoin: Vec<SocketAddr>,
     pub(super) former_members: Vec<SocketAddr>,
@@ -127,24 +131,12 @@ pub(super) struct Protocol {
     pub(super) output: Output,
 }
 
-/// A timer of foca. Ordered by time, then by the order in which they were set.
-#[derive(Debug, PartialEq, Eq)]
-struct Due {
-    at: Duration,
-    number: u64,
-    timer: Timer<Identity>,
-}
-
-impl Ord for Due {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        (self.at, self.number).cmp(&(other.at, other.number))
-    }
-}
-
-impl PartialOrd for Due {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
+/// The kind of an exchange in progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Exchange {
+    Tables,
+    Description,
+    Comparison,
 }
 
 impl Protocol {
@@ -170,6 +162,7 @@ impl Protocol {
             received,
             timers: BinaryHeap::new(),
             timer_count: 0,
+            paused_timers: Vec::new(),
             unswept: PendingUpdates::default(),
             undescribed: BTreeMap::new(),
             forgettable: HashSet::new(),
@@ -269,10 +262,7 @@ impl Protocol {
 
     /// Executes all timers that are due at `now`.
     pub fn advance(&mut self, now: Duration) {
-        while self.timers.peek().is_some_and(|Reverse(due)| due.at <= now) {
-            let Some(Reverse(due)) = self.timers.pop() else { break };
-            self.take_timer(now, due);
-        }
+        self.run_timers(now);
         if self.reap_at <= now {
             self.reap_at = now + self.timing.reap.min(self.timing.reap_left) / REAPS_PER_PERIOD;
             self.reap(now);
@@ -282,67 +272,6 @@ impl Protocol {
             self.start_due_round_trip(now);
         }
         self.settle(now);
-    }
-
-    /// Executes a timer of foca, possibly late.
-    fn take_timer(&mut self, now: Duration, Due { at, timer, .. }: Due) {
-        let late = self.health.record_timer_delay(now.saturating_sub(at), self.timing.probe_rtt);
-        match timer {
-            // The message that refutes the suspicion may have arrived but not been read yet.
-            Timer::ChangeSuspectToDown { .. } if late => {
-                return self.set_timer(now + self.health.stretched(self.timing.probe_period), timer);
-            }
-            Timer::ChangeSuspectToDown { member_id, incarnation, .. }
-                if !self.confirm_timeout(member_id, incarnation) =>
-            {
-                return;
-            }
-            Timer::SendIndirectProbe { probed_id, .. } => {
-                if self.fallback.waits_for(probed_id) {
-                    self.probe_by_stream(probed_id);
-                }
-                if late {
-                    self.postpone_probe(now);
-                }
-            }
-            Timer::ProbeRandomMember(_) => {
-                if let Some(answered) = self.fallback.end() {
-                    self.health.end_probe(answered);
-                }
-                self.suspicions.forget(now);
-            }
-            _ => {}
-        }
-        if let Err(error) = self.foca.handle_timer(timer, &mut self.events) {
-            tracing::debug!(%error, "gossip timer failed");
-        }
-        self.settle(now);
-    }
-
-    /// The indirect probes were sent late, so the end of the probe is postponed accordingly.
-    fn postpone_probe(&mut self, now: Duration) {
-        let end = now + self.health.stretched(self.timing.probe_period - self.timing.probe_rtt);
-        let timers = std::mem::take(&mut self.timers).into_iter().map(|Reverse(mut due)| {
-            if matches!(due.timer, Timer::ProbeRandomMember(_)) {
-                due.at = due.at.max(end);
-            }
-            Reverse(due)
-        });
-        self.timers = timers.collect();
-    }
-
-    pub(super) fn set_timer(&mut self, at: Duration, timer: Timer<Identity>) {
-        self.timer_count += 1;
-        self.timers.push(Reverse(Due { at, number: self.timer_count, timer }));
-    }
-
-    /// The duration of a timer of foca: as requested, unless this module decides it.
-    fn time_of(&mut self, now: Duration, wanted: Duration, timer: &Timer<Identity>) -> Duration {
-        match timer {
-            Timer::SendIndirectProbe { .. } | Timer::ProbeRandomMember(_) => self.health.stretched(wanted),
-            Timer::ChangeSuspectToDown { .. } => self.begin_suspicion(now, timer).unwrap_or(wanted),
-            _ => wanted,
-        }
     }
 
     /// Sends a packet of foca.
@@ -390,7 +319,7 @@ impl Protocol {
             let own = self.foca.identity().address;
             let alive: Vec<_> = self.table.addresses(MemberStatus::Alive).filter(|address| *address != own).collect();
             if let Some(address) = self.pick(&alive) {
-                self.start_push_pull(now, address);
+                self.start_exchange(address, self.comparison());
             }
         }
         if self.reconnect_at <= now {
@@ -439,15 +368,27 @@ impl Protocol {
 
     pub(super) fn start_exchange(&mut self, address: SocketAddr, request: Request) {
         if self.in_flight.len() < MAX_EXCHANGES && !self.in_flight.contains_key(&address) {
-            self.in_flight.insert(address, request == Request::Describe);
+            let kind = match request {
+                Request::PushPull(_) => Exchange::Tables,
+                Request::Describe => Exchange::Description,
+                Request::Compare(..) => Exchange::Comparison,
+            };
+            self.in_flight.insert(address, kind);
             self.output.exchanges.push((address, request));
         }
     }
 
     /// Ends an exchange of [`Output`], with its response if there was one.
     pub fn finish_exchange(&mut self, now: Duration, address: SocketAddr, answer: Option<Knowledge>) {
-        let is_description = self.in_flight.remove(&address).unwrap_or_default();
-        let Some(theirs) = answer else { return };
+        let kind = self.in_flight.remove(&address);
+        let Some(theirs) = answer else {
+            if kind == Some(Exchange::Comparison) && self.presence == Presence::Present {
+                self.start_push_pull(now, address);
+            }
+            return;
+        };
+
+        let is_description = kind == Some(Exchange::Description);
         if is_description && theirs.records.first().is_some_and(|record| !self.accepts_description(now, record)) {
             return self.settle(now);
         }
@@ -462,6 +403,7 @@ impl Protocol {
         self.merge_remote(now, theirs);
         if self.presence == Presence::Present {
             self.broadcast(&Broadcast::describing(&self.own().clone()));
+            self.resume_gossip(now);
         }
     }
 
@@ -512,6 +454,7 @@ impl Protocol {
                 break;
             }
         }
+        self.resume_gossip(now);
         self.log_changes(now);
     }
 

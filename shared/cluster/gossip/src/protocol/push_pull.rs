@@ -1,5 +1,7 @@
 //! The exchange of complete member tables: requests, responses, and how a peer's table is merged.
 //!
+//! The periodic exchange first compares digests, so that the traffic of a quiet pool does not grow with its size.
+//!
 //! If a peer reports that a member is down but this node considers it alive, the report only causes a suspicion,
 //! which the member can refute. After a healed partition, each side considers the other one down; accepting that
 //! would mark all members as failed again.
@@ -7,6 +9,7 @@
 use std::{collections::HashMap, net::SocketAddr, time::Duration};
 
 use foca::{Member as Update, State};
+use ring::digest::{Context, SHA256};
 
 use super::{Presence, Protocol};
 use crate::{
@@ -16,7 +19,7 @@ use crate::{
     member::{DepartureFacts, Record},
     table::Merge,
     user_event::UserEvent,
-    wire::{Knowledge, Reply, Request},
+    wire::{self, Knowledge, Reply, Request},
 };
 
 impl Protocol {
@@ -25,9 +28,29 @@ impl Protocol {
         Request::PushPull(Knowledge { addressee, ..self.knowledge(now) })
     }
 
+    /// The request that replaces an exchange if both tables are equal.
+    pub(super) fn comparison(&self) -> Request {
+        Request::Compare(self.digest(), self.recent_events())
+    }
+
     fn knowledge(&self, now: Duration) -> Knowledge {
+        Knowledge { records: self.records(now), ..self.recent_events() }
+    }
+
+    fn recent_events(&self) -> Knowledge {
         let events = self.user_events.events().map(|event| UserEvent::clone(event)).collect();
-        Knowledge { records: self.records(now), events, event_time: self.user_events.time(), addressee: None }
+        Knowledge { events, event_time: self.user_events.time(), ..Knowledge::default() }
+    }
+
+    /// Covers the records without their ages, and the number of members that foca probes, which an exchange also repairs.
+    fn digest(&self) -> [u8; 16] {
+        let mut context = Context::new(&SHA256);
+        context.update(&wire::encode(&self.foca.num_members()));
+        for Record { name, identity, tags, revision, facts, age_s: _ } in self.table.all() {
+            context.update(&wire::encode(&(name, identity, tags, revision, facts)));
+        }
+        let digest = context.finish();
+        std::array::from_fn(|index| digest.as_ref()[index])
     }
 
     /// This node's record first, then as many others as fit into a frame. Gossip spreads the rest.
@@ -36,7 +59,7 @@ impl Protocol {
         let others = self.table.records(now).filter(|record| record.name != self.name);
         let all = std::iter::once(self.own().clone()).chain(others);
         all.take_while(|record| {
-            let bytes = crate::wire::encode(record).len();
+            let bytes = wire::encode(record).len();
             let fits = bytes <= room;
             room = room.saturating_sub(bytes);
             fits
@@ -49,6 +72,11 @@ impl Protocol {
         match request {
             _ if self.presence == Presence::Left => Reply::Refused("this node has left the pool".into()),
             Request::Describe => Reply::Known(Knowledge { records: vec![self.own().clone()], ..Knowledge::default() }),
+            Request::Compare(digest, _) if digest != self.digest() => Reply::Refused("the tables differ".into()),
+            Request::Compare(_, theirs) => {
+                self.merge_remote(now, Knowledge { records: Vec::new(), ..theirs });
+                Reply::Known(self.recent_events())
+            }
             Request::PushPull(theirs) => {
                 let objection = self.cluster_objection(&theirs);
                 if let Some(reason) = objection.or_else(|| self.objection(now, theirs.records.first()?)) {

@@ -20,8 +20,13 @@ use crate::{
     identity::Identity,
 };
 
-/// Number of probe periods between two measurements.
-const PROBE_PERIODS: u32 = 2;
+/// The fewest and the most probe periods between two measurements.
+const MIN_PERIODS: u32 = 2;
+const MAX_PERIODS: u32 = 8;
+/// Each this many measurements add a period: a coordinate needs many to find its place, and few to keep it.
+const MEASUREMENTS_PER_PERIOD: u32 = 16;
+/// Up to this many members, a new one starts that count again.
+const SMALL_POOL: usize = 32;
 
 /// A message of this module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +46,7 @@ pub(crate) struct RoundTrips {
     peers: HashMap<SocketAddr, Peer>,
     /// The pending request: its number, the peer, and when it was sent.
     asked: Option<(u64, SocketAddr, Duration)>,
+    measurements: u32,
     pub next_at: Duration,
 }
 
@@ -73,7 +79,9 @@ impl Protocol {
         if self.round_trips.next_at > now {
             return;
         }
-        self.round_trips.next_at = now + self.jittered(self.timing.probe_period * PROBE_PERIODS);
+        let periods = (MIN_PERIODS + self.round_trips.measurements / MEASUREMENTS_PER_PERIOD).min(MAX_PERIODS);
+        self.round_trips.next_at = now + self.jittered(self.timing.probe_period * periods);
+
         let own = *self.foca.identity();
         // Foca's list is faster to search than the table, and this happens constantly on all members.
         let members = self.foca.num_members();
@@ -115,6 +123,11 @@ impl Protocol {
     fn take_answer(&mut self, now: Duration, from: SocketAddr, number: u64) {
         let asked = self.round_trips.asked.take_if(|(asked, address, _)| (*asked, *address) == (number, from));
         let (Some((_, _, since)), Some(peer)) = (asked, self.round_trips.peers.get_mut(&from)) else { return };
+        // A new peer in a small pool may be the first of its network, which moves the coordinate.
+        let is_new_network = peer.latest_s.is_empty() && self.foca.num_members() <= SMALL_POOL;
+        self.round_trips.measurements =
+            if is_new_network { 0 } else { self.round_trips.measurements.saturating_add(1) };
+
         peer.latest_s.push_back(now.saturating_sub(since).as_secs_f64());
         if peer.latest_s.len() > LATENCY_WINDOW {
             peer.latest_s.pop_front();
