@@ -115,7 +115,7 @@ impl Protocol {
     }
 
     /// The addressee of an exchange that no operator has asked for: the member that had this address. If that is not
-    /// known, the empty name stands for any node that knows its cluster.
+    /// known, the empty name stands for any node that knows its cluster, or has joined the sender's.
     pub(crate) fn addressee(&self, address: SocketAddr) -> Option<String> {
         let member = self.table.record_at(address).filter(|_| self.has_cluster_tag());
         member.map(|member| member.name.clone()).or_else(|| self.own().cluster().map(|_| String::new()))
@@ -125,8 +125,12 @@ impl Protocol {
     pub(crate) fn cluster_objection(&self, theirs: &Knowledge) -> Option<String> {
         let (own, sender) = (self.own(), theirs.records.first()?);
         let addressee = theirs.addressee.as_ref().filter(|name| **name != own.name);
+        // A node learns its cluster from a server, which can take long after it has joined that cluster's pool.
+        let joined = || sender.cluster().filter(|id| self.table.all().any(|member| member.cluster() == Some(*id)));
         let is_expected = addressee.is_none_or(|name| {
-            own.cluster().is_some_and(|id| name.is_empty() || theirs.records.iter().any(|r| r.cluster() == Some(id)))
+            own.cluster()
+                .or_else(joined)
+                .is_some_and(|id| name.is_empty() || theirs.records.iter().any(|r| r.cluster() == Some(id)))
         });
         let reason = match self.check_cluster(sender) {
             Err(other) => format!("{REFUSAL}{other}"),
