@@ -13,13 +13,14 @@
 
 use std::{
     pin::Pin,
-    sync::{Arc, LazyLock},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
 
 use futures_util::{Stream, StreamExt};
 use lictor_acl::{Credential, Denial};
+use lictor_base::ticks::aligned;
 use lictor_proto::internal::{
     Changes, InitBegin, InitDone, Records, Resumption, WatchEvent, WatchRequest, watch_event::Event,
 };
@@ -39,7 +40,7 @@ use crate::fanout::ChangesAfter;
 /// The time between two heartbeats.
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
 /// Heartbeats are sent at multiples of this time, so that those of many streams wake the server together.
-const HEARTBEAT_TICK: Duration = Duration::from_millis(20);
+const HEARTBEAT_TICK: Duration = Duration::from_millis(100);
 /// A watcher that accepts nothing for this long loses its stream.
 pub const STALL_LIMIT: Duration = Duration::from_secs(20);
 
@@ -50,10 +51,7 @@ const INIT_LIMIT: Duration = Duration::from_secs(120);
 
 /// The time of the heartbeat after the current one.
 pub(super) fn next_heartbeat(interval: Duration) -> Instant {
-    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    let next = Instant::now() + interval;
-    let past_tick = next.duration_since(*START).as_nanos() % HEARTBEAT_TICK.as_nanos();
-    next - Duration::from_nanos(past_tick as u64)
+    aligned(Instant::now() + interval, HEARTBEAT_TICK)
 }
 
 /// The stream that the connection reads.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lictor_base::{tasks::Tasks, time::Time};
+use lictor_base::{tasks::Tasks, ticks::next_tick, time::Time};
 use lictor_registry::{
     command::{Command, DrainCommand},
     view::Reader,
@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 pub fn start(raft: RaftNode, reader: Reader, tasks: &Tasks) {
     tasks.spawn_loop("expiry of drains", async move {
         loop {
-            tokio::time::sleep(PAUSE).await;
+            next_tick(PAUSE).await;
             let now = Time::now();
             if raft.is_leader()
                 && reader.base().drains().any(|drain| drain.until <= now)

@@ -13,7 +13,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use lictor_base::tasks::Tasks;
+use lictor_base::{tasks::Tasks, ticks::next_tick};
 use lictor_registry::{
     command::{Command, SessionCommand},
     model::{Index, Session},
@@ -111,7 +111,7 @@ async fn keep_time(timers: &SessionTimers, raft: &RaftNode, reader: &Reader) {
             leads = true;
             end_overdue(timers, raft, &reader.load_full()).await;
         }
-        tokio::time::sleep(LOOK).await;
+        next_tick(LOOK).await;
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use lictor_backend::Backend;
-use lictor_base::tasks::Tasks;
+use lictor_base::{tasks::Tasks, ticks::next_tick};
 use lictor_telemetry::metrics;
 use tokio::time::Instant;
 
@@ -40,6 +40,6 @@ async fn watch(backend: Arc<dyn Backend>) {
         }
         metrics::set_leaderless(leaderless);
         is_reported = leaderless;
-        tokio::time::sleep(LOOK).await;
+        next_tick(LOOK).await;
     }
 }

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use lictor_acl::Credential;
+use lictor_net::limits::{Claimant, Duty};
 use lictor_registry::{
     command::{Command, Written},
     model::Index,
@@ -142,7 +143,11 @@ impl Request {
     /// connections, so that they do not use up the streams for writes.
     #[must_use]
     pub fn is_long(&self) -> bool {
-        matches!(self, Self::Fetch(_) | Self::SaveArchive(_) | Self::RestoreArchive(_))
+        match self {
+            // The agent's own reports are few and short, so an idle host needs no connection for them.
+            Self::Fetch(fetch) => fetch.claimant != Claimant::AGENT.on(Duty::Health),
+            _ => matches!(self, Self::SaveArchive(_) | Self::RestoreArchive(_)),
+        }
     }
 }
 

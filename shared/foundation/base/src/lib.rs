@@ -17,4 +17,5 @@ pub mod reason;
 pub mod suggestion;
 pub mod tasks;
 pub mod text;
+pub mod ticks;
 pub mod time;

@@ -8,7 +8,10 @@ use std::{
 
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
-use lictor_base::tasks::{Tasks, detached};
+use lictor_base::{
+    tasks::{Tasks, detached},
+    ticks::next_tick,
+};
 use lictor_config::dns::Settings;
 use lictor_net::resolve::OwnDns;
 use lictor_reads::Reads;
@@ -94,7 +97,7 @@ impl DnsInterface {
 
     async fn follow_files(self: Arc<Self>) {
         loop {
-            sleep(FILE_INTERVAL).await;
+            next_tick(FILE_INTERVAL).await;
             let setup = self.setup.load_full();
             let stamps = files::stamps(&setup.settings);
             if stamps == setup.loaded.stamps {

@@ -1,7 +1,7 @@
 //! Writes this node's network coordinate to the registry, rarely and only after significant changes.
 //!
-//! All nodes together write at most [`WRITES_PER_SECOND`], and each one at most once per [`SHORTEST_INTERVAL`]. These
-//! are the rates in Consul's documentation.
+//! Each write goes through Raft and on to all sidecars. So after the first writes of a node, its interval grows until the rate of
+//! the whole datacenter no longer depends on its size.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,10 +14,14 @@ use lictor_registry::{
     model::{NodeCoordinate, NodeName},
 };
 
-/// Limit on the writes of all nodes in a datacenter.
+/// Limit on the first writes of nodes that start together. It is the rate in Consul's documentation.
 const WRITES_PER_SECOND: f64 = 64.0;
 /// Minimum interval between two writes of a node.
 const SHORTEST_INTERVAL: Duration = Duration::from_secs(15);
+/// Each interval is this many times the one before it, up to [`INTERVAL_PER_MEMBER`] and [`LONGEST_INTERVAL`].
+const GROWTH: u32 = 4;
+const INTERVAL_PER_MEMBER: Duration = Duration::from_secs(3);
+const LONGEST_INTERVAL: Duration = Duration::from_secs(1800);
 /// Smaller movements are not written, in seconds.
 const MOVED_S: f64 = 100e-6;
 /// Smaller changes of the error estimate are not written.
@@ -28,13 +32,16 @@ pub(crate) fn start(node: NodeName, pool: Pool, backend: Arc<dyn Backend>, autho
     let stopping = tasks.stopping();
     tasks.spawn("coordinate", async move {
         let mut reported: Option<Coordinate> = None;
-        let mut pause = stagger(interval(pool.member_count()));
+        let mut interval = first_interval(pool.member_count());
+        let mut pause = stagger(interval);
         loop {
             tokio::select! {
                 () = stopping.cancelled() => return Ok::<(), String>(()),
                 () = tokio::time::sleep(pause) => {}
             }
-            pause = interval(pool.member_count()).mul_f64(rand::random_range(0.9..1.1));
+            interval = next_interval(interval, pool.member_count());
+            pause = interval.mul_f64(rand::random_range(0.9..1.1));
+
             let coordinate = pool.coordinate();
             if reported.is_some_and(|reported| !has_moved(&reported, &coordinate)) {
                 continue;
@@ -48,9 +55,14 @@ pub(crate) fn start(node: NodeName, pool: Pool, backend: Arc<dyn Backend>, autho
     });
 }
 
-fn interval(members: usize) -> Duration {
+fn first_interval(members: usize) -> Duration {
     let members = f64::from(u32::try_from(members).unwrap_or(u32::MAX));
     SHORTEST_INTERVAL.max(Duration::from_secs_f64(members / WRITES_PER_SECOND))
+}
+
+fn next_interval(last: Duration, members: usize) -> Duration {
+    let settled = INTERVAL_PER_MEMBER * u32::try_from(members).unwrap_or(u32::MAX);
+    (last * GROWTH).min(settled).clamp(SHORTEST_INTERVAL, LONGEST_INTERVAL)
 }
 
 fn stagger(interval: Duration) -> Duration {
@@ -68,9 +80,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn intervals_grow_as_far_as_the_pool_requires() {
+        for (last, members, expected) in [(15, 3, 15), (15, 100, 60), (240, 100, 300), (900, 5000, 1800)] {
+            assert_eq!(next_interval(Duration::from_secs(last), members), Duration::from_secs(expected));
+        }
+    }
+
+    #[test]
     fn the_rate_is_bounded_and_small_moves_are_not_told() {
         for (members, seconds) in [(0, 15), (1, 15), (960, 15), (9600, 150)] {
-            assert_eq!(interval(members), Duration::from_secs(seconds), "{members} members");
+            assert_eq!(first_interval(members), Duration::from_secs(seconds), "{members} members");
         }
         let here = Coordinate::default();
         let mut there = here;

@@ -14,7 +14,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use lictor_base::time::Time;
+use lictor_base::{ticks::next_tick, time::Time};
 use lictor_net::limits::{Claimant, Duty};
 use lictor_registry::{
     model::{ANONYMOUS, AccessToken, Index, Secret},
@@ -293,7 +293,7 @@ impl Authority {
                 let is_asked = self.reader.is_withheld() || self.settings().has_other_primary();
                 let is_missing = is_asked && self.identify(&credential).await.err() == Some(Denial::NotFound);
                 *self.remote.missing_for_dns.write() = is_missing.then_some(credential);
-                sleep(if is_missing { REFRESH } else { DNS_PAUSE }).await;
+                next_tick(if is_missing { REFRESH } else { DNS_PAUSE }).await;
             }
         };
         let kept = async {

@@ -20,7 +20,7 @@ pub use self::servers::ConnectionProbe;
 const SHORTEST_INTERVAL: Duration = Duration::from_secs(10);
 const LONGEST_INTERVAL: Duration = Duration::from_secs(300);
 /// Between these, the interval grows with the pool, so that the servers' load stays the same.
-const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(200);
+const INTERVAL_PER_MEMBER: Duration = Duration::from_secs(1);
 /// A probe runs this many times as often until it succeeds.
 const RETRY_SPEEDUP: u32 = 5;
 /// This many failures in a row are a symptom. Fewer also occur during a start or an election.
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn the_interval_grows_with_the_pool() {
-        for (members, seconds) in [(0, 10), (50, 10), (1000, 200), (usize::MAX, 300)] {
+        for (members, seconds) in [(0, 10), (10, 10), (200, 200), (usize::MAX, 300)] {
             assert_eq!(interval(members), Duration::from_secs(seconds), "{members} members");
         }
     }

@@ -1,0 +1,32 @@
+//! Aligns periodic work. Waking an idle process costs more than most of its periodic checks, so they share their wake-ups.
+
+use std::{sync::LazyLock, time::Duration};
+
+use tokio::time::{Instant, sleep_until};
+
+static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+
+/// The last multiple of `tick` that is not after `time`. Each process counts from its own start.
+#[must_use]
+pub fn aligned(time: Instant, tick: Duration) -> Instant {
+    let excess = time.duration_since(*START).as_nanos() % tick.as_nanos().max(1);
+    time - Duration::from_nanos(excess as u64)
+}
+
+/// Waits for the next multiple of `period`.
+pub async fn next_tick(period: Duration) {
+    sleep_until(aligned(Instant::now() + period, period)).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_fall_on_the_tick_before_them() {
+        let at = |milliseconds| *START + Duration::from_millis(milliseconds);
+        for (time, tick, expected) in [(2499, 500, 2000), (2500, 500, 2500), (3999, 2000, 2000), (7, 0, 7)] {
+            assert_eq!(aligned(at(time), Duration::from_millis(tick)), at(expected));
+        }
+    }
+}
