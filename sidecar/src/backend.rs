@@ -12,6 +12,7 @@ use lictor_backend::{
     Request, Response,
     forward::{AskError, Servers},
 };
+use lictor_gossip::Pool;
 use lictor_proto::client::Client;
 use lictor_registry::{level::Feature, view::Contact};
 use tokio::sync::watch;
@@ -23,6 +24,7 @@ use crate::{Connect, contact::ServerContact};
 pub struct KnownServers {
     alive: watch::Receiver<Vec<SocketAddr>>,
     contact: Arc<ServerContact>,
+    pool: Option<Pool>,
     client: Client,
     /// Uses separate connections, so that long requests do not use up the streams for writes.
     long_requests: Client,
@@ -31,8 +33,13 @@ pub struct KnownServers {
 impl KnownServers {
     /// Creates the list from the RPC addresses in `alive`. `connect` creates the clients.
     #[must_use]
-    pub fn new(alive: watch::Receiver<Vec<SocketAddr>>, contact: Arc<ServerContact>, connect: &Connect) -> Self {
-        Self { alive, contact, client: connect().relayed(), long_requests: connect().relayed() }
+    pub fn new(
+        alive: watch::Receiver<Vec<SocketAddr>>,
+        contact: Arc<ServerContact>,
+        pool: Option<Pool>,
+        connect: &Connect,
+    ) -> Self {
+        Self { alive, contact, pool, client: connect().relayed(), long_requests: connect().relayed() }
     }
 }
 
@@ -67,6 +74,10 @@ impl Servers for KnownServers {
 
     fn followed(&self) -> Option<String> {
         self.contact.followed().map(|server| server.to_string())
+    }
+
+    fn pool_size(&self) -> usize {
+        self.pool.as_ref().map_or(1, Pool::alive_count)
     }
 
     fn to_ask(&self) -> Vec<String> {

@@ -1,7 +1,7 @@
 //! The sidecar: keeps a live copy of the catalog over one watch stream, and forwards requests to the leader.
 //!
 //! [`Sidecar::start`] returns the node's [`Backend`] and keeps its view up to date. `stream` follows
-//! one server at a time and switches to another when it falls silent. `stream_decoder` applies the messages
+//! one server at a time and switches to another when it falls silent, with growing `patience`. `stream_decoder` applies the messages
 //! to the view, `contact` stores the heartbeats, and `backend` sends requests to the leader.
 //!
 //! In a large registry, the view has only the services and nodes that this host uses: `copy_policy` selects them, and
@@ -26,6 +26,7 @@ mod copy_policy;
 mod enrollment;
 mod identity;
 mod last_good;
+mod patience;
 mod refusal;
 mod role;
 mod state_saver;
@@ -45,6 +46,7 @@ use lictor_backend::{
 };
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_config::CatalogCopy;
+use lictor_gossip::Pool;
 use lictor_proto::client::Client;
 use lictor_registry::{model::NodeName, view::Writer};
 use tokio::sync::watch;
@@ -69,6 +71,8 @@ pub struct SidecarSettings {
     pub datacenter: String,
     /// The node's cluster. If it has none, it takes that of the server that it follows.
     pub cluster: OwnCluster,
+    /// The LAN pool. Its size decides how much the node slows down for slow servers.
+    pub pool: Option<Pool>,
     /// Receives what the followed server says about its CAs.
     pub announcement: watch::Sender<Option<Announcement>>,
     /// How long requests to the servers wait.
@@ -101,6 +105,7 @@ impl SidecarSettings {
             node_id: None,
             datacenter: datacenter.to_owned(),
             cluster: OwnCluster::default(),
+            pool: None,
             announcement: watch::Sender::default(),
             timeouts: Timeouts::default(),
             open_limit: Duration::from_secs(3),
@@ -149,7 +154,7 @@ impl Sidecar {
             decoder.may_lack_fields = last_known.is_of_other_release;
         }
         let contact = Arc::new(contact);
-        let known = KnownServers::new(servers.clone(), contact.clone(), connect);
+        let known = KnownServers::new(servers.clone(), contact.clone(), settings.pool.clone(), connect);
         let reader = decoder.writer.reader();
         if let Some(directory) = settings.data_dir.clone() {
             let sources = (contact.clone(), server_ids.clone(), last_uses);

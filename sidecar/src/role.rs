@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use lictor_backend::Backend;
-use lictor_base::{cluster::OwnCluster, tasks::Tasks};
+use lictor_base::{backoff::slowdown, cluster::OwnCluster, tasks::Tasks};
 use lictor_config::Config;
 use lictor_gossip::{MemberStatus, Pool, tags};
 use lictor_node::{ConnectionProbe, Enrolled, NodeContext, Role, RoleError};
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The average time between attempts to rejoin a failed server. One server at a time, because
-/// many nodes look for the same ones.
+/// many nodes look for the same ones. It is longer in a large pool, where one success is enough for all.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 /// The role of a stateless node.
@@ -63,6 +63,7 @@ impl Role for SidecarRole {
         let mut settings =
             SidecarSettings { data_dir, copy: config.catalog_copy.clone(), cluster: context.cluster.clone(), ..usual };
         (settings.node_id, settings.timeouts) = (node_id, config.rpc_timeouts);
+        settings.pool = Some(context.pool.clone());
         settings.last_known = state_saver::last_known(&settings, max_age).await;
         let (node, datacenter) = (settings.node.clone(), settings.datacenter.clone());
         let (tls, authority) = (context.tls.clone(), context.authority.clone());
@@ -142,7 +143,7 @@ fn follow_servers(pool: Pool, datacenter: String, tasks: &Tasks) -> watch::Recei
 }
 
 async fn ask_again(pool: &Pool, failed: Option<SocketAddr>) {
-    tokio::time::sleep(ASK_AGAIN.mul_f64(rand::random_range(0.5..1.5))).await;
+    tokio::time::sleep((ASK_AGAIN * slowdown(pool.alive_count())).mul_f64(rand::random_range(0.5..1.5))).await;
     if let Some(failed) = failed
         && let Err(error) = pool.reconnect(failed).await
     {

@@ -1,7 +1,7 @@
 //! Follows one server at a time while the process runs.
 //!
 //! All servers are equivalent, so they are tried in random order; the one that failed last comes last. After
-//! a stream that worked, the next server is tried immediately. When no server can be followed, the delays
+//! a stream that worked, the next server is tried immediately, unless `patience` advises a pause. When no server can be followed, the delays
 //! grow, with jitter; a change to the list of servers ends a delay early. A stream resumes from the view's
 //! position. The whole state is requested only after a gap or for an empty view. The sidecar leaves a server that stays
 //! behind its view, or that is silent or knows no leader while another one does. A server with another history is followed only after
@@ -15,6 +15,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use lictor_acl::Authority;
 use lictor_backend::forward::{AskError, Router};
 use lictor_base::{backoff::Backoff, cluster::ClusterId};
+use lictor_gossip::Pool;
 use lictor_proto::{
     DecodeError,
     client::{Client, PROTOCOL_VERSION},
@@ -38,6 +39,7 @@ use crate::{
     Announcement, SidecarSettings,
     contact::ServerContact,
     copy_policy::CopyPolicy,
+    patience::Patience,
     refusal::follow_settings,
     state_saver::ServerIds,
     stream_decoder::{AbsorbError, AppliedMessage, Replacement, StreamDecoder},
@@ -120,6 +122,7 @@ pub struct Follow {
     pub(super) client: Arc<Client>,
     router: Arc<Router>,
     pub(super) policy: CopyPolicy,
+    pub(super) patience: Patience,
     /// Whether to request the whole state instead of resuming.
     anew: bool,
     /// The servers that are still to be tried in this round.
@@ -158,6 +161,7 @@ impl Follow {
             client: Arc::new(client),
             router,
             policy,
+            patience: Patience::default(),
             anew: false,
             round: Vec::new(),
             has_deferred: false,
@@ -207,6 +211,8 @@ impl Follow {
                     // They may have been recovered without this server, which would continue the view forever.
                     self.has_deferred = self.contact.contact().last >= LOST_QUORUM;
                 }
+                self.patience.record_change(self.settings.pool.as_ref().map_or(1, Pool::alive_count));
+                sleep(self.patience.delay(MIN_BACKOFF)).await;
             } else if self.round.is_empty() {
                 if backoff.is_first() {
                     warn!(%server, %ended, "no server available; lookups use the last known state");
@@ -231,9 +237,15 @@ impl Follow {
     async fn follow(&mut self, server: SocketAddr) -> Ended {
         let (router, contact, address) = (self.router.clone(), self.contact.clone(), server.to_string());
         let silence = self.settings.behind_limit / 2;
+        let shortest_stay = self.patience.delay(silence);
+        let better_servers = async {
+            sleep(shortest_stay).await;
+            router.better_than(&address).await
+        };
+
         tokio::select! {
             ended = self.follow_when_admitted(server) => ended,
-            others = router.better_than(&address) => {
+            others = better_servers => {
                 Ended::Leaderless(others.iter().filter_map(|other| other.parse().ok()).collect())
             }
             never = recheck_when_silent(&router, &contact, silence) => match never {},
@@ -274,7 +286,7 @@ impl Follow {
                 sweep_at = Instant::now() + SWEEP_INTERVAL;
                 self.record_uses();
             }
-            let event = match timeout(self.settings.silence_limit, stream.message()).await {
+            let event = match timeout(self.patience.limit(self.settings.silence_limit), stream.message()).await {
                 Err(_) => return Ended::Silent,
                 Ok(Err(status)) => return status.into(),
                 Ok(Ok(None)) => return Ended::Closed,
@@ -288,7 +300,11 @@ impl Follow {
 
     async fn open(&self, server: SocketAddr, resume: Index) -> Result<Streaming<WatchEvent>, Ended> {
         let server = server.to_string();
-        let opened = timeout(self.settings.open_limit, self.client.watch(&server, self.watch_request(resume))).await;
+        let opened = timeout(
+            self.patience.limit(self.settings.open_limit),
+            self.client.watch(&server, self.watch_request(resume)),
+        )
+        .await;
         Ok(opened.map_err(|_| Ended::NoAnswer)??)
     }
 

@@ -44,13 +44,13 @@ impl Follow {
         let _ = requests.try_send(self.first_request(subscriptions.subscribed()));
         let address = server.to_string();
         let opening = self.client.subscribe(&address, ReceiverStream::new(outgoing));
-        let mut stream = match timeout(self.settings.open_limit, opening).await {
+        let mut stream = match timeout(self.patience.limit(self.settings.open_limit), opening).await {
             Err(_) => return Some(Ended::NoAnswer),
             Ok(Err(error)) => return Some(error.into()),
             Ok(Ok(stream)) => stream?,
         };
         info!(%server, "following server, with copies of used services only");
-        let mut silent_at = Instant::now() + self.settings.silence_limit;
+        let mut silent_at = Instant::now() + self.patience.limit(self.settings.silence_limit);
         let (mut swept_at, mut followed) = (Instant::now(), FollowedServer::new(server));
         loop {
             tokio::select! {
@@ -61,7 +61,7 @@ impl Follow {
                         Ok(Ok(None)) => return Some(Ended::Closed),
                         Ok(Ok(Some(event))) => event,
                     };
-                    silent_at = Instant::now() + self.settings.silence_limit;
+                    silent_at = Instant::now() + self.patience.limit(self.settings.silence_limit);
                     if let Err(ended) = self.take_parts(event, &mut subscriptions, &mut followed) {
                         return Some(ended);
                     }

@@ -379,6 +379,7 @@ impl Inner {
         self.refuse(begin)?;
         self.complete_rename(begin, &shown).await?;
         let held = self.watchers.enter(&begin.node).map_err(metering::refusal)?;
+        self.watchers.pace().await;
         Meter::of(caller.extensions()).release();
         Ok((shown, held))
     }

@@ -183,6 +183,12 @@ impl Pool {
         self.shared.lock().table.all().filter(|record| !record.facts.pruned).count()
     }
 
+    /// The number of members that are alive, with this one.
+    #[must_use]
+    pub fn alive_count(&self) -> usize {
+        self.shared.lock().foca.num_members() + 1
+    }
+
     /// As [`Pool::members`], including members hidden by [`Pool::force_leave`], which have the status `left`.
     #[must_use]
     pub fn known(&self) -> Vec<Member> {

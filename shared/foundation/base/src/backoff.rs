@@ -2,6 +2,17 @@
 
 use std::time::Duration;
 
+/// In a pool with at most this many members, all of them together cannot overload a server.
+const SMALL_POOL: usize = 10;
+/// The largest [`slowdown`].
+const MAX_SLOWDOWN: usize = 10;
+
+/// By how much each member of a pool slows down its attempts to reach a server, if they keep failing. 1 in a small pool.
+#[must_use]
+pub fn slowdown(members: usize) -> u32 {
+    (members / SMALL_POOL).clamp(1, MAX_SLOWDOWN) as u32
+}
+
 /// The next pause of a loop that retries. Loops that many nodes run at once add jitter to it.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
@@ -16,6 +27,12 @@ impl Backoff {
     pub fn new(first: Duration, longest: Duration) -> Self {
         let first = first.min(longest);
         Self { first, longest, next: first }
+    }
+
+    /// For attempts that all `members` of a pool make at the same servers. The pauses grow by at most their [`slowdown`].
+    #[must_use]
+    pub fn in_pool(first: Duration, members: usize) -> Self {
+        Self::new(first, first.saturating_mul(slowdown(members)))
     }
 
     /// Returns the next pause, and doubles the one after it.
@@ -46,6 +63,14 @@ impl Backoff {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_large_pools_slow_down() {
+        for (members, expected) in [(0, [1, 1, 1]), (19, [1, 1, 1]), (30, [1, 2, 3]), (5000, [1, 2, 10])] {
+            let backoff = Backoff::in_pool(Duration::from_secs(1), members);
+            assert_eq!([1, 2, 9].map(|failures| backoff.after(failures).as_secs()), expected);
+        }
+    }
 
     #[test]
     fn pauses_double_up_to_the_limit_until_a_reset() {

@@ -5,6 +5,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::{join, join_all};
 use lictor_backend::Backend;
+use lictor_base::backoff::Backoff;
 use lictor_cloud_join::Client;
 use lictor_config::Config;
 use lictor_gossip::Pool;
@@ -32,28 +33,33 @@ impl Rejoin {
         let (targets, client) = (&self.config.join, Client::default());
         let hosts = async {
             let hosts = [&targets.start[..], &targets.retry].concat();
+            let mut attempts = 0;
             loop {
-                self.wait_until_lost(targets.interval.min(HOSTS_INTERVAL)).await;
+                self.wait_until_lost(targets.interval.min(HOSTS_INTERVAL), &mut attempts).await;
                 self.join(&hosts).await;
             }
         };
         let providers = targets.providers.iter().map(async |source| {
             let mut discovery = Discovery::new(source, "LAN", client.clone());
             loop {
-                self.wait_until_lost(targets.interval).await;
+                self.wait_until_lost(targets.interval, &mut 0).await;
                 self.join(&discovery.addresses().await.unwrap_or_default()).await;
             }
         });
         let ((), _): ((), Vec<()>) = join(hosts, join_all(providers)).await;
     }
 
-    /// Returns after a multiple of about `interval`, when neither a leader nor another server is known.
-    async fn wait_until_lost(&self, interval: Duration) {
+    /// Returns after at least about `interval`, when neither a leader nor another server is known. Each of the `attempts` in a row
+    /// takes a whole member table from servers that may only be slow, so the wait grows with them.
+    async fn wait_until_lost(&self, interval: Duration, attempts: &mut u32) {
         loop {
-            sleep(interval.mul_f64(rand::random_range(0.5..1.5))).await;
+            *attempts = attempts.saturating_add(1);
+            let pause = Backoff::in_pool(interval, self.pool.alive_count()).after(*attempts);
+            sleep(pause.mul_f64(rand::random_range(0.5..1.5))).await;
             if !self.backend.contact().known_leader && !self.pool.knows_server() {
                 return;
             }
+            *attempts = 0;
         }
     }
 

@@ -7,10 +7,10 @@ use lictor_registry::{
     command::{Command, Outcome, Refusal, Written},
     model::Index,
 };
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{
-    AskError, BARRIER_HOLD, RETRY_PAUSE, SHED, Servers, Timeouts,
+    AskError, BARRIER_HOLD, SHED, Servers, Timeouts,
     route::{FailedAttempts, Route},
 };
 use crate::{BackendError, Delivery, Request, Response};
@@ -91,7 +91,7 @@ impl<S: Servers> Route<S> {
                     return Err(BackendError::NoServers);
                 }
             }
-            if pause(hold_end).await.is_none() {
+            if self.pause(&mut tried, hold_end).await.is_none() {
                 return Err(if is_write && is_repetition {
                     timed_out(started)
                 } else {
@@ -131,14 +131,4 @@ fn timed_out(started: Instant) -> BackendError {
     BackendError::TimedOut(Duration::from_millis(
         u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX).max(1),
     ))
-}
-
-/// Waits before the next attempt. Returns `None` if the deadline leaves no time for one.
-pub(super) async fn pause(deadline: Instant) -> Option<()> {
-    let next = Instant::now() + RETRY_PAUSE;
-    if next >= deadline {
-        return None;
-    }
-    sleep_until(next).await;
-    Some(())
 }

@@ -16,7 +16,6 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     AskError, Forward, Servers,
-    deliver::pause,
     route::{FailedAttempts, Route},
 };
 use crate::{BackendError, Fetch, Request, Response};
@@ -72,7 +71,7 @@ impl<S: Servers> Route<S> {
                 return Err(BackendError::NoServers);
             }
             if !immediately {
-                pause(patience.min(deadline)).await.ok_or_else(|| self.unavailable_error(&tried))?;
+                self.pause(&mut tried, patience.min(deadline)).await.ok_or_else(|| self.unavailable_error(&tried))?;
             }
             tried.retry_unreachable();
         }

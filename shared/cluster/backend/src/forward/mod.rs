@@ -45,7 +45,7 @@ pub const BARRIER_HOLD: Duration = Duration::from_secs(2);
 /// After this time without a leader, a node that can answer from its view stops asking for one (immediately if it knows
 /// no server). It learns of a new leader from its stream or from Raft.
 pub const LEADERLESS_LIMIT: Duration = Duration::from_secs(5);
-/// Pause between two attempts.
+/// The first pause between two attempts. It grows in a large pool.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// How long a request avoids an unreachable server, if there are others.
 pub const UNREACHABLE_FOR: Duration = Duration::from_millis(500);
@@ -129,6 +129,11 @@ pub trait Servers: Send + Sync + 'static {
     /// The RPC address of the server from which the node's view is being updated, if any.
     fn followed(&self) -> Option<String> {
         None
+    }
+
+    /// How many nodes use these servers in the same way. The more there are, the more each slows down after failures.
+    fn pool_size(&self) -> usize {
+        1
     }
 
     /// RPC addresses to try while no leader is known; may be empty.

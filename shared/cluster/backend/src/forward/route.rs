@@ -12,11 +12,12 @@ use std::{
 };
 
 use lictor_acl::Credential;
+use lictor_base::backoff::Backoff;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
 use super::{
-    AskError, Servers, Timeouts, UNREACHABLE_FOR,
+    AskError, RETRY_PAUSE, Servers, Timeouts, UNREACHABLE_FOR,
     router::{Router, STALL},
     write_ids::Writers,
 };
@@ -45,6 +46,7 @@ pub(super) struct FailedAttempts {
     unreachable: Vec<String>,
     /// When the first of them was added.
     since: Option<Instant>,
+    pauses: u32,
 }
 
 impl FailedAttempts {
@@ -194,6 +196,19 @@ impl<S: Servers> Route<S> {
             return false;
         }
         tried.by_hint || unsent
+    }
+
+    /// Waits before the next attempt. Returns `None` if the deadline leaves no time for one.
+    pub(super) async fn pause(&self, tried: &mut FailedAttempts, deadline: Instant) -> Option<()> {
+        // Only attempts that reach a server add to its work.
+        tried.pauses = if self.all_unreachable(tried) { 1 } else { tried.pauses + 1 };
+        let longest = Backoff::in_pool(RETRY_PAUSE, self.servers.pool_size()).after(tried.pauses);
+        let pause = longest.mul_f64(rand::random_range(0.5..1.0)).max(RETRY_PAUSE);
+        if Instant::now() + pause >= deadline {
+            return None;
+        }
+        sleep(pause).await;
+        Some(())
     }
 
     pub(super) fn knows_no_server(&self) -> bool {

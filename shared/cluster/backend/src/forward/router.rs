@@ -3,13 +3,17 @@
 //! The target is the leader that the role or a server has named last. If a request stays unanswered, or anything else raises a
 //! doubt, one probe asks all servers for their leader. If the leader does not answer but a follower knows it, that follower
 //! becomes the target and relays. Requests in flight and a sidecar's stream leave a server that the probe has found wanting.
+//!
+//! In a large pool, probes that follow each other wait longer for answers and have longer pauses. Otherwise, slow servers would get
+//! probes from all nodes all the time, and the one that answers first would get all their streams and requests.
 
 use std::time::Duration;
 
 use futures_util::{StreamExt, future::join_all};
+use lictor_base::backoff::Backoff;
 use tokio::{
     sync::{Notify, watch},
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::Servers;
@@ -22,6 +26,10 @@ const PROBE_LIMIT: Duration = Duration::from_millis(400);
 const PROBE_PAUSE: Duration = Duration::from_millis(200);
 /// The time until the next probe if the last one has found a server wanting.
 const RECHECK: Duration = Duration::from_secs(5);
+/// This many probes in a row are not slowed down. They cover an election.
+const QUICK_PROBES: u32 = 3;
+/// After this time without a doubt, probes are quick again.
+const CALM: Duration = Duration::from_secs(4);
 
 /// The result of a probe.
 #[derive(Clone, Debug, Default)]
@@ -92,22 +100,28 @@ impl Router {
         };
         let probe = async {
             let mut is_sound = true;
+            let mut in_a_row = 0_u32;
             loop {
+                let calm_at = Instant::now() + CALM;
                 tokio::select! {
                     () = self.recheck.notified() => {}
                     () = sleep(RECHECK), if !is_sound => {}
                 }
-                is_sound = self.probe(servers).await;
-                sleep(PROBE_PAUSE).await;
+                in_a_row = if Instant::now() < calm_at { in_a_row.saturating_add(1) } else { 1 };
+
+                let level = in_a_row.saturating_sub(QUICK_PROBES - 1);
+                let grown = |first| Backoff::in_pool(first, servers.pool_size()).after(level);
+                is_sound = self.probe(servers, grown(PROBE_LIMIT)).await;
+                sleep(grown(PROBE_PAUSE).mul_f64(rand::random_range(0.5..1.0)).max(PROBE_PAUSE)).await;
             }
         };
         tokio::join!(follow, probe);
     }
 
     /// Returns whether nothing needs another look.
-    async fn probe(&self, servers: &impl Servers) -> bool {
+    async fn probe(&self, servers: &impl Servers, limit: Duration) -> bool {
         let (asked, changes) = (servers.to_ask(), self.target.subscribe());
-        let answers = join_all(asked.iter().map(|server| timeout(PROBE_LIMIT, servers.leader_of(server)))).await;
+        let answers = join_all(asked.iter().map(|server| timeout(limit, servers.leader_of(server)))).await;
         let (mut findings, mut leader) = (Findings::default(), None);
         for (server, answer) in asked.into_iter().zip(answers) {
             match answer {
