@@ -16,7 +16,7 @@ use crate::{
 const FORMATION_LIMIT: Duration = Duration::from_secs(40);
 
 /// A running cluster. Dropping it stops every process.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Cluster {
     /// `server-1`, `server-2`, ...
     pub servers: Vec<Agent>,

@@ -6,7 +6,7 @@
 //! - [`public_dns`] is the recursive DNS server of an agent, [`web`] a service, [`installed`] finds programs of the
 //!   operating system, and [`debian`] is a container to install packages in;
 //! - [`namespaces`] gives every agent its own host with a network that can be cut, if the kernel allows it;
-//! - [`large`] tests with many keys, and [`former`] builds the previous release;
+//! - [`large`] tests with many keys, [`fleet`] with many hosts, and [`former`] builds the previous release;
 //! - [`abuse`] attacks an agent while a normal client uses it;
 //! - [`mirror`] connects two registries with `lictor mirror`, and [`mock_engine`] has containers without Docker;
 //! - [`patroni`] runs PostgreSQL servers that elect their leader through an agent, [`lock`] competes for a lock;
@@ -32,6 +32,7 @@ pub mod containers;
 pub mod debian;
 pub mod dns;
 pub mod doctor;
+pub mod fleet;
 pub mod former;
 pub mod http;
 pub mod init;

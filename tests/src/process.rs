@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -16,6 +16,21 @@ use crate::wait;
 
 /// Lines of each process's output and log that a failed test prints.
 const TAIL_LINES: usize = 60;
+/// A throttled process runs once in this time.
+const THROTTLE_PERIOD: Duration = Duration::from_millis(200);
+
+/// Holds processes to a tenth of a core together, for this time. `signal` sends a signal to all of them.
+pub fn throttle(time: Duration, mut signal: impl FnMut(Signal)) {
+    let processors = thread::available_parallelism().map_or(1, |count| count.get() as u32);
+    let running = THROTTLE_PERIOD / 10 / processors;
+    let end = Instant::now() + time;
+    while Instant::now() < end {
+        signal(Signal::STOP);
+        thread::sleep(THROTTLE_PERIOD.saturating_sub(running));
+        signal(Signal::CONT);
+        thread::sleep(running);
+    }
+}
 
 /// Memory of a process, in bytes.
 #[derive(Clone, Copy, Debug)]

@@ -1,7 +1,8 @@
 //! Points at which a test can abort the process, to check what a crash leaves on the disk.
 //!
 //! The variable `LICTOR_FAIL_POINT` names a point and how many passes to skip: `state-written:3` aborts
-//! at the fourth pass. Only builds with debug assertions read it; in other builds a point does nothing.
+//! at the fourth pass. `LICTOR_SLOW_DISK_MS` delays each write to the log and the state instead.
+//! Only builds with debug assertions read them; in other builds a point does nothing.
 
 /// The fail points. The campaign and the system tests select them by name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +33,8 @@ mod enabled {
             OnceLock,
             atomic::{AtomicU64, Ordering},
         },
+        thread,
+        time::Duration,
     };
 
     use super::FailPoint;
@@ -53,10 +56,21 @@ mod enabled {
             }
         }
 
+        fn wait_for_slow_disk(self) {
+            static DELAY_MS: OnceLock<Option<u64>> = OnceLock::new();
+            if let Some(delay_ms) = DELAY_MS.get_or_init(|| env::var("LICTOR_SLOW_DISK_MS").ok()?.parse().ok())
+                && matches!(self, Self::LogAppended | Self::StateWritten)
+            {
+                thread::sleep(Duration::from_millis(*delay_ms));
+            }
+        }
+
         /// Aborts the process if this point is selected and has been passed often enough.
         pub fn pass(self) {
             static CHOSEN: OnceLock<Option<(String, u64)>> = OnceLock::new();
             static PASSED: AtomicU64 = AtomicU64::new(0);
+            self.wait_for_slow_disk();
+
             let chosen = CHOSEN.get_or_init(|| {
                 let text = env::var(VARIABLE).ok()?;
                 let (name, before) = text.split_once(':')?;

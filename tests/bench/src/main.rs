@@ -25,7 +25,10 @@ mod report;
 mod sections;
 mod supervise;
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use clap::Parser;
 
@@ -43,6 +46,9 @@ struct Arguments {
     /// Fewer and shorter runs, which show only large changes
     #[arg(long)]
     quick: bool,
+    /// Measure this Consul program by turns, as the reference of the section `fleet`
+    #[arg(long, value_name = "PROGRAM", value_parser = existing_program)]
+    consul: Option<&'static Path>,
     /// Also write the results to this file, as Markdown
     #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
@@ -54,9 +60,14 @@ struct Arguments {
     floor: Option<floor::Place>,
 }
 
+fn existing_program(name: &str) -> Result<&'static Path, &'static str> {
+    let path = Path::new(name).canonicalize().ok().filter(|path| path.is_file()).or_else(|| supervise::program(name));
+    Ok(Box::leak(path.ok_or("it is neither a file nor a program in PATH")?.into_boxed_path()))
+}
+
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let effort = Effort { is_quick: arguments.quick };
+    let effort = Effort { is_quick: arguments.quick, consul: arguments.consul };
     if let Some(place) = arguments.floor {
         return match floor::run(place) {
             Ok(()) => ExitCode::SUCCESS,

@@ -97,6 +97,9 @@ pub fn run(section: &Section, effort: Effort, mut take: impl FnMut(Figure)) -> R
 fn start(section: &Section, effort: Effort, directory: &Path) -> io::Result<Child> {
     let mut command = Command::new(env::current_exe()?);
     command.args(["--section", section.name]).args(effort.is_quick.then_some("--quick"));
+    if let Some(consul) = effort.consul {
+        command.arg("--consul").arg(consul);
+    }
     command.env("TMPDIR", directory).process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()
 }
 

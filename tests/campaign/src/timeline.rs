@@ -84,7 +84,7 @@ pub enum Trouble {
     Down(usize),
     Frozen(usize),
     Isolated(usize),
-    /// It may or may not work: its disk is full, it may abort, or it has left the cluster.
+    /// It may or may not work: it is slow, its disk is full, it may abort, or it has left the cluster.
     Impaired(usize),
     /// Its data directory was replaced, so it has lost its registrations.
     Replaced(usize),

@@ -4,6 +4,7 @@ mod backups;
 mod cloud_discovery;
 mod cluster;
 mod datacenters;
+mod fleet;
 mod full_disk;
 mod growth;
 mod histories;

@@ -18,7 +18,7 @@ use super::{
     identity::Identity,
     member::{MemberStatus, Record},
     protocol::Protocol,
-    wire::{Knowledge, Reply, Request},
+    wire::{ContainsKnowledge, Knowledge, Reply, Request},
 };
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
@@ -50,6 +50,8 @@ pub(super) struct Node {
     pub sent_packets: u64,
     pub sent_bytes: u64,
     pub exchanges: u64,
+    /// The records in its requests on streams.
+    pub sent_records: usize,
 }
 
 pub(super) struct Network {
@@ -131,6 +133,7 @@ impl Network {
             sent_packets: 0,
             sent_bytes: 0,
             exchanges: 0,
+            sent_records: 0,
         });
         let node = self.nodes.len() - 1;
         self.by_address.insert(address, node);
@@ -160,6 +163,7 @@ impl Network {
         }
         for (address, request) in output.exchanges {
             self.nodes[node].exchanges += 1;
+            self.nodes[node].sent_records += request.knowledge().map_or(0, |knowledge| knowledge.records.len());
             match self.holder(address).filter(|to| self.reaches(node, *to)) {
                 Some(to) => self.send(to, Event::Request(node, request)),
                 None => self.send(node, Event::Answer(address, None)),

@@ -9,10 +9,12 @@ mod dns;
 mod encrypted_dns;
 mod failover;
 mod fanout;
+mod fleet;
 mod health;
 mod keys;
 mod memory;
 mod million;
+mod overload;
 mod propagation;
 mod stalls;
 mod streams;
@@ -69,6 +71,21 @@ pub const SECTIONS: &[Section] = &[
     section("propagation", "PUT at a server until another host's DNS shows it", &[], propagation::run),
     section("fanout", "one change to callers blocked at a sidecar", &[], fanout::run),
     section("streams", "one change to 1,000 sidecars at one server", &[], streams::run),
+    Section {
+        is_slow: true,
+        limit: Duration::from_secs(1800),
+        ..section("fleet", "three servers and real idle hosts", &[], fleet::run)
+    },
+    Section {
+        is_slow: true,
+        limit: Duration::from_secs(600),
+        ..section(
+            "overload",
+            "200 invited hosts behind one address, and servers with a tenth of a core",
+            &[],
+            overload::run,
+        )
+    },
     section("discovery", "one change to 100 proxies that follow 1,000 services at one sidecar", &[], discovery::run),
     section("memory", "memory and size", &["strip"], memory::run),
     section("churn", "100 changes a second, 1,000 services, 200 watchers at one sidecar", &[], churn::run),
@@ -132,6 +149,8 @@ pub fn named(name: &str) -> Result<&'static Section, String> {
 pub struct Effort {
     /// Quick run, with few measurements, for use during development.
     pub is_quick: bool,
+    /// A Consul program that is measured, too.
+    pub consul: Option<&'static Path>,
 }
 
 impl Effort {
@@ -149,7 +168,7 @@ impl Effort {
 /// Long enough for the resolution of processor times (10 ms), short enough to repeat.
 const RUN_SECONDS: u64 = 1;
 /// A single measurement.
-const ONCE: Effort = Effort { is_quick: true };
+const ONCE: Effort = Effort { is_quick: true, consul: None };
 
 /// Starts three servers, a sidecar with the `lictor` binary and one with the slim binary.
 fn cluster() -> Cluster {

@@ -12,6 +12,7 @@ mod network;
 mod processes;
 mod secrets;
 pub mod servers;
+mod slowness;
 mod upgrades;
 
 use std::{fmt, thread};
@@ -60,6 +61,8 @@ pub fn perform(installation: &mut Installation, step: Step) -> Performed {
         Action::RevokeHost => hosts::revoke(installation, step),
         Action::ReplaceCa => authority::replace(installation),
         Action::Freeze => processes::freeze(installation, step),
+        Action::SlowServer => return slowness::throttle(installation, step),
+        Action::SlowDisk => slowness::delay_disk(installation, step),
         Action::CrashPoint => processes::crash_point(installation, step),
         Action::JumpClock => processes::jump_clock(installation, step),
         Action::Restart | Action::RestartInPlace => processes::restart(installation, step),
@@ -121,7 +124,7 @@ fn heal(installation: &mut Installation, selected: impl Fn(usize) -> bool) -> Re
             None => {}
             Some(Fault::Killed) => installation.start(at)?,
             Some(Fault::Frozen) => processes::thaw(installation, at),
-            Some(Fault::CrashPoint) => processes::kill_and_start(installation, at)?,
+            Some(Fault::CrashPoint | Fault::SlowDisk) => processes::kill_and_start(installation, at)?,
             Some(Fault::FullDisk) => disks::free(installation, at)?,
             Some(Fault::ForeignDisk) => disks::start_empty(installation, at)?,
         }

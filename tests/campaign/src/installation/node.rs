@@ -53,6 +53,7 @@ pub enum Fault {
     Killed,
     Frozen,
     CrashPoint,
+    SlowDisk,
     FullDisk,
     ForeignDisk,
 }

@@ -18,6 +18,10 @@ pub enum Action {
     ShutDown,
     /// SIGSTOP
     Freeze,
+    /// Hold the target's servers to a tenth of a core during the pause
+    SlowServer,
+    /// Restart the target's servers with disks that take up to a second for a write (debug builds only)
+    SlowDisk,
     /// Restart a server, which then aborts at a critical point of its storage (debug builds only)
     CrashPoint,
     /// Leave no free space in the data directory
@@ -132,12 +136,14 @@ impl Action {
     pub(super) fn is_fault(self) -> bool {
         use Action::{
             ClosePort, CrashPoint, CutDatacenter, CutFromServers, CutOneWay, CutPair, FillDisk, ForeignDisk, Freeze,
-            Isolate, JumpClock, Kill, LosePackets, Reset, ShutDown, Split,
+            Isolate, JumpClock, Kill, LosePackets, Reset, ShutDown, SlowDisk, SlowServer, Split,
         };
         matches!(
             self,
             Kill | ShutDown
                 | Freeze
+                | SlowServer
+                | SlowDisk
                 | CrashPoint
                 | FillDisk
                 | JumpClock

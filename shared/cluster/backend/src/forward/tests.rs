@@ -31,6 +31,8 @@ struct Scripted {
     /// Servers that never answer.
     frozen: Vec<String>,
     applies_once: bool,
+    pool_size: usize,
+    probes: Mutex<usize>,
     /// The IDs of all writes that were sent.
     ids: Mutex<Vec<WriteId>>,
 }
@@ -54,6 +56,7 @@ impl Servers for Scripted {
     }
 
     async fn leader_of(&self, server: &str) -> Result<Option<String>, AskError> {
+        *self.probes.lock().unwrap() += 1;
         let leader = self.probed.clone().filter(|_| !self.frozen.iter().any(|frozen| frozen == server));
         leader.map(Some).ok_or(AskError::Unknown("no answer".into()))
     }
@@ -68,6 +71,10 @@ impl Servers for Scripted {
 
     fn followed(&self) -> Option<String> {
         self.followed.clone()
+    }
+
+    fn pool_size(&self) -> usize {
+        self.pool_size
     }
 
     fn to_ask(&self) -> Vec<String> {
@@ -321,4 +328,17 @@ async fn a_write_waits_for_its_only_server_until_the_response_timeout() {
         forward_to(Scripted { frozen: vec!["a".into()], applies_once: true, ..scripted(Some("a"), &["a"], vec![]) });
     assert_eq!(forward.write(delete_key(), &Credential::none()).await, Err(BackendError::TimedOut(SHORT.response)));
     assert_eq!(asked(&forward), ["a"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_pool_sends_struggling_servers_fewer_requests_and_probes() {
+    let mut counts = Vec::new();
+    for pool_size in [5, 200] {
+        let forward = forward_to(Scripted { pool_size, ..scripted(None, &["a", "b"], vec![]) });
+        for _ in 0..10 {
+            assert_eq!(forward.write(command(), &Credential::none()).await, Err(BackendError::NoLeader));
+        }
+        counts.push([asked(&forward).len(), *forward.servers().probes.lock().unwrap()]);
+    }
+    assert!(counts[0].iter().zip(counts[1]).all(|(small, large)| *small > 4 * large), "{counts:?}");
 }

@@ -9,6 +9,7 @@ use crate::{
     config::{PoolConfig, Timing},
     tags,
     test_network::{Network, SECOND},
+    wire::Reply,
 };
 
 impl Network {
@@ -53,5 +54,29 @@ fn another_datacenter_accepts_all_servers_of_a_rebuilt_one() {
             let records = network.nodes[remote].protocol.table.all();
             network.is_whole() && records.filter(|record| record.cluster() == Some(cluster)).count() == 5
         });
+    }
+}
+
+#[test]
+fn a_host_that_still_waits_for_its_cluster_accepts_the_pool_that_it_has_joined() {
+    for has_joined in [true, false] {
+        let mut network = Network::new(1, Timing::wan());
+        let servers = network.start_datacenter(1, 2, ClusterId::random());
+        let address = SocketAddr::from(([10, 0, 1, 9], 8302));
+        let config = PoolConfig {
+            tags: tags::own("dc1", Uuid::new_v4(), None),
+            cluster: Some(OwnCluster::default()),
+            ..PoolConfig::new("host", address)
+        };
+        let host = network.start_with(&config, 1);
+        if has_joined {
+            network.join(host, servers[0]);
+        }
+
+        // This server does not know the host's name yet.
+        let request =
+            network.call(servers[1], |protocol, now| protocol.push_pull_request(now, protocol.addressee(address)));
+        let reply = network.call(host, |protocol, now| protocol.answer(now, request));
+        assert_eq!(matches!(reply, Reply::Known(_)), has_joined, "{reply:?}");
     }
 }

@@ -464,3 +464,22 @@ fn long_gone_members_are_forgotten_everywhere() {
     network.pass(60 * SECOND);
     assert_eq!(network.nodes[0].protocol.members().len(), 3, "and stays so");
 }
+
+#[test]
+fn tables_are_sent_only_while_they_differ() {
+    let sent_records = |network: &Network| network.nodes.iter().map(|node| node.sent_records).sum::<usize>();
+    let mut network = Network::formed(1, 8);
+    network.pass(100 * SECOND);
+    assert!(network.nodes.iter().all(|node| node.exchanges >= 2));
+    assert_eq!(sent_records(&network), 0);
+
+    // No broadcast repairs this.
+    let lost = network.nodes[1].protocol.own().identity;
+    network.call(0, |protocol, _| protocol.table.remove(lost));
+    network.until("the record is back", 40 * SECOND, Network::is_whole);
+    network.pass(SECOND);
+    let after_repair = sent_records(&network);
+    network.pass(100 * SECOND);
+    assert!(after_repair > 0);
+    assert_eq!(sent_records(&network), after_repair);
+}

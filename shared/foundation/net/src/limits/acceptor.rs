@@ -131,6 +131,9 @@ impl Acceptor {
 mod tests {
     use super::*;
 
+    /// The proof of the connection with this number.
+    type ProofOf = fn(u64) -> Proof;
+
     const SERVER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
     const RAFT: Proof = Proof { certificate: None, is_server: true };
 
@@ -149,8 +152,7 @@ mod tests {
 
     #[test]
     fn hosts_at_one_address_are_counted_by_their_certificates() {
-        let cases: [(fn(u64) -> Proof, usize); 4] =
-            [(host, 20), (|_| host(1), 2), (|_| Proof::default(), 2), (|_| RAFT, 2)];
+        let cases: [(ProofOf, usize); 4] = [(host, 20), (|_| host(1), 2), (|_| Proof::default(), 2), (|_| RAFT, 2)];
         for (proof, expected) in cases {
             let acceptor = acceptor_of_server();
             let held: Vec<_> =
@@ -161,7 +163,7 @@ mod tests {
 
     #[test]
     fn sidecars_at_its_address_leave_room_for_a_server() {
-        let cases: [(fn(u64) -> Proof, Proof); 2] =
+        let cases: [(ProofOf, Proof); 2] =
             [(host, Proof { is_server: true, ..host(1000) }), (|_| Proof::default(), RAFT)];
         for (sidecar, server) in cases {
             let acceptor = acceptor_of_server();

@@ -101,7 +101,8 @@ settings! {
     }
 
     section ADDRESSES {
-        /// The address for the cluster's own ports: gossip and, on servers, RPC. The environment variable
+        /// The address for the cluster's own ports: gossip and, on servers, RPC. Connections to other agents leave from it
+        /// where it reaches them. The environment variable
         /// `CONSUL_BIND_INTERFACE` selects a network interface instead, and takes precedence over files.
         bind_addr: Option<SmolStr>, "bind_addr" "-bind", IP, RESTART,
             of(|config| format!("{}; with `-dev` `127.0.0.1`", code(config.listen.bind)));
@@ -474,7 +475,8 @@ settings! {
         /// Concurrent gRPC watch streams from one address. 0: no limit.
         grpc_max_streams_per_client: Option<usize>, "limits.grpc_max_streams_per_client", limit(), RESTART,
             of(|config| code(config.grpc_streams_per_client));
-        /// Concurrent connections from one address to a server's port. 0: no limit.
+        /// Concurrent connections from one address to a server's port. Agents with different certificates are counted apart.
+        /// 0: no limit.
         rpc_max_conns_per_client: Option<usize>, "limits.rpc_max_conns_per_client", limit(), RESTART,
             of(|config| code(config.rpc_limits.per_client));
         /// The time limit for the first data on a new connection to a server's port, including the TLS handshake. `0s`:
