@@ -85,7 +85,7 @@ impl ConnectInfo {
     pub fn claimant(extensions: &http::Extensions) -> Claimant {
         let info = extensions.get::<Self>();
         let client = Claimant::client(info.and_then(|info| info.remote).map(|address| address.ip()));
-        info.and_then(|info| info.seen.certificate()).map_or(client, |certificate| client.part(certificate))
+        info.and_then(|info| info.seen.identity()).map_or(client, |identity| client.part(identity))
     }
 }
 
@@ -140,9 +140,9 @@ impl Connection {
     /// Counts the connection for its peer instead of its address, after the handshake. Closes it if that peer has no room.
     #[must_use]
     pub fn identified(self, acceptor: &Acceptor, speaks_raft: bool) -> Option<Self> {
-        let certificate = self.seen.certificate();
-        let is_server = matches!(self.seen.peer(), Peer::Server { .. }) || (certificate.is_none() && speaks_raft);
-        Some(Self { place: acceptor.identify(self.place, Proof { certificate, is_server })?, ..self })
+        let identity = self.seen.identity();
+        let is_server = matches!(self.seen.peer(), Peer::Server { .. }) || (identity.is_none() && speaks_raft);
+        Some(Self { place: acceptor.identify(self.place, Proof { identity, is_server })?, ..self })
     }
 
     fn check_expiry(&mut self, cx: &mut Context<'_>) -> io::Result<()> {

@@ -11,6 +11,7 @@ const CALM: Duration = Duration::from_secs(30);
 /// Limits grow to at most this many times their usual length.
 const MAX_FACTOR: u32 = 8;
 
+/// The factor by which recent changes of the server lengthen the time limits of a stream.
 #[derive(Debug, Default)]
 pub(crate) struct Patience {
     /// The time of the last change, and the factor since then.

@@ -10,7 +10,10 @@ use lictor_gossip::{MemberStatus, Pool, tags};
 use lictor_node::{ConnectionProbe, Enrolled, NodeContext, Role, RoleError};
 use lictor_proto::{client::Client, origin::Origin};
 use rand::seq::IteratorRandom;
-use tokio::sync::watch;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep_until},
+};
 use uuid::Uuid;
 
 use crate::{
@@ -115,6 +118,7 @@ fn follow_servers(pool: Pool, datacenter: String, tasks: &Tasks) -> watch::Recei
     let stopping = tasks.stopping();
     tasks.spawn("the list of servers", async move {
         let mut changes = pool.changes();
+        let mut ask_at = None;
         loop {
             changes.borrow_and_update();
             let members = pool.members();
@@ -127,6 +131,7 @@ fn follow_servers(pool: Pool, datacenter: String, tasks: &Tasks) -> watch::Recei
             let alive = alive.into_iter().filter(|(member, _)| !has_ids || member.tags.contains_key(tags::CLUSTER));
             let alive: Vec<SocketAddr> = alive.map(|(_, address)| address).collect();
             let all_failed = failed.filter(|_| alive.is_empty());
+            ask_at = ask_at.filter(|_| all_failed.is_some());
             sender.send_if_modified(|known| {
                 let new = *known != alive;
                 *known = alive;
@@ -135,15 +140,19 @@ fn follow_servers(pool: Pool, datacenter: String, tasks: &Tasks) -> watch::Recei
             tokio::select! {
                 () = stopping.cancelled() => return Ok(()),
                 changed = changes.changed() => if changed.is_err() { return Err("the LAN pool has stopped") },
-                () = ask_again(&pool, all_failed), if all_failed.is_some() => {}
+                () = ask_again(&pool, all_failed, &mut ask_at), if all_failed.is_some() => {}
             }
         }
     });
     receiver
 }
 
-async fn ask_again(pool: &Pool, failed: Option<SocketAddr>) {
-    tokio::time::sleep((ASK_AGAIN * slowdown(pool.alive_count())).mul_f64(rand::random_range(0.5..1.5))).await;
+/// `ask_at` keeps the end of the wait, so that other changes of the pool do not postpone it.
+async fn ask_again(pool: &Pool, failed: Option<SocketAddr>, ask_at: &mut Option<Instant>) {
+    let pause = (ASK_AGAIN * slowdown(pool.alive_count())).mul_f64(rand::random_range(0.5..1.5));
+    sleep_until(*ask_at.get_or_insert(Instant::now() + pause)).await;
+    *ask_at = None;
+
     if let Some(failed) = failed
         && let Err(error) = pool.reconnect(failed).await
     {

@@ -203,6 +203,9 @@ impl Follow {
             let worked = (opened.elapsed() >= LIVED && !ended.is_behind()) || matches!(ended, Ended::Leaderless(_));
             self.log_end(server, &ended, worked);
             self.anew |= matches!(ended, Ended::Absorb(AbsorbError::Hole { .. }));
+            if worked && !matches!(ended, Ended::Closed) {
+                self.patience.record_change(self.settings.pool.as_ref().map_or(1, Pool::alive_count));
+            }
             if worked {
                 backoff.reset();
                 self.begin_round(Some(server));
@@ -211,7 +214,6 @@ impl Follow {
                     // They may have been recovered without this server, which would continue the view forever.
                     self.has_deferred = self.contact.contact().last >= LOST_QUORUM;
                 }
-                self.patience.record_change(self.settings.pool.as_ref().map_or(1, Pool::alive_count));
                 sleep(self.patience.delay(MIN_BACKOFF)).await;
             } else if self.round.is_empty() {
                 if backoff.is_first() {

@@ -413,7 +413,7 @@ async fn watch_stream_at_another_server_prevents_failure() {
     let doubted = ["Web-1".into(), "web-2".into()];
     let seen = vec![Key::new("web-1")];
     let at = |server: &Server| vec![server.address.to_string()];
-    let alive = async |servers| stream_monitor.alive(&doubted, servers).await.into_iter().collect::<Vec<Key>>();
+    let alive = async |servers| stream_monitor.alive(&doubted, servers, 3).await.into_iter().collect::<Vec<Key>>();
     assert_eq!(alive(at(&other)).await, seen);
     assert!(alive(at(&leader)).await.is_empty(), "it holds no stream there");
     assert!(alive(vec!["127.0.0.1:1".into()]).await.is_empty(), "no server is running");

@@ -51,10 +51,11 @@ const MAX_CONNECTIONS: usize = 128;
 /// The most HTTP requests on one connection: half of what a server accepts, so that other calls never wait for a stream.
 const FETCHES_OF_CONNECTION: usize = 1024;
 /// The time for a new connection with its handshake. To give up sooner would only give a busy server another handshake.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
 /// A connection with open calls is closed if the server is silent for the sum of these two times. Only the server pings on an idle one.
+/// The system notices a lost host sooner, and the router a frozen server.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
-const KEEPALIVE_LIMIT: Duration = Duration::from_secs(3);
+const KEEPALIVE_LIMIT: Duration = Duration::from_secs(10);
 
 /// The metadata key for the secret of the caller's token.
 pub const TOKEN: &str = "x-consul-token";
@@ -227,7 +228,7 @@ impl Client {
     fn connect(&self, server: &str, renewals: u64) -> Result<Connection, AskError> {
         let endpoint = Endpoint::from_shared(format!("http://{server}"))
             .map_err(|error| AskError::Unsent(format!("invalid server address {server:?}: {error}")))?
-            .connect_timeout(CONNECT_LIMIT)
+            .connect_timeout(HANDSHAKE_LIMIT)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_LIMIT);
         let channel =

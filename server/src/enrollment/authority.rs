@@ -75,9 +75,8 @@ impl CertificateAuthority {
 
         let number = digest::digest(&digest::SHA256, key.public_key_raw());
         let number = &number.as_ref()[..8];
-        let hex: String = number.iter().map(|byte| format!("{byte:02x}")).collect();
         let mut parameters = CertificateParams::default();
-        parameters.distinguished_name.push(DnType::CommonName, format!("Lictor Sidecar CA {hex}"));
+        parameters.distinguished_name.push(DnType::CommonName, format!("Lictor Sidecar CA {}", hex(number)));
         parameters.serial_number = Some(SerialNumber::from_slice(number));
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -132,6 +131,9 @@ impl CertificateAuthority {
         let loopback = [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()];
         parameters.subject_alt_names.extend(loopback.into_iter().chain(ip_addresses).map(SanType::IpAddress));
         parameters.distinguished_name.push(DnType::CommonName, self.client_name.clone());
+        // Servers count a host's connections by the subject. A node's name may be too long for it.
+        let unit = hex(&digest::digest(&digest::SHA256, node.to_lowercase().as_bytes()).as_ref()[..16]);
+        parameters.distinguished_name.push(DnType::OrganizationalUnitName, unit);
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         parameters.use_authority_key_identifier_extension = true;
@@ -165,6 +167,10 @@ impl PublicKeyData for PublicKey {
     fn algorithm(&self) -> &'static SignatureAlgorithm {
         &PKCS_ECDSA_P256_SHA256
     }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

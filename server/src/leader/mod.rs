@@ -363,8 +363,11 @@ impl Run {
         let alive = members.iter().filter(|member| member.status == MemberStatus::Alive);
         let servers = alive.filter_map(|member| tags::server_address(member, &duties.datacenter));
         let others: Vec<String> = servers.map(|rpc| rpc.to_string()).filter(|rpc| rpc != own).collect();
-        let witnessed =
-            if failing.is_empty() { HashSet::new() } else { duties.stream_monitor.alive(&failing, others).await };
+        let witnessed = if failing.is_empty() {
+            HashSet::new()
+        } else {
+            duties.stream_monitor.alive(&failing, others, members.len()).await
+        };
         watch_streams::note_witnessed(witnessed.len());
         if !witnessed.is_empty() && !self.doubts {
             tracing::warn!(nodes = ?witnessed, "failed in gossip, but their watch streams are open: not marked \

@@ -23,7 +23,7 @@ pub fn start(raft: RaftNode, client: Client, tasks: &Tasks) {
         let mut failures = 0;
         loop {
             sleep(INTERVAL).await;
-            let has_failed = raft.is_leader() && !is_reachable(&raft, &client).await && raft.is_leader();
+            let has_failed = raft.is_leader() && !is_reachable(&raft, &client).await && is_quick(&raft).await;
             failures = if has_failed { failures + 1 } else { 0 };
             if failures >= FAILURES {
                 let error = raft.transfer_leadership(None).await.err().map(tracing::field::display);
@@ -32,6 +32,11 @@ pub fn start(raft: RaftNode, client: Client, tasks: &Tasks) {
             }
         }
     });
+}
+
+/// Whether a quorum confirms this leader at once. Otherwise, the servers are only slow, and a new leader would add to their work.
+async fn is_quick(raft: &RaftNode) -> bool {
+    matches!(timeout(LIMIT / 4, raft.read_index()).await, Ok(Ok(_)))
 }
 
 /// Whether there is no other voter, or one can send this server a request.

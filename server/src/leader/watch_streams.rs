@@ -15,6 +15,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use lictor_base::backoff::slowdown;
 use lictor_proto::client::Client;
 use lictor_registry::model::{Key, NodeName};
 use lictor_telemetry::metrics::{HELD_BACK_NODES, WITNESSED_NODES};
@@ -22,8 +23,9 @@ use tokio::time::timeout;
 
 use crate::grpc::Watchers;
 
-/// The time limit for another server's answer.
+/// The time limit for another server's answer. In a large pool it is longer, because that server may be overloaded.
 const ANSWER_LIMIT: Duration = Duration::from_millis(500);
+const LONGEST_ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// The interval of the limit for mass failures.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// This many nodes may always turn critical in an interval, however small the share is.
@@ -44,27 +46,25 @@ impl WatchStreamMonitor {
 
     /// Returns those of `doubted` that have a watch stream on this server or on one of
     /// `servers` (`ip:port` of their RPC ports).
-    pub async fn alive(&self, doubted: &[NodeName], servers: Vec<String>) -> HashSet<Key> {
+    pub async fn alive(&self, doubted: &[NodeName], servers: Vec<String>, members: usize) -> HashSet<Key> {
+        let limit = LONGEST_ANSWER_LIMIT.min(ANSWER_LIMIT * slowdown(members));
         let here = doubted.iter().filter(|node| self.watchers.watching(node)).map(NodeName::key);
         let mut alive: HashSet<Key> = here.collect();
-        let elsewhere = join_all(servers.iter().map(|server| self.ask(server, doubted))).await;
+        let elsewhere = join_all(servers.iter().map(|server| self.ask(server, doubted, limit))).await;
         alive.extend(elsewhere.into_iter().flatten());
         alive
     }
 
-    async fn ask(&self, server: &str, doubted: &[NodeName]) -> Vec<Key> {
+    async fn ask(&self, server: &str, doubted: &[NodeName], limit: Duration) -> Vec<Key> {
         let names = doubted.iter().map(|node| node.as_str().to_owned()).collect();
-        match timeout(ANSWER_LIMIT, self.client.watching(server, names)).await {
+        match timeout(limit, self.client.watching(server, names)).await {
             Ok(Ok(watching)) => watching.iter().map(|name| Key::new(name)).collect(),
             Ok(Err(error)) => {
                 tracing::warn!(server, %error, "server did not report its watch streams; ignoring them");
                 Vec::new()
             }
             Err(_) => {
-                tracing::warn!(
-                    server,
-                    "server did not report its watch streams within {ANSWER_LIMIT:?}; ignoring them"
-                );
+                tracing::warn!(server, "server did not report its watch streams within {limit:?}; ignoring them");
                 Vec::new()
             }
         }

@@ -46,7 +46,7 @@ struct Arguments {
     /// Fewer and shorter runs, which show only large changes
     #[arg(long)]
     quick: bool,
-    /// Measure this Consul program by turns, as the reference of the section `fleet`
+    /// Also measure this Consul program, as the reference of the section `fleet`
     #[arg(long, value_name = "PROGRAM", value_parser = existing_program)]
     consul: Option<&'static Path>,
     /// Also write the results to this file, as Markdown

@@ -58,7 +58,7 @@ use crate::raft::{
     snapshot::{Snapshot, SnapshotData},
 };
 
-/// The connect timeout.
+/// The time for a TCP connection and, with gRPC, for its handshake.
 const CONNECT: Duration = Duration::from_millis(500);
 /// An idle connection is probed after this long and closed if the probe is not answered for as long again.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
@@ -141,12 +141,21 @@ impl Peers {
             }
             direct.entry(address.to_owned()).or_default().clone()
         };
-        let mut entry = entry.lock().await;
+        let mut entry = entry.lock_owned().await;
         match &*entry {
             Direct::Open(connection) if connection.is_open() => return Ok(Some(connection.clone())),
             Direct::Unsupported(at) if at.elapsed() < UNSUPPORTED => return Ok(None),
             _ => {}
         }
+
+        // The caller's time limit must not end a handshake with a slow peer, which would then never be completed.
+        let peers = self.clone();
+        let address = address.to_owned();
+        let opening = tokio::spawn(async move { peers.open_direct(&address, &mut entry).await });
+        opening.await.map_err(|error| Status::unavailable(error.to_string()))?
+    }
+
+    async fn open_direct(&self, address: &str, entry: &mut Direct) -> Result<Option<Arc<DirectConnection>>, Status> {
         match direct::connect(address, &self.tls, &self.datacenter, CONNECT).await {
             Ok(connection) => {
                 let connection = Arc::new(connection);

@@ -27,6 +27,7 @@ use tokio::{
 
 use super::{
     envelope::Envelope,
+    error::ExchangeError,
     limits::{
         FIRST_BYTES_LIMIT, MAX_ACCEPTED_STREAMS, MAX_CLAIMS, MAX_INCOMING_STREAMS, MAX_PACKETS_PER_TURN,
         MAX_WAITING_EVENTS,
@@ -161,7 +162,10 @@ async fn exchange(shared: &Arc<Shared>, address: SocketAddr, request: Request) {
     if let Err(error) = &answer {
         tracing::debug!(%error, "gossip exchange failed");
     }
-    shared.with(|protocol, now| protocol.finish_exchange(now, address, answer.ok()));
+    shared.with(|protocol, now| match answer {
+        Err(ExchangeError::Refused { .. }) => protocol.finish_refused(now, address),
+        answer => protocol.finish_exchange(now, address, answer.ok()),
+    });
 }
 
 /// Passes each change of the node's cluster to the protocol.

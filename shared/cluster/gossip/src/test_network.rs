@@ -30,6 +30,7 @@ enum Event {
     Packet(Vec<u8>),
     Request(usize, Request),
     Answer(SocketAddr, Option<Knowledge>),
+    Refusal(SocketAddr),
 }
 
 pub(super) struct Node {
@@ -222,13 +223,14 @@ impl Network {
             Event::Answer(address, answer) => {
                 self.call(to, |protocol, now| protocol.finish_exchange(now, address, answer));
             }
+            Event::Refusal(address) => self.call(to, |protocol, now| protocol.finish_refused(now, address)),
             Event::Request(from, request) => {
                 let address = self.nodes[to].protocol.own().identity.address;
                 let answer = match self.call(to, |protocol, now| protocol.answer(now, request)) {
-                    Reply::Known(knowledge) => Some(knowledge),
-                    Reply::Refused(_) => None,
+                    Reply::Known(knowledge) => Event::Answer(address, Some(knowledge)),
+                    Reply::Refused(_) => Event::Refusal(address),
                 };
-                self.send(from, Event::Answer(address, answer));
+                self.send(from, answer);
             }
         }
     }

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-/// In a pool with at most this many members, all of them together cannot overload a server.
-const SMALL_POOL: usize = 10;
+/// The [`slowdown`] is the size of the pool divided by this.
+const MEMBERS_PER_STEP: usize = 10;
 /// The largest [`slowdown`].
 const MAX_SLOWDOWN: usize = 10;
 
-/// By how much each member of a pool slows down its attempts to reach a server, if they keep failing. 1 in a small pool.
+/// By how much each member of a pool slows down its attempts to reach a server, if they keep failing. 1 below 20 members.
 #[must_use]
 pub fn slowdown(members: usize) -> u32 {
-    (members / SMALL_POOL).clamp(1, MAX_SLOWDOWN) as u32
+    (members / MEMBERS_PER_STEP).clamp(1, MAX_SLOWDOWN) as u32
 }
 
 /// The next pause of a loop that retries. Loops that many nodes run at once add jitter to it.
@@ -46,6 +46,12 @@ impl Backoff {
     #[must_use]
     pub fn after(&self, failures: u32) -> Duration {
         self.first.saturating_mul(1 << failures.saturating_sub(1).min(16)).min(self.longest)
+    }
+
+    /// As [`Backoff::after`], shortened by up to half, but not below the first pause. `random` is between 0 and 1.
+    #[must_use]
+    pub fn jittered(&self, failures: u32, random: f64) -> Duration {
+        self.after(failures).mul_f64(1.0 - random / 2.0).max(self.first)
     }
 
     /// Starts again with the first pause, after an attempt has succeeded.

@@ -39,18 +39,18 @@ pub(crate) fn start(node: NodeName, pool: Pool, backend: Arc<dyn Backend>, autho
                 () = stopping.cancelled() => return Ok::<(), String>(()),
                 () = tokio::time::sleep(pause) => {}
             }
-            interval = next_interval(interval, pool.member_count());
-            pause = interval.mul_f64(rand::random_range(0.9..1.1));
-
             let coordinate = pool.coordinate();
-            if reported.is_some_and(|reported| !has_moved(&reported, &coordinate)) {
-                continue;
+            if reported.is_none_or(|reported| has_moved(&reported, &coordinate)) {
+                let update = NodeCoordinate { node: node.clone(), coordinate };
+                match backend.write(Command::UpdateCoordinates(vec![update]), &authority.own_credential()).await {
+                    Ok(_) => reported = Some(coordinate),
+                    Err(error) => tracing::debug!(%error, "cannot write network coordinate; retrying"),
+                }
             }
-            let update = NodeCoordinate { node: node.clone(), coordinate };
-            match backend.write(Command::UpdateCoordinates(vec![update]), &authority.own_credential()).await {
-                Ok(_) => reported = Some(coordinate),
-                Err(error) => tracing::debug!(%error, "cannot write network coordinate; retrying"),
-            }
+
+            let members = pool.member_count();
+            interval = if reported.is_some() { next_interval(interval, members) } else { first_interval(members) };
+            pause = interval.mul_f64(rand::random_range(0.9..1.1));
         }
     });
 }

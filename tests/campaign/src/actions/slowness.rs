@@ -13,6 +13,7 @@ use crate::{
 const DISK_DELAYS_MS: [u32; 3] = [50, 300, 1000];
 const NO_SERVER: Outcome = Outcome::Skipped("the target has no server without a fault");
 
+/// Takes the time of the step's pause.
 pub fn throttle(installation: &mut Installation, step: Step) -> Performed {
     let servers = intact_servers(installation, step);
     if servers.is_empty() {

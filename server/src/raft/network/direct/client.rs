@@ -26,6 +26,8 @@ use tonic::{Code, Status};
 use super::{HELLO, WELCOME, codec, frame, parse};
 use crate::raft::{environment, network::Method};
 
+/// The time until the peer has completed TLS and sent its welcome.
+const HANDSHAKE_LIMIT: Duration = Duration::from_secs(2);
 /// A connection is closed if sent data is not acknowledged for this long.
 const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(4);
 
@@ -57,7 +59,7 @@ pub struct DirectConnection {
     _closes: DropGuard,
 }
 
-/// Connects to a server within the time limit.
+/// Connects to a server. `limit` is the time for the TCP connection.
 pub async fn connect(
     address: &str,
     tls: &Tls,
@@ -65,7 +67,7 @@ pub async fn connect(
     limit: Duration,
 ) -> Result<DirectConnection, ConnectError> {
     let opening = async {
-        let mut stream = environment::stream(address, |address| open_socket(address, tls, datacenter)).await?;
+        let mut stream = environment::stream(address, |address| open_socket(address, tls, datacenter, limit)).await?;
         stream.write_all(&HELLO).await?;
         stream.flush().await?;
         let mut welcome = [0; WELCOME.len()];
@@ -75,12 +77,12 @@ pub async fn connect(
             _ => Err(ConnectError::Unsupported),
         }
     };
-    let stream = timeout(limit, opening).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+    let stream = timeout(HANDSHAKE_LIMIT, opening).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
     Ok(DirectConnection::new(stream))
 }
 
-async fn open_socket(address: &str, tls: &Tls, datacenter: &str) -> io::Result<Socket> {
-    let stream = peers::connect_to(address).await?;
+async fn open_socket(address: &str, tls: &Tls, datacenter: &str, limit: Duration) -> io::Result<Socket> {
+    let stream = timeout(limit, peers::connect_to(address)).await??;
     peers::close_when_unacknowledged(&stream, UNACKNOWLEDGED_LIMIT)?;
     Ok(match tls.asks_by_tls() {
         true => Either::Right(tls.connect(stream, datacenter).await?),

@@ -202,12 +202,12 @@ impl<S: Servers> Route<S> {
     pub(super) async fn pause(&self, tried: &mut FailedAttempts, deadline: Instant) -> Option<()> {
         // Only attempts that reach a server add to its work.
         tried.pauses = if self.all_unreachable(tried) { 1 } else { tried.pauses + 1 };
-        let longest = Backoff::in_pool(RETRY_PAUSE, self.servers.pool_size()).after(tried.pauses);
-        let pause = longest.mul_f64(rand::random_range(0.5..1.0)).max(RETRY_PAUSE);
-        if Instant::now() + pause >= deadline {
+        let pause = Backoff::in_pool(RETRY_PAUSE, self.servers.pool_size()).jittered(tried.pauses, rand::random());
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        if remaining <= RETRY_PAUSE {
             return None;
         }
-        sleep(pause).await;
+        sleep(pause.min(remaining - RETRY_PAUSE).max(RETRY_PAUSE)).await;
         Some(())
     }
 

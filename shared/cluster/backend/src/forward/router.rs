@@ -4,16 +4,16 @@
 //! doubt, one probe asks all servers for their leader. If the leader does not answer but a follower knows it, that follower
 //! becomes the target and relays. Requests in flight and a sidecar's stream leave a server that the probe has found wanting.
 //!
-//! In a large pool, probes that follow each other wait longer for answers and have longer pauses. Otherwise, slow servers would get
+//! In a large pool, a probe waits longer if all servers are slow, and probes in a row have growing pauses. Otherwise, slow servers would get
 //! probes from all nodes all the time, and the one that answers first would get all their streams and requests.
 
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
-use futures_util::{StreamExt, future::join_all};
-use lictor_base::backoff::Backoff;
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use lictor_base::backoff::{Backoff, slowdown};
 use tokio::{
     sync::{Notify, watch},
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, timeout_at},
 };
 
 use super::Servers;
@@ -22,6 +22,8 @@ use super::Servers;
 pub(super) const STALL: Duration = Duration::from_millis(300);
 /// A server that does not answer a probe within this time is silent.
 const PROBE_LIMIT: Duration = Duration::from_millis(400);
+/// In a large pool, it must also be this many times as slow as the quickest server.
+const SLOWER: u32 = 4;
 /// The shortest pause between two probes.
 const PROBE_PAUSE: Duration = Duration::from_millis(200);
 /// The time until the next probe if the last one has found a server wanting.
@@ -109,28 +111,27 @@ impl Router {
                 }
                 in_a_row = if Instant::now() < calm_at { in_a_row.saturating_add(1) } else { 1 };
 
-                let level = in_a_row.saturating_sub(QUICK_PROBES - 1);
-                let grown = |first| Backoff::in_pool(first, servers.pool_size()).after(level);
-                is_sound = self.probe(servers, grown(PROBE_LIMIT)).await;
-                sleep(grown(PROBE_PAUSE).mul_f64(rand::random_range(0.5..1.0)).max(PROBE_PAUSE)).await;
+                is_sound = self.probe(servers).await;
+                let pauses = Backoff::in_pool(PROBE_PAUSE, servers.pool_size());
+                sleep(pauses.jittered(in_a_row.saturating_sub(QUICK_PROBES - 1), rand::random())).await;
             }
         };
         tokio::join!(follow, probe);
     }
 
     /// Returns whether nothing needs another look.
-    async fn probe(&self, servers: &impl Servers, limit: Duration) -> bool {
+    async fn probe(&self, servers: &impl Servers) -> bool {
         let (asked, changes) = (servers.to_ask(), self.target.subscribe());
-        let answers = join_all(asked.iter().map(|server| timeout(limit, servers.leader_of(server)))).await;
+        let answers = ask_all(servers, &asked).await;
         let (mut findings, mut leader) = (Findings::default(), None);
-        for (server, answer) in asked.into_iter().zip(answers) {
-            match answer {
-                Ok(Ok(Some(named))) => {
+        for server in asked {
+            match answers.get(&server).cloned() {
+                Some(Some(named)) => {
                     leader = Some(named).filter(|named| *named == server || !servers.is_relayed()).or(leader);
                     findings.working.push(server);
                 }
-                Ok(Ok(None)) => findings.leaderless.push(server),
-                Ok(Err(_)) | Err(_) => findings.silent.push(server),
+                Some(None) => findings.leaderless.push(server),
+                None => findings.silent.push(server),
             }
         }
         if findings.working.is_empty() && findings.leaderless.is_empty() {
@@ -152,4 +153,23 @@ impl Router {
         self.findings.send_replace(findings);
         is_sound
     }
+}
+
+/// The leaders that these servers name, without the servers that do not answer in time.
+async fn ask_all(servers: &impl Servers, asked: &[String]) -> HashMap<String, Option<String>> {
+    let start = Instant::now();
+    let mut limit = PROBE_LIMIT * slowdown(servers.pool_size());
+    let mut open = FuturesUnordered::new();
+    for server in asked {
+        open.push(async move { (server, servers.leader_of(server).await) });
+    }
+
+    let mut answers = HashMap::new();
+    while let Ok(Some((server, answer))) = timeout_at(start + limit, open.next()).await {
+        if let Ok(leader) = answer {
+            answers.insert(server.clone(), leader);
+            limit = (start.elapsed() * SLOWER).clamp(PROBE_LIMIT, limit);
+        }
+    }
+    answers
 }

@@ -80,7 +80,7 @@ pub(super) enum Presence {
 pub(super) struct Output {
     /// Sealed UDP packets.
     pub packets: Vec<(SocketAddr, Vec<u8>)>,
-    /// Exchanges to start. [`Protocol::finish_exchange`] must be called at the end of each.
+    /// Exchanges to start. [`Protocol::finish_exchange`] or [`Protocol::finish_refused`] must be called at the end of each.
     pub exchanges: Vec<(SocketAddr, Request)>,
     /// New user events.
     pub events: Vec<Arc<UserEvent>>,
@@ -378,17 +378,17 @@ impl Protocol {
         }
     }
 
-    /// Ends an exchange of [`Output`], with its response if there was one.
-    pub fn finish_exchange(&mut self, now: Duration, address: SocketAddr, answer: Option<Knowledge>) {
-        let kind = self.in_flight.remove(&address);
-        let Some(theirs) = answer else {
-            if kind == Some(Exchange::Comparison) && self.presence == Presence::Present {
-                self.start_push_pull(now, address);
-            }
-            return;
-        };
+    /// Ends an exchange of [`Output`] that the peer has refused.
+    pub fn finish_refused(&mut self, now: Duration, address: SocketAddr) {
+        if self.in_flight.remove(&address) == Some(Exchange::Comparison) && self.presence == Presence::Present {
+            self.start_push_pull(now, address);
+        }
+    }
 
-        let is_description = kind == Some(Exchange::Description);
+    /// Ends any other exchange of [`Output`], with its response if there was one.
+    pub fn finish_exchange(&mut self, now: Duration, address: SocketAddr, answer: Option<Knowledge>) {
+        let is_description = self.in_flight.remove(&address) == Some(Exchange::Description);
+        let Some(theirs) = answer else { return };
         if is_description && theirs.records.first().is_some_and(|record| !self.accepts_description(now, record)) {
             return self.settle(now);
         }

@@ -75,7 +75,8 @@ impl Protocol {
             Request::Compare(digest, _) if digest != self.digest() => Reply::Refused("the tables differ".into()),
             Request::Compare(_, theirs) => {
                 self.merge_remote(now, Knowledge { records: Vec::new(), ..theirs });
-                Reply::Known(self.recent_events())
+                // The record also answers a probe over TCP.
+                Reply::Known(Knowledge { records: vec![self.own().clone()], ..self.recent_events() })
             }
             Request::PushPull(theirs) => {
                 let objection = self.cluster_objection(&theirs);

@@ -23,7 +23,7 @@ use crate::{
 /// The fewest and the most probe periods between two measurements.
 const MIN_PERIODS: u32 = 2;
 const MAX_PERIODS: u32 = 8;
-/// Each this many measurements add a period: a coordinate needs many to find its place, and few to keep it.
+/// The interval grows by a period after this many measurements: a coordinate needs many to find its place, and few to keep it.
 const MEASUREMENTS_PER_PERIOD: u32 = 16;
 /// Up to this many members, a new one starts that count again.
 const SMALL_POOL: usize = 32;

@@ -19,8 +19,8 @@ use super::{Capacity, Claimant, Connections, Lease, Port, share};
 
 /// Pause after accepting a connection has failed for lack of system resources.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// The size of the servers' reserve, as a part of all connections.
-const RESERVE_DIVISOR: usize = 8;
+/// The servers' reserve is an eighth of the port's connections, and at most this many.
+const MAX_RESERVE: usize = 256;
 
 /// Accepts connections to a port.
 pub struct Acceptor {
@@ -42,8 +42,8 @@ pub struct Place {
 /// What the beginning of a connection says about its peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Proof {
-    /// See [`PeerCell::certificate`](crate::tls::PeerCell::certificate).
-    pub certificate: Option<u64>,
+    /// See [`PeerCell::identity`](crate::tls::PeerCell::identity).
+    pub identity: Option<u64>,
     /// Whether it has a server's certificate or, without any, speaks Raft.
     pub is_server: bool,
 }
@@ -55,10 +55,11 @@ impl Acceptor {
         let Connections { per_client, first_words } = limits;
         let limit = if port == Port::Rpc { ExceededLimit::RpcConnections } else { ExceededLimit::GrpcConnections };
         let total = share(port, most);
+        let reserved = if port == Port::Rpc { MAX_RESERVE.min(total / 8) } else { 0 };
         Self {
             port,
-            places: Capacity::new(limit, total, per_client),
-            reserve: Capacity::new(limit, total / RESERVE_DIVISOR, per_client),
+            places: Capacity::new(limit, total - reserved, per_client),
+            reserve: Capacity::new(limit, reserved, per_client),
             is_server_address: Box::new(|_| false),
             first_words,
         }
@@ -102,13 +103,13 @@ impl Acceptor {
     /// Counts a connection for the peer that it has proven to be. Returns `None` if that one has no room.
     #[must_use]
     pub fn identify(&self, place: Place, proof: Proof) -> Option<Place> {
-        let is_proven = proof.certificate.is_some() || (proof.is_server && (self.is_server_address)(place.peer));
+        let is_proven = proof.identity.is_some() || (proof.is_server && (self.is_server_address)(place.peer));
         if !is_proven && !place.is_reserved {
             return Some(place);
         }
 
         drop(place.lease);
-        let may_be_server = proof.is_server || proof.certificate.is_none();
+        let may_be_server = proof.is_server || proof.identity.is_none();
         self.take(place.peer, Claimant::client(place.peer).part(proof), may_be_server)
     }
 
@@ -135,7 +136,7 @@ mod tests {
     type ProofOf = fn(u64) -> Proof;
 
     const SERVER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
-    const RAFT: Proof = Proof { certificate: None, is_server: true };
+    const RAFT: Proof = Proof { identity: None, is_server: true };
 
     fn acceptor_of_server() -> Acceptor {
         Acceptor::new(Port::Rpc, 64, Connections { per_client: 2, ..Connections::default() })
@@ -146,8 +147,8 @@ mod tests {
         acceptor.identify(acceptor.connection_permit(peer)?, proof)
     }
 
-    fn host(certificate: u64) -> Proof {
-        Proof { certificate: Some(certificate), is_server: false }
+    fn host(identity: u64) -> Proof {
+        Proof { identity: Some(identity), is_server: false }
     }
 
     #[test]

@@ -95,8 +95,8 @@ impl IncomingConnection {
                 State::Shaking(accept, configs, limit) => match Pin::new(accept).poll(cx) {
                     Poll::Ready(Ok(stream)) => {
                         let chain = stream.get_ref().1.peer_certificates();
-                        let own = chain.and_then(<[_]>::first).filter(|_| self.port == Port::Rpc);
-                        self.seen.set(self.tls.peer(configs, self.port, chain), own.map(AsRef::as_ref));
+                        let (peer, identity) = self.tls.peer(configs, self.port, chain);
+                        self.seen.set(peer, identity);
                         self.state = State::Secured(Box::new(stream));
                     }
                     Poll::Ready(Err(error)) => return Poll::Ready(Err(self.refuse(error))),

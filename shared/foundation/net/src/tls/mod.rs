@@ -61,6 +61,7 @@ pub use self::{
     rejections::TlsRejection,
     settings::Settings,
 };
+use crate::limits;
 pub use tokio_rustls::client::TlsStream;
 
 /// A port that may use TLS.
@@ -295,13 +296,18 @@ impl Tls {
         self.material.load().dns_quic.clone()
     }
 
-    /// The peer of a handshake that used `configs`.
-    fn peer(&self, configs: &TlsConfigs, port: Port, chain: Option<&[CertificateDer<'_>]>) -> Peer {
+    /// The peer of a handshake that used `configs`, and on the servers' port its [identity](PeerCell::identity).
+    fn peer(&self, configs: &TlsConfigs, port: Port, chain: Option<&[CertificateDer<'_>]>) -> (Peer, Option<u64>) {
         match chain.and_then(<[_]>::split_first) {
-            None => Peer::Anonymous,
+            None => (Peer::Anonymous, None),
+            Some((own, _)) if port != Port::Rpc => (self.names.peer(own), None),
             // Every former server's disk has that CA's key, so the names in its certificates prove nothing.
-            Some((own, others)) if port == Port::Rpc && configs.is_issued(own, others) => self.names.own_client(),
-            Some((own, _)) => self.names.peer(own),
+            Some((own, others)) if configs.is_issued(own, others) => {
+                // A host can request any number of certificates, which all have its subject.
+                let subject = webpki::EndEntityCert::try_from(own).ok().map(|parsed| limits::digest(parsed.subject()));
+                (self.names.own_client(), subject)
+            }
+            Some((own, _)) => (self.names.peer(own), Some(limits::digest(own.as_ref()))),
         }
     }
 

@@ -8,8 +8,6 @@ use std::sync::{Arc, OnceLock};
 
 use smol_str::SmolStr;
 
-use crate::limits::digest;
-
 /// The peer. "Verified" means that its certificate was issued by a trusted CA and was valid at the handshake.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Peer {
@@ -63,15 +61,15 @@ impl PeerCell {
         self.0.get().map(|(peer, _)| peer.clone()).unwrap_or_default()
     }
 
-    /// Identifies the certificate of a verified node within this process.
+    /// Tells verified nodes with their own certificates apart, within this process.
     #[must_use]
-    pub fn certificate(&self) -> Option<u64> {
+    pub fn identity(&self) -> Option<u64> {
         self.0.get()?.1
     }
 
-    pub(super) fn set(&self, peer: Peer, certificate: Option<&[u8]>) {
-        let certificate = certificate.filter(|_| peer.is_node()).map(digest);
+    pub(super) fn set(&self, peer: Peer, identity: Option<u64>) {
+        let identity = identity.filter(|_| peer.is_node());
         // Cannot fail: a connection has one handshake.
-        let _ = self.0.set((peer, certificate));
+        let _ = self.0.set((peer, identity));
     }
 }

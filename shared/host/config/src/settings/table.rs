@@ -101,8 +101,8 @@ settings! {
     }
 
     section ADDRESSES {
-        /// The address for the cluster's own ports: gossip and, on servers, RPC. Connections to other agents leave from it
-        /// where it reaches them. The environment variable
+        /// The address for the cluster's own ports: gossip and, on servers, RPC. Connections to other agents use it as their source
+        /// if it can reach them. The environment variable
         /// `CONSUL_BIND_INTERFACE` selects a network interface instead, and takes precedence over files.
         bind_addr: Option<SmolStr>, "bind_addr" "-bind", IP, RESTART,
             of(|config| format!("{}; with `-dev` `127.0.0.1`", code(config.listen.bind)));

@@ -9,6 +9,7 @@ mod servers;
 use std::{sync::Arc, time::Duration};
 
 use lictor_backend::Backend;
+use lictor_base::backoff::slowdown;
 use lictor_config::Config;
 use lictor_doctor::{Kind, Notices, Symptom};
 use lictor_http::Context;
@@ -21,7 +22,8 @@ const SHORTEST_INTERVAL: Duration = Duration::from_secs(10);
 const LONGEST_INTERVAL: Duration = Duration::from_secs(300);
 /// Between these, the interval grows with the pool, so that the servers' load stays the same.
 const INTERVAL_PER_MEMBER: Duration = Duration::from_secs(1);
-/// A probe runs this many times as often until it succeeds.
+/// A probe runs this many times as often until it succeeds. In a large pool, whose servers may be overloaded, only until
+/// it is a symptom.
 const RETRY_SPEEDUP: u32 = 5;
 /// This many failures in a row are a symptom. Fewer also occur during a start or an election.
 const FAILURES_MIN: u32 = 3;
@@ -65,7 +67,9 @@ impl Probes {
             sleep(pause.mul_f64(rand::random_range(0.7..1.0))).await;
             let symptom = probe().await;
             failures = if symptom.is_some() { failures + 1 } else { 0 };
-            pause = if symptom.is_some() { interval() / RETRY_SPEEDUP } else { interval() };
+            let is_large = slowdown(self.context.members.alive_count()) > 1;
+            let hurries = failures > 0 && (failures < FAILURES_MIN || !is_large);
+            pause = if hurries { interval() / RETRY_SPEEDUP } else { interval() };
             self.notices.set(kind, symptom.filter(|_| failures >= FAILURES_MIN));
         }
     }
