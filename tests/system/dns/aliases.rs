@@ -49,7 +49,8 @@ fn aliases_resolve_across_zones_recursors_and_datacenters() {
         assert_eq!(plain.answers.last().unwrap().data.to_string(), address, "{name}");
     }
     assert_eq!(host.dns().ports("shop.corp.example"), Ok(vec![5432]));
-    assert_eq!(host.dns().addresses("ring.corp.example"), Ok(Vec::new()));
+    let ring = host.dns().ask(Transport::Udp, "ring.corp.example", RecordType::A).unwrap();
+    assert_eq!(ring.metadata.response_code, ResponseCode::ServFail);
 
     cluster.kill_servers();
     wait_for_address(&host, "near.corp.example", "10.0.0.3");

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use hickory_proto::rr::RecordType;
+use hickory_proto::{op::ResponseCode, rr::RecordType};
 use lictor_tests::{agent::Agent, cluster::Cluster, dns::Transport::Udp, doctor, public_dns::Upstream, wait};
 use serde_json::{Value, json};
 
@@ -55,10 +55,12 @@ fn a_broken_file_keeps_the_former_names() {
     assert!(refusal.contains("corp.zone:3: "), "{refusal}");
     fs::write(&hosts, "10.0.0.4 printer\nscanner").unwrap();
     host.wait_for_log("hosts:2: ", WITHIN);
+    doctor::wait_for(&host, &[("error resolver host", "hosts:2: ")]);
     wait_for_address(&host, "printer", "10.0.0.1");
 
     fs::write(&hosts, "10.0.0.5 printer").unwrap();
     wait_for_address(&host, "printer", "10.0.0.5");
+    doctor::wait_for_none(&host, " resolver ");
     wait_for_address(&host, "db.corp.example", "10.0.0.2");
 }
 
@@ -74,6 +76,8 @@ fn expired_answers_outlast_a_recursor_that_the_doctor_names() {
     let cluster = Cluster::init(1, 0);
     let host = cluster.files().invite("host").argument(format!("-recursor=corp.example={address}")).started();
     wait_for_address(&host, "db.corp.example", "10.0.0.1");
+    host.http().put("/v1/agent/service/register", &json!({"Name": "db", "Address": "db.corp.example"})).unwrap();
+    wait_for_address(&host, "db.service.consul", "10.0.0.1");
 
     recursor.freeze();
     wait::until("the answer has expired", WITHIN, || {
@@ -86,6 +90,10 @@ fn expired_answers_outlast_a_recursor_that_the_doctor_names() {
     recursor.kill();
     flush(&host);
     assert!(host.dns().addresses("db.corp.example").is_err());
+    // With NOERROR, a search list would lead to another host.
+    for (kind, code) in [(RecordType::A, ResponseCode::ServFail), (RecordType::SRV, ResponseCode::NoError)] {
+        assert_eq!(host.dns().ask(Udp, "db.service.consul", kind).unwrap().metadata.response_code, code);
+    }
     recursor.start();
     doctor::wait_for_none(&host, " recursor ");
 }

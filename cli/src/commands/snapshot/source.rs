@@ -96,7 +96,7 @@ impl fmt::Display for SourceFlags {
 /// Names the last files of a folder. None is chosen for the user, because the newest backup may be that of an empty cluster.
 fn suggestions(mut names: Vec<String>) -> String {
     if names.is_empty() {
-        return "it has no files".into();
+        return "it has no files (if the backups are in a folder below it, name that folder)".into();
     }
     names.sort_unstable();
     let last = &names[names.len().saturating_sub(SUGGESTIONS)..];

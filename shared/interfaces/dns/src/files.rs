@@ -32,6 +32,8 @@ pub struct LoadedSettings {
     pub(crate) name_servers: Vec<IpAddr>,
     /// From before the files were read.
     pub(crate) stamps: Stamps,
+    /// Why a followed file has kept its former content.
+    pub(crate) error: Option<Arc<FileError>>,
 }
 
 /// The state of the files whose changes the agent follows.
@@ -47,15 +49,18 @@ impl LoadedSettings {
         let stamps = stamps(&settings);
         let zones = settings.zone_files.iter().map(|(origin, path)| zone(origin, path)).collect::<Result<_, _>>()?;
         let local = LocalNames { hosts: hosts(&settings)?, zones };
-        Ok(Self { local, name_servers: name_servers(&settings)?, stamps, settings })
+        Ok(Self { local, name_servers: name_servers(&settings)?, stamps, error: None, settings })
     }
 
     /// Reads the followed files again. One that cannot be used keeps its former content.
     pub(crate) fn refreshed(&self) -> Self {
-        let warn = |error: &FileError| tracing::warn!(%error, "DNS: keeping the former content of a file");
-        let mut new = Self { stamps: stamps(&self.settings), ..self.clone() };
-        new.local.hosts = hosts(&self.settings).inspect_err(warn).unwrap_or(new.local.hosts);
-        new.name_servers = name_servers(&self.settings).inspect_err(warn).unwrap_or(new.name_servers);
+        let mut new = Self { stamps: stamps(&self.settings), error: None, ..self.clone() };
+        let mut report = |error: FileError| {
+            tracing::warn!(%error, "DNS: keeping the former content of a file");
+            new.error = Some(Arc::new(error));
+        };
+        new.local.hosts = hosts(&self.settings).map_err(&mut report).unwrap_or(new.local.hosts);
+        new.name_servers = name_servers(&self.settings).map_err(&mut report).unwrap_or(new.name_servers);
         new
     }
 }

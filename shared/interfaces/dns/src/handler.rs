@@ -227,6 +227,7 @@ impl Wait {
     pub(super) fn give_up(self) -> Option<Vec<u8>> {
         match self {
             Self::RemoteQuery(question) => question.give_up(),
+            Self::Follow(follow) => follow.send(),
             other => other.fail(),
         }
     }
@@ -235,7 +236,7 @@ impl Wait {
     pub(super) fn fail(self) -> Option<Vec<u8>> {
         match self {
             Self::Forward(forward) => forward.fail(),
-            Self::Follow(follow) => follow.send(),
+            Self::Follow(follow) => follow.fail(),
             Self::RemoteQuery(question) => question.fail(),
             Self::MissingData(incomplete) => incomplete.fail(),
         }

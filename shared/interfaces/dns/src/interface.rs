@@ -75,6 +75,11 @@ impl DnsInterface {
         self.setup.load().settings.clone()
     }
 
+    /// Why a followed file cannot be used since its last change.
+    pub fn file_error(&self) -> Option<Arc<files::FileError>> {
+        self.setup.load().loaded.error.clone()
+    }
+
     /// Forgets the responses of the recursors.
     pub fn flush(&self) {
         self.setup.load().recursors.flush();

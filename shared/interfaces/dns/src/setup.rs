@@ -67,7 +67,7 @@ impl Setup {
 
     /// Returns the response of the recursors, within their time limit.
     pub async fn forward(&self, forward: Box<Forward>, client: Client) -> Option<Vec<u8>> {
-        match self.recursors.resolve(&forward.asked, client.transport, client.claimant()).await {
+        match self.recursors.resolve(&forward.asked, client).await {
             Some(kept) => Some(forward.pass_on(kept.reply(&forward.asked, forward.limit))),
             None => forward.fail(),
         }

@@ -114,6 +114,7 @@ impl Examiner {
             symptoms.push(Symptom::warning(Kind::Backup, "Servers take no backups", remedy));
         }
         symptoms.extend(recursors(&self.dns));
+        symptoms.extend(dns_file(&self.dns));
         symptoms.extend(notices);
         let settings = settings::compared(config, &self.dns.settings());
         Checkup { node: config.node_name.clone(), symptoms, settings, ..Checkup::default() }.bounded()
@@ -130,6 +131,12 @@ fn recursors(dns: &DnsInterface) -> impl Iterator<Item = Symptom> {
         let addresses = dns.recursors_with(fault);
         (!addresses.is_empty()).then(|| symptom.with(list(&addresses)))
     })
+}
+
+fn dns_file(dns: &DnsInterface) -> Option<Symptom> {
+    let error = dns.file_error()?;
+    let remedy = "Correct them now. The agents serve the former content, but would not start again";
+    Some(Symptom::error(Kind::Resolver, "Files of the resolver cannot be used", remedy).with(error.to_string()))
 }
 
 fn certificates(tls: &Tls) -> Option<Symptom> {

@@ -25,6 +25,7 @@ www    CNAME @
 shop   CNAME my_web.service.consul.
 key    TXT ( "v=1; a (b)"
              " \"c\"" )
+note   5 IN txt "caf\195\169\059" a\;b @
 _sip._tcp SRV 1 2 5060 mail
 branch NS  ns.other.example.
 $ORIGIN apps
@@ -54,6 +55,7 @@ fn records_of_zones_hosts_and_reserved_names() {
         ("my_db.corp.example.", A, NoError, "60 10.0.0.3"),
         ("www.corp.example.", A, NoError, "60 corp.example."),
         ("key.corp.example.", TXT, NoError, "60 v=1; a (b) \"c\""),
+        ("note.corp.example.", TXT, NoError, "5 café;a;b@"),
         ("_sip._tcp.corp.example.", SRV, NoError, "60 1 2 5060 mail.corp.example."),
         ("_tcp.corp.example.", A, NoError, ""),
         ("none.corp.example.", A, NXDomain, ""),
@@ -100,6 +102,9 @@ fn a_broken_zone_is_refused_with_its_line() {
         (&long_text, 2, "255"),
         ("a TXT \"b\nc A 10.0.0.1", 2, "\" has no counterpart"),
         ("a TXT ( b\nc A 10.0.0.1", 2, "( has no counterpart"),
+        ("a A 10.0.0.1 10.0.0.2", 2, "too many words"),
+        (r"a TXT \256", 2, "three digits up to 255"),
+        (r#"a CAA 0 issue "b\059""#, 2, "only a TXT record"),
         ("$TTL soon", 2, "soon"),
         ("$INCLUDE other", 2, "not supported"),
         ("a.other. A 10.0.0.1", 2, "a.other. is outside the zone"),

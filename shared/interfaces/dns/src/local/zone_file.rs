@@ -1,7 +1,7 @@
 //! Reads a zone file (RFC 1035, section 5).
 //!
 //! The parser of `hickory-proto` gets one record at a time. Given a whole file, it names no line, refuses `@` as a target, and splits
-//! quoted text between parentheses.
+//! quoted text between parentheses. It also decodes escapes wrongly, and ignores surplus words.
 
 use std::{iter::Peekable, mem, str::Chars};
 
@@ -9,7 +9,7 @@ use hickory_proto::{
     ProtoError,
     rr::{
         DNSClass, Name, RData, Record,
-        rdata::{CNAME, MX, NS, PTR, SRV},
+        rdata::{CNAME, MX, NS, PTR, SRV, TXT},
     },
     serialize::{
         binary::BinEncodable,
@@ -103,7 +103,37 @@ impl Context {
 
     /// Parses the words after a record's name.
     fn record(&self, words: &[String]) -> Result<Record, ParseError> {
-        self.parse_record(words).or_else(|error| self.with_relaxed_target(words).ok_or(error))
+        let is_ttl_or_class =
+            |word: &String| word.starts_with(|first: char| first.is_ascii_digit()) || word.eq_ignore_ascii_case("IN");
+        let kind = words.iter().position(|word| !is_ttl_or_class(word)).ok_or("no record")?;
+        let (head, data) = words.split_at(kind + 1);
+
+        let record = match words[kind].eq_ignore_ascii_case("TXT") && !data.is_empty() {
+            true => self.text_record(head, data)?,
+            false => self.other_record(words)?,
+        };
+        // Fails for a text of more than 255 bytes, for example.
+        record.to_bytes()?;
+        Ok(record)
+    }
+
+    fn text_record(&self, head: &[String], data: &[String]) -> Result<Record, ParseError> {
+        let texts: Option<Vec<_>> = data.iter().map(|word| unescaped(word)).collect();
+        let texts = texts.ok_or("a backslash needs a character, or three digits up to 255")?;
+        let mut record = self.parse_record(&[head, &["@".into()]].concat())?;
+        record.data = RData::TXT(TXT::from_bytes(texts.iter().map(Vec::as_slice).collect()));
+        Ok(record)
+    }
+
+    fn other_record(&self, words: &[String]) -> Result<Record, ParseError> {
+        if words.iter().any(|word| has_numeric_escape(word)) {
+            return Err("only a TXT record may have a backslash with digits".into());
+        }
+        let record = self.parse_record(words).or_else(|error| self.with_relaxed_target(words).ok_or(error))?;
+        match self.parse_record(&words[..words.len() - 1]) {
+            Ok(shorter) if shorter.data == record.data => Err("too many words".into()),
+            _ => Ok(record),
+        }
     }
 
     /// The library refuses an underscore within a target, as in `my_db.service.consul.`.
@@ -128,11 +158,7 @@ impl Context {
         let parsed =
             sets.values().flat_map(|set| set.records_without_rrsigs()).find(|record| record.dns_class == DNSClass::IN);
         let parsed = parsed.ok_or("no record of the class IN")?;
-
-        let record = Record::from_rdata(self.owner.clone(), parsed.ttl, parsed.data.clone());
-        // Fails for a text of more than 255 bytes, for example.
-        record.to_bytes()?;
-        Ok(record)
+        Ok(Record::from_rdata(self.owner.clone(), parsed.ttl, parsed.data.clone()))
     }
 }
 
@@ -176,4 +202,25 @@ fn word(first: char, rest: &mut Peekable<Chars<'_>>) -> Option<String> {
         }
     }
     (!is_quoted).then_some(word)
+}
+
+fn has_numeric_escape(word: &str) -> bool {
+    word.replace(r"\\", "").split('\\').skip(1).any(|rest| rest.starts_with(|first: char| first.is_ascii_digit()))
+}
+
+/// The bytes of a word without its quotes. `\X` stands for `X`, and `\DDD` for the byte with that decimal value.
+fn unescaped(word: &str) -> Option<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let mut rest = word.bytes();
+    while let Some(byte) = rest.next() {
+        match byte {
+            b'"' => {}
+            b'\\' => bytes.push(match rest.next()? {
+                first @ b'0'..=b'9' => std::str::from_utf8(&[first, rest.next()?, rest.next()?]).ok()?.parse().ok()?,
+                other => other,
+            }),
+            _ => bytes.push(byte),
+        }
+    }
+    Some(bytes)
 }

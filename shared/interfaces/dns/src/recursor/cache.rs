@@ -87,11 +87,12 @@ impl Cache {
         }
     }
 
-    /// Caches a response, if its lifetime allows that.
+    /// Caches a response, if its lifetime allows that. A denial without one is kept for outages, because musl uses the addresses of
+    /// one family only if the query for the other has an answer, too.
     pub(super) fn put(&mut self, key: Key, kept: RecursorAnswer) {
         self.remove(&key);
         let bytes = size(&key, &kept);
-        if kept.answer.lifetime == 0 || bytes > BYTES_MAX {
+        if (kept.answer.lifetime == 0 && !kept.answer.is_bare_denial()) || bytes > BYTES_MAX {
             return;
         }
         while self.entries.len() >= ENTRIES_MAX || self.bytes + bytes > BYTES_MAX {

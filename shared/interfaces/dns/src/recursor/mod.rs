@@ -33,12 +33,16 @@ use self::{
     cache::{Cache, RecursorAnswer},
     probes::Probe,
     question::Key,
-    upstreams::Upstreams,
+    upstreams::{Route, Upstreams},
 };
-use super::Transport;
+use super::{Transport, client::Client};
 
 /// How long a client waits for the recursors if there is an expired answer (RFC 8767, section 5).
 const STALE_AFTER: Duration = Duration::from_millis(1800);
+/// The same for the agent's own lookups, which count against the timeouts of checks.
+const STALE_AFTER_FOR_AGENT: Duration = Duration::from_millis(400);
+/// The same while the recursors are silent.
+const STALE_AFTER_IN_OUTAGE: Duration = Duration::from_millis(100);
 
 /// The recursors of a node, with the response cache.
 pub(super) struct Recursors {
@@ -98,26 +102,31 @@ impl Recursors {
     }
 
     /// Asks the recursors. If they fail or are slow, returns an expired response. Returns `None` if there is none either.
-    pub(super) async fn resolve(
-        self: &Arc<Self>,
-        asked: &ForwardedQuery,
-        transport: Transport,
-        claimant: Claimant,
-    ) -> Option<RecursorAnswer> {
+    pub(super) async fn resolve(self: &Arc<Self>, asked: &ForwardedQuery, client: Client) -> Option<RecursorAnswer> {
         let key = asked.key();
         let stale = self.memory.lock().cache.fallback(&key, Instant::now());
-        let pending = self.join_or_start(asked, (key, transport), claimant);
+        let pending = self.join_or_start(asked, (key, client.transport), client.claimant());
         let response = async { pending?.wait_for(Option::is_some).await.ok()?.clone() };
 
         let (source, answer) = match stale {
             None => (CacheUse::Miss, response.await),
-            Some(stale) => match timeout(STALE_AFTER, response).await {
+            Some(stale) => match timeout(self.stale_after(asked, client), response).await {
                 Ok(Some(fresh)) if fresh.answer.is_conclusive() => (CacheUse::Miss, Some(fresh)),
                 _ => (CacheUse::Stale, Some(stale)),
             },
         };
         source.count();
         answer
+    }
+
+    fn stale_after(&self, asked: &ForwardedQuery, client: Client) -> Duration {
+        if self.upstreams.route(asked).is_some_and(Route::is_silent) {
+            STALE_AFTER_IN_OUTAGE
+        } else if client.address.is_none() {
+            STALE_AFTER_FOR_AGENT
+        } else {
+            STALE_AFTER
+        }
     }
 
     /// Returns `None` if too many queries are in flight.

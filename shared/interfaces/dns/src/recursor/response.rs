@@ -155,6 +155,11 @@ impl Received {
         matches!(self.code(), NO_ERROR | NX_DOMAIN)
     }
 
+    /// Whether it says, without an SOA, that there are no records. dnsmasq does so for its own names.
+    pub(super) fn is_bare_denial(&self) -> bool {
+        self.is_conclusive() && !self.is_cut() && self.records.is_empty()
+    }
+
     /// Whether the recursor has tried to resolve the name, and failed. It may say why (RFC 8914).
     pub(super) fn is_server_failure(&self) -> bool {
         self.code() == SERVER_FAILURE

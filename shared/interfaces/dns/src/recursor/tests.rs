@@ -188,6 +188,43 @@ fn an_expired_answer_outlasts_failures_up_to_its_limit() {
 }
 
 #[test]
+fn a_denial_without_a_lifetime_is_served_only_in_an_outage() {
+    let question = message(false);
+    let asked = asked(&question);
+    let now = Instant::now();
+    for (ttls, is_kept) in [(&[][..], true), (&[0][..], false)] {
+        let mut cache = Cache::new(Duration::from_secs(100));
+        cache.put(
+            asked.key(),
+            RecursorAnswer { answer: Arc::new(received(&answer(&question, ttls), &asked)), since: now },
+        );
+        assert!(cache.get(&asked.key(), now).is_none());
+        assert_eq!(cache.fallback(&asked.key(), now).is_some(), is_kept);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expired_answer_comes_sooner_for_checks_and_in_an_outage() {
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let settings = Settings { recursors: vec![silent.local_addr().unwrap().into()], ..Settings::default() };
+    let question = message(false);
+    let asked = asked(&question);
+    let program = Client::new(Transport::Udp, Some([127, 0, 0, 1].into()));
+
+    for (client, waits_ms) in [(program, [1800, 100]), (Client::AGENT, [400, 100])] {
+        let recursors = Recursors::new(&settings, &Tasks::new());
+        let answer = Arc::new(received(&answer(&question, &[1]), &asked));
+        recursors.memory.lock().cache.put(asked.key(), RecursorAnswer { answer, since: Instant::now() });
+        for wait_ms in waits_ms {
+            tokio::time::sleep(Duration::from_secs(60)).await;
+            let start = Instant::now();
+            assert!(recursors.resolve(&asked, client).await.is_some());
+            assert_eq!(start.elapsed().as_millis(), wait_ms);
+        }
+    }
+}
+
+#[test]
 fn each_cached_address_comes_first() {
     let question = message(false);
     let asked = asked(&question);

@@ -75,6 +75,13 @@ impl TrackRecord {
     }
 }
 
+impl Route {
+    /// Whether none of its recursors has responded to its last query.
+    pub fn is_silent(&self) -> bool {
+        self.upstreams.iter().all(|upstream| upstream.record.lock().failed.is_some())
+    }
+}
+
 impl Upstreams {
     pub fn new(settings: &Settings) -> Self {
         let mut routes: Vec<Route> = Vec::new();
