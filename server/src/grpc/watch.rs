@@ -40,7 +40,7 @@ use crate::fanout::ChangesAfter;
 /// The time between two heartbeats.
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
 /// Heartbeats are sent at multiples of this time, so that those of many streams wake the server together.
-const HEARTBEAT_TICK: Duration = Duration::from_millis(100);
+const HEARTBEAT_TICK: Duration = Duration::from_millis(250);
 /// A watcher that accepts nothing for this long loses its stream.
 pub const STALL_LIMIT: Duration = Duration::from_secs(20);
 
