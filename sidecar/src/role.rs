@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use lictor_backend::Backend;
+use lictor_backend::{Backend, handshake_backoff::HandshakeBackoff};
 use lictor_base::{backoff::slowdown, cluster::OwnCluster, tasks::Tasks};
 use lictor_config::Config;
 use lictor_gossip::{MemberStatus, Pool, tags};
@@ -71,9 +71,12 @@ impl Role for SidecarRole {
         let (node, datacenter) = (settings.node.clone(), settings.datacenter.clone());
         let (tls, authority) = (context.tls.clone(), context.authority.clone());
         let origin = Origin { cluster: context.cluster.clone(), view: Some(context.reader.clone()) };
+        let pool = context.pool.clone();
+        let backoff = Arc::new(HandshakeBackoff::new(move || pool.alive_count()));
         let connect = move || {
             let authority = authority.clone();
-            let client = Client::secured(tls.clone(), &datacenter).with_origin(origin.clone());
+            let client =
+                Client::secured(tls.clone(), &datacenter).with_origin(origin.clone()).with_backoff(backoff.clone());
             client.of_node(node.clone(), move || authority.own_credential())
         };
         let announcement = settings.announcement.subscribe();
@@ -121,7 +124,7 @@ fn follow_servers(pool: Pool, datacenter: String, tasks: &Tasks) -> watch::Recei
         let mut ask_at = None;
         loop {
             changes.borrow_and_update();
-            let members = pool.members();
+            let members = pool.servers();
             let servers = members.iter().filter_map(|m| Some((m, tags::server_address(m, &datacenter)?)));
             let (alive, others): (Vec<_>, Vec<_>) = servers.partition(|(m, _)| m.status == MemberStatus::Alive);
             let failed = others.into_iter().filter(|(m, _)| m.status == MemberStatus::Failed);

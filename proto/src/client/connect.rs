@@ -1,5 +1,5 @@
 //! Establishes connections to servers, either plain or with a TLS handshake in which the server
-//! must prove that it is one (`lictor_net::tls`). The caller limits the time for the handshake.
+//! must prove that it is one (`lictor_net::tls`).
 
 use std::{
     future::Future,
@@ -11,6 +11,7 @@ use std::{
 };
 
 use hyper_util::rt::TokioIo;
+use lictor_backend::handshake_backoff::HandshakeBackoff;
 use lictor_net::{
     limits::{Rate, RateLimiter},
     peers,
@@ -25,46 +26,64 @@ use tonic::codegen::{Service, http::Uri};
 const HANDSHAKES: Rate = Rate { interval: Duration::from_millis(500), burst: 10 };
 /// The time for the TCP connection, which the server's system accepts even if the server is busy.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
+/// The time for the handshake. To give up sooner would only give a busy server another one.
+const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
 /// The TCP user timeout: a connection is closed if sent data is not acknowledged for this long. A
 /// write to a partitioned leader therefore fails soon after the other servers have elected a new one.
 const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(3);
 
 /// Connects to the servers of one datacenter, with TLS if the node is configured for it. The URI has the scheme `http` in both cases.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Connector {
     tls: Arc<Tls>,
     datacenter: Arc<str>,
     /// `None` if the caller sets all limits.
-    handshakes: Option<Arc<RateLimiter>>,
+    limits: Option<Arc<Limits>>,
+}
+
+struct Limits {
+    handshakes: RateLimiter,
+    backoff: Option<Arc<HandshakeBackoff>>,
 }
 
 impl Connector {
     /// Creates a connector whose caller paces its attempts, and detects a lost server.
     #[must_use]
     pub fn new(tls: Arc<Tls>, datacenter: &str) -> Self {
-        Self { tls, datacenter: datacenter.into(), handshakes: None }
+        Self { tls, datacenter: datacenter.into(), limits: None }
     }
 
     /// Applies the limits of this module.
-    pub(super) fn limited(self) -> Self {
-        Self { handshakes: Some(Arc::new(RateLimiter::new(HANDSHAKES))), ..self }
+    pub(super) fn limited(self, backoff: Option<Arc<HandshakeBackoff>>) -> Self {
+        Self { limits: Some(Arc::new(Limits { handshakes: RateLimiter::new(HANDSHAKES), backoff })), ..self }
     }
 
     async fn open(&self, server: &str) -> io::Result<TcpStream> {
-        if self.handshakes.is_none() {
-            return peers::connect_to(server).await;
+        let Some(limits) = &self.limits else { return peers::connect_to(server).await };
+        if limits.backoff.as_ref().is_some_and(|backoff| backoff.is_paused(server)) {
+            return Err(keep_failing());
         }
+
         let stream = timeout(CONNECT_LIMIT, peers::connect_to(server)).await??;
         peers::close_when_unacknowledged(&stream, UNACKNOWLEDGED_LIMIT)?;
         Ok(stream)
     }
 
-    async fn secure(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-        if self.handshakes.as_ref().is_some_and(|limiter| limiter.take(Instant::now()).is_err()) {
-            return Err(io::Error::other("TLS connections to this server keep failing; its log may have the reason"));
+    async fn secure(&self, server: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+        let handshake = self.tls.connect(stream, &self.datacenter);
+        let Some(limits) = &self.limits else { return handshake.await };
+        limits.handshakes.take(Instant::now()).map_err(|_| keep_failing())?;
+
+        let secured = timeout(HANDSHAKE_LIMIT, handshake).await;
+        if let Some(backoff) = &limits.backoff {
+            backoff.record(server, matches!(secured, Ok(Ok(_))));
         }
-        self.tls.connect(stream, &self.datacenter).await
+        secured?
     }
+}
+
+fn keep_failing() -> io::Error {
+    io::Error::other("TLS connections to this server keep failing; its log may have the reason")
 }
 
 type Connection = TokioIo<Either<TcpStream, TlsStream<TcpStream>>>;
@@ -82,9 +101,10 @@ impl Service<Uri> for Connector {
     fn call(&mut self, server: Uri) -> Self::Future {
         let connector = self.clone();
         Box::pin(async move {
-            let stream = connector.open(server.authority().map_or("", |authority| authority.as_str())).await?;
+            let server = server.authority().map_or("", |authority| authority.as_str());
+            let stream = connector.open(server).await?;
             Ok(TokioIo::new(match connector.tls.asks_by_tls() {
-                true => Either::Right(connector.secure(stream).await?),
+                true => Either::Right(connector.secure(server, stream).await?),
                 false => Either::Left(stream),
             }))
         })
@@ -104,10 +124,10 @@ mod tests {
         tokio::spawn(async move { while listener.accept().await.is_ok() {} });
 
         let start = Instant::now();
-        let connector = Connector::new(Arc::default(), "dc1").limited();
+        let connector = Connector::new(Arc::default(), "dc1").limited(None);
         let mut handshakes = 0;
         for _ in 0..100 {
-            let error = connector.secure(TcpStream::connect(server).await.unwrap()).await.unwrap_err();
+            let error = connector.secure("server", TcpStream::connect(server).await.unwrap()).await.unwrap_err();
             handshakes += u32::from(!error.to_string().contains("keep failing"));
         }
         assert!(HANDSHAKES.interval * (handshakes - HANDSHAKES.burst) <= start.elapsed(), "{handshakes}");

@@ -17,7 +17,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::Stream;
 use lictor_acl::Credential;
-use lictor_backend::{forward::AskError, write_batches::WriteBatches};
+use lictor_backend::{forward::AskError, handshake_backoff::HandshakeBackoff, write_batches::WriteBatches};
 use lictor_net::tls::Tls;
 use lictor_registry::model::NodeName;
 use parking_lot::Mutex;
@@ -50,8 +50,6 @@ pub const PROTOCOL_VERSION: u32 = 1;
 const MAX_CONNECTIONS: usize = 128;
 /// The most HTTP requests on one connection: half of what a server accepts, so that other calls never wait for a stream.
 const FETCHES_OF_CONNECTION: usize = 1024;
-/// The time for a new connection with its handshake. To give up sooner would only give a busy server another handshake.
-const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
 /// A connection with open calls is closed if the server is silent for the sum of these two times. Only the server pings on an idle one.
 /// The system notices a lost host sooner, and the router a frozen server.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -73,6 +71,7 @@ pub struct Client {
     own: Option<(NodeName, TokenProvider)>,
     origin: Option<Origin>,
     wants_relay: bool,
+    backoff: Option<Arc<HandshakeBackoff>>,
     tls: Arc<Tls>,
     /// The datacenter of the servers.
     datacenter: String,
@@ -114,6 +113,12 @@ impl Client {
     #[must_use]
     pub fn with_origin(self, origin: Origin) -> Self {
         Self { origin: Some(origin), ..self }
+    }
+
+    /// Pauses new connections to a server at which handshakes keep failing.
+    #[must_use]
+    pub fn with_backoff(self, backoff: Arc<HandshakeBackoff>) -> Self {
+        Self { backoff: Some(backoff), ..self }
     }
 
     /// Sends no position, so that servers with another history answer, too.
@@ -228,11 +233,10 @@ impl Client {
     fn connect(&self, server: &str, renewals: u64) -> Result<Connection, AskError> {
         let endpoint = Endpoint::from_shared(format!("http://{server}"))
             .map_err(|error| AskError::Unsent(format!("invalid server address {server:?}: {error}")))?
-            .connect_timeout(HANDSHAKE_LIMIT)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_LIMIT);
-        let channel =
-            endpoint.connect_with_connector_lazy(Connector::new(self.tls.clone(), &self.datacenter).limited());
+        let connector = Connector::new(self.tls.clone(), &self.datacenter).limited(self.backoff.clone());
+        let channel = endpoint.connect_with_connector_lazy(connector);
         let (service, origin) = (TracedChannel::new(channel, server), self.origin.clone());
         let channel = OriginChannel { service, origin, wants_relay: self.wants_relay, server: server.into() };
         Ok(Connection { writes: WriteBatches::new(Server(channel.clone())), channel, renewals, users: Arc::default() })

@@ -7,14 +7,17 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt, pin_mut};
-use lictor_net::{limits::Acceptor, tls::Tls};
+use lictor_net::{
+    limits::{Acceptor, Claimant},
+    tls::Tls,
+};
 use lictor_proto::connection::Connection;
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
-use super::peer_authorization::PeerPolicy;
+use super::{pacer::Pacer, peer_authorization::PeerPolicy};
 use crate::raft::{DirectService, RaftNode, is_direct};
 
 /// Connections that wait until gRPC accepts them.
@@ -63,13 +66,21 @@ pub(super) fn separate(
 ) -> impl Stream<Item = io::Result<Connection>> {
     let (sender, others) = mpsc::channel(WAITING);
     let ended = stopping.clone();
+    let handshakes = Arc::new(Pacer::new());
     let receiving = async move {
         pin_mut!(incoming);
         while let Some(Ok(mut connection)) = incoming.next().await {
             let raft = raft.clone();
             let sender = sender.clone();
             let acceptor = acceptor.clone();
+            let handshakes = handshakes.clone();
             let serving = async move {
+                let peer = connection.connect_info().remote.map(|peer| peer.ip().to_canonical());
+                if !peer.is_some_and(|peer| raft.has_peer_at(peer)) {
+                    // After this time, the connection's own limit applies.
+                    let _ = timeout(acceptor.first_words(), handshakes.wait(Claimant::client(peer))).await;
+                }
+
                 // The connection and the acceptor count and log the reasons for which it may end here.
                 let Ok(speaks_raft) = connection.first_byte().await.map(is_direct) else { return };
                 match connection.identified(&acceptor, speaks_raft) {

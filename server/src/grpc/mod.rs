@@ -6,7 +6,7 @@
 //!
 //! - `requests` executes or relays, `operator` contains the operators' requests, `enroll` issues certificates, and `fetch` splits responses.
 //! - `watch` is a stream with everything, `encoded_state` its initial state, and `subscribe` a stream of some services
-//!   and nodes, made of `encoded_parts`. `resumption` decides where they begin. `watchers` tracks which nodes hold one.
+//!   and nodes, made of `encoded_parts`. `resumption` decides where they begin. `watchers` tracks which nodes hold one, and `pacer` spaces new ones.
 //! - [`listen`] opens the port for this service and Raft's, and [`serve`] serves it; `direct` separates Raft's
 //!   connections. With TLS, `peer_authorization` restricts which methods a connection may call, and `memory` how much it may hold. `access` checks
 //!   permissions, and `same_history` the caller's cluster. `renaming` moves the rows of a renamed host before its stream begins.
@@ -19,6 +19,7 @@ mod enroll;
 mod fetch;
 mod memory;
 mod operator;
+mod pacer;
 mod peer_authorization;
 mod renaming;
 mod requests;
@@ -65,12 +66,12 @@ use tonic::{
 };
 use uuid::Uuid;
 
-use self::watchers::WatcherEntry;
 pub use self::{
     direct::DirectRaft, fetch::FetchStream, memory::CallMemory, operator::ArchiveStream,
     peer_authorization::PeerAuthorization, same_history::SameHistory, subscribe::SubscribeStream, watch::HEARTBEAT,
     watch::WatchStream, watchers::Watchers,
 };
+use self::{pacer::Pacer, watchers::WatcherEntry};
 use crate::{backend::ServerBackend, enrollment::EnrollmentService, execute::Executor, fanout::Fanout};
 
 /// The memory of a command in progress without its content, in bytes.
@@ -135,6 +136,7 @@ struct Inner {
     pool: Option<Pool>,
     watchers: Arc<Watchers>,
     datacenter: String,
+    admissions: Pacer,
     inits: Semaphore,
     whole: encoded_state::EncodedStateCache,
     parts: encoded_parts::EncodedPartCache,
@@ -158,6 +160,7 @@ impl RegistryService {
             pool,
             watchers: Arc::new(Watchers::new(MAX_STREAMS)),
             datacenter: datacenter.to_owned(),
+            admissions: Pacer::new(),
             inits: Semaphore::new(MAX_INITS),
             whole: encoded_state::EncodedStateCache::default(),
             parts: encoded_parts::EncodedPartCache::default(),
@@ -379,7 +382,7 @@ impl Inner {
         self.refuse(begin)?;
         self.complete_rename(begin, &shown).await?;
         let held = self.watchers.enter(&begin.node).map_err(metering::refusal)?;
-        self.watchers.pace().await;
+        self.admissions.wait(ConnectInfo::claimant(caller.extensions())).await;
         Meter::of(caller.extensions()).release();
         Ok((shown, held))
     }

@@ -1,23 +1,17 @@
 //! Tracks and limits the watch streams of this server. A stream also proves that its node is alive.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc};
 
 use lictor_net::limits::{Capacity, Claimant, Exhausted, Lease};
 use lictor_registry::model::{Key, NodeName};
 use lictor_telemetry::metrics::ExceededLimit;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::{sync::Semaphore, time::sleep};
-
-/// This many new streams are admitted after each pause.
-const ADMISSIONS: usize = 4;
-const ADMISSION_PAUSE: Duration = Duration::from_millis(1);
 
 /// The nodes that hold a watch stream.
 #[derive(Debug)]
 pub struct Watchers {
     streams: Mutex<HashMap<Key, usize>>,
     places: Capacity,
-    admissions: Semaphore,
 }
 
 /// A watch stream's entry, removed on drop.
@@ -30,11 +24,7 @@ pub(super) struct WatcherEntry {
 
 impl Watchers {
     pub(super) fn new(max_streams: usize) -> Self {
-        Self {
-            streams: Mutex::default(),
-            places: Capacity::new(ExceededLimit::RpcStreams, max_streams, max_streams),
-            admissions: Semaphore::new(ADMISSIONS),
-        }
+        Self { streams: Mutex::default(), places: Capacity::new(ExceededLimit::RpcStreams, max_streams, max_streams) }
     }
 
     /// Whether `node` holds a stream here.
@@ -53,12 +43,6 @@ impl Watchers {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
-    }
-
-    /// Waits until a new stream may begin. A pause ends only after the work that is already queued, so a busy server admits fewer streams.
-    pub(super) async fn pace(&self) {
-        let _turn = self.admissions.acquire().await;
-        sleep(ADMISSION_PAUSE).await;
     }
 
     /// Registers a stream of `node`. Each node has a share.

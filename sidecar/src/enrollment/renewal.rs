@@ -5,6 +5,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use lictor_acl::Authority;
 use lictor_backend::Backend;
 use lictor_base::{
+    backoff::slowdown,
     cluster::{ClusterId, OwnCluster},
     tasks::Tasks,
 };
@@ -121,6 +122,8 @@ impl RenewalTask {
         members.mark_changed();
         let mut is_reloaded = false;
         loop {
+            // Servers that refuse this node do answer.
+            schedule.slowdown = if self.node.reader.is_withheld() { 1 } else { slowdown(self.node.pool.alive_count()) };
             if self.node.servers.borrow_and_update().has_changed() {
                 schedule.servers_changed(Instant::now());
             }

@@ -28,12 +28,15 @@ pub(super) struct Schedule {
     next: Option<(Reason, Instant)>,
     after_failure: Backoff,
     after_success: Backoff,
+    /// Lengthens the pauses for [`Reason::CutOff`], which all hosts have at once if the servers are overloaded.
+    pub slowdown: u32,
 }
 
 impl Schedule {
     pub fn new() -> Self {
         Self {
             next: None,
+            slowdown: 1,
             after_failure: Backoff::new(FIRST_PAUSE, MAX_PAUSE),
             after_success: Backoff::new(SPREAD, MAX_USELESS_PAUSE),
         }
@@ -47,8 +50,8 @@ impl Schedule {
         };
         let due = match self.next {
             Some((planned, due)) if planned == reason && reason != Reason::Reload => due,
-            Some((_, due)) => due.min(now + first_pause(reason)),
-            None => now + first_pause(reason),
+            Some((_, due)) => due.min(now + first_pause(reason, self.slowdown)),
+            None => now + first_pause(reason, self.slowdown),
         };
         self.next = Some((reason, due));
         due <= now
@@ -57,8 +60,9 @@ impl Schedule {
     /// Plans the request that follows this one if the reason remains.
     pub fn asked(&mut self, has_succeeded: bool, now: Instant) {
         let backoff = if has_succeeded { &mut self.after_success } else { &mut self.after_failure };
-        if let Some((_, due)) = &mut self.next {
-            *due = now + backoff.pause().mul_f64(rand::random_range(0.5..1.0));
+        if let Some((reason, due)) = &mut self.next {
+            let least = if *reason == Reason::CutOff { SPREAD * (self.slowdown - 1) } else { Duration::ZERO };
+            *due = now + backoff.pause().max(least).mul_f64(rand::random_range(0.5..1.0));
         }
     }
 
@@ -67,16 +71,16 @@ impl Schedule {
         self.after_failure.reset();
         self.after_success.reset();
         if let Some((reason, due)) = &mut self.next {
-            *due = (now + first_pause(*reason)).min(*due);
+            *due = (now + first_pause(*reason, self.slowdown)).min(*due);
         }
     }
 }
 
-fn first_pause(reason: Reason) -> Duration {
+fn first_pause(reason: Reason, slowdown: u32) -> Duration {
     match reason {
         Reason::Reload | Reason::Aged => Duration::ZERO,
         Reason::Outdated => SPREAD.mul_f64(rand::random_range(0.1..1.0)),
-        Reason::CutOff => SPREAD.mul_f64(rand::random_range(0.5..1.0)),
+        Reason::CutOff => (SPREAD * slowdown).mul_f64(rand::random_range(0.5..1.0)),
     }
 }
 
@@ -85,6 +89,20 @@ mod tests {
     use std::ops::Range;
 
     use super::*;
+
+    #[test]
+    fn a_large_pool_waits_longer_only_without_a_certain_reason() {
+        for (reason, expected) in [(Reason::CutOff, false), (Reason::Outdated, true)] {
+            let start = Instant::now();
+            let mut schedule = Schedule { slowdown: 10, ..Schedule::new() };
+            assert!(!schedule.is_due(Some(reason), start));
+            assert_eq!(schedule.is_due(Some(reason), start + 4 * SPREAD), expected);
+            assert!(schedule.is_due(Some(reason), start + 10 * SPREAD));
+
+            schedule.asked(false, start + 10 * SPREAD);
+            assert_eq!(schedule.is_due(Some(reason), start + 14 * SPREAD), expected);
+        }
+    }
 
     /// The number of requests in these seconds after `start`.
     fn requests(schedule: &mut Schedule, reason: Reason, succeeds: bool, start: Instant, seconds: Range<u64>) -> usize {

@@ -1,7 +1,8 @@
 //! How a node reaches the servers.
 //!
 //! [`Backend`] is the interface that servers and sidecars implement, and [`Request`] lists all requests. [`forward`]
-//! finds the leader, retries and shares identical requests, for both. `write_batches` combines concurrent writes.
+//! finds the leader, retries and shares identical requests, for both. `write_batches` combines concurrent writes,
+//! and [`handshake_backoff`] spares overloaded servers.
 //! `copy` waits for parts of the catalog that a sidecar does not have yet, [`datacenters`] connects servers to other
 //! datacenters, and [`prepared`] executes prepared queries.
 
@@ -11,6 +12,7 @@ mod counted_backend;
 pub mod datacenters;
 pub mod fake;
 pub mod forward;
+pub mod handshake_backoff;
 mod interface;
 mod local_interface;
 mod measured_backend;

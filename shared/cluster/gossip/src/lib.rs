@@ -177,6 +177,14 @@ impl Pool {
         self.shared.lock().members()
     }
 
+    /// Those of [`Pool::members`] that announce themselves as servers.
+    #[must_use]
+    pub fn servers(&self) -> Vec<Member> {
+        let protocol = self.shared.lock();
+        let servers = protocol.table.all().filter(|record| !record.facts.pruned && tags::has_server_role(&record.tags));
+        servers.map(member::Record::member).collect()
+    }
+
     /// The number of [`Pool::members`], without copying them.
     #[must_use]
     pub fn member_count(&self) -> usize {

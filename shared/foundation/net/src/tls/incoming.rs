@@ -16,7 +16,7 @@ use std::{
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
-    time::{Sleep, sleep},
+    time::{Instant, Sleep, sleep},
 };
 use tokio_rustls::{Accept, TlsAcceptor, server::TlsStream};
 
@@ -84,6 +84,8 @@ impl IncomingConnection {
                             ready!(limit.as_mut().poll(cx));
                             Err(io::ErrorKind::TimedOut.into())
                         }
+                        // The handshake would cost time, and fail all the same.
+                        Poll::Ready(_) if Instant::now() >= limit.deadline() => Err(io::ErrorKind::TimedOut.into()),
                         Poll::Ready(Ok(0)) => Err(io::ErrorKind::UnexpectedEof.into()),
                         Poll::Ready(peeked) => peeked.map(|_| first[0] == HANDSHAKE),
                     };

@@ -41,7 +41,7 @@ impl Probes {
 
     /// The names and RPC addresses of the live servers, sorted.
     fn other_servers(&self) -> Vec<(String, SocketAddr)> {
-        let members = self.context.members.members();
+        let members = self.context.members.servers();
         let mut servers: Vec<_> = members
             .iter()
             .filter(|member| member.status == MemberStatus::Alive && member.name != self.config.node_name)
