@@ -48,7 +48,8 @@ use super::{
     access_limits::{QueryAction, ask_by_tcp},
     client::Client,
     freshness::Verdict,
-    handler::{QUESTION_BYTES, Transport},
+    handler::{QUESTION_BYTES, Reply, Step, Transport},
+    recursor::RecentResponses,
     responder::{Outcome, PendingReply, Responder},
     response_cache::{CacheResult, DnsResponseCache, MAX_MESSAGE_BYTES},
 };
@@ -171,6 +172,7 @@ struct Datagrams {
     /// The settings with which the cached responses were built.
     settings: Arc<Settings>,
     ready: DnsResponseCache,
+    recent: RecentResponses,
     verdict: Verdict,
     batch: Batch,
     tally: DnsTally,
@@ -185,6 +187,7 @@ impl Datagrams {
             next,
             is_first,
             ready: DnsResponseCache::default(),
+            recent: RecentResponses::default(),
             verdict: Verdict::default(),
             batch: Batch::new(usize::from(QUESTION_BYTES), MAX_MESSAGE_BYTES),
             tally: DnsTally::default(),
@@ -240,11 +243,12 @@ impl Datagrams {
     }
 
     fn answer(&mut self, now: Instant) {
-        let Self { socket, responder, ready, verdict, batch, tally, settings, .. } = self;
+        let Self { socket, responder, ready, recent, verdict, batch, tally, settings, .. } = self;
         let setup = responder.interface.setup.load();
         if !Arc::ptr_eq(settings, &setup.settings) {
             *settings = setup.settings.clone();
             *ready = DnsResponseCache::default();
+            *recent = RecentResponses::default();
         }
 
         let is_limited = setup.gate.limits(socket.address);
@@ -264,23 +268,30 @@ impl Datagrams {
                     QueryAction::No => continue,
                 }
             }
-            let taken = if is_too_old {
+
+            let may_recurse = || setup.gate.recurses_for(asker(exchange.peer));
+            let taken = if recent.answer(exchange.question, now.into(), may_recurse, exchange.answer) {
+                CacheResult::Answered
+            } else if is_too_old {
                 CacheResult::Left(responder.first_step(exchange.question, &setup, client()))
             } else {
                 ready.evaluate_query(exchange.question, &state, settings, usage, exchange.answer)
             };
-            match taken {
-                CacheResult::Answered => tally.count(Some(exchange.answer)),
-                CacheResult::Left(step) => match responder.complete_step(step, &setup, client()) {
-                    Outcome::Now(None) => tally.count(None),
-                    Outcome::Now(Some(message)) => {
-                        tally.count(Some(&message));
-                        *exchange.answer = message;
-                    }
-                    Outcome::PendingReply(later) => {
-                        spawn_reply(socket.clone(), responder, later, exchange.peer.clone())
-                    }
-                },
+            let CacheResult::Left(step) = taken else {
+                tally.count(Some(exchange.answer));
+                continue;
+            };
+
+            let step = step.and_then(|step| setup.advance(step, client()));
+            if let Some(Step::Reply(Reply { message, forwarded: Some(kept), .. })) = &step {
+                recent.keep(exchange.question, message, kept.clone(), now.into());
+            }
+            match responder.complete_advanced(step, &setup, client()) {
+                Outcome::Now(message) => {
+                    tally.count(message.as_deref());
+                    exchange.answer.extend(message.unwrap_or_default());
+                }
+                Outcome::PendingReply(later) => spawn_reply(socket.clone(), responder, later, exchange.peer.clone()),
             }
         }
     }

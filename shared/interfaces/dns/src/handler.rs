@@ -23,7 +23,7 @@ use super::{
     answer::{AnswerSource, DnsAnswer, Order, answer_in, answer_query, may_resolve},
     follow::Follow,
     partial_view::MissingData,
-    recursor::ForwardedQuery,
+    recursor::{ForwardedQuery, RecursorAnswer},
     truncate::{Envelope, Limit, fit},
 };
 
@@ -64,6 +64,8 @@ pub(super) struct Reply {
     pub basis: Option<AnswerSource>,
     /// The number of records in random order.
     pub ordered: usize,
+    /// The recursor's cached response from which it was made, if nothing else can change it.
+    pub forwarded: Option<RecursorAnswer>,
 }
 
 /// A query that needs another server.
@@ -204,7 +206,7 @@ pub(super) fn evaluate_query(
             let message = envelope.send(&answer, limit)?;
             let is_certain = matches!(answer.code, ResponseCode::NoError | ResponseCode::NXDomain);
             let basis = (is_certain && code(&message) == u16::from(answer.code)).then_some(answer.basis);
-            Some(Step::Reply(Reply { message, basis, ordered: answer.ordered }))
+            Some(Step::Reply(Reply { message, basis, ordered: answer.ordered, forwarded: None }))
         }
         Err(code) => envelope.refuse(code).map(Reply::once),
     }
@@ -213,7 +215,7 @@ pub(super) fn evaluate_query(
 impl Reply {
     /// A response that must not be cached.
     pub(super) fn once(message: Vec<u8>) -> Step {
-        Step::Reply(Self { message, basis: None, ordered: 0 })
+        Step::Reply(Self { message, basis: None, ordered: 0, forwarded: None })
     }
 }
 
@@ -267,6 +269,17 @@ impl Forward {
         // An alias of a large service gets a selection of its instances, as the service's own name does.
         self.envelope.mark_cut |= answer.unresolved.is_empty();
         self.envelope.complete(answer, Limit { answers: usize::MAX, bytes: self.limit })
+    }
+
+    /// The response from the cache.
+    pub(super) fn answer_with(&self, kept: RecursorAnswer) -> Step {
+        let message = self.pass_on(kept.reply(&self.asked, self.limit));
+        // The catalog may get a reverse name at any time.
+        let is_reverse = self
+            .query()
+            .and_then(|query| query.name.iter().next_back())
+            .is_some_and(|last| last.eq_ignore_ascii_case(b"arpa"));
+        Step::Reply(Reply { message, basis: None, ordered: 0, forwarded: (!is_reverse).then_some(kept) })
     }
 
     /// Adapts a recursor's response for the client.

@@ -150,7 +150,17 @@ impl Responder {
 
     /// Continues after a step. A query that has to wait fails at once if its client has too many of them.
     pub(crate) fn complete_step(self: &Arc<Self>, step: Option<Step>, setup: &Arc<Setup>, client: Client) -> Outcome {
-        let wait = match step.and_then(|step| setup.advance(step, client)) {
+        self.complete_advanced(step.and_then(|step| setup.advance(step, client)), setup, client)
+    }
+
+    /// The same for a result of [`Setup::advance`].
+    pub(crate) fn complete_advanced(
+        self: &Arc<Self>,
+        step: Option<Step>,
+        setup: &Arc<Setup>,
+        client: Client,
+    ) -> Outcome {
+        let wait = match step {
             None => return Outcome::Now(None),
             Some(Step::Reply(reply)) => return Outcome::Now(Some(reply.message)),
             Some(Step::Wait(wait)) => wait,

@@ -318,7 +318,7 @@ impl DnsResponseCache {
         let Some(entry) = self.entries.get_mut(&*self.key) else { return CacheResult::Left(step) };
         self.bytes -= mem::take(&mut entry.bytes);
         *entry = Entry { first: first + 1, tally: self.service.clone().map(Tally::new), ..Entry::new(self.looks) };
-        if let Some(Step::Reply(Reply { message, basis: Some(basis), ordered })) = &step
+        if let Some(Step::Reply(Reply { message, basis: Some(basis), ordered, .. })) = &step
             && message.len() <= MAX_MESSAGE_BYTES
         {
             entry.rests_on = Rows::new(basis.clone(), state);

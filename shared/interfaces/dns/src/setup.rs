@@ -60,7 +60,7 @@ impl Setup {
             return forward.refuse().map(Reply::once);
         }
         Some(match self.recursors.known(&forward.asked) {
-            Some(kept) => Reply::once(forward.pass_on(kept.reply(&forward.asked, forward.limit))),
+            Some(kept) => forward.answer_with(kept),
             None => Step::Wait(Wait::Forward(forward)),
         })
     }

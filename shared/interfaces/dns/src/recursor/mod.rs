@@ -1,6 +1,6 @@
 //! Resolves names outside our domains with the configured recursors.
 //!
-//! Responses are passed on unchanged and cached for their TTL (`response`, `cache`). Concurrent identical queries share one query
+//! Responses are passed on unchanged and cached for their TTL (`response`, `cache`, `recent`). Concurrent identical queries share one query
 //! (`question`) to the responsible recursors (`upstreams`), over UDP (`datagrams`), or over TCP, TLS or HTTPS (`connection`). Silent names
 //! get only a part of the resources (`shares`), and queries for our own names never wait here. `probes` finds out why a recursor fails.
 
@@ -9,6 +9,7 @@ mod connection;
 mod datagrams;
 mod probes;
 mod question;
+mod recent;
 mod response;
 mod shares;
 #[cfg(test)]
@@ -28,13 +29,13 @@ use tokio::{
 };
 
 pub use self::probes::RecursorFault;
-pub(super) use self::question::ForwardedQuery;
 use self::{
-    cache::{Cache, RecursorAnswer},
+    cache::Cache,
     probes::Probe,
     question::Key,
     upstreams::{Route, Upstreams},
 };
+pub(super) use self::{cache::RecursorAnswer, question::ForwardedQuery, recent::RecentResponses};
 use super::{Transport, client::Client};
 
 /// How long a client waits for the recursors if there is an expired answer (RFC 8767, section 5).

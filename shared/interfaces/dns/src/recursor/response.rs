@@ -107,7 +107,7 @@ impl Received {
     }
 
     /// Starts the addresses at a random one, because most clients use only the first. Signatures do not cover the order.
-    fn rotate_addresses(&self, message: &mut [u8]) {
+    pub(super) fn rotate_addresses(&self, message: &mut [u8]) {
         let set = &self.records[self.addresses.clone()];
         if set.len() < 2 {
             return;
@@ -168,6 +168,11 @@ impl Received {
     /// Whether the response is truncated and must be repeated over TCP.
     pub(super) fn is_cut(&self) -> bool {
         self.wire[2] & TC != 0
+    }
+
+    /// Whether a result of [`Self::reply`] has all records.
+    pub(super) fn is_whole_in(&self, message: &[u8]) -> bool {
+        message.len() == self.wire.len()
     }
 
     /// Approximate heap memory in bytes.

@@ -224,6 +224,31 @@ async fn an_expired_answer_comes_sooner_for_checks_and_in_an_outage() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_recent_response_is_repeated_until_its_ttl_changes() {
+    let mut question = message(false);
+    let start = Instant::now();
+    let at = |milliseconds| start + Duration::from_millis(milliseconds);
+    let kept =
+        RecursorAnswer { answer: Arc::new(received(&answer(&question, &[60]), &asked(&question))), since: start };
+    let mut recent = RecentResponses::default();
+    tokio::time::sleep_until(at(2500)).await;
+    recent.keep(&question.to_vec().unwrap(), &kept.reply(&asked(&question), 512), kept.clone(), at(2500));
+
+    question.metadata.id += 1;
+    let expected = kept.reply(&asked(&question), 512);
+    for (question, time, may_recurse, expected) in [
+        (&question, 2999, true, Some(expected)),
+        (&question, 3000, true, None),
+        (&question, 2999, false, None),
+        (&message(true), 2999, true, None),
+    ] {
+        let mut response = Vec::new();
+        let is_answered = recent.answer(&question.to_vec().unwrap(), at(time), || may_recurse, &mut response);
+        assert_eq!(is_answered.then_some(response), expected, "{time} ms");
+    }
+}
+
 #[test]
 fn each_cached_address_comes_first() {
     let question = message(false);
