@@ -33,8 +33,11 @@ pub fn plain(program: &Path, hosts: usize) -> Cluster {
     let mut cluster = Cluster::default();
     for (number, address) in (1..).zip(servers) {
         let server = agent(format!("server-{number}"), address).argument("-server").argument("-bootstrap-expect=3");
-        cluster.servers.push(server.started_unsettled());
+        cluster.servers.push(server);
     }
+    cluster.servers.iter_mut().for_each(Agent::start);
+    cluster.servers.iter_mut().for_each(Agent::wait_for_http);
+
     cluster.sidecars = (1..=hosts).map(|number| agent(format!("sidecar-{number}"), ports::free_address())).collect();
     start_hosts(&mut cluster);
     cluster

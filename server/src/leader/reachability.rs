@@ -16,6 +16,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const LIMIT: Duration = Duration::from_secs(2);
 /// The leadership is handed over after this many failed checks in a row.
 const FAILURES: u32 = 2;
+/// The same while the servers are slow, which may be the only reason for the failures.
+const FAILURES_WHEN_SLOW: u32 = 20;
 
 /// Starts the task. `client` asks for relays.
 pub fn start(raft: RaftNode, client: Client, tasks: &Tasks) {
@@ -23,9 +25,9 @@ pub fn start(raft: RaftNode, client: Client, tasks: &Tasks) {
         let mut failures = 0;
         loop {
             sleep(INTERVAL).await;
-            let has_failed = raft.is_leader() && !is_reachable(&raft, &client).await && is_quick(&raft).await;
+            let has_failed = raft.is_leader() && !is_reachable(&raft, &client).await && raft.is_leader();
             failures = if has_failed { failures + 1 } else { 0 };
-            if failures >= FAILURES {
+            if failures >= FAILURES_WHEN_SLOW || (failures >= FAILURES && is_quick(&raft).await) {
                 let error = raft.transfer_leadership(None).await.err().map(tracing::field::display);
                 tracing::warn!(error, "no other server can connect to this leader; handing over");
                 failures = 0;
@@ -34,7 +36,7 @@ pub fn start(raft: RaftNode, client: Client, tasks: &Tasks) {
     });
 }
 
-/// Whether a quorum confirms this leader at once. Otherwise, the servers are only slow, and a new leader would add to their work.
+/// Whether a quorum confirms this leader at once. If not, a new leader would add to the work of slow servers.
 async fn is_quick(raft: &RaftNode) -> bool {
     matches!(timeout(LIMIT / 4, raft.read_index()).await, Ok(Ok(_)))
 }

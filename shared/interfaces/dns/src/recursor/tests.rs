@@ -211,12 +211,15 @@ async fn an_expired_answer_comes_sooner_for_checks_and_in_an_outage() {
     let asked = asked(&question);
     let program = Client::new(Transport::Udp, Some([127, 0, 0, 1].into()));
 
-    for (client, waits_ms) in [(program, [1800, 100]), (Client::AGENT, [400, 100])] {
+    for (client, waits_ms) in [(program, [1800, 1800, 100]), (Client::AGENT, [400, 400, 100])] {
         let recursors = Recursors::new(&settings, &Tasks::new());
         let answer = Arc::new(received(&answer(&question, &[1]), &asked));
         recursors.memory.lock().cache.put(asked.key(), RecursorAnswer { answer, since: Instant::now() });
-        for wait_ms in waits_ms {
+        for (wait_ms, is_probed) in waits_ms.into_iter().zip([false, false, true]) {
             tokio::time::sleep(Duration::from_secs(60)).await;
+            if is_probed {
+                recursors.probe_suspects().await;
+            }
             let start = Instant::now();
             assert!(recursors.resolve(&asked, client).await.is_some());
             assert_eq!(start.elapsed().as_millis(), wait_ms);

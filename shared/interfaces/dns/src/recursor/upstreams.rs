@@ -76,9 +76,12 @@ impl TrackRecord {
 }
 
 impl Route {
-    /// Whether none of its recursors has responded to its last query.
+    /// Whether all of its recursors have failed their last query and a probe. A query alone may have been for a slow name.
     pub fn is_silent(&self) -> bool {
-        self.upstreams.iter().all(|upstream| upstream.record.lock().failed.is_some())
+        self.upstreams
+            .iter()
+            .map(|upstream| *upstream.record.lock())
+            .all(|record| record.failed.is_some() && record.fault.is_some())
     }
 }
 
