@@ -3,6 +3,7 @@
 import time
 
 from agent import escaped
+from fixture import login
 from steps import figure, step
 
 # Longest time until a change is visible, in seconds, and the
@@ -122,13 +123,13 @@ def all_views(page, agent, fixture, is_guarded):
     hidden(page, agent)
     numbers = took.pop() if took and took[-1][1].startswith("numbers") else None
     if is_guarded:
-        guarded(see, agent, fixture)
+        guarded(page, see, agent, fixture)
     told(took, "a change elsewhere is seen")
     if numbers:
         figure("numbers are renewed, s", f"{numbers[0]:.2f}")
 
 
-def guarded(see, agent, fixture):
+def guarded(page, see, agent, fixture):
     def policy(attempt):
         agent.put("/v1/acl/policy", {"Name": f"live-policy-{attempt}", "Rules": ""})
         return f"live-policy-{attempt}"
@@ -161,3 +162,12 @@ def guarded(see, agent, fixture):
     see("a token: another description", f"access/tokens/{fixture.token}", renamed)
     count = len(agent.get("/v1/acl/tokens"))
     see("access: one more token", "access", lambda n: token(9 + n) and str(count + n))
+    with step("live: an auth method and a binding rule, which sidecars do not copy", page):
+        page.go("access/auth-methods")
+        page.title("Auth methods")
+        login(agent, "live-method")
+        page.sees("live-method")
+        page.go("access/auth-methods/live-method")
+        page.sees("value.name != mallory")
+        agent.put("/v1/acl/binding-rule", {"AuthMethod": "live-method", "BindType": "service", "BindName": "live-rule"})
+        page.sees("live-rule")

@@ -6,7 +6,7 @@ import { agent, token } from "../lib/api.js";
 import { watch } from "../lib/live.js";
 import { place, to } from "../lib/route.js";
 import { empty, head, line, panel, tabs, trouble, waiting } from "../lib/parts.js";
-import { button, called, facts, grants, KINDS, LISTED, links, some } from "./access/kinds.js";
+import { button, called, facts, grants, KINDS, LISTED, links, some, updates } from "./access/kinds.js";
 import { edit } from "./access/edit.js";
 import { moment } from "./access/item.js";
 import "./access/list.js";
@@ -31,7 +31,7 @@ class Access extends Part {
     if (this.#followed.has(kind)) return;
     this.#followed.set(kind, null);
     this.#followed.set(kind, watch(kind === "own" ? "/v1/acl/token/self" : KINDS[kind].list, {
-      tables: ["access"], signal,
+      ...updates(kind), signal,
       take: (body) => {
         for (const row of [body ?? []].flat()) delete row.SecretID;
         this.#set(kind, kind === "own" ? body : body ?? [], null);

@@ -6,7 +6,7 @@ import { ask, part, token } from "../../lib/api.js";
 import { watch } from "../../lib/live.js";
 import { to } from "../../lib/route.js";
 import { ago, copy, empty, head, line, panel, tell, trouble, waiting } from "../../lib/parts.js";
-import { ANONYMOUS, button, called, facts, grants, hint, KINDS, links, MANAGEMENT, some } from "./kinds.js";
+import { ANONYMOUS, button, called, facts, grants, hint, KINDS, links, MANAGEMENT, some, updates } from "./kinds.js";
 import { clone, edit, remove, secretLine } from "./edit.js";
 import { paint } from "./rules.js";
 
@@ -36,7 +36,7 @@ class Item extends Part {
     // Lists contain neither rules nor configurations.
     if (this.kind === "policies" || this.kind === "auth-methods") {
       watch(`${KINDS[this.kind].one}/${part(this.id)}`, {
-        tables: ["access"], signal,
+        ...updates(this.kind), signal,
         take: (row) => { this.#detail = row; this.#error = null; this.update(); },
         fail: (error) => { this.#error = error; this.update(); },
       });

@@ -1,6 +1,7 @@
 // The kinds of objects in access control: their endpoints, form fields and formatting. None of them contains secrets.
 
 import { h } from "../../lib/dom.js";
+import { POLL_MS } from "../../lib/live.js";
 import { to } from "../../lib/route.js";
 import { pairs } from "../../lib/parts.js";
 
@@ -16,6 +17,9 @@ export const KINDS = {
 };
 /// The kinds with a list and URLs.
 export const LISTED = ["tokens", "policies", "roles", "auth-methods"];
+
+/// How `watch` learns of changes to a kind. Sidecars have no copy of auth methods and binding rules, so their stream omits them.
+export const updates = (kind) => (kind === "auth-methods" || kind === "binding-rules" ? { pollMs: POLL_MS } : { tables: ["access"] });
 
 /// The displayed name of an object.
 export const called = (kind, row) => (kind === "binding-rules" ? `${row.BindType} ${row.BindName}` : row.Name || row.Description || `Token ${row.AccessorID.slice(0, 8)}`);
