@@ -3,6 +3,7 @@
 use std::io::{self, BufReader, Read};
 
 use flate2::bufread::GzDecoder;
+use lictor_base::text::hex;
 use lictor_proto::frames::Frames;
 use lictor_registry::{
     model::Index,
@@ -12,7 +13,7 @@ use ring::digest::{Context, SHA256};
 
 use super::{
     ArchiveError, Entry, FORMAT, FORMAT_NAME, FORMAT_VERSION, META, Manifest, STATE, SUMS, consul, kind, tar_stream,
-    write::{hex, sum_of},
+    write::sum_of,
 };
 
 /// Maximum size of `meta.json` and `SHA256SUMS`, in bytes.
@@ -112,7 +113,7 @@ fn state(
     if summed.input.limit() > 0 {
         return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
     }
-    let sum = hex(summed.sum);
+    let sum = hex(summed.sum.finish());
     tar_stream::skip_padding(archive, size)?;
     Ok(sum)
 }

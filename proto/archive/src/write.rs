@@ -4,7 +4,7 @@
 use std::io::{self, Write};
 
 use flate2::{Compression, write::GzEncoder};
-use lictor_base::time::Time;
+use lictor_base::{text::hex, time::Time};
 use lictor_proto::frames;
 use lictor_registry::state::State;
 use ring::digest::{Context, SHA256};
@@ -41,7 +41,7 @@ pub fn write(output: impl Write, manifest: Manifest, state: &State, for_consul: 
         }
     };
     let meta = serde_json::to_vec(&manifest)?;
-    let sums = format!("{}  {META}\n{}  {STATE}\n", sum_of(&meta), hex(measured.sum));
+    let sums = format!("{}  {META}\n{}  {STATE}\n", sum_of(&meta), hex(measured.sum.finish()));
     let mut output = GzEncoder::new(output, Compression::fast());
     let seconds = time / 1000;
     put(&mut output, META, &meta, seconds)?;
@@ -87,12 +87,8 @@ impl Write for ChecksumWriter {
     }
 }
 
-pub(super) fn hex(sum: Context) -> String {
-    sum.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 pub(super) fn sum_of(bytes: &[u8]) -> String {
     let mut sum = Context::new(&SHA256);
     sum.update(bytes);
-    hex(sum)
+    hex(sum.finish())
 }

@@ -3,6 +3,7 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use lictor_acl::{AuthenticatedCaller, Level, Resource, Settings};
+use lictor_base::text::hex;
 
 /// The query parameter that asks for the header.
 pub const PARAMETER: &str = "lictor-copy";
@@ -26,7 +27,7 @@ impl CopyTerms {
     pub fn new(caller: &AuthenticatedCaller, name: &str, settings: &Settings) -> Self {
         let rights = &caller.rights;
         Self {
-            caller: caller.sharing_key().iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat(),
+            caller: hex(caller.sharing_key()),
             sees_all: rights.allow_all_below(Resource::Node, Level::Read, "")
                 && rights.allow(Resource::Service, Level::Read, name),
             allows: !settings.enabled || settings.allowed_otherwise,

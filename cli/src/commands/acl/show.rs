@@ -6,6 +6,7 @@ use std::{fmt::Write, io};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::Args;
+use lictor_base::text::hex;
 use lictor_terminal::{
     format::{FormatFlags, indented},
     text::{field, paragraph},
@@ -249,8 +250,7 @@ fn plain(value: &Value) -> String {
 
 /// Converts a hash from Base64, as in JSON, to hexadecimal, as Consul prints it.
 fn hash(value: &Value) -> Option<String> {
-    let bytes = BASE64_STANDARD.decode(value.as_str()?).ok()?;
-    Some(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    BASE64_STANDARD.decode(value.as_str()?).ok().map(hex)
 }
 
 fn list(value: &Value) -> &[Value] {

@@ -1,4 +1,4 @@
-//! Shortens and quotes texts.
+//! Shortens and quotes texts, and formats bytes.
 
 /// The longest beginning of a text that has at most this many bytes and ends with a whole character.
 #[must_use]
@@ -13,6 +13,13 @@ pub fn shell_word(text: &str) -> String {
     if is_plain { text.into() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
+/// Two lowercase hexadecimal digits for each byte.
+#[must_use]
+pub fn hex(bytes: impl AsRef<[u8]>) -> String {
+    let digits = bytes.as_ref().iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -22,6 +29,11 @@ mod tests {
         for (text, expected) in [("a/b-1.c:2", "a/b-1.c:2"), ("", "''"), ("$a b", "'$a b'"), ("it's", r"'it'\''s'")] {
             assert_eq!(shell_word(text), expected);
         }
+    }
+
+    #[test]
+    fn each_byte_has_two_digits() {
+        assert_eq!(hex([0, 0x0a, 0xf1]), "000af1");
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! Signs requests with AWS Signature Version 4.
 
-use std::fmt::Write;
-
 use http::{HeaderName, header::AUTHORIZATION};
-use lictor_base::time::{Time, moment};
+use lictor_base::{
+    text::hex,
+    time::{Time, moment},
+};
 use ring::{digest, hmac};
 
 use super::credentials::Credentials;
@@ -57,7 +58,7 @@ impl Signable<'_> {
         let text = format!("{ALGORITHM}\n{date}\n{scope}\n{}", digest(&request));
         let first = format!("AWS4{}", credentials.secret_key);
         let key = scope.split('/').fold(first.into_bytes(), |key, part| sign(&key, part));
-        let signature = hex(&sign(&key, &text));
+        let signature = hex(sign(&key, &text));
         let id = &credentials.key_id;
         format!("{ALGORITHM} Credential={id}/{scope}, SignedHeaders={names}, Signature={signature}")
     }
@@ -69,14 +70,7 @@ fn sign(key: &[u8], text: &str) -> Vec<u8> {
 
 /// The SHA-256 in hexadecimal digits.
 fn digest(bytes: impl AsRef<[u8]>) -> String {
-    hex(digest::digest(&digest::SHA256, bytes.as_ref()).as_ref())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    hex(digest::digest(&digest::SHA256, bytes.as_ref()))
 }
 
 #[cfg(test)]
