@@ -7,10 +7,8 @@
 //! - `address` selects an address of a host, and `records` builds the record data.
 //! - `truncate` fits the response into the client's buffer, `message` encodes it, and `handler` converts packet to
 //!   packet.
-//! - `datagrams` receives and sends UDP packets in batches, and `response_cache` caches UDP responses.
-//! - `connections` accepts connections, `streams` serves DNS over TCP and TLS, `https` serves DNS over HTTPS, and
-//!   `quic` serves DNS over QUIC.
-//! - `server` binds the sockets, `responder` answers the packets from all of them, and `follow` resolves the targets of aliases.
+//! - `response_cache` caches UDP responses.
+//! - `server` binds and serves the sockets, `responder` answers the packets from all of them, and `follow` resolves the targets of aliases.
 //! - `interface` holds the current `setup`, which follows from the settings and their `files`.
 //! - `explain` finds out why a name has an answer or not, for `lictor why`.
 //!
@@ -32,14 +30,11 @@ mod access_limits;
 mod address;
 mod answer;
 mod client;
-mod connections;
-mod datagrams;
 mod explain;
 mod files;
 mod follow;
 mod freshness;
 mod handler;
-mod https;
 mod interface;
 mod local;
 mod message;
@@ -47,15 +42,12 @@ mod options;
 mod other_datacenters;
 mod partial_view;
 mod question;
-mod quic;
-mod received;
 mod records;
 mod recursor;
 mod responder;
 mod response_cache;
 mod server;
 mod setup;
-mod streams;
 #[cfg(test)]
 mod tests;
 mod truncate;

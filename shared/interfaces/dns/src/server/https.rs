@@ -32,10 +32,10 @@ use lictor_net::{
 };
 use tokio::time::{sleep, timeout};
 
-use super::{
+use super::streams::{IDLE_ENCRYPTED, MAX_WAITING, MESSAGE_TIMEOUT};
+use crate::{
     handler::{QUESTION_BYTES, Transport},
     responder::{Outcome, Responder},
-    streams::{IDLE_ENCRYPTED, MAX_WAITING, MESSAGE_TIMEOUT},
 };
 
 /// The path that clients use by convention.

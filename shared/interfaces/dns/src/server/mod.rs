@@ -3,6 +3,13 @@
 //! `datagrams` serves UDP, `connections` accepts all connections, `streams` serves DNS over TCP and TLS, `https`
 //! serves DNS over HTTPS, and `quic` DNS over QUIC.
 
+mod connections;
+mod datagrams;
+mod https;
+mod quic;
+mod received;
+mod streams;
+
 use std::{
     io::ErrorKind,
     net::{SocketAddr, UdpSocket},
@@ -12,11 +19,8 @@ use std::{
 use lictor_net::{listeners::Listeners, tls::Tls};
 use tokio::net::TcpListener;
 
-use super::{
-    Error, Responder,
-    connections::{self, ConnectionLimits, Protocol},
-    datagrams, quic,
-};
+use self::connections::{ConnectionLimits, Protocol};
+use crate::{Error, Responder};
 
 /// Attempts to find a port that is free for both protocols, if the port is 0.
 const PORT_ATTEMPTS: usize = 16;

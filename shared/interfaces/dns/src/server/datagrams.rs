@@ -43,7 +43,7 @@ use rustix::{
 };
 use tokio::{runtime::Handle, sync::oneshot};
 
-use super::{
+use crate::{
     Error,
     access_limits::{QueryAction, ask_by_tcp},
     client::Client,

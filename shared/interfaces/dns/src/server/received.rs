@@ -9,7 +9,8 @@ use tokio::{
     time::timeout,
 };
 
-use super::{handler::QUESTION_BYTES, streams::MESSAGE_TIMEOUT};
+use super::streams::MESSAGE_TIMEOUT;
+use crate::handler::QUESTION_BYTES;
 
 /// The memory of an idle connection, in bytes.
 const IDLE_BYTES: usize = 128;

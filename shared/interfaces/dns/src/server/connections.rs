@@ -15,7 +15,8 @@ use tokio::{
     time::sleep,
 };
 
-use super::{handler::Transport, https, responder::Responder, streams};
+use super::{https, streams};
+use crate::{handler::Transport, responder::Responder};
 
 /// Limit on concurrent plain TCP connections; one client may have a quarter of them. Further ones are closed
 /// immediately.

@@ -19,12 +19,14 @@ use quinn::{
 use tokio::time::timeout;
 
 use super::{
-    Error,
     connections::ConnectionLimits,
+    streams::{IDLE_ENCRYPTED, MAX_WAITING, MESSAGE_TIMEOUT},
+};
+use crate::{
+    Error,
     handler::{QUESTION_BYTES, Transport},
     options,
     responder::{Outcome, Responder},
-    streams::{IDLE_ENCRYPTED, MAX_WAITING, MESSAGE_TIMEOUT},
 };
 
 /// Codes for the end of a connection (RFC 9250, section 8.4).

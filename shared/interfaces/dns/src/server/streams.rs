@@ -19,9 +19,9 @@ use tokio::{
     time::timeout,
 };
 
-use super::{
+use super::received::Received;
+use crate::{
     handler::Transport,
-    received::Received,
     responder::{Outcome, Responder},
 };
 
