@@ -83,8 +83,8 @@ impl DnsInterface {
     /// Forgets the responses of the recursors.
     pub fn flush(&self) {
         self.setup.load().recursors.flush();
-        // The UDP threads discard their own copies when they see another setup.
-        self.setup.rcu(|setup| self.successor(setup, setup.loaded.clone()));
+        // The UDP threads discard their own copies when they see other settings.
+        self.setup.rcu(|setup| Setup { settings: Arc::new(Settings::clone(&setup.settings)), ..Setup::clone(setup) });
     }
 
     /// The recursors that have failed their last probe in this way.

@@ -14,11 +14,12 @@ use crate::{
     recursor::Recursors,
 };
 
+#[derive(Clone)]
 pub(crate) struct Setup {
     pub loaded: LoadedSettings,
     /// With the recursors of the file.
     pub settings: Arc<Settings>,
-    pub gate: QueryLimiter,
+    pub gate: Arc<QueryLimiter>,
     pub recursors: Arc<Recursors>,
 }
 
@@ -43,7 +44,7 @@ impl Setup {
             Some(former) if Recursors::are_same(&former.settings, &settings) => former.recursors.clone(),
             _ => Recursors::new(&settings, tasks),
         };
-        Self { loaded, gate: QueryLimiter::new(&settings), recursors, settings: Arc::new(settings) }
+        Self { loaded, gate: Arc::new(QueryLimiter::new(&settings)), recursors, settings: Arc::new(settings) }
     }
 
     /// Takes a query for another name as far as it gets without the network: to a refusal, a local name, or the cache.
