@@ -13,7 +13,7 @@ use lictor_config::{AgentFlags, Config, Join, needs_restart};
 use lictor_containers::Containers;
 use lictor_dns::{DnsInterface, LoadedSettings};
 use lictor_doctor::Notices;
-use lictor_gossip::{MemberStatus, Pool, tags};
+use lictor_gossip::{MemberStatus, Pool};
 use lictor_http::{
     audit::Audit,
     control::{self, Control, Request},
@@ -217,7 +217,7 @@ async fn start<R: Role>(
     if let Some(settings) = config.protection {
         protection::start(settings, reader.clone(), &tasks);
     }
-    coordinates::start(agent.node().name.clone(), pool.clone(), backend.clone(), authority.clone(), &tasks);
+    coordinates::start(agent.node().name.clone(), pool.clone(), link.backend.clone(), authority.clone(), &tasks);
     let reads =
         Reads::start(read_settings(&config), reader.clone(), backend, authority.clone(), wan.clone(), usage, &tasks);
     let (members, monitor, audit) = (pool.clone(), level.monitor(), audit(&config)?);
@@ -443,7 +443,7 @@ impl<R: Role> Running<R> {
             self.role.hand_over().await;
             self.groups.requests.shutdown(DRAIN).await;
         }
-        let has_server = || self.pool.members().iter().any(|m| m.status == MemberStatus::Alive && tags::is_server(m));
+        let has_server = || self.pool.servers().iter().any(|server| server.status == MemberStatus::Alive);
         if matches!(ended, Ended::Requested { leave: true, .. }) && has_server() {
             // A node leaves only with its registrations, which one that has just joined is about to read.
             let _ = tokio::time::timeout(ADOPTION_LIMIT, self.agent.adopted()).await;

@@ -31,8 +31,6 @@ impl CountedBackend {
             Command::Transaction(operations) => operations.iter().for_each(|operation| {
                 spend(if let Operation::Key(write) = operation { Some(write) } else { None });
             }),
-            // Agents write them by themselves, and each would keep an idle agent reporting its usage.
-            Command::UpdateCoordinates(_) => {}
             _ => spend(None),
         }
     }

@@ -35,32 +35,31 @@ impl Rejoin {
             let hosts = [&targets.start[..], &targets.retry].concat();
             let mut attempts = 0;
             loop {
-                self.wait_until_lost(targets.interval.min(HOSTS_INTERVAL), &mut attempts).await;
-                self.join(&hosts).await;
+                // Each attempt takes a whole member table from servers that may only be slow.
+                let backoff = Backoff::in_pool(targets.interval.min(HOSTS_INTERVAL), self.pool.alive_count());
+                if self.is_lost_after(backoff.after(attempts + 1)).await {
+                    self.join(&hosts).await;
+                    attempts += 1;
+                } else {
+                    attempts = 0;
+                }
             }
         };
         let providers = targets.providers.iter().map(async |source| {
             let mut discovery = Discovery::new(source, "LAN", client.clone());
             loop {
-                self.wait_until_lost(targets.interval, &mut 0).await;
-                self.join(&discovery.addresses().await.unwrap_or_default()).await;
+                if self.is_lost_after(targets.interval).await {
+                    self.join(&discovery.addresses().await.unwrap_or_default()).await;
+                }
             }
         });
         let ((), _): ((), Vec<()>) = join(hosts, join_all(providers)).await;
     }
 
-    /// Returns after at least about `interval`, when neither a leader nor another server is known. Each of the `attempts` in a row
-    /// takes a whole member table from servers that may only be slow, so the wait grows with them.
-    async fn wait_until_lost(&self, interval: Duration, attempts: &mut u32) {
-        loop {
-            *attempts = attempts.saturating_add(1);
-            let pause = Backoff::in_pool(interval, self.pool.alive_count()).after(*attempts);
-            sleep(pause.mul_f64(rand::random_range(0.5..1.5))).await;
-            if !self.backend.contact().known_leader && !self.pool.knows_server() {
-                return;
-            }
-            *attempts = 0;
-        }
+    /// Waits for about `pause`. Returns whether neither a leader nor another server is known then.
+    async fn is_lost_after(&self, pause: Duration) -> bool {
+        sleep(pause.mul_f64(rand::random_range(0.5..1.5))).await;
+        !self.backend.contact().known_leader && !self.pool.knows_server()
     }
 
     async fn join(&self, targets: &[String]) {

@@ -49,7 +49,7 @@ fn symptom(config: &Config, pool: &Pool) -> Option<Symptom> {
     let mut known = listed(config)?;
     known.push(pool.own().address.ip());
     let unlisted: Vec<String> = pool
-        .members()
+        .servers()
         .iter()
         .filter(|member| member.status == MemberStatus::Alive && !known.contains(&member.address.ip()))
         .filter(|member| tags::server_address(member, &config.datacenter).is_some())
