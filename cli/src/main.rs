@@ -25,6 +25,7 @@ use tikv_jemallocator::Jemalloc;
 static ALLOCATOR: Jemalloc = Jemalloc;
 
 fn main() -> ExitCode {
+    lictor_sys::heap::set_purge(lictor_sys::jemalloc_purge!());
     if let Err(error) = container::enter() {
         warn(&format!("{error:#}"));
         return ExitCode::FAILURE;

@@ -5,7 +5,7 @@
 //! to the view, `contact` stores the heartbeats, and `backend` sends requests to the leader.
 //!
 //! In a large registry, the view has only the services and nodes that this host uses: `copy_policy` selects them, and
-//! `subscriptions` follows their changes, with a `subscription_state` for each stream.
+//! `subscriptions` follows their changes, with a `subscription_state` for each stream. `dropped_rows` returns the memory of the rest.
 //!
 //! `refusal` keeps a sidecar useful whose token the servers do not accept.
 //!
@@ -23,6 +23,7 @@
 mod backend;
 mod contact;
 mod copy_policy;
+mod dropped_rows;
 mod enrollment;
 mod identity;
 mod last_good;

@@ -39,6 +39,7 @@ use crate::{
     Announcement, SidecarSettings,
     contact::ServerContact,
     copy_policy::CopyPolicy,
+    dropped_rows::DroppedRows,
     patience::Patience,
     refusal::follow_settings,
     state_saver::ServerIds,
@@ -123,6 +124,7 @@ pub struct Follow {
     router: Arc<Router>,
     pub(super) policy: CopyPolicy,
     pub(super) patience: Patience,
+    pub(super) dropped_rows: DroppedRows,
     /// Whether to request the whole state instead of resuming.
     anew: bool,
     /// The servers that are still to be tried in this round.
@@ -162,6 +164,7 @@ impl Follow {
             router,
             policy,
             patience: Patience::default(),
+            dropped_rows: DroppedRows::default(),
             anew: false,
             round: Vec::new(),
             has_deferred: false,
@@ -329,6 +332,7 @@ impl Follow {
             AppliedMessage::Part => Ok(()),
             AppliedMessage::State => {
                 self.anew = false;
+                self.dropped_rows.record_replacement();
                 self.remember_servers(server);
                 Ok(())
             }
@@ -389,6 +393,7 @@ impl Follow {
             || heartbeat.instances.is_none_or(|instances| self.policy.wants_everything(instances));
         self.settings.announcement.send_replace(Some(Announcement::of(server.address, &heartbeat)));
         self.contact.record(heartbeat);
+        self.dropped_rows.record_size(self.decoder.writer.state().instance_count());
         if wants_everything != self.policy.copies_everything && theirs > Index(0) {
             return Err(Ended::Switched);
         }

@@ -190,6 +190,7 @@ impl Follow {
         if self.decoder.replacement.is_some() {
             let mut state = State::default().restricted_to([]);
             state.absorb_parts(parts, position, indexes.into());
+            self.dropped_rows.record_replacement();
             return self.decoder.replace(state);
         }
         let writer = &mut self.decoder.writer;
