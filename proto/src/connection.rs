@@ -9,6 +9,7 @@
 use std::{
     io,
     net::SocketAddr,
+    os::fd::AsFd,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -97,10 +98,18 @@ pub fn accept(
 ) -> impl Stream<Item = io::Result<Connection>> {
     stream::unfold((listener, tls, acceptor), |(listener, tls, acceptor)| async {
         let (stream, place) = acceptor.next(&listener).await;
+        Some((Ok(Connection::new(stream, place, tls.as_ref(), &acceptor)), (listener, tls, acceptor)))
+    })
+}
+
+impl Connection {
+    /// Wraps a connection that `acceptor` has accepted. The time limits for its handshake and its preface begin now.
+    #[must_use]
+    pub fn new(stream: TcpStream, place: Place, tls: Option<&(Arc<Tls>, Port)>, acceptor: &Acceptor) -> Self {
         // Fails if the peer has already disconnected, which the connection will notice.
         let _ = stream.set_nodelay(true);
         let remote = stream.peer_addr().ok();
-        let stream = match &tls {
+        let stream = match tls {
             None => Either::Left(stream),
             Some((tls, port)) => Either::Right(Box::new(IncomingConnection::new(stream, tls.clone(), *port))),
         };
@@ -109,7 +118,7 @@ pub fn accept(
             Either::Right(secured) => secured.seen(),
         };
 
-        let needs_certificate = matches!(&tls, Some((tls, Port::Rpc)) if tls.rpc_verifies());
+        let needs_certificate = matches!(tls, Some((tls, Port::Rpc)) if tls.rpc_verifies());
         let expiry = needs_certificate.then(|| Box::pin(sleep(ANONYMOUS_LIMIT)));
         let mut stream = Paced::new(stream);
         if acceptor.is_for_nodes() && !needs_certificate {
@@ -119,14 +128,9 @@ pub fn accept(
         let awaited = Some((PREFACE_BYTES, Box::pin(sleep(acceptor.first_words()))));
         let closed = CancellationToken::new();
         let _closes = closed.clone().drop_guard();
-        Some((
-            Ok(Connection { stream, seen, expiry, remote, ahead: None, awaited, closed, _closes, place }),
-            (listener, tls, acceptor),
-        ))
-    })
-}
+        Self { stream, seen, expiry, remote, ahead: None, awaited, closed, _closes, place }
+    }
 
-impl Connection {
     /// Waits for the first byte, which remains to be read. Part of that is the TLS handshake.
     ///
     /// # Errors
@@ -143,6 +147,19 @@ impl Connection {
         let identity = self.seen.identity();
         let is_server = matches!(self.seen.peer(), Peer::Server { .. }) || (identity.is_none() && speaks_raft);
         Some(Self { place: acceptor.identify(self.place, Proof { identity, is_server })?, ..self })
+    }
+
+    /// Lets the current runtime wait for the socket, instead of the one that has accepted it.
+    ///
+    /// # Errors
+    /// The handshake is not complete, or no descriptor is free. The connection is then unchanged.
+    pub fn move_to_current_runtime(&mut self) -> io::Result<()> {
+        let socket = match self.stream.get_mut() {
+            Either::Left(socket) => socket,
+            Either::Right(secured) => secured.socket_mut().ok_or(io::ErrorKind::NotConnected)?,
+        };
+        *socket = TcpStream::from_std(socket.as_fd().try_clone_to_owned()?.into())?;
+        Ok(())
     }
 
     fn check_expiry(&mut self, cx: &mut Context<'_>) -> io::Result<()> {

@@ -12,7 +12,7 @@ use lictor_gossip::Pool;
 use lictor_net::tls::Tls;
 use lictor_node::{ConnectionProbe, JoinTargets, NodeContext, Role, RoleError};
 use lictor_proto::{client::Client, metering::Metered, origin::Origin, trace_spans::TracedService};
-use lictor_registry::view::Reader;
+use lictor_registry::view::{Reader, Writer};
 use tokio::net::TcpListener;
 use uuid::Uuid;
 
@@ -33,7 +33,7 @@ use crate::{
         watch_streams::WatchStreamMonitor,
     },
     raft::{
-        RaftNode, RaftSettings, ServerAddress,
+        RaftNode, RaftSettings, RaftThreads, ServerAddress,
         data_dir::{DataDir, Owner, new_raft_id},
     },
     remote_client::RemoteDatacenterClient,
@@ -56,6 +56,8 @@ pub struct ServerRole {
     prepared: Option<Prepared>,
     running: Option<Running>,
     executor: Option<Arc<Executor>>,
+    /// Dropped before the lock, because these threads write to the directory.
+    raft_threads: Option<RaftThreads>,
     /// Locks the directory until the process ends.
     data_dir: Option<DataDir>,
 }
@@ -72,6 +74,20 @@ struct Prepared {
     listener: TcpListener,
     raft_id: u64,
     node_id: Uuid,
+}
+
+impl ServerRole {
+    async fn start_raft(
+        &mut self,
+        settings: RaftSettings,
+        writer: Writer,
+        fanout: Arc<Fanout>,
+        tasks: Tasks,
+    ) -> Result<RaftNode, RoleError> {
+        let threads = RaftThreads::start().map_err(|error| format!("cannot start the threads of Raft: {error}"))?;
+        let threads = self.raft_threads.insert(threads);
+        Ok(threads.run(async move { RaftNode::start(settings, writer, fanout, &tasks).await }).await??)
+    }
 }
 
 #[async_trait]
@@ -116,7 +132,7 @@ impl Role for ServerRole {
         };
         let settings = raft_settings(&config, defaults, &tls);
         let fanout = Arc::new(Fanout::new());
-        let raft = RaftNode::start(settings, writer, fanout.clone(), &tasks).await?;
+        let raft = self.start_raft(settings, writer, fanout.clone(), tasks.clone()).await?;
         let origin = Origin { cluster: cluster.clone(), view: Some(reader.clone()) };
         let own_client = || own_client(&config, &tls, &authority, &origin);
         let (node_id, client, rpc) = (prepared.node_id, own_client(), address.rpc.clone());

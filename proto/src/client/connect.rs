@@ -74,7 +74,8 @@ impl Connector {
         let Some(limits) = &self.limits else { return handshake.await };
         limits.handshakes.take(Instant::now()).map_err(|_| keep_failing())?;
 
-        let secured = timeout(HANDSHAKE_LIMIT, handshake).await;
+        let slowdown = limits.backoff.as_ref().map_or(1, |backoff| backoff.slowdown());
+        let secured = timeout(HANDSHAKE_LIMIT * slowdown, handshake).await;
         if let Some(backoff) = &limits.backoff {
             backoff.record(server, matches!(secured, Ok(Ok(_))));
         }

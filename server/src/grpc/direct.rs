@@ -6,13 +6,17 @@ use std::{
     sync::Arc,
 };
 
-use futures_util::{Stream, StreamExt, pin_mut};
+use futures_util::{FutureExt, Stream};
 use lictor_net::{
-    limits::{Acceptor, Claimant},
-    tls::Tls,
+    limits::{Acceptor, Claimant, Place},
+    tls::{Port, Tls},
 };
 use lictor_proto::connection::Connection;
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    io::Interest,
+    net::{TcpListener, TcpStream},
+    sync::mpsc,
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
@@ -46,10 +50,13 @@ impl DirectRaft {
         others.any(|server| server.address.rpc.parse().is_ok_and(|rpc: SocketAddr| rpc.ip() == address))
     }
 
-    async fn serve(&self, connection: Connection) {
+    async fn serve(self, mut connection: Connection) {
         let peer = connection.connect_info().seen.peer();
         if self.policy.as_ref().is_some_and(|policy| policy.check(METHOD, &peer).is_err()) {
             return;
+        }
+        if let Err(error) = connection.move_to_current_runtime() {
+            tracing::debug!(%error, "a connection of Raft stays among those of clients");
         }
         if let Err(error) = self.service.serve(connection).await {
             tracing::debug!(%error, "a direct connection of Raft has ended");
@@ -57,43 +64,59 @@ impl DirectRaft {
     }
 }
 
-/// Serves the direct connections of `incoming` until `stopping`, and returns the others.
-pub(super) fn separate(
-    incoming: impl Stream<Item = io::Result<Connection>> + Send + 'static,
-    raft: DirectRaft,
-    acceptor: Arc<Acceptor>,
-    stopping: CancellationToken,
-) -> impl Stream<Item = io::Result<Connection>> {
-    let (sender, others) = mpsc::channel(WAITING);
-    let ended = stopping.clone();
-    let handshakes = Arc::new(Pacer::new());
-    let receiving = async move {
-        pin_mut!(incoming);
-        while let Some(Ok(mut connection)) = incoming.next().await {
-            let raft = raft.clone();
-            let sender = sender.clone();
-            let acceptor = acceptor.clone();
-            let handshakes = handshakes.clone();
-            let serving = async move {
-                let peer = connection.connect_info().remote.map(|peer| peer.ip().to_canonical());
-                if !peer.is_some_and(|peer| raft.has_peer_at(peer)) {
-                    // After this time, the connection's own limit applies.
-                    let _ = timeout(acceptor.first_words(), handshakes.wait(Claimant::client(peer))).await;
-                }
+/// Accepts the connections of the RPC port until `stopping`.
+pub(super) struct Dispatcher {
+    pub raft: DirectRaft,
+    pub acceptor: Arc<Acceptor>,
+    pub tls: Option<(Arc<Tls>, Port)>,
+    pub handshakes: Pacer,
+    pub stopping: CancellationToken,
+}
 
-                // The connection and the acceptor count and log the reasons for which it may end here.
-                let Ok(speaks_raft) = connection.first_byte().await.map(is_direct) else { return };
-                match connection.identified(&acceptor, speaks_raft) {
-                    Some(connection) if speaks_raft => raft.serve(connection).await,
-                    // Fails only if the port has been closed.
-                    Some(connection) => drop(sender.send(Ok(connection)).await),
-                    None => {}
-                }
-            };
-            let stopping = stopping.clone();
-            tokio::spawn(async move { stopping.run_until_cancelled(serving).await });
+type GrpcConnections = mpsc::Sender<io::Result<Connection>>;
+
+impl Dispatcher {
+    /// Serves the direct connections, and returns the others.
+    pub fn start(self, listener: TcpListener) -> impl Stream<Item = io::Result<Connection>> {
+        let (grpc, others) = mpsc::channel(WAITING);
+        let stopping = self.stopping.clone();
+        tokio::spawn(stopping.run_until_cancelled_owned(Arc::new(self).accept_all(listener, grpc)));
+        ReceiverStream::new(others)
+    }
+
+    async fn accept_all(self: Arc<Self>, listener: TcpListener, grpc: GrpcConnections) {
+        loop {
+            let (stream, place) = self.acceptor.next(&listener).await;
+            let dispatch = self.clone().dispatch(stream, place, grpc.clone());
+            tokio::spawn(self.stopping.clone().run_until_cancelled_owned(dispatch));
         }
-    };
-    tokio::spawn(async move { ended.run_until_cancelled(receiving).await });
-    ReceiverStream::new(others)
+    }
+
+    async fn dispatch(self: Arc<Self>, stream: TcpStream, place: Place, grpc: GrpcConnections) {
+        let peer = stream.peer_addr().ok().map(|peer| peer.ip().to_canonical());
+        if !peer.is_some_and(|peer| self.raft.has_peer_at(peer)) {
+            self.handshakes.wait(Claimant::client(peer)).await;
+            if is_abandoned(&stream) {
+                return;
+            }
+        }
+
+        // The connection and the acceptor count and log the reasons for which it may end here.
+        let mut connection = Connection::new(stream, place, self.tls.as_ref(), &self.acceptor);
+        let Ok(speaks_raft) = connection.first_byte().await.map(is_direct) else { return };
+        let Some(connection) = connection.identified(&self.acceptor, speaks_raft) else { return };
+
+        if speaks_raft {
+            let serve = self.raft.clone().serve(connection);
+            self.raft.node.runtime().spawn(self.stopping.clone().run_until_cancelled_owned(serve));
+        } else {
+            // Fails only if the port has been closed.
+            let _ = grpc.send(Ok(connection)).await;
+        }
+    }
+}
+
+/// Whether the peer has closed the connection, so that a handshake would be wasted.
+fn is_abandoned(stream: &TcpStream) -> bool {
+    matches!(stream.ready(Interest::READABLE).now_or_never(), Some(Ok(ready)) if ready.is_read_closed())
 }

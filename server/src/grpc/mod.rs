@@ -41,6 +41,7 @@ use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_gossip::Pool;
 use lictor_net::{
     limits::{Acceptor, Connections, Port},
+    peers,
     tls::{self, Tls},
 };
 use lictor_proto::{
@@ -71,7 +72,7 @@ pub use self::{
     peer_authorization::PeerAuthorization, same_history::SameHistory, subscribe::SubscribeStream, watch::HEARTBEAT,
     watch::WatchStream, watchers::Watchers,
 };
-use self::{pacer::Pacer, watchers::WatcherEntry};
+use self::{direct::Dispatcher, pacer::Pacer, watchers::WatcherEntry};
 use crate::{backend::ServerBackend, enrollment::EnrollmentService, execute::Executor, fanout::Fanout};
 
 /// The memory of a command in progress without its content, in bytes.
@@ -200,8 +201,7 @@ pub fn server() -> Server {
 pub async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let listener = TcpListener::bind(address).await?;
     // Accepted connections inherit the option.
-    let limit_ms = u32::try_from(UNACKNOWLEDGED_LIMIT.as_millis()).unwrap_or(u32::MAX);
-    rustix::net::sockopt::set_tcp_user_timeout(&listener, limit_ms)?;
+    peers::set_user_timeout(&listener, UNACKNOWLEDGED_LIMIT)?;
     Ok(listener)
 }
 
@@ -222,11 +222,13 @@ pub async fn serve(
     let is_server = move |address| members.as_ref().is_some_and(|raft| raft.has_peer_at(address));
     let acceptor = Arc::new(Acceptor::new(Port::Rpc, MAX_CONNECTIONS, limits).with_servers(is_server));
 
-    let secured = tls.secures_rpc().then_some((tls, tls::Port::Rpc));
-    let incoming = connection::accept(listener, secured, acceptor.clone());
+    let tls = tls.secures_rpc().then_some((tls, tls::Port::Rpc));
     let incoming = match raft {
-        Some(raft) => direct::separate(incoming, raft, acceptor, stopping.clone()).left_stream(),
-        None => incoming.right_stream(),
+        Some(raft) => {
+            let dispatcher = Dispatcher { raft, acceptor, tls, handshakes: Pacer::new(), stopping: stopping.clone() };
+            dispatcher.start(listener).left_stream()
+        }
+        None => connection::accept(listener, tls, acceptor).right_stream(),
     };
     let drained = async {
         stopping.cancelled().await;

@@ -1,5 +1,5 @@
 //! Lets costly work of sidecars begin only as fast as the server completes its other work. Tasks have no priorities, so a burst of
-//! handshakes or new streams would otherwise delay Raft and the open connections until they time out.
+//! handshakes or new streams would otherwise delay the open connections until they time out.
 
 use std::time::Duration;
 
@@ -27,6 +27,25 @@ impl Pacer {
         sleep(PAUSE).await;
         if start.elapsed() > LATE {
             sleep(LATE).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::{join, join_all};
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_waits_longer_on_a_server_that_is_late() {
+        for (stall, expected) in [(Duration::ZERO, 5 * PAUSE), (2 * LATE, 3 * LATE + 4 * PAUSE)] {
+            let pacer = Pacer::new();
+            let start = Instant::now();
+            let burst = (0..5 * AT_ONCE).map(|_| pacer.wait(Claimant::client(None)));
+            join(join_all(burst), advance(stall)).await;
+            assert_eq!(start.elapsed(), expected, "{stall:?}");
         }
     }
 }

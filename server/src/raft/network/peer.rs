@@ -35,7 +35,7 @@ use openraft::{
 };
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::{sync::mpsc, time::Instant};
+use tokio::{runtime::Handle, sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
     Code, Request, Status,
@@ -87,6 +87,8 @@ pub(in crate::raft) struct Peers {
     found: Arc<Mutex<BTreeMap<u64, String>>>,
     tls: Arc<Tls>,
     datacenter: Arc<str>,
+    /// Serves the connections, whichever task has opened them.
+    pub runtime: Handle,
 }
 
 /// The direct connection to a peer.
@@ -114,6 +116,7 @@ impl Peers {
             found: Arc::default(),
             tls: settings.tls.clone(),
             datacenter: settings.datacenter.as_str().into(),
+            runtime: Handle::current(),
         }
     }
 
@@ -151,7 +154,7 @@ impl Peers {
         // The caller's time limit must not end a handshake with a slow peer, which would then never be completed.
         let peers = self.clone();
         let address = address.to_owned();
-        let opening = tokio::spawn(async move { peers.open_direct(&address, &mut entry).await });
+        let opening = self.runtime.spawn(async move { peers.open_direct(&address, &mut entry).await });
         opening.await.map_err(|error| Status::unavailable(error.to_string()))?
     }
 

@@ -33,6 +33,7 @@ use lictor_base::tasks::Tasks;
 use lictor_registry::{model::Index, view::Reader};
 use openraft::{Raft, ReadPolicy, async_runtime::WatchReceiver};
 use tokio::{
+    runtime::Handle,
     sync::{Mutex, Semaphore, watch},
     time::timeout,
 };
@@ -93,6 +94,12 @@ impl RaftNode {
     #[must_use]
     pub fn id(&self) -> u64 {
         self.inner.settings.raft_id
+    }
+
+    /// The runtime on which this node was started.
+    #[must_use]
+    pub fn runtime(&self) -> &Handle {
+        &self.inner.peers.runtime
     }
 
     /// The gRPC service for the other servers. Add it to the RPC port.

@@ -28,6 +28,11 @@ impl HandshakeBackoff {
         Self { pool_size: Box::new(pool_size), failing: Mutex::default() }
     }
 
+    /// The factor for the time limit of a handshake. In a large pool, many others may be ahead in the server's queue.
+    pub fn slowdown(&self) -> u32 {
+        slowdown((self.pool_size)())
+    }
+
     /// Whether a new connection to this server has to wait.
     pub fn is_paused(&self, server: &str) -> bool {
         self.failing.lock().get(server).is_some_and(|failures| Instant::now() < failures.paused_until)

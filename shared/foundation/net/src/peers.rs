@@ -7,6 +7,7 @@
 use std::{
     io,
     net::{IpAddr, SocketAddr},
+    os::fd::AsFd,
     sync::OnceLock,
     time::Duration,
 };
@@ -46,9 +47,14 @@ pub async fn connect_to(peer: &str) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Lets the system close a connection whose peer acknowledges nothing for `limit`, also while it is idle.
+/// Lets the system close a connection whose peer does not acknowledge data within `limit`.
+pub fn set_user_timeout(socket: impl AsFd, limit: Duration) -> io::Result<()> {
+    Ok(sockopt::set_tcp_user_timeout(socket, u32::try_from(limit.as_millis()).unwrap_or(u32::MAX))?)
+}
+
+/// As [`set_user_timeout`], also while the connection is idle.
 pub fn close_when_unacknowledged(stream: &TcpStream, limit: Duration) -> io::Result<()> {
-    sockopt::set_tcp_user_timeout(stream, u32::try_from(limit.as_millis()).unwrap_or(u32::MAX))?;
+    set_user_timeout(stream, limit)?;
     sockopt::set_tcp_keepidle(stream, KEEPALIVE_IDLE)?;
     sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL)?;
     Ok(sockopt::set_socket_keepalive(stream, true)?)

@@ -30,6 +30,10 @@ impl<S> Paced<S> {
         Self { stream, budget: Some(BURST_BYTES), is_blocked: false, reader: None }
     }
 
+    pub fn get_mut(&mut self) -> &mut S {
+        &mut self.stream
+    }
+
     /// Stops pacing.
     pub fn trust(&mut self) {
         self.budget = None;

@@ -63,6 +63,15 @@ impl IncomingConnection {
         self.seen.clone()
     }
 
+    /// The socket, after the handshake.
+    pub fn socket_mut(&mut self) -> Option<&mut TcpStream> {
+        match &mut self.state {
+            State::Secured(stream) => Some(stream.get_mut().0),
+            State::Plain(stream) => Some(stream),
+            State::New(..) | State::Shaking(..) | State::Ended => None,
+        }
+    }
+
     /// Completes the handshake. Returns whether the client has chosen HTTP/2.
     ///
     /// # Errors
