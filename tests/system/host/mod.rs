@@ -7,6 +7,7 @@ mod configuration_files;
 mod containers;
 mod docker;
 mod lifecycle;
+mod memory;
 mod outage;
 mod partial_copy;
 mod reload;
