@@ -80,6 +80,10 @@ impl Servers for KnownServers {
         self.pool.as_ref().map_or(1, Pool::alive_count)
     }
 
+    fn close_all_except(&self, target: &str) {
+        self.client.close_all_except(target);
+    }
+
     fn to_ask(&self) -> Vec<String> {
         self.alive.borrow().iter().map(ToString::to_string).collect()
     }

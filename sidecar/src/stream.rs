@@ -13,7 +13,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use lictor_acl::Authority;
-use lictor_backend::forward::{AskError, Router};
+use lictor_backend::forward::{AskError, Router, SPARE_CONNECTIONS};
 use lictor_base::{backoff::Backoff, cluster::ClusterId};
 use lictor_gossip::Pool;
 use lictor_proto::{
@@ -247,12 +247,19 @@ impl Follow {
             sleep(shortest_stay).await;
             router.better_than(&address).await
         };
+        let client = self.client.clone();
+        let close_spares = async {
+            sleep(SPARE_CONNECTIONS).await;
+            client.close_all_except(&address);
+            std::future::pending().await
+        };
 
         tokio::select! {
             ended = self.follow_when_admitted(server) => ended,
             others = better_servers => {
                 Ended::Leaderless(others.iter().filter_map(|other| other.parse().ok()).collect())
             }
+            never = close_spares => never,
             never = recheck_when_silent(&router, &contact, silence) => match never {},
         }
     }

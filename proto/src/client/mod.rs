@@ -202,6 +202,11 @@ impl Client {
         }
     }
 
+    /// Closes the connections to all other servers, after their open calls.
+    pub fn close_all_except(&self, server: &str) {
+        self.connections.lock().retain(|other, _| other == server);
+    }
+
     fn registry(&self, server: &str) -> Result<RegistryClient<ServerChannel>, AskError> {
         Ok(registry(self.connection(server)?.channel))
     }

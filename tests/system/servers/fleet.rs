@@ -8,6 +8,7 @@ use std::{
 };
 
 use lictor_tests::{agent::Agent, binary, cluster::Cluster, fleet, wait};
+use rustix::process::Signal;
 use serde_json::json;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -53,5 +54,25 @@ fn hosts_behind_one_address_each_have_the_limit_of_a_client() {
         wait::ensure(peers.iter().filter(|peer| peer.ip() == Ipv4Addr::LOCALHOST).count() >= 12, || {
             format!("{peers:?}")
         })
+    });
+}
+
+#[test]
+fn a_host_returns_to_two_connections_after_it_has_asked_all_servers() {
+    let mut cluster = Cluster::init(3, 1);
+    let host = cluster.sidecars[0].address(0).ip();
+    let connections = |server: &Agent| peers(server).iter().filter(|peer| peer.ip() == host).count();
+
+    cluster.servers.iter_mut().for_each(|server| server.signal(Signal::STOP));
+    wait::until("the host asks all servers", LIMIT, || {
+        let counts: Vec<_> = cluster.servers.iter().map(connections).collect();
+        wait::ensure(counts.iter().all(|count| *count >= 2), || format!("{counts:?}"))
+    });
+    cluster.servers.iter_mut().for_each(|server| server.signal(Signal::CONT));
+
+    wait::until("the host writes", LIMIT, || cluster.sidecars[0].http().put("/v1/kv/a", &json!(1)));
+    wait::until("the host has one for its stream and one for its requests", 4 * LIMIT, || {
+        let counts: Vec<_> = cluster.servers.iter().map(connections).collect();
+        wait::ensure(counts.iter().sum::<usize>() == 2, || format!("{counts:?}"))
     });
 }

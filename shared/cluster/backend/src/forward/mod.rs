@@ -32,7 +32,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use self::route::Route;
-pub use self::router::Router;
+pub use self::router::{Router, SPARE_CONNECTIONS};
 use crate::{
     Backend, BackendError, Request, Response,
     coalesce::{Coalesce, SharedRequest},
@@ -135,6 +135,9 @@ pub trait Servers: Send + Sync + 'static {
     fn pool_size(&self) -> usize {
         1
     }
+
+    /// Closes the connections that probes and former leaders have left.
+    fn close_all_except(&self, _target: &str) {}
 
     /// RPC addresses to try while no leader is known; may be empty.
     fn to_ask(&self) -> Vec<String>;

@@ -32,6 +32,8 @@ const RECHECK: Duration = Duration::from_secs(5);
 const QUICK_PROBES: u32 = 3;
 /// After this time without a doubt, probes are quick again.
 const CALM: Duration = Duration::from_secs(4);
+/// Connections to other servers than the one in use stay open for this time. Then their pings have cost as much as a new handshake.
+pub const SPARE_CONNECTIONS: Duration = Duration::from_secs(20);
 
 /// The result of a probe.
 #[derive(Clone, Debug, Default)]
@@ -116,7 +118,24 @@ impl Router {
                 sleep(pauses.jittered(in_a_row.saturating_sub(QUICK_PROBES - 1), rand::random())).await;
             }
         };
-        tokio::join!(follow, probe);
+        tokio::join!(follow, probe, self.close_spare_connections(servers));
+    }
+
+    /// Never returns.
+    async fn close_spare_connections(&self, servers: &impl Servers) {
+        let mut target = self.target.subscribe();
+        let mut findings = self.findings.subscribe();
+        let mut may_have_spares = false;
+        loop {
+            may_have_spares = tokio::select! {
+                _ = target.changed() => true,
+                _ = findings.changed() => true,
+                () = sleep(SPARE_CONNECTIONS), if may_have_spares => {
+                    self.target.borrow().iter().for_each(|target| servers.close_all_except(target));
+                    false
+                }
+            };
+        }
     }
 
     /// Returns whether nothing needs another look.
