@@ -1,7 +1,7 @@
 //! Writes this node's network coordinate to the registry, rarely and only after significant changes.
 //!
-//! Each write goes through Raft and on to all sidecars. So after the first writes of a node, its interval grows until the rate of
-//! the whole datacenter no longer depends on its size.
+//! Each write goes through Raft and on to all sidecars. So after the first write of a node, its pauses are so long that the rate of
+//! the whole datacenter does not depend on its size, up to 600 nodes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,8 +18,7 @@ use lictor_registry::{
 const WRITES_PER_SECOND: f64 = 64.0;
 /// Minimum interval between two writes of a node.
 const SHORTEST_INTERVAL: Duration = Duration::from_secs(15);
-/// Each interval is this many times the one before it, up to [`INTERVAL_PER_MEMBER`] and [`LONGEST_INTERVAL`].
-const GROWTH: u32 = 4;
+/// The average interval after the first write grows with the pool, up to the longest.
 const INTERVAL_PER_MEMBER: Duration = Duration::from_secs(3);
 const LONGEST_INTERVAL: Duration = Duration::from_secs(1800);
 /// Smaller movements are not written, in seconds.
@@ -32,8 +31,7 @@ pub(crate) fn start(node: NodeName, pool: Pool, backend: Arc<dyn Backend>, autho
     let stopping = tasks.stopping();
     tasks.spawn("coordinate", async move {
         let mut reported: Option<Coordinate> = None;
-        let mut interval = first_interval(pool.member_count());
-        let mut pause = stagger(interval);
+        let mut pause = first_interval(pool.member_count()).mul_f64(rand::random_range(1.0..2.0));
         loop {
             tokio::select! {
                 () = stopping.cancelled() => return Ok::<(), String>(()),
@@ -49,8 +47,7 @@ pub(crate) fn start(node: NodeName, pool: Pool, backend: Arc<dyn Backend>, autho
             }
 
             let members = pool.member_count();
-            interval = if reported.is_some() { next_interval(interval, members) } else { first_interval(members) };
-            pause = interval.mul_f64(rand::random_range(0.9..1.1));
+            pause = if reported.is_some() { later_pause(members, rand::random()) } else { first_interval(members) };
         }
     });
 }
@@ -60,13 +57,10 @@ fn first_interval(members: usize) -> Duration {
     SHORTEST_INTERVAL.max(Duration::from_secs_f64(members / WRITES_PER_SECOND))
 }
 
-fn next_interval(last: Duration, members: usize) -> Duration {
-    let settled = INTERVAL_PER_MEMBER * u32::try_from(members).unwrap_or(u32::MAX);
-    (last * GROWTH).min(settled).clamp(SHORTEST_INTERVAL, LONGEST_INTERVAL)
-}
-
-fn stagger(interval: Duration) -> Duration {
-    interval + interval.mul_f64(rand::random_range(0.0..1.0))
+/// `random` is between 0 and 1. It spreads the nodes that have started together.
+fn later_pause(members: usize, random: f64) -> Duration {
+    let average = (INTERVAL_PER_MEMBER * u32::try_from(members).unwrap_or(u32::MAX)).min(LONGEST_INTERVAL);
+    SHORTEST_INTERVAL + average.saturating_sub(SHORTEST_INTERVAL).mul_f64(2.0 * random)
 }
 
 fn has_moved(reported: &Coordinate, now: &Coordinate) -> bool {
@@ -81,8 +75,8 @@ mod tests {
 
     #[test]
     fn intervals_grow_as_far_as_the_pool_requires() {
-        for (last, members, expected) in [(15, 3, 15), (15, 100, 60), (240, 100, 300), (900, 5000, 1800)] {
-            assert_eq!(next_interval(Duration::from_secs(last), members), Duration::from_secs(expected));
+        for (members, expected) in [(3, [15, 15, 15]), (100, [15, 300, 585]), (5000, [15, 1800, 3585])] {
+            assert_eq!([0.0, 0.5, 1.0].map(|random| later_pause(members, random).as_secs()), expected);
         }
     }
 
