@@ -173,6 +173,7 @@ impl RaftNode {
         let mut metrics = self.inner.raft.server_metrics();
         let mut state = ServerState::Learner;
         let mut role = (state, None);
+        let mut logged_leader = None;
         let mut look = interval(self.inner.settings.heartbeat());
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -187,7 +188,8 @@ impl RaftNode {
                 Err(error) => return Err(error.to_string()),
                 Ok(()) if stopped => break,
                 Ok(()) => {
-                    self.tell_leader();
+                    self.log_leader(&mut logged_leader);
+                    self.publish_leader();
                     self.note_stability();
                     self.show();
                     self.count_state(&mut state);
@@ -204,20 +206,23 @@ impl RaftNode {
         Ok(())
     }
 
-    fn tell_leader(&self) {
+    fn publish_leader(&self) {
         let leader = self.leader_id();
-        let changed = self.inner.leader.send_if_modified(|published| std::mem::replace(published, leader) != leader);
-        if changed {
-            match self.leader() {
-                Some((id, address)) => {
-                    if id == self.id() {
-                        tracing::info!("cluster leadership acquired");
-                    }
-                    tracing::info!(leader = %address.name, rpc = %address.rpc, id, "New leader elected");
-                }
-                None => tracing::info!("no leader"),
-            }
+        self.inner.leader.send_if_modified(|published| std::mem::replace(published, leader) != leader);
+    }
+
+    /// Logs a leader that differs from `logged`. A new follower learns the leader's name later than its ID.
+    fn log_leader(&self, logged: &mut Option<u64>) {
+        let leader = self.leader();
+        let id = leader.as_ref().map(|(id, _)| *id);
+        if std::mem::replace(logged, id) == id {
+            return;
         }
+        let Some((id, address)) = leader else { return tracing::info!("no leader") };
+        if id == self.id() {
+            tracing::info!("cluster leadership acquired");
+        }
+        tracing::info!(leader = %address.name, rpc = %address.rpc, id, "New leader elected");
     }
 }
 
