@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use lictor_backend::forward::AskError;
 use lictor_base::tasks::Tasks;
 use lictor_proto::client::Client;
@@ -14,44 +15,55 @@ use crate::raft::RaftNode;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The time for a request that a follower relays back to the leader.
 const LIMIT: Duration = Duration::from_secs(2);
+/// Servers are slow if no follower answers a request within this time that it need not relay.
+const QUICK: Duration = Duration::from_millis(200);
 /// The leadership is handed over after this many failed checks in a row.
 const FAILURES: u32 = 2;
-/// The same while the servers are slow, which may be the only reason for the failures.
+/// The same while the servers are slow. That may be the only reason for the failures, and a new leader would add to their work.
 const FAILURES_WHEN_SLOW: u32 = 20;
 
 /// Starts the task. `client` asks for relays.
 pub fn start(raft: RaftNode, client: Client, tasks: &Tasks) {
     tasks.spawn_cancellable(async move {
         let mut failures = 0;
+        let mut quick_failures = 0;
         loop {
             sleep(INTERVAL).await;
-            let has_failed = raft.is_leader() && !is_reachable(&raft, &client).await && raft.is_leader();
+            let followers = other_voters(&raft);
+            let has_failed = raft.is_leader() && !is_reachable(&followers, &client).await && raft.is_leader();
             failures = if has_failed { failures + 1 } else { 0 };
-            if failures >= FAILURES_WHEN_SLOW || (failures >= FAILURES && is_quick(&raft).await) {
+            quick_failures = if has_failed && is_quick(&followers, &client).await { quick_failures + 1 } else { 0 };
+
+            if quick_failures >= FAILURES || failures >= FAILURES_WHEN_SLOW {
                 let error = raft.transfer_leadership(None).await.err().map(tracing::field::display);
                 tracing::warn!(error, "no other server can connect to this leader; handing over");
                 failures = 0;
+                quick_failures = 0;
             }
         }
     });
 }
 
-/// Whether a quorum confirms this leader at once. If not, a new leader would add to the work of slow servers.
-async fn is_quick(raft: &RaftNode) -> bool {
-    matches!(timeout(LIMIT / 4, raft.read_index()).await, Ok(Ok(_)))
+fn other_voters(raft: &RaftNode) -> Vec<String> {
+    let others = raft.servers().into_iter().filter(|server| server.voter && server.raft_id != raft.id());
+    others.map(|server| server.address.rpc).collect()
 }
 
-/// Whether there is no other voter, or one can send this server a request.
-async fn is_reachable(raft: &RaftNode, client: &Client) -> bool {
-    let mut others = raft.servers();
-    others.retain(|server| server.voter && server.raft_id != raft.id());
-    for other in &others {
+/// Raft's own requests cannot tell, because they do not wait behind those of sidecars.
+async fn is_quick(followers: &[String], client: &Client) -> bool {
+    let answers = join_all(followers.iter().map(|follower| timeout(QUICK, client.describe(follower)))).await;
+    answers.iter().any(|answer| matches!(answer, Ok(Ok(_))))
+}
+
+/// Whether there is no follower, or one can send this server a request.
+async fn is_reachable(followers: &[String], client: &Client) -> bool {
+    for follower in followers {
         // A server of 0.1.0 does not relay, and names the leader.
         if let Ok(Ok(_) | Err(AskError::NotLeader { leader: Some(_) } | AskError::Denied(_))) =
-            timeout(LIMIT, client.barrier(&other.address.rpc)).await
+            timeout(LIMIT, client.barrier(follower)).await
         {
             return true;
         }
     }
-    others.is_empty()
+    followers.is_empty()
 }

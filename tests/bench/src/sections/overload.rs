@@ -30,7 +30,8 @@ pub fn run(_: Effort, give: &mut dyn FnMut(Figure)) {
     let first_term = term(&servers);
     let mut cluster = fleet::behind_one_address(servers, HOSTS);
     thread::sleep(SETTLING);
-    give(Figure::new("elections while the hosts join", term(&cluster) - first_term, "").at_most(0.0));
+    let settled_term = term(&cluster);
+    give(Figure::new("elections while the hosts join", settled_term - first_term, "").at_most(0.0));
 
     let Cluster { servers, sidecars, .. } = &mut cluster;
     let mut parts = thread::scope(|scope| {
@@ -47,6 +48,7 @@ pub fn run(_: Effort, give: &mut dyn FnMut(Figure)) {
 
     let failed: usize = parts.iter().map(|part| part.failed_lookups).sum();
     let missing = parts.iter().map(|part| part.missing_instances).max().unwrap_or_default();
+    give(Figure::new("elections during the overload", term(&cluster) - settled_term, "").at_most(0.0));
     give(Figure::new("failed lookups", failed as f64, "").at_most(0.0));
     give(Figure::new("most instances missing from DNS", missing as f64, "").at_most(0.0));
     let late = Figure::new("new connections, last 20 s", parts[2].connections_per_second, "/s");
