@@ -2,6 +2,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
+use lictor_registry::model::Index;
 use lictor_telemetry::metrics::{
     RAFT_APPLIED_INDEX, RAFT_CLUSTER_LEVEL, RAFT_LAST_INDEX, RAFT_LEADS, RAFT_OLDEST_READER, RAFT_SNAPSHOT_INDEX,
     RAFT_TERM, consul,
@@ -11,7 +12,7 @@ use openraft::{
 };
 use tokio::{
     sync::watch,
-    time::{MissedTickBehavior, interval, timeout},
+    time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -174,12 +175,11 @@ impl RaftNode {
         let mut state = ServerState::Learner;
         let mut role = (state, None);
         let mut logged_leader = None;
-        let mut look = interval(self.inner.settings.heartbeat());
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut seen = None;
         loop {
             let stopped = tokio::select! {
                 () = stopping.cancelled() => break,
-                _ = look.tick() => false,
+                () = self.next_look(&mut seen) => false,
                 changed = next_role(&mut metrics, &mut role) => changed.is_none(),
             };
             let running = self.inner.raft.metrics().borrow_watched().running_state.clone();
@@ -204,6 +204,21 @@ impl RaftNode {
         self.shutdown().await;
         stopping.cancelled().await;
         Ok(())
+    }
+
+    /// Waits for a heartbeat's interval. If nothing was applied since the index `seen`, waits longer, but not beyond the leader's lease.
+    async fn next_look(&self, seen: &mut Option<Index>) {
+        let index = self.inner.reader.load().index();
+        let Some(former) = seen.replace(index) else { return };
+
+        let idle_pause = self.inner.settings.lease() / 2;
+        let (_, age) = self.leader_heard();
+        let is_led = self.inner.leader.borrow().is_some() && age.is_some_and(|age| age < idle_pause);
+        if is_led && former == index {
+            let _ = timeout(idle_pause, self.inner.reader.reach(Index(index.0 + 1))).await;
+        } else {
+            sleep(self.inner.settings.heartbeat()).await;
+        }
     }
 
     fn publish_leader(&self) {
