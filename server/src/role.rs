@@ -96,7 +96,7 @@ impl Role for ServerRole {
 
     async fn prepare(&mut self, config: &Config, cluster: &OwnCluster) -> Result<Uuid, RoleError> {
         let address = SocketAddr::new(config.listen.bind, config.listen.server);
-        let listener = grpc::listen(address).await.map_err(|reason| BindError { address, reason })?;
+        let listener = grpc::listen(address).map_err(|reason| BindError { address, reason })?;
         let (raft_id, node_id) = match &config.data_dir {
             None => (new_raft_id(), config.node_id.unwrap_or_else(Uuid::new_v4)),
             Some(path) => {

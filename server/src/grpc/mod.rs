@@ -59,7 +59,11 @@ use lictor_proto::{
     metering::{self, Meter},
 };
 use lictor_registry::{model::NodeName, view::Reader};
-use tokio::{net::TcpListener, sync::Semaphore, time::timeout};
+use tokio::{
+    net::{TcpListener, TcpSocket},
+    sync::Semaphore,
+    time::timeout,
+};
 use tokio_util::sync::CancellationToken;
 use tonic::{
     Request, Response, Status, Streaming,
@@ -84,6 +88,8 @@ pub const MAX_CONNECTIONS: usize = 2 * MAX_STREAMS;
 /// The most watch streams that receive an initial state at the same time. Others wait.
 pub const MAX_INITS: usize = 32;
 
+/// The connections that the system accepts for a busy server. Further ones time out and are repeated, including those of Raft.
+const BACKLOG: u32 = 4096;
 /// The most concurrent requests of one connection.
 const MAX_REQUESTS_OF_CONNECTION: u32 = 2048;
 /// An idle connection whose peer has disappeared is closed after the sum of these two times.
@@ -198,11 +204,13 @@ pub fn server() -> Server {
 ///
 /// # Errors
 /// If the address cannot be bound.
-pub async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let listener = TcpListener::bind(address).await?;
+pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
     // Accepted connections inherit the option.
-    peers::set_user_timeout(&listener, UNACKNOWLEDGED_LIMIT)?;
-    Ok(listener)
+    peers::set_user_timeout(&socket, UNACKNOWLEDGED_LIMIT)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
 /// Serves the RPC port until `stopping`, with TLS if the node is configured for it: `raft` on direct connections, and
@@ -444,4 +452,20 @@ fn rejected(reason: String) -> Rejected {
 
 fn not_leader(leader: Option<String>) -> NotLeader {
     NotLeader { leader: leader.unwrap_or_default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn hundreds_of_hosts_can_connect_while_the_server_accepts_none() {
+        let listener = listen(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = listener.local_addr().unwrap();
+        let system_limit = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap();
+        for host in 0..system_limit.trim().parse::<usize>().unwrap().min(300) {
+            let connected = std::net::TcpStream::connect_timeout(&address, Duration::from_secs(5));
+            assert!(connected.is_ok(), "host {host}: {connected:?}");
+        }
+    }
 }

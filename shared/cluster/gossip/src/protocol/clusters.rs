@@ -63,8 +63,8 @@ impl Record {
     /// Whether the member is a server of a cluster, and not known to be down.
     pub(crate) fn is_serving(&self) -> bool {
         // The WAN pool has only the second of these tags, and 0.1.0 has only the first.
-        let is_formed = self.tags.contains_key(tags::FORMED) || self.cluster().is_some();
-        !self.facts.down && is_formed && tags::has_server_role(&self.tags)
+        let is_formed = || self.tags.contains_key(tags::FORMED) || self.cluster().is_some();
+        !self.facts.down && tags::has_server_role(&self.tags) && is_formed()
     }
 }
 
