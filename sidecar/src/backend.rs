@@ -82,6 +82,7 @@ impl Servers for KnownServers {
 
     fn close_all_except(&self, target: &str) {
         self.client.close_all_except(target);
+        self.long_requests.close_all_except(target);
     }
 
     fn to_ask(&self) -> Vec<String> {
