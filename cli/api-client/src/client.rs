@@ -341,7 +341,9 @@ impl Exchange {
     }
 
     async fn finish(mut self, max_bytes: usize) -> Result<(StatusCode, AgentResponse), String> {
-        let (status, index, headers) = (self.status, self.index(), std::mem::take(&mut self.headers));
+        let status = self.status;
+        let index = self.index();
+        let headers = std::mem::take(&mut self.headers);
         let is_filtered = headers.get(FILTERED).is_some_and(|filtered| filtered == "true");
         let found = status != StatusCode::NOT_FOUND;
         Ok((status, AgentResponse { found, index, is_filtered, headers, body: self.whole(max_bytes).await? }))

@@ -113,7 +113,8 @@ impl Endpoint {
 
 /// Connects with TCP. Also returns the host without brackets.
 async fn connect_tcp(authority: &Authority, default_port: u16) -> Result<(TcpStream, &str), String> {
-    let (host, port) = (authority.host(), authority.port_u16().unwrap_or(default_port));
+    let host = authority.host();
+    let port = authority.port_u16().unwrap_or(default_port);
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let unknown = || format!("dial tcp: lookup {host}: no such host");
     let addresses: Vec<_> = tokio::net::lookup_host((host, port)).await.map_err(|_| unknown())?.collect();

@@ -122,7 +122,8 @@ pub async fn changes(agent: &Agent, query: &Query, limit: usize) -> anyhow::Resu
             bail!("{} does not advance", agent.url(query.as_str()));
         }
         all.entries.extend(older.entries);
-        (all.next, all.complete_since) = (older.next, older.complete_since);
+        all.next = older.next;
+        all.complete_since = older.complete_since;
         all.is_filtered |= older.is_filtered;
     }
     Ok(all)

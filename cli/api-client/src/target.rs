@@ -318,7 +318,8 @@ mod tests {
             (None, None, &[("CONSUL_HTTP_TOKEN_FILE", file)][..], Some("CONSUL_HTTP_TOKEN_FILE")),
             (Some(""), None, &[("CONSUL_HTTP_TOKEN", "b")][..], None),
         ] {
-            let (token, token_file) = (token.map(str::to_string), token_file.map(str::to_string));
+            let token = token.map(str::to_string);
+            let token_file = token_file.map(str::to_string);
             let flags = HttpFlags { token, token_file, ..HttpFlags::default() };
             let lookup =
                 |name: &str| environment.iter().find(|(key, _)| *key == name).map(|(_, value)| value.to_string());
