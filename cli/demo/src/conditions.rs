@@ -95,7 +95,8 @@ struct EntryService {
 
 impl fmt::Display for Entry {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (node, service) = (&self.node, &self.service);
+        let node = &self.node;
+        let service = &self.service;
         write!(out, "{} at {}:{}, tags {:?}", service.id, node.address, service.port, service.tags)
     }
 }

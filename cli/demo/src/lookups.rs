@@ -39,7 +39,8 @@ pub struct Lookups {
 impl Lookups {
     /// Queries the SRV records of `name` at each of `hosts`, one query after the other.
     pub fn start<'plan>(hosts: impl IntoIterator<Item = &'plan Host>, name: &str) -> Self {
-        let (counts, stop) = (watch::Sender::new(Counts::default()), CancellationToken::new());
+        let counts = watch::Sender::new(Counts::default());
+        let stop = CancellationToken::new();
         let ask = |host: &Host| {
             tokio::spawn(ask_on(host.name.clone(), host.dns(), name.to_string(), counts.clone(), stop.clone()))
         };

@@ -147,7 +147,10 @@ impl Instance {
 
     /// The configuration file that registers the instance.
     pub fn file(&self) -> String {
-        let (name, tag, port, tcp) = (&self.name, self.tag, self.address.port(), self.address.to_string());
+        let name = &self.name;
+        let tag = self.tag;
+        let port = self.address.port();
+        let tcp = self.address.to_string();
         let check = json!({ "name": "accepts connections", "tcp": tcp, "interval": "1s", "timeout": "500ms" });
         let service = json!({ "id": name, "name": SERVICE, "port": port, "tags": [tag], "check": check });
         format!("{:#}\n", json!({ "service": service }))
@@ -155,7 +158,10 @@ impl Instance {
 
     /// The request body that registers the instance.
     pub fn body(&self) -> String {
-        let (name, tag, port, tcp) = (&self.name, self.tag, self.address.port(), self.address.to_string());
+        let name = &self.name;
+        let tag = self.tag;
+        let port = self.address.port();
+        let tcp = self.address.to_string();
         let check = json!({ "Name": "accepts connections", "TCP": tcp, "Interval": "1s", "Timeout": "500ms" });
         json!({ "ID": name, "Name": SERVICE, "Port": port, "Tags": [tag], "Check": check }).to_string()
     }

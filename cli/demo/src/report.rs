@@ -68,7 +68,8 @@ impl Report {
 
     /// Prints the summary after the last step.
     pub fn passed(&mut self, keep: bool) -> io::Result<()> {
-        let (steps, took) = (self.step, seconds(self.begun.elapsed()));
+        let steps = self.step;
+        let took = seconds(self.begun.elapsed());
         self.line(format_args!("\n{} in {took}.", self.painted(GREEN, &format!("All {steps} steps passed"))))?;
         let summary = std::mem::take(&mut self.summary);
         summary.iter().try_for_each(|sentence| self.line(format_args!("{sentence}")))?;
@@ -80,7 +81,8 @@ impl Report {
 
     /// Prints a failed step. `tail` is the name of a process and the end of its log.
     pub fn failed(&mut self, failure: Failure, tail: Option<(String, String)>) -> io::Result<()> {
-        let (failure, elapsed) = (anyhow::Error::from(failure), seconds(self.step_begun.elapsed()));
+        let failure = anyhow::Error::from(failure);
+        let elapsed = seconds(self.step_begun.elapsed());
         self.line(format_args!("    {} {failure:#} ({elapsed})", self.painted(RED, "✗")))?;
         let Some((process, log)) = tail else { return Ok(()) };
         if log.is_empty() {
@@ -100,15 +102,19 @@ impl Report {
         let id = |name: &str| processes.id(name).unwrap_or_default();
         self.line(format_args!("\nThe cluster runs until you press Ctrl-C:\n"))?;
         for host in plan.hosts() {
-            let (name, http, dns) = (&host.name, host.http_address(), host.dns());
+            let name = &host.name;
+            let http = host.http_address();
+            let dns = host.dns();
             self.line(format_args!("  {name:10} pid {:<7}  http {http}  dns {dns}", id(name)))?;
         }
         for instance in &plan.instances {
-            let (name, address) = (&instance.name, instance.address);
+            let name = &instance.name;
+            let address = instance.address;
             self.line(format_args!("  {name:10} pid {:<7}  tcp  {address}", id(name)))?;
         }
         let Some(sidecar) = plan.sidecars.first() else { return Ok(()) };
-        let (http, dns) = (sidecar.http_address(), sidecar.dns());
+        let http = sidecar.http_address();
+        let dns = sidecar.dns();
         self.line(format_args!("\nTry:\n"))?;
         self.line(format_args!("  lictor members -http-addr={http}"))?;
         self.line(format_args!("  dig @{} -p {} {SERVICE}.service.consul SRV", dns.ip(), dns.port()))?;

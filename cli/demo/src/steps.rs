@@ -54,7 +54,8 @@ async fn servers_elect_a_leader(demo: &mut Demo) -> Result<(), Failure> {
 
 async fn sidecars_join(demo: &mut Demo) -> Result<(), Failure> {
     demo.report.step("Two sidecars join")?;
-    let (first, by_file) = (&demo.plan.sidecars[0], &demo.plan.instances[0]);
+    let first = &demo.plan.sidecars[0];
+    let by_file = &demo.plan.instances[0];
     let file = first.config_directory().join("hello.json");
     fs::write(&file, by_file.file())?;
     for sidecar in &demo.plan.sidecars {
@@ -86,7 +87,8 @@ async fn instances_register(demo: &mut Demo) -> Result<(), Failure> {
         for instance in &plan.instances {
             call(instance).await?;
         }
-        let (sidecar, by_http) = (&plan.sidecars[1], &plan.instances[1]);
+        let sidecar = &plan.sidecars[1];
+        let by_http = &plan.instances[1];
         put(sidecar, "/v1/agent/service/register", by_http.body()).await
     })
     .await?;
@@ -212,7 +214,8 @@ async fn killed_server_returns(demo: &mut Demo, killed: &str) -> Result<(), Fail
 
 async fn instance_is_drained(demo: &mut Demo) -> Result<(), Failure> {
     demo.report.step("An operator on another host drains hello-2, and ends the drain")?;
-    let (service, id) = (format!("-service={SERVICE}"), format!("-id={}", demo.plan.instances[1].name));
+    let service = format!("-service={SERVICE}");
+    let id = format!("-id={}", demo.plan.instances[1].name);
     let drain = ["drain", &service, &id, "-for=10m", "-reason=upgrade"];
     demo.report.text(&demo.processes.command(&demo.plan.sidecars[0], &drain).await?)?;
     demo.wait_until("the DNS of both sidecars returns only hello-1", async |plan| {
