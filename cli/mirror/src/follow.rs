@@ -105,7 +105,8 @@ type Plan<'a> = Pair<Vec<Change<'a>>>;
 impl<D: Domain> Follower<D> {
     /// Creates the loop with its journal.
     pub fn new(domain: D, shared: Shared, journal: Journal) -> Self {
-        let (last, refused) = (Pair::default(), HashMap::new());
+        let last = Pair::default();
+        let refused = HashMap::new();
         Self { domain, shared, journal, last, refused, repeat: None, since: None, is_reviewed: false }
     }
 
@@ -114,17 +115,21 @@ impl<D: Domain> Follower<D> {
     /// # Errors
     /// [`Replaced`]. All other errors are reported, and the pass is repeated.
     pub async fn run(mut self) -> anyhow::Result<Infallible> {
-        let (mut indexes, mut retry) = (Pair::default(), Backoff::new(RETRY_MIN, RETRY_MAX));
+        let mut indexes = Pair::default();
+        let mut retry = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
             let begun = Instant::now();
             match self.follow(&mut indexes).await {
                 Ok(()) => retry.reset(),
                 Err(error) if error.is::<Replaced>() => return Err(error),
                 Err(error) if error.is::<Interrupted>() => {
-                    (indexes, self.last, self.since) = (Pair::default(), Pair::default(), None);
+                    indexes = Pair::default();
+                    self.last = Pair::default();
+                    self.since = None;
                 }
                 Err(error) => {
-                    (indexes, self.last) = (Pair::default(), Pair::default());
+                    indexes = Pair::default();
+                    self.last = Pair::default();
                     self.shared.progress.failed(D::NAME, format!("{error:#}"));
                     sleep(retry.pause()).await;
                     continue;
@@ -244,7 +249,9 @@ impl<D: Domain> Follower<D> {
 
     /// See [`Review::run`].
     async fn review(&mut self, seen: &Pair<Items>, histories: &Histories, deletes: bool) -> anyhow::Result<bool> {
-        let (domain, shared, is_start) = (&self.domain, &self.shared, !self.is_reviewed);
+        let domain = &self.domain;
+        let shared = &self.shared;
+        let is_start = !self.is_reviewed;
         let is_new = Review { domain, shared, seen, histories, is_start }.run(&mut self.journal, deletes).await?;
         self.is_reviewed = true;
         Ok(is_new)
@@ -312,7 +319,8 @@ impl<D: Domain> Follower<D> {
 
     /// Writes the planned items in batches, to both sides at the same time.
     async fn write(&mut self, seen: &Pair<Items>, plan: &Plan<'_>) -> anyhow::Result<()> {
-        let (all, mut done) = (plan.consul.len() + plan.lictor.len(), 0);
+        let all = plan.consul.len() + plan.lictor.len();
+        let mut done = 0;
         let mut rest = Pair::each(|side| plan[side].as_slice());
         while done < all {
             let batches = Pair::each(|side| {
@@ -400,7 +408,8 @@ impl<D: Domain> Follower<D> {
             self.repeat = Some(Instant::now() + RETRY_MIN);
             return;
         };
-        let (reason, now) = (format!("{by}: {reason}"), Instant::now());
+        let reason = format!("{by}: {reason}");
+        let now = Instant::now();
         let first = (now, Backoff::new(RETRY_MIN, RETRY_MAX));
         let (since, mut backoff) = self.refused.get(&refusal.name).map_or(first, |last| (last.since, last.backoff));
         let refused = Refused { reason, since, until: now + backoff.pause(), backoff };
@@ -415,7 +424,8 @@ fn contents(items: &Both<'_>) -> Pair<Content> {
 
 /// The number of changes in the next batch.
 fn batch_length<D: Domain>(changes: &[Change<'_>]) -> usize {
-    let (mut operations, mut bytes) = (0, 0);
+    let mut operations = 0;
+    let mut bytes = 0;
     let fits = changes.iter().take_while(|change| {
         operations += if change.locks { 2 } else { 1 };
         bytes += change.wanted.map_or(0, |item| item.content.len());
@@ -427,7 +437,8 @@ fn batch_length<D: Domain>(changes: &[Change<'_>]) -> usize {
 
 /// What the journal remembers while a change is written.
 fn intended(change: &Change<'_>, to: Side, number: u64, memory: &Memory) -> Memory {
-    let (before, after) = (change.present.map(|item| item.digest), change.wanted.map(|item| item.digest));
+    let before = change.present.map(|item| item.digest);
+    let after = change.wanted.map(|item| item.digest);
     let outdated = memory.outdated().filter(|outdated| outdated.side == to && outdated.content == before);
     let outdated = outdated.map(|outdated| outdated.leftover);
     Memory::Writing(Write { to, before, after, agreed: memory.agreed(), number, outdated })

@@ -46,7 +46,8 @@ pub type Both<'a> = Pair<Option<&'a Item>>;
 
 /// The items of both sides with their names, in order.
 pub fn join(seen: &Pair<Items>) -> impl Iterator<Item = (&str, Both<'_>)> {
-    let (mut consul, mut lictor) = (seen.consul.iter().peekable(), seen.lictor.iter().peekable());
+    let mut consul = seen.consul.iter().peekable();
+    let mut lictor = seen.lictor.iter().peekable();
     std::iter::from_fn(move || {
         let order = match (consul.peek(), lictor.peek()) {
             (Some((first, _)), Some((second, _))) => first.cmp(second),
@@ -112,7 +113,9 @@ mod tests {
         let items = |names: &[&str]| names.iter().map(|name| ((*name).to_owned(), Item::new(&json!(1)))).collect();
         let seen = Pair { consul: items(&["a", "c", "d"]), lictor: items(&["b", "c", "e", "f"]) };
         let joined = join(&seen).map(|(name, both)| (name, both.consul.is_some(), both.lictor.is_some()));
-        let (first, second, both) = ((true, false), (false, true), (true, true));
+        let first = (true, false);
+        let second = (false, true);
+        let both = (true, true);
         let expected = [("a", first), ("b", second), ("c", both), ("d", first), ("e", second), ("f", second)];
         assert!(joined.eq(expected.map(|(name, (consul, lictor))| (name, consul, lictor))));
     }

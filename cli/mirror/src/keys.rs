@@ -198,7 +198,8 @@ impl Domain for Keys {
         if let Some((change, item)) = too_long(batch.changes) {
             return self.write_alone(batch.target(), change, item).await;
         }
-        let (mut operations, mut owners) = (Vec::new(), vec![0]);
+        let mut operations = Vec::new();
+        let mut owners = vec![0];
         for (number, change) in batch.changes.iter().enumerate() {
             if change.locks && self.is_moved(batch, change.name).await? {
                 return Ok(Outcome::Aborted(vec![UnwrittenItem { name: change.name.into(), reason: None }]));

@@ -123,7 +123,8 @@ mod tests {
     #[test]
     fn the_mirror_holds_each_lock_on_one_side() {
         use Lock::{Free, Held, Mirror, Unused};
-        let (consul, lictor) = (Some(Rule::Lock(Side::Consul)), Some(Rule::Lock(Side::Lictor)));
+        let consul = Some(Rule::Lock(Side::Consul));
+        let lictor = Some(Rule::Lock(Side::Lictor));
         for (in_consul, here, one_way, both) in [
             (Unused, Unused, None, None),
             (Held, Unused, lictor, lictor),
@@ -135,7 +136,8 @@ mod tests {
             (Mirror, Held, Some(Rule::Leave), Some(Rule::To(Side::Consul))),
             (Held, Mirror, Some(Rule::To(Side::Lictor)), Some(Rule::To(Side::Lictor))),
         ] {
-            let (first, second) = (item(in_consul, "1"), item(here, "2"));
+            let first = item(in_consul, "1");
+            let second = item(here, "2");
             let seen = Pair { consul: Some(&first), lictor: Some(&second) };
             assert_eq!(rule("job/.lock", &seen, false), one_way, "{in_consul:?} {here:?}");
             assert_eq!(rule("job/.lock", &seen, true), both, "{in_consul:?} {here:?}");
@@ -144,8 +146,10 @@ mod tests {
 
     #[test]
     fn a_lock_that_is_deleted_at_home_remains_locked_on_the_other_side() {
-        let (full, empty) = (r#"{"Flags":7,"Value":"eA=="}"#, r#"{"Flags":7,"Value":""}"#);
-        let (full, empty) = (item(Lock::Mirror, full), item(Lock::Mirror, empty));
+        let full = r#"{"Flags":7,"Value":"eA=="}"#;
+        let empty = r#"{"Flags":7,"Value":""}"#;
+        let full = item(Lock::Mirror, full);
+        let empty = item(Lock::Mirror, empty);
         assert_eq!(without_value(Some(&full)), empty.content);
         for (held, expected) in [(&full, Rule::To(Side::Lictor)), (&empty, Rule::Leave)] {
             assert_eq!(rule("job/.lock", &Pair { consul: None, lictor: Some(held) }, true), Some(expected));

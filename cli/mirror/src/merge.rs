@@ -193,7 +193,8 @@ mod tests {
 
     #[test]
     fn conflicts_follow_the_documented_rule() {
-        let (to_consul, to_lictor) = (Step::Copy(Side::Consul), Step::Copy(Side::Lictor));
+        let to_consul = Step::Copy(Side::Consul);
+        let to_lictor = Step::Copy(Side::Lictor);
         for (agreed, consul, lictor, both_ways, one_way) in [
             (None, None, None, Step::Nothing, Step::Nothing),
             (OLD, OLD, OLD, Step::Nothing, Step::Nothing),
@@ -212,7 +213,8 @@ mod tests {
             (OLD, None, NEW, to_consul, to_lictor),
             (OLD, NEW, None, to_lictor, to_lictor),
         ] {
-            let (seen, memory) = (Pair { consul, lictor }, Memory::Agreed(agreed));
+            let seen = Pair { consul, lictor };
+            let memory = Memory::Agreed(agreed);
             assert_eq!(decide(&seen, &memory, Rule::BothWays), both_ways, "{agreed:?} {seen:?}");
             assert_eq!(decide(&seen, &memory, Rule::From(Side::Consul)), one_way, "{agreed:?} {seen:?}");
         }
@@ -221,7 +223,8 @@ mod tests {
     #[test]
     fn outdated_content_is_replaced_and_never_copied() {
         use Leftover::{Delete, Keep};
-        let (consul, lictor) = (Side::Consul, Side::Lictor);
+        let consul = Side::Consul;
+        let lictor = Side::Lictor;
         for (content, in_consul, rule, leftover, expected) in [
             (OLD, NEW, Rule::BothWays, Keep, Step::Copy(lictor)),
             (None, NEW, Rule::BothWays, Keep, Step::Copy(lictor)),
@@ -275,14 +278,16 @@ mod tests {
                 }
                 _ => return false,
             };
-            let (before, after) = (self.seen[to], self.seen[to.other()]);
+            let before = self.seen[to];
+            let after = self.seen[to.other()];
             let Memory::Agreed(agreed) = self.memory else { panic!("the result of the last write is not settled") };
             let write = Write { to, before, after, agreed, number: self.written + 1, outdated: None };
             self.memory = Memory::Writing(write);
             if killed == Killed::BeforeTheWrite {
                 return true;
             }
-            (self.seen[to], self.written) = (after, write.number);
+            self.seen[to] = after;
+            self.written = write.number;
             if killed != Killed::BeforeTheNote {
                 self.memory = Memory::Agreed(after);
             }

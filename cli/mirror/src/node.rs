@@ -90,7 +90,8 @@ pub async fn register(registry: &Registry) -> anyhow::Result<()> {
 /// # Errors
 /// A request fails, or the view is outdated.
 pub async fn check_view(registry: &Registry, name: &str) -> anyhow::Result<()> {
-    let (id, output) = (format!("probe-{name}"), format!("{:x}", rand::random::<u64>()));
+    let id = format!("probe-{name}");
+    let output = format!("{:x}", rand::random::<u64>());
     let check = json!({"CheckID": id, "Name": id, "Status": "passing", "Output": output});
     let body = json!({"Node": NODE, "Address": "127.0.0.1", "SkipNodeUpdate": true, "Check": check});
     let failed = || format!("{}: cannot write the check {id} of the node {NODE}", registry.side);

@@ -92,7 +92,8 @@ impl Progress {
 
     /// Some items were written. Prints a message from time to time.
     pub fn writes(&self, name: &'static str, done: usize, all: usize) {
-        let (now, mut kinds) = (Instant::now(), self.kinds());
+        let now = Instant::now();
+        let mut kinds = self.kinds();
         let kind = kinds.entry(name).or_default();
         if kind.next_message.get_or_insert(now + MESSAGE_INTERVAL) <= &mut now.clone() {
             kind.next_message = Some(now + MESSAGE_INTERVAL);
@@ -133,7 +134,8 @@ impl Progress {
         if kind.is_idle {
             kind.copied_until = Some(Instant::now());
         }
-        (kind.is_idle, kind.failure) = (false, Some(failure));
+        kind.is_idle = false;
+        kind.failure = Some(failure);
     }
 
     /// Age of the oldest change that may not be copied yet.

@@ -73,7 +73,8 @@ pub async fn run(flags: MirrorFlags) -> anyhow::Result<ExitCode> {
         progress: progress.clone(),
         interruptions: interruptions.subscribe(),
     };
-    let (mut ends, mut terminated) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut ends = signal(SignalKind::interrupt())?;
+    let mut terminated = signal(SignalKind::terminate())?;
     let mut start = Start { directory: &directory, shared, tasks: JoinSet::new() };
     domains::each(&registries, fence.clone(), targets, &mut start).await?;
     let state = || State {

@@ -104,7 +104,9 @@ mod tests {
     #[test]
     fn a_node_is_copied_from_its_home() {
         use Membership::{Absent, Alive, Failed};
-        let (usual, consul, lictor) = (Rule::BothWays, Rule::From(Side::Consul), Rule::From(Side::Lictor));
+        let usual = Rule::BothWays;
+        let consul = Rule::From(Side::Consul);
+        let lictor = Rule::From(Side::Lictor);
         for (in_consul, here, both, one_way) in [
             (Absent, Absent, usual, usual),
             (Alive, Absent, consul, consul),

@@ -114,7 +114,8 @@ impl Domain for Catalog {
     }
 
     fn standing(&self, seen: &Pair<Items>, side: Side, name: &str) -> Standing {
-        let (members, check) = (homes::members(seen, node_of(name)), member_check(node_of(name)));
+        let members = homes::members(seen, node_of(name));
+        let check = member_check(node_of(name));
         match (members[side], members[side.other()]) {
             (Membership::Alive | Membership::Failed, _) if name == check => Standing::Maintained,
             (Membership::Absent, _) if seen[side].contains_key(&check) => Standing::Copy,
@@ -157,7 +158,8 @@ pub async fn mirrored_members(registry: &Registry) -> anyhow::Result<Vec<String>
 
 /// The items of a node.
 fn items(row: Row, release: (u32, u32)) -> Vec<(String, Item)> {
-    let (services, checks) = (row.services.unwrap_or_default(), row.checks.unwrap_or_default());
+    let services = row.services.unwrap_or_default();
+    let checks = row.checks.unwrap_or_default();
     let is_server = services.iter().any(|service| text(service, "ID") == SERVER_SERVICE);
     if is_server && services.len() == 1 {
         return Vec::new();
@@ -202,7 +204,8 @@ fn service_item(service: &Map<String, Value>, release: (u32, u32)) -> Item {
     }
     if let Some(ports) = service.get("Ports").filter(|ports| release >= PORTS_SINCE && ports.get(0).is_some()) {
         // Consul refuses both together.
-        (content["Ports"], content["Port"]) = (ports.clone(), Value::Null);
+        content["Ports"] = ports.clone();
+        content["Port"] = Value::Null;
     }
     Item::new(&content)
 }

@@ -47,7 +47,8 @@ pub(super) async fn take_over(
     let pool: HashMap<&str, bool> =
         pool.iter().map(|member| (member.name.as_str(), member.status() == "alive")).collect();
     for node in doubtful {
-        let (name, members) = (unescaped(node), members(seen, node));
+        let name = unescaped(node);
+        let members = members(seen, node);
         let is_old = seen.lictor.get(&member_check(node)).is_some_and(|check| check.index < below);
         let is_alive = pool.get(name.as_str()).copied();
         let is_wrong = is_old && is_alive.unwrap_or(false) != (members.lictor == Membership::Alive);
@@ -67,7 +68,8 @@ pub(super) async fn take_over(
 
 /// Whether the node is a member in Lictor's catalog, and that has an effect on what the mirror does next.
 fn is_doubtful(seen: &Pair<Items>, node: &str, targets: &[Side]) -> bool {
-    let (members, check) = (members(seen, node), member_check(node));
+    let members = members(seen, node);
+    let check = member_check(node);
     let digests = Pair::each(|side| seen[side].get(&check).map(|check| check.digest));
     let is_written = targets.contains(&Side::Consul) && digests.consul != digests.lictor;
     members.lictor != Membership::Absent && (members.consul == Membership::Alive || is_written)

@@ -132,7 +132,8 @@ mod tests {
 
     #[test]
     fn a_registry_without_epochs_is_trusted() {
-        let (without, with) = (history(&[], 0, 20), history(&[1], 0, 20));
+        let without = history(&[], 0, 20);
+        let with = history(&[1], 0, 20);
         assert!(is_uninterrupted(None, None) && is_uninterrupted(position(&with), None));
         assert!(is_uninterrupted(position(&without), Some(&without)));
         assert!(!is_uninterrupted(position(&without), Some(&with)));

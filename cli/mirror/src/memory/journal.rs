@@ -73,7 +73,8 @@ impl Journal {
         };
         let file = durable_files::options().append(true).create(true).open(path);
         let file = file.with_context(|| format!("cannot open {path:?}"))?;
-        let (origins, items) = (Origins::default(), Memories::new());
+        let origins = Origins::default();
+        let items = Memories::new();
         let mut journal =
             Self { path: path.into(), file, origins, items, lines: 0, unwritten: Vec::new(), is_replaced: false };
         let whole = text.rfind('\n').map_or(0, |end| end + 1);
@@ -127,7 +128,9 @@ impl Journal {
     /// # Errors
     /// The file cannot be written. The next [`Journal::write`] tries again.
     pub fn replace(&mut self, origins: Origins, items: Memories) -> anyhow::Result<()> {
-        (self.origins, self.items, self.is_replaced) = (origins, items, true);
+        self.origins = origins;
+        self.items = items;
+        self.is_replaced = true;
         self.write()
     }
 
@@ -200,7 +203,8 @@ impl Journal {
         let failed = || format!("cannot rewrite {:?}", self.path);
         durable_files::replace_with(&self.path, write).with_context(failed)?;
         self.file = durable_files::options().append(true).open(&self.path).with_context(failed)?;
-        (self.lines, self.is_replaced) = (self.items.len() + 1, false);
+        self.lines = self.items.len() + 1;
+        self.is_replaced = false;
         Ok(())
     }
 }

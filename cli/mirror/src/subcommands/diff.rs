@@ -103,7 +103,8 @@ fn difference(kind: &'static str, name: &str, both: &Both<'_>) -> Option<Differe
 
 /// The fields that differ, with the values of both registries.
 fn fields(consul: &Item, lictor: &Item) -> Map<String, Value> {
-    let (consul, lictor) = (consul.fields(), lictor.fields());
+    let consul = consul.fields();
+    let lictor = lictor.fields();
     let names = consul.keys().chain(lictor.keys().filter(|name| !consul.contains_key(*name)));
     let value = |fields: &Map<String, Value>, name: &str| fields.get(name).cloned().unwrap_or_default();
     let pair = |name: &String| serde_json::json!({"Consul": value(&consul, name), "Lictor": value(&lictor, name)});
@@ -136,7 +137,8 @@ mod tests {
 
     #[test]
     fn differences_are_named() {
-        let (old, new) = (Item::new(&json!({"Port": 80, "Service": "web"})), Item::new(&json!({"Port": 81})));
+        let old = Item::new(&json!({"Port": 80, "Service": "web"}));
+        let new = Item::new(&json!({"Port": 81}));
         for (consul, lictor, expected) in [
             (Some(&old), Some(&old), None),
             (Some(&old), None, Some("exists missing")),

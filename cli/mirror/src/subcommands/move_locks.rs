@@ -123,7 +123,8 @@ async fn wait_for(registry: &Registry, key: &str, exists: bool) -> anyhow::Resul
 
 /// Acquires the lock when it is free. Returns the key as it was before; `None` if it did not exist.
 async fn acquire(registry: &Registry, session: &str, key: &str, copy: &Item) -> anyhow::Result<Option<Entry>> {
-    let (query, mut is_announced) = (path(key), false);
+    let query = path(key);
+    let mut is_announced = false;
     loop {
         let index = registry.changed(query.as_str(), 0).await?;
         let row = read(registry, key).await?;

@@ -91,7 +91,8 @@ async fn read(registry: &Registry) -> anyhow::Result<Status> {
     // The order matters. The mirror reports a host or a lock until the registry shows it, and the history reveals a restore
     // between the reads.
     let state = node::state(registry).await?.unwrap_or_default();
-    let (mut hosts, mut locks) = (catalog::mirrored_members(registry).await?, locks(registry).await?);
+    let mut hosts = catalog::mirrored_members(registry).await?;
+    let mut locks = locks(registry).await?;
     let history = registry.history().await?;
     let compared = match &state.comparison {
         Comparison::Unknown => false,
