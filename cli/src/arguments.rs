@@ -273,12 +273,14 @@ fn without_ids(text: &str) -> String {
 fn called(words: &[OsString], line: &clap::Command) -> (String, u8) {
     let program = words.first().and_then(|path| Path::new(path).file_name()).map(OsStr::to_string_lossy);
     let mut called = program.unwrap_or("lictor".into()).into_owned();
-    let (mut command, mut code) = (line, NO_SUCH_COMMAND);
+    let mut command = line;
+    let mut code = NO_SUCH_COMMAND;
     for word in words.iter().skip(1) {
         let Some(found) = command.find_subcommand(word) else { break };
         called.push(' ');
         called.push_str(found.get_name());
-        (command, code) = (found, 1);
+        command = found;
+        code = 1;
     }
     (called, code)
 }

@@ -76,9 +76,11 @@ impl Deref for Selector {
 /// Translates a command line. The first word is the name under which the program was started.
 pub fn translated(words: impl IntoIterator<Item = OsString>, line: &Command) -> Vec<OsString> {
     let mut words = with_other_names(words.into_iter().collect());
-    let (mut command, mut depth) = (line, 1);
+    let mut command = line;
+    let mut depth = 1;
     while let Some(found) = words.get(depth).and_then(|word| command.find_subcommand(word)) {
-        (command, depth) = (found, depth + 1);
+        command = found;
+        depth += 1;
     }
     let arguments = words.split_off(depth.min(words.len()));
     words.extend(translated_arguments(&arguments, command));
@@ -104,7 +106,9 @@ fn with_other_names(mut words: Vec<OsString>) -> Vec<OsString> {
 /// Translates the words after the name of `command`.
 fn translated_arguments(words: &[OsString], command: &Command) -> Vec<OsString> {
     let runs_program = command.get_positionals().any(Arg::is_trailing_var_arg_set);
-    let (mut translated, mut positionals, mut next) = (Vec::new(), 0, 0);
+    let mut translated = Vec::new();
+    let mut positionals = 0;
+    let mut next = 0;
     while let Some(word) = words.get(next) {
         next += 1;
         if word == "--" {

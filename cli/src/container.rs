@@ -110,7 +110,8 @@ impl Image {
             Some(text) => text.parse::<u32>().with_context(|| format!("{name}: invalid number {text:?}")),
             None => Ok(UNPRIVILEGED_ID),
         };
-        let (user, group) = (id("CONSUL_UID", self.user.as_deref())?, id("CONSUL_GID", self.group.as_deref())?);
+        let user = id("CONSUL_UID", self.user.as_deref())?;
+        let group = id("CONSUL_GID", self.group.as_deref())?;
         for directory in [&self.data, &self.config] {
             if fs::metadata(directory).is_ok_and(|found| found.uid() != user) {
                 // Fails on a read-only mount, which can still be used. The agent reports a directory that cannot.

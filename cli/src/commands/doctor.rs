@@ -49,7 +49,8 @@ pub struct DoctorFlags {
 /// # Errors
 /// The request fails.
 pub async fn run(flags: DoctorFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let (agent, end) = (target::agent(&flags.http)?, Instant::now() + PATIENCE);
+    let agent = target::agent(&flags.http)?;
+    let end = Instant::now() + PATIENCE;
     let query = Query::new("/v1/lictor/doctor").maybe("dc", flags.http.datacenter.as_deref());
     let diagnosis = loop {
         let found: Diagnosis = match agent.get(query.as_str()).await {

@@ -137,8 +137,8 @@ fn table(drains: &[(Drain, Value)]) -> String {
     let any = |name: &str| if name.is_empty() { "any".to_owned() } else { name.to_owned() };
     let row = |(drain, _): &(Drain, Value)| {
         let effect = drain.weight.map_or("no traffic".into(), |weight| format!("weight {weight}"));
-        let (until, instances) =
-            (format!("{} ({})", drain.until, relative(&drain.until)), drain.instance_count.to_string());
+        let until = format!("{} ({})", drain.until, relative(&drain.until));
+        let instances = drain.instance_count.to_string();
         let fields = [
             &drain.service,
             &any(&drain.node),
@@ -159,7 +159,8 @@ fn table(drains: &[(Drain, Value)]) -> String {
 /// # Errors
 /// A flag is missing, the drain is refused, a request fails, or `out` cannot be written to.
 pub async fn drain(flags: DrainFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let (agent, selectors) = (target::agent(&flags.http)?, &flags.selectors);
+    let agent = target::agent(&flags.http)?;
+    let selectors = &flags.selectors;
     if !flags.list {
         let query = selectors.query(&flags.http)?.maybe("for", flags.duration.as_deref());
         let Some(reason) = &flags.reason else { bail!("-reason is missing: say why, for those who find the drain") };

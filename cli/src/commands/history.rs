@@ -80,7 +80,8 @@ struct Event {
 /// # Errors
 /// The first request fails, a later one is refused, or `out` cannot be written to.
 pub async fn run(flags: HistoryFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let (agent, is_json) = (target::agent(&flags.http)?, flags.format.is_json());
+    let agent = target::agent(&flags.http)?;
+    let is_json = flags.format.is_json();
     let query = Query::new("/v1/lictor/history/events").maybe("service", flags.service.as_deref());
     let query = query.maybe("node", flags.node.as_deref()).each("kind", &flags.kind).read(&flags.http);
     let limit = flags.limit.unwrap_or(if flags.since.is_some() { 0 } else { 50 });
@@ -118,7 +119,8 @@ async fn follow(
                     warn(&format!("Some events have expired unseen. {}", page.beginning()));
                 }
                 print(&page.entries, is_json, out)?;
-                (index, is_failing) = (page.index, false);
+                index = page.index;
+                is_failing = false;
             }
             Err(error) if is_temporary(&error) => {
                 if !std::mem::replace(&mut is_failing, true) {

@@ -52,7 +52,8 @@ pub struct ForceLeaveFlags {
 /// No address can be joined. The message has a line for each.
 pub async fn join(flags: JoinFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let agent = target::agent(&flags.http)?;
-    let (mut joined, mut errors) = (0, Vec::new());
+    let mut joined = 0;
+    let mut errors = Vec::new();
     for address in &flags.addresses {
         let query = Query::of("/v1/agent/join", address).maybe("wan", flags.wan.then_some("1"));
         match agent.put(query.as_str(), "").await {

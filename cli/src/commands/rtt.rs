@@ -132,7 +132,8 @@ async fn wan(agent: &Agent, nodes: &[String]) -> anyhow::Result<Vec<Entry>> {
 /// The round-trip time in seconds between two nodes of the same segment.
 fn between(entries: &[Entry], one: &str, two: &str) -> anyhow::Result<f64> {
     let of = |name: &str| entries.iter().filter(|entry| entry.node == name).collect::<Vec<_>>();
-    let (first, second) = (of(one), of(two));
+    let first = of(one);
+    let second = of(two);
     for (name, found) in [(one, &first), (two, &second)] {
         if found.is_empty() {
             bail!("Could not find a coordinate for node {name:?}");

@@ -63,7 +63,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join(name);
         std::fs::write(&file, text).unwrap();
-        let (mut out, mut warnings) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut warnings = Vec::new();
         let flags = ValidateFlags { config_format: format.map(String::from), quiet, paths: vec![file] };
         run(flags, &mut out, &mut warnings).map_err(|error| format!("{error:#}"))?;
         out.extend(warnings);

@@ -52,7 +52,8 @@ pub async fn run(flags: WhyFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
     if let Some(datacenter) = &flags.http.datacenter {
         bail!("-datacenter: name it as DNS clients do, such as NAME.service.{datacenter}.consul");
     }
-    let (agent, query) = (target::agent(&flags.http)?, Query::of("/v1/lictor/why", &flags.name));
+    let agent = target::agent(&flags.http)?;
+    let query = Query::of("/v1/lictor/why", &flags.name);
     let why: WhyRow = agent.get(query.as_str()).await.map_err(|error| explain(error, "cannot explain lookups"))?;
     let text = if flags.format.is_json() { format::json(&why)? } else { text(&why) };
     // A closed output must not turn the exit code into success.
@@ -86,7 +87,8 @@ fn text(why: &WhyRow) -> String {
     instances.sort_by_key(|instance| (!instance.served, !instance.reasons.is_empty()));
     for (place, instance) in instances.into_iter().enumerate() {
         lines.extend((place == 0 || !instance.reasons.is_empty()).then(String::new));
-        let (state, address) = (if instance.served { "served    " } else { "NOT SERVED" }, &instance.address);
+        let state = if instance.served { "served    " } else { "NOT SERVED" };
+        let address = &instance.address;
         let host = if address.contains(':') { format!("[{address}]") } else { address.clone() };
         lines.push(format!("{state}  {} on {}, {host}:{}", instance.id, instance.node, instance.port));
         lines.extend(instance.reasons.iter().flat_map(|reason| describe(reason, "    ")));

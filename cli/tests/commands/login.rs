@@ -9,7 +9,8 @@ const SILENCE: CommandOutput = CommandOutput { code: 0, out: String::new(), err:
 #[test]
 fn a_login_puts_the_secret_into_a_file_of_ones_own() {
     let directory = tempfile::tempdir().unwrap();
-    let (bearer, sink) = (directory.path().join("jwt"), directory.path().join("token"));
+    let bearer = directory.path().join("jwt");
+    let sink = directory.path().join("token");
     fs::write(&bearer, "header.claims.signature\n").unwrap();
     let agent =
         MockAgent::new(&[("/v1/acl/login", r#"{"AccessorID":"a","SecretID":"secret-1"}"#), ("/v1/acl/logout", "")]);
@@ -68,7 +69,8 @@ fn invalid_options_fail_before_a_token_is_created() {
 #[test]
 fn a_refused_login_says_why_that_can_be_and_leaves_the_file() {
     let directory = tempfile::tempdir().unwrap();
-    let (bearer, sink) = (directory.path().join("jwt"), directory.path().join("token"));
+    let bearer = directory.path().join("jwt");
+    let sink = directory.path().join("token");
     fs::write(&bearer, "header.claims.signature").unwrap();
     fs::write(&sink, "old").unwrap();
     let agent = MockAgent::answering(|_| reply("403 Forbidden", "Permission denied"));

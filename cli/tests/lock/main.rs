@@ -130,7 +130,8 @@ fn lines(path: &Path) -> Vec<String> {
 
 /// The maximum number of concurrent holders: each writes `+` at its start and `-` at its end.
 fn most_at_once(path: &Path) -> usize {
-    let (mut now, mut most) = (0_usize, 0);
+    let mut now = 0_usize;
+    let mut most = 0;
     for line in lines(path) {
         now = if line == "+" { now + 1 } else { now - 1 };
         most = most.max(now);

@@ -59,7 +59,8 @@ fn content(state: &State, topic: &Topic) -> String {
     match topic {
         Topic::Service(key) => format!("{:?}", state.instances(key.as_str()).collect::<Vec<_>>()),
         Topic::Node(key) => {
-            let (services, checks) = (state.node_services(key.as_str()), state.node_checks(key.as_str()));
+            let services = state.node_services(key.as_str());
+            let checks = state.node_checks(key.as_str());
             format!("{:?}{:?}{:?}", state.node(key.as_str()), services.collect::<Vec<_>>(), checks.collect::<Vec<_>>())
         }
         _ => unreachable!("only services and nodes are copied"),
@@ -118,9 +119,11 @@ async fn size_of_the_registry_decides_in_auto_mode() {
     assert!(host.reader.load().covers(&service("s9")));
     let reader = host.reader.clone();
     let client = tokio::spawn(async move {
-        let (waiting, mut last) = (reader.wait_for(&service("s8")), Index(0));
+        let waiting = reader.wait_for(&service("s8"));
+        let mut last = Index(0);
         loop {
-            let (next, state) = (waiting.next(), reader.load_full());
+            let next = waiting.next();
+            let state = reader.load_full();
             let index = state.index_of(&service("s8"));
             assert!(index >= last && state.instances("s8").count() > 300, "a gap in the answers");
             last = index;
@@ -203,7 +206,8 @@ async fn subscribe_to_node(
     name: &str,
     incremental_nodes: bool,
 ) -> BoxStream<'static, Result<SubscribeEvent, String>> {
-    let (node, datacenter) = ("host".into(), "dc1".into());
+    let node = "host".into();
+    let datacenter = "dc1".into();
     let begin = WatchRequest { node, datacenter, protocol_version: PROTOCOL_VERSION, ..WatchRequest::default() };
     let subscribe = Subscription::new(&Topic::Node(Key::new(name)), Index(0)).into_iter().collect();
     let first = SubscribeRequest { begin: Some(begin), subscribe, incremental_nodes, ..SubscribeRequest::default() };
@@ -236,13 +240,16 @@ async fn only_changed_rows_of_a_node_are_sent() {
 
 #[tokio::test]
 async fn node_and_common_tables_may_be_larger_than_a_message() {
-    let (log, text) = (Log::new(&[1]), "x".repeat(16 << 10));
-    let (server, rows) = (Server::start(&log, RING).await, MAX_MESSAGE_BYTES / text.len() + 1);
+    let log = Log::new(&[1]);
+    let text = "x".repeat(16 << 10);
+    let server = Server::start(&log, RING).await;
+    let rows = MAX_MESSAGE_BYTES / text.len() + 1;
     for number in 0..rows {
         let node = Node { name: "n".into(), ..Node::default() };
         let checks = vec![Check { id: format!("c{number}").into(), output: text.as_str().into(), ..Check::default() }];
         server.write(Command::Register(Box::new(Registration { node, checks, ..Registration::default() })));
-        let (id, name) = (format!("{number:032}").parse().unwrap(), format!("{number}{text}").into());
+        let id = format!("{number:032}").parse().unwrap();
+        let name = format!("{number}{text}").into();
         let query = PreparedQuery { id, name, ..PreparedQuery::default() };
         server.write(Command::Query(QueryCommand::Create(Box::new(query))));
     }
@@ -275,7 +282,8 @@ fn assert_follows(topic: &Topic, last: &mut (Index, String), now: (Index, String
 }
 
 async fn watch(reader: Reader, topic: Topic) {
-    let (waiting, mut last) = (reader.wait_for(&topic), Default::default());
+    let waiting = reader.wait_for(&topic);
+    let mut last = Default::default();
     loop {
         let next = waiting.next();
         assert_follows(&topic, &mut last, ask(&reader, &topic).await);
@@ -291,7 +299,8 @@ async fn any_interleaving(steps: Vec<Step>, limits: CopyLimits) {
     servers.iter().for_each(|server| _ = server.store.apply_to(first));
     let host = Host::with_limits(&servers.iter().collect::<Vec<_>>(), used(), limits);
     let model = Store::new(&log, RING);
-    let (mut answers, mut observers) = (BTreeMap::new(), Vec::new());
+    let mut answers = BTreeMap::new();
+    let mut observers = Vec::new();
     for step in steps {
         match step {
             Step::Servers(event) => happen(&log, &mut servers, event).await,

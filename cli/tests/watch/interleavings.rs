@@ -110,7 +110,8 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// The same commands in every case: the test varies only their order of delivery.
 fn command(number: u64) -> Command {
-    let (node, status) = (format!("n{}", number * 7 % 5), Status::ALL[usize::try_from(number % 3).unwrap()]);
+    let node = format!("n{}", number * 7 % 5);
+    let status = Status::ALL[usize::try_from(number % 3).unwrap()];
     match number % 6 {
         5 => Command::Deregister(Deregistration::Node(node.as_str().into())),
         4 => Command::Deregister(Deregistration::Service(node.as_str().into(), "web".into())),
@@ -119,7 +120,8 @@ fn command(number: u64) -> Command {
 }
 
 async fn any_order(steps: Vec<Step>, ring: usize) {
-    let (log, tasks) = (Log::new(&IDS), Tasks::new());
+    let log = Log::new(&IDS);
+    let tasks = Tasks::new();
     let mut last = Index(0);
     let stores = IDS.map(|_| Store::new(&log, ring));
     let services = stores.each_ref().map(|store| store.service(&tasks));

@@ -176,7 +176,8 @@ async fn another_server_is_followed_when_one_goes_and_nothing_is_lost() {
 #[tokio::test]
 async fn lagging_server_never_replaces_newer_state() {
     let log = Log::new(&[1, 2]);
-    let (ahead, behind) = (Server::start(&log, RING).await, Server::start(&log, RING).await);
+    let ahead = Server::start(&log, RING).await;
+    let behind = Server::start(&log, RING).await;
     for n in 0..20 {
         ahead.write(register(&format!("n{n}"), "web", Status::Passing));
     }
@@ -200,14 +201,16 @@ async fn lagging_server_never_replaces_newer_state() {
 #[tokio::test]
 async fn writes_go_to_the_leader_and_are_seen_at_once() {
     let log = Log::new(&[1, 2]);
-    let (leader, other) = (Server::start(&log, RING).await, Server::start(&log, RING).await);
+    let leader = Server::start(&log, RING).await;
+    let other = Server::start(&log, RING).await;
     log.lead(Some(&leader));
     let host = Host::start(&[&other, &leader]);
     for n in 0..20 {
         let name = format!("n{n}");
         let nobody = Credential::none();
         let writing = host.backend.write(register(&name, "web", Status::Passing), &nobody);
-        let (store, log_end) = (other.store.clone(), Index(n + 1));
+        let store = other.store.clone();
+        let log_end = Index(n + 1);
         // The follower applies the write slightly later than the leader.
         let replicate = async { until("replicated", || store.apply_to(log_end).is_some()).await };
         let (written, ()) = tokio::join!(writing, replicate);
@@ -393,7 +396,8 @@ async fn a_server_of_another_datacenter_or_version_refuses() {
         (WatchRequest { protocol_version: 9, ..good.clone() }, "protocol version"),
         (WatchRequest { node: String::new(), ..good.clone() }, "WatchRequest.node"),
     ];
-    let (client, address) = (Client::new(), server.address.to_string());
+    let client = Client::new();
+    let address = server.address.to_string();
     for (request, word) in cases {
         let Err(AskError::Rejected(reason)) = client.watch(&address, request).await else { panic!("{word}: taken") };
         assert!(reason.contains(word), "{reason}");
@@ -406,7 +410,8 @@ async fn watch_stream_at_another_server_prevents_failure() {
     use lictor_server::leader::watch_streams::WatchStreamMonitor;
 
     let log = Log::new(&[1, 2]);
-    let (leader, other) = (Server::start(&log, RING).await, Server::start(&log, RING).await);
+    let leader = Server::start(&log, RING).await;
+    let other = Server::start(&log, RING).await;
     let host = Host::start(&[&other]);
     until("it follows", || !other.watchers.is_empty()).await;
     let stream_monitor = WatchStreamMonitor::new(leader.watchers.clone(), lictor_proto::client::Client::new());

@@ -122,7 +122,8 @@ impl Store {
             self.reader.clone(),
             tasks,
         );
-        let (reader, fanout) = (self.reader.clone(), self.fanout.clone());
+        let reader = self.reader.clone();
+        let fanout = self.fanout.clone();
         let datacenters = Datacenters::new(None, RemoteDatacenterClient::new(Arc::default(), None), tasks);
         let own = LocalServer {
             executor: executor.clone(),
@@ -131,7 +132,8 @@ impl Store {
             timeouts: Timeouts::default(),
         };
         let backend = Arc::new(server_backend(own, Client::new(), reader.clone(), tasks));
-        let (cluster, interface) = (OwnCluster::default(), self.interface.clone());
+        let cluster = OwnCluster::default();
+        let interface = self.interface.clone();
         let parts = ServerParts { executor, backend, cluster, enrollment: None, interface, reader, fanout, pool: None };
         RegistryService::new(parts, "dc1", tasks)
     }
@@ -147,7 +149,8 @@ impl Store {
     pub fn show_to(&self, index: Index) -> Option<Outcome> {
         let mut applied = self.applied();
         let commands = self.log.commands.lock().unwrap();
-        let (mut touched, mut outcome) = (std::collections::HashSet::new(), None);
+        let mut touched = std::collections::HashSet::new();
+        let mut outcome = None;
         while applied.state.index() < index {
             let at = applied.state.index().0;
             let Some(command) = commands.get(usize::try_from(at).unwrap()) else { break };
@@ -245,7 +248,8 @@ impl Server {
 
     /// Restarts a server with its state, on the same port.
     pub async fn restart(store: Arc<Store>) -> Self {
-        let (tasks, address) = (Tasks::new(), store.port.address);
+        let tasks = Tasks::new();
+        let address = store.port.address;
         let listener = TcpListener::bind(address).await.unwrap();
         let service = store.service(&tasks);
         let watchers = service.watchers();

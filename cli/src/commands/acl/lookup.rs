@@ -47,7 +47,8 @@ pub async fn id(asked: &AclClient, kind: &Kind, beginning: &str) -> anyhow::Resu
         ("policy", "global-management") => return Ok(MANAGEMENT_POLICY.to_string()),
         _ => {}
     }
-    let (noun, shown) = (kind.noun, self::beginning(beginning));
+    let noun = kind.noun;
+    let shown = self::beginning(beginning);
     if beginning.is_empty() {
         bail!("the ID of the {noun} is empty");
     }

@@ -71,7 +71,8 @@ impl Lines {
     }
 
     fn line(mut self, label: &str, value: &str) -> Self {
-        let (label, width) = (format!("{label}:"), self.width);
+        let label = format!("{label}:");
+        let width = self.width;
         // Writing to a `String` does not fail.
         let _ = writeln!(self.text, "{}", format!("{}{label:width$}{value}", self.indent).trim_end());
         self
@@ -110,7 +111,8 @@ impl Lines {
             format!("{} (Datacenter: {})", plain(&identity["NodeName"]), plain(&identity["Datacenter"]))
         };
         let templated = |policy: &Value| {
-            let (name, datacenters) = (plain(&policy["TemplateVariables"]["Name"]), plain(&policy["Datacenters"]));
+            let name = plain(&policy["TemplateVariables"]["Name"]);
+            let datacenters = plain(&policy["Datacenters"]);
             let name = if name.is_empty() { name } else { format!("Name: {name}, ") };
             let datacenters = if datacenters.is_empty() { "all".into() } else { datacenters };
             format!("{} ({name}Datacenters: {datacenters})", plain(&policy["TemplateName"]))

@@ -75,10 +75,11 @@ impl ChangeFlags {
     /// # Errors
     /// As [`TemplateFlags::given`].
     pub fn given(&self) -> anyhow::Result<(GrantList, bool)> {
-        let (template, file) = (self.replace_templated_policy.as_deref(), self.replace_templated_policy_file.as_ref());
+        let template = self.replace_templated_policy.as_deref();
+        let file = self.replace_templated_policy_file.as_ref();
         let replaces = template.is_some() || file.is_some();
-        let (template, file) =
-            (template.or(self.append_templated_policy.as_deref()), file.or(self.append_templated_policy_file.as_ref()));
+        let template = template.or(self.append_templated_policy.as_deref());
+        let file = file.or(self.append_templated_policy_file.as_ref());
         Ok((given(template, self.var.as_deref(), file)?, replaces))
     }
 }
@@ -100,7 +101,8 @@ fn policy(template: &str, name: &str) -> Value {
 /// Parses HCL or JSON. A template may occur several times.
 fn in_file(text: &str) -> anyhow::Result<Vec<Value>> {
     let read = |document: &Value| -> Result<Vec<Value>, DefinitionError> {
-        let (mut fields, mut policies) = (Fields::of(document, Strictness::File)?, Vec::new());
+        let mut fields = Fields::of(document, Strictness::File)?;
+        let mut policies = Vec::new();
         for (template, blocks) in fields.blocks("templatedpolicy")?.iter().filter_map(Value::as_object).flatten() {
             for block in blocks.as_array().map_or(std::slice::from_ref(blocks), Vec::as_slice) {
                 let mut variables = Fields::of(block, Strictness::File)?;

@@ -100,7 +100,8 @@ impl Builder {
     }
 
     fn line(&mut self, source_location: &SourceLocation) -> Line {
-        let (system_name, filename) = (self.text(&source_location.symbol), self.text(&source_location.file));
+        let system_name = self.text(&source_location.symbol);
+        let filename = self.text(&source_location.file);
         let next = number(self.functions.len() + 1);
         let function_id = *self.functions.entry((system_name, filename)).or_insert(next);
         if function_id == next {

@@ -154,7 +154,8 @@ impl Collector {
             Err(status) => {
                 SPANS.add(1, count);
                 if !mem::replace(&mut self.lost, true) {
-                    let (code, reason) = (status.code(), status.message());
+                    let code = status.code();
+                    let reason = status.message();
                     tracing::warn!(
                         ?code,
                         reason,

@@ -122,7 +122,8 @@ pub async fn run(mut flags: DebugFlags, out: &mut impl io::Write) -> anyhow::Res
         let path = question.path(&flags.http) + ending;
         captures.contains(&capture).then(|| bundle.begin(capture, path, question.file)).transpose()
     };
-    let (mut logs, mut metrics) = (begin(LOGS, "", Capture::Logs)?, begin(METRICS, "", Capture::Metrics)?);
+    let mut logs = begin(LOGS, "", Capture::Logs)?;
+    let mut metrics = begin(METRICS, "", Capture::Metrics)?;
     // Agents accept whole seconds, up to a maximum.
     let span = Duration::from_secs(flags.duration.as_secs().clamp(1, PROFILE_MAX_SECONDS));
     let mut profile = begin(PROFILE, &format!("?seconds={}", span.as_secs()), Capture::Pprof)?;

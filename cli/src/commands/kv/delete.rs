@@ -78,7 +78,8 @@ pub async fn run(flags: DeleteFlags, out: &mut impl io::Write) -> anyhow::Result
 }
 
 async fn purge(flags: &DeleteFlags, key: &str, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let (agent, query) = (target::agent(&flags.http)?, key_path("keys", key, flags.recurse).in_datacenter(&flags.http));
+    let agent = target::agent(&flags.http)?;
+    let query = key_path("keys", key, flags.recurse).in_datacenter(&flags.http);
     // A mistyped name must not pass for a removed secret. Without the permission to look, the purge goes ahead in silence.
     let present = if flags.recurse { path(key).pair("keys", "").pair("separator", "/") } else { path(key) };
     let is_absent = agent.find(present.in_datacenter(&flags.http).as_str()).await.is_ok_and(|answer| !answer.found);

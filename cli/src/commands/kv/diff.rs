@@ -102,7 +102,8 @@ fn print(difference: &Difference, indexes: [u64; 2], out: &mut impl io::Write) -
         writeln!(out, "{sign} {} (index {index}{state})", one_line(&difference.key))?;
     }
     let [before, after] = sides.map(|side| side.as_ref().map_or(Ok(Vec::new()), Entry::value));
-    let (before, after) = (before?, after?);
+    let before = before?;
+    let after = after?;
     let (Ok(before), Ok(after)) = (str::from_utf8(&before), str::from_utf8(&after)) else {
         return Ok(writeln!(out, "Binary values of {} and {} bytes", before.len(), after.len())?);
     };

@@ -52,7 +52,10 @@ pub fn read(contents: Vec<u8>) -> anyhow::Result<Vec<Imported>> {
 }
 
 fn entry_of(entry: Map<String, Value>) -> anyhow::Result<Imported> {
-    let (mut key, mut flags, mut encoded, mut namespace) = (String::new(), 0, String::new(), None);
+    let mut key = String::new();
+    let mut flags = 0;
+    let mut encoded = String::new();
+    let mut namespace = None;
     for (name, value) in entry {
         match (name.to_lowercase().as_str(), value) {
             (_, Value::Null) => {}

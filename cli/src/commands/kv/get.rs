@@ -108,7 +108,8 @@ pub async fn run(flags: GetFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
 
 async fn entries_at(agent: &Agent, flags: &GetFlags, at: &str) -> anyhow::Result<Vec<Entry>> {
     let query = key_path("values", &flags.key, flags.recurse).pair("limit", &PAGE_LIMIT.to_string()).read(&flags.http);
-    let (mut found, mut next) = (Vec::new(), query.clone().pair("at", at));
+    let mut found = Vec::new();
+    let mut next = query.clone().pair("at", at);
     loop {
         let page: Page<Entry> = history::page(agent, &next).await?;
         page.omissions().for_each(|sentence| warn(&sentence));

@@ -94,7 +94,8 @@ fn row(change: Change) -> anyhow::Result<Vec<String>> {
         None if change.former_state == "absent" => "-".into(),
         None => format!("({})", change.former_state),
     };
-    let (key, author) = (one_line(&change.key), one_line(&change.author.to_string()));
+    let key = one_line(&change.key);
+    let author = one_line(&change.author.to_string());
     Ok(vec![change.at.index.to_string(), change.at.seconds(), change.operation, key, former, author])
 }
 

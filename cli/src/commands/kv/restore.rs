@@ -70,7 +70,9 @@ pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Resul
     let index = post(&agent, &first).await?.index;
     let query =
         query.pair("to", &index.to_string()).pair("limit", PAGE_KEYS).maybe("dry-run", flags.dry_run.then_some(""));
-    let (mut after, mut written, mut skipped) = (String::new(), 0, 0);
+    let mut after = String::new();
+    let mut written = 0;
+    let mut skipped = 0;
     loop {
         let page = post(&agent, &query.clone().pair("after", &after)).await;
         let page =

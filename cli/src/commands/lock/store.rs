@@ -80,7 +80,8 @@ pub async fn watch(
     retries: u32,
     mut look: impl AsyncFnMut(u64) -> anyhow::Result<Result<u64, &'static str>>,
 ) -> String {
-    let (mut index, mut failures) = (0, 0);
+    let mut index = 0;
+    let mut failures = 0;
     loop {
         match look(index).await {
             Ok(Ok(next)) => (index, failures) = (next, 0),

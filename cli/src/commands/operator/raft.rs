@@ -93,7 +93,8 @@ async fn list(flags: &ListFlags, out: &mut impl io::Write) -> anyhow::Result<Exi
         let state = if server.leader { "leader" } else { "follower" };
         let behind = newest.filter(|_| !server.leader).map(|newest| newest.saturating_sub(server.last_index));
         let behind = behind.map_or("-".into(), |count| format!("{count} commit{}", if count == 1 { "" } else { "s" }));
-        let (voter, index) = (server.voter.to_string(), server.last_index.to_string());
+        let voter = server.voter.to_string();
+        let index = server.last_index.to_string();
         vec![server.node, server.id, server.address, state.into(), voter, server.protocol_version, index, behind]
     });
     let header = ["Node", "ID", "Address", "State", "Voter", "RaftProtocol", "Commit Index", "Trails Leader By"];

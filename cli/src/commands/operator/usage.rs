@@ -55,7 +55,8 @@ struct Usage {
 /// Prints the numbers.
 pub async fn run(command: UsageCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let UsageCommand::Instances(flags) = command;
-    let (agent, failed) = (target::agent(&flags.http)?, "Error fetching usage information");
+    let agent = target::agent(&flags.http)?;
+    let failed = "Error fetching usage information";
     let mut queries = vec![Query::new(PATH).read(&flags.http)];
     if flags.all_datacenters {
         let names: Vec<String> = agent.get("/v1/catalog/datacenters").await.context(failed)?;

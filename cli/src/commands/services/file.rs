@@ -184,7 +184,8 @@ fn unquoted(mut value: Value) -> Value {
 /// single check and `checks` a list; in a file either may be both.
 fn body(written: &Value) -> Value {
     let Value::Object(fields) = written else { return written.clone() };
-    let (mut body, mut checks) = (Map::new(), Vec::new());
+    let mut body = Map::new();
+    let mut checks = Vec::new();
     for (key, value) in fields {
         match (fold(key).as_str(), value) {
             ("check" | "checks", Value::Array(several)) => checks.extend(several.iter().cloned()),

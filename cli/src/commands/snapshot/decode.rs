@@ -40,7 +40,8 @@ pub async fn run(flags: &DecodeFlags, out: &mut impl io::Write) -> anyhow::Resul
     let local = flags.source.fetch().await?;
     let unreadable = |error| anyhow!("Error reading snapshot: {} {error}", flags.source);
     let manifest = read(local.path(), |_| {}).map_err(unreadable)?;
-    let (datacenter, mut out) = (manifest.origin().unwrap_or_default(), BufWriter::new(out));
+    let datacenter = manifest.origin().unwrap_or_default();
+    let mut out = BufWriter::new(out);
     let mut written = writeln!(out, "{}", json!({"Type": "SnapshotHeader", "Data": {"LastIndex": manifest.index}}));
     let printed = lictor_archive::read(BufReader::new(File::open(local.path())?), |entry| {
         for record in &entry.records {

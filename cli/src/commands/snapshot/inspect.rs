@@ -103,7 +103,8 @@ impl Tally {
 /// # Errors The file is not a valid snapshot.
 pub async fn run(flags: &InspectFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let local = flags.source.fetch().await?;
-    let (mut kinds, mut keys) = (Tally::default(), Tally::default());
+    let mut kinds = Tally::default();
+    let mut keys = Tally::default();
     let manifest = read(local.path(), |entry| {
         kinds.add(&entry.kind, entry.bytes);
         if let [Record::Key(row)] = &entry.records[..]
@@ -135,7 +136,8 @@ fn prefix(key: &str, depth: usize) -> &str {
 impl Report {
     fn new(manifest: Manifest, stats: Vec<Stats>, keys: Vec<Stats>) -> Self {
         let total = |stats: &[Stats]| stats.iter().map(|stats| stats.sum).sum();
-        let (total_size, total_size_kv) = (total(&stats), total(&keys));
+        let total_size = total(&stats);
+        let total_size_kv = total(&keys);
         let stats_kv = (!keys.is_empty()).then_some(keys);
         let Manifest { id, size, index, term, version, datacenter, .. } = manifest;
         let meta = Meta { id, size, index, term, version, datacenter };
@@ -180,7 +182,8 @@ fn size(bytes: usize) -> String {
         if value < 1024.0 {
             break;
         }
-        (value, unit) = (value / 1024.0, larger);
+        value /= 1024.0;
+        unit = larger;
     }
     let text = format!("{value:.1}");
     format!("{}{unit}", text.strip_suffix(".0").unwrap_or(&text))

@@ -92,10 +92,12 @@ fn make(flags: &CertificateFlags, directory: &Path, out: &mut impl io::Write) ->
         (false, false, false) => bail!("give the purpose of the certificate: -server, -client or -cli"),
         _ => bail!("a certificate has one purpose: give only one of -server, -client and -cli"),
     };
-    let (domain, datacenter) = (part("-domain", &flags.domain)?, part("-dc", &flags.dc)?);
+    let domain = part("-domain", &flags.domain)?;
+    let datacenter = part("-dc", &flags.dc)?;
     let parameters = parameters(flags, purpose, datacenter, domain)?;
     let [usual_ca, usual_key] = files::of_authority(directory, domain);
-    let (ca, ca_key) = (flags.ca.clone().unwrap_or(usual_ca), flags.key.clone().unwrap_or(usual_key));
+    let ca = flags.ca.clone().unwrap_or(usual_ca);
+    let ca_key = flags.key.clone().unwrap_or(usual_key);
     let issuer = issuer(&ca, &ca_key)?;
     let key = KeyPair::generate()?;
     let certificate = parameters.signed_by(&key, &issuer)?;
@@ -156,7 +158,8 @@ pub fn issuer(ca: &Path, key: &Path) -> anyhow::Result<Issuer<'static, KeyPair>>
         let missing = || format!("{}: cannot be read (create a CA with `lictor tls ca create`)", path.display());
         fs::read_to_string(path).with_context(missing)
     };
-    let (ca_text, key_text) = (read(ca)?, read(key)?);
+    let ca_text = read(ca)?;
+    let key_text = read(key)?;
     let key = KeyPair::from_pem(&key_text).with_context(|| format!("{}: contains no private key", key.display()))?;
     let public = key.public_key_raw().to_vec();
     let issuer =
@@ -234,7 +237,8 @@ pub mod tests {
         let file = |name: &str| Source::new("file", path.join(name));
         let mut settings = Settings { verify_server_hostname: true, ..Settings::default() };
         settings.internal_rpc.ca_file = Some(file("consul-agent-ca.pem"));
-        let (certificate, key) = (file("dc1-server-consul-0.pem"), file("dc1-server-consul-0-key.pem"));
+        let certificate = file("dc1-server-consul-0.pem");
+        let key = file("dc1-server-consul-0-key.pem");
         settings.internal_rpc.pair = Some(lictor_net::tls::settings::Pair { certificate, key });
         assert!(Tls::open(&settings).unwrap().secures_rpc());
     }

@@ -71,7 +71,8 @@ fn make(flags: &RenewalFlags, directory: &Path, out: &mut impl io::Write) -> any
     parameters.subject_alt_names.extend(flags.additional_ipaddress.iter().copied().map(SanType::IpAddress));
 
     let [usual_ca, usual_key] = files::of_authority(directory, &node.domain);
-    let (ca, ca_key) = (flags.ca.clone().unwrap_or(usual_ca), flags.key.clone().unwrap_or(usual_key));
+    let ca = flags.ca.clone().unwrap_or(usual_ca);
+    let ca_key = flags.key.clone().unwrap_or(usual_key);
     let renewed = parameters.signed_by(&key, &certificate::issuer(&ca, &ca_key)?)?;
     writeln!(out, "==> Using {} and {}", files::shown(directory, &ca), files::shown(directory, &ca_key))?;
     let [path, _] = files::next(directory, &node.file_stem())?;
@@ -167,12 +168,14 @@ mod tests {
         let names = ["--additional-dnsname=b.example", "--additional-ipaddress=::1", "--node=node-1"];
         create(&[&["--server", "--domain=a.example", "--dc=dc2"], &names[..]].concat(), path).unwrap();
         let file = |name: &str| path.join(name).display().to_string();
-        let (old, key) = (file("dc2-server-a.example-0.pem"), file("dc2-server-a.example-0-key.pem"));
+        let old = file("dc2-server-a.example-0.pem");
+        let key = file("dc2-server-a.example-0-key.pem");
         let flags = [format!("--existingcert={old}"), format!("--existingkey={key}")];
         let more = ["--additional-dnsname=c.example".into(), "--days=1000".into()];
         let said = renewed(&[&flags[..], &more].concat(), path).unwrap();
         assert!(said.ends_with("==> Saved dc2-server-a.example-1.pem\n"), "{said}");
-        let (before, after) = (read(Path::new(&old)), read(&path.join("dc2-server-a.example-1.pem")));
+        let before = read(Path::new(&old));
+        let after = read(&path.join("dc2-server-a.example-1.pem"));
         assert_eq!([&before.0[..], &["DNSName(c.example)".to_owned()]].concat(), after.0);
         assert!(before.1 == after.1 && before.2 < after.2);
         assert!(!path.join("dc2-server-a.example-1-key.pem").exists());

@@ -76,8 +76,8 @@ pub async fn run(flags: ConsumersFlags, out: &mut impl io::Write) -> anyhow::Res
         None if flags.unused => Query::new("/v1/lictor/usage/unused"),
         None => anyhow::bail!("Name a service, or give -unused or -missing"),
     };
-    let (agent, query) =
-        (target::agent(&flags.http)?, query.maybe("since", flags.since.as_deref()).in_datacenter(&flags.http));
+    let agent = target::agent(&flags.http)?;
+    let query = query.maybe("since", flags.since.as_deref()).in_datacenter(&flags.http);
     if flags.format.is_json() {
         write!(out, "{}", format::json(&get::<Value>(&agent, &query).await?)?)?;
         return Ok(ExitCode::SUCCESS);
@@ -137,7 +137,8 @@ fn missing(Missing { coverage, total, names }: Missing) -> Listing {
     let remark = (total > names.len()).then(|| format!("These are the busiest of {total} names"));
     let rows = names.into_iter().map(|own| {
         let interfaces: Vec<_> = own.interfaces.iter().map(|interface| interface.as_str()).collect();
-        let (nodes, similar) = (some(&own.nodes, own.hosts), own.similar.unwrap_or("-".into()));
+        let nodes = some(&own.nodes, own.hosts);
+        let similar = own.similar.unwrap_or("-".into());
         vec![own.name, similar, interfaces.join(", "), rate(own.rate), relative(&own.last_use), nodes]
     });
     Listing {

@@ -63,7 +63,8 @@ pub struct TopFlags {
 pub async fn run(flags: TopFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let is_live = !flags.once && !flags.format.is_json() && io::stdout().is_terminal();
     let query = Query::new("/v1/lictor/usage/top").maybe("limit", flags.limit.as_deref().or(is_live.then_some("5")));
-    let (agent, query) = (target::agent(&flags.http)?, query.in_datacenter(&flags.http));
+    let agent = target::agent(&flags.http)?;
+    let query = query.in_datacenter(&flags.http);
     if flags.format.is_json() {
         write!(out, "{}", format::json(&get::<Value>(&agent, &query).await?)?)?;
         return Ok(ExitCode::SUCCESS);

@@ -127,7 +127,8 @@ pub async fn run(flags: &UpdateFlags, out: &mut impl io::Write) -> anyhow::Resul
     token.retain(|key, _| !NOT_WRITTEN.contains(&key.as_str()));
     row::set(&mut token, "Description", flags.description.as_deref());
 
-    let (added, merge) = (&flags.added, &flags.merge);
+    let added = &flags.added;
+    let merge = &flags.merge;
     let [services, nodes] = flags.identities.given();
     let policies = grants::policies(&asked, &added.append_policy_id, &added.append_policy_name).await?;
     let roles = grants::roles(&asked, &added.append_role_id, &added.append_role_name).await?;
