@@ -48,7 +48,9 @@ pub fn indented(document: &[u8]) -> Result<String, serde_json::Error> {
     serde_json::from_slice::<IgnoredAny>(document)?;
     let document = String::from_utf8_lossy(document);
     let mut text = String::with_capacity(document.len() * 2);
-    let (mut depth, mut in_string, mut is_escaped) = (0, false, false);
+    let mut depth = 0;
+    let mut in_string = false;
+    let mut is_escaped = false;
     let mut characters = document.chars().peekable();
     while let Some(character) = characters.next() {
         if in_string {
