@@ -114,7 +114,8 @@ mod tests {
             (vec!["ABC", "...", "AB", ".."], "abcab"),
             (vec!["AB", ".", "", ".", "AB", "."], "ab"),
         ] {
-            let (mut set, mut taken) = (Hosts::default(), Vec::new());
+            let mut set = Hosts::default();
+            let mut taken = Vec::new();
             for step in &steps {
                 if step.starts_with('.') {
                     taken.extend(step.chars().filter_map(|_| set.next_turn()));

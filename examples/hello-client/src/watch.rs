@@ -82,9 +82,11 @@ pub struct Instances {
 /// its receiver is dropped. `agent` is `HOST:PORT`; the host may be a name.
 pub async fn follow(agent: String, service: String, seen: mpsc::Sender<Seen>) {
     let mut watch = Watch { agent, path: service_path(&service), sender: None, index: 0 };
-    let (mut backoff, mut lost) = (Backoff::default(), false);
+    let mut backoff = Backoff::default();
+    let mut lost = false;
     while !seen.is_closed() {
-        let (started, asked) = (Instant::now(), watch.index);
+        let started = Instant::now();
+        let asked = watch.index;
         let answer = timeout(QUERY_LIMIT, watch.query()).await.unwrap_or(Err(WatchError::TimedOut));
         let (news, pause) = match answer {
             Ok((instances, index)) => {
@@ -97,7 +99,8 @@ pub async fn follow(agent: String, service: String, seen: mpsc::Sender<Seen>) {
             }
             Err(error) => {
                 // With index 0 the agent responds immediately, which shows early that it is back.
-                (watch.sender, watch.index) = (None, 0);
+                watch.sender = None;
+                watch.index = 0;
                 let first = !std::mem::replace(&mut lost, true);
                 (first.then_some(Seen::AgentLost(error)), backoff.pause(rand::random_range(0.5..=1.0)))
             }
@@ -240,7 +243,8 @@ mod tests {
 
     #[test]
     fn the_index_of_the_next_query_and_the_pause_before_it() {
-        let (soon, slow) = (QUERY_INTERVAL_MIN, POLL_INTERVAL);
+        let soon = QUERY_INTERVAL_MIN;
+        let slow = POLL_INTERVAL;
         for (asked, answered, index, pause_at_once, what) in [
             (0, Some(7), 7, soon, "the first answer"),
             (7, Some(8), 8, soon, "a change"),

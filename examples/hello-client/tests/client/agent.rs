@@ -61,7 +61,8 @@ pub struct Agent {
 
 impl Agent {
     pub async fn start(answer: Answer) -> Self {
-        let (port, answer) = (ReservedPort::free(), watch::Sender::new(answer));
+        let port = ReservedPort::free();
+        let answer = watch::Sender::new(answer);
         let mut agent = Self { address: port.address, _port: port, answer, queries: Queries::default(), serving: None };
         agent.start_again().await;
         agent
@@ -85,12 +86,14 @@ impl Agent {
 
     pub async fn start_again(&mut self) {
         let listener = TcpListener::bind(self.address).await.unwrap();
-        let (answer, queries) = (self.answer.clone(), Arc::clone(&self.queries));
+        let answer = self.answer.clone();
+        let queries = Arc::clone(&self.queries);
         self.serving = Some(tokio::spawn(async move {
             let mut connections = JoinSet::new();
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let (answer, queries) = (answer.clone(), Arc::clone(&queries));
+                let answer = answer.clone();
+                let queries = Arc::clone(&queries);
                 let service = service_fn(move |request| respond(request, answer.subscribe(), Arc::clone(&queries)));
                 connections.spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
             }

@@ -158,8 +158,10 @@ async fn hosts_come_and_go_and_are_called_in_turn() {
 #[tokio::test]
 async fn a_host_that_dies_without_notice_is_skipped_and_stays_until_the_registry_deletes_it() {
     let port = ReservedPort::free();
-    let (one, two) = (Instance::start("one", Some(port.address)).await, Instance::start("two", None).await);
-    let (one_address, two_address) = (one.address, two.address);
+    let one = Instance::start("one", Some(port.address)).await;
+    let two = Instance::start("two", None).await;
+    let one_address = one.address;
+    let two_address = two.address;
     let agent = Agent::start(Answer::hosts(5, &[one.address, two.address])).await;
     let mut client = Client::start(&agent);
     client.until(is_answer).await;
@@ -190,7 +192,8 @@ async fn a_host_that_dies_without_notice_is_skipped_and_stays_until_the_registry
 
 #[tokio::test]
 async fn the_agent_goes_away_and_comes_back_with_another_index_and_other_hosts() {
-    let (one, two) = (Instance::start("one", None).await, Instance::start("two", None).await);
+    let one = Instance::start("one", None).await;
+    let two = Instance::start("two", None).await;
     let mut agent = Agent::start(Answer::hosts(500, &[one.address])).await;
     let mut client = Client::start(&agent);
     client.until(is_answer).await;
@@ -205,7 +208,8 @@ async fn the_agent_goes_away_and_comes_back_with_another_index_and_other_hosts()
     agent.start_again().await;
     let lines = client.until(is_deleted).await;
     let news: Vec<_> = lines.into_iter().filter(|line| !line.contains("hello from")).collect();
-    let (added, deleted) = (format!("add host {}", two.address), format!("delete host {}", one.address));
+    let added = format!("add host {}", two.address);
+    let deleted = format!("delete host {}", one.address);
     assert_eq!(news, ["the agent responds again", &added, &deleted]);
     assert_eq!(client.answers(3).await, ["hello from two"; 3]);
     assert_eq!(client.stop().await.failed, 0);
@@ -213,7 +217,8 @@ async fn the_agent_goes_away_and_comes_back_with_another_index_and_other_hosts()
 
 #[tokio::test]
 async fn an_index_that_went_back_is_followed_from_0() {
-    let (one, two) = (Instance::start("one", None).await, Instance::start("two", None).await);
+    let one = Instance::start("one", None).await;
+    let two = Instance::start("two", None).await;
     let agent = Agent::start(Answer::hosts(500, &[one.address])).await;
     let mut client = Client::start(&agent);
     client.until(is_added).await;
