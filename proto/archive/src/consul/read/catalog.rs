@@ -49,7 +49,8 @@ impl Catalog {
         let name = row.node.0.clone();
         let mut records = Vec::with_capacity(2);
         if name != self.node {
-            (self.node, self.is_server) = (name.clone(), false);
+            self.node = name.clone();
+            self.is_server = false;
             let node = Node {
                 name: name.clone().into(),
                 id: row.id.id(),

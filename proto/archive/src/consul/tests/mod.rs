@@ -23,7 +23,8 @@ const CONSUL_1_8: &[u8] = include_bytes!("consul-1.8.7.snap");
 const CONSUL_1_10: &[u8] = include_bytes!("consul-1.10.12.snap");
 
 fn load(archive: &[u8]) -> Result<(State, UnusedRecords), ArchiveError> {
-    let (mut loader, mut unused) = (Loader::default(), UnusedRecords::default());
+    let mut loader = Loader::default();
+    let mut unused = UnusedRecords::default();
     let manifest = read(archive, |entry| {
         unused.add(&entry);
         entry.records.into_iter().for_each(|record| loader.push(record));
@@ -174,7 +175,8 @@ fn foreign_state_is_rejected() {
 
 #[test]
 fn a_member_keeps_its_id_and_its_health() {
-    let (old, new) = (Uuid::from_u128(1), Uuid::from_u128(2));
+    let old = Uuid::from_u128(1);
+    let new = Uuid::from_u128(2);
     let node = |id| Node { name: "host".into(), id: Some(id), address: "192.0.2.1".into(), ..Node::default() };
     let health = |status| Check { node: "host".into(), id: SERF_HEALTH.into(), status, ..Check::default() };
     for (present, expected) in [(Status::Passing, new), (Status::Critical, old)] {
