@@ -133,7 +133,8 @@ impl Tracked {
 }
 
 fn address(instance: &Instance) -> String {
-    let (host, port) = (&instance.address, instance.port);
+    let host = &instance.address;
+    let port = instance.port;
     if host.parse::<Ipv6Addr>().is_ok() { format!("http://[{host}]:{port}") } else { format!("http://{host}:{port}") }
 }
 

@@ -67,7 +67,8 @@ impl Followed {
         let mut backoff = MIN_BACKOFF;
         loop {
             let (ended, has_worked) = self.one_stream(registry).await;
-            let (service, trouble) = (self.service.name(), ended.to_string());
+            let service = self.service.name();
+            let trouble = ended.to_string();
             if ended.is_refusal() {
                 warn!(service, trouble, "the agent rejects the watch; retrying");
             } else {

@@ -59,7 +59,9 @@ struct Pending {
 impl Set {
     /// Prepares for a new stream. Drops incomplete parts from the previous one.
     pub fn begin(&mut self) {
-        (self.pending, self.heard, self.begun) = (Pending::default(), 0, false);
+        self.pending = Pending::default();
+        self.heard = 0;
+        self.begun = false;
     }
 
     /// The position from which a watch can resume. `None` without a set.

@@ -74,7 +74,8 @@ impl Registry {
     }
 
     fn register(&mut self, id: &str, address: SocketAddr, status: Status) {
-        let (ip, port) = (address.ip().to_string(), address.port());
+        let ip = address.ip().to_string();
+        let port = address.port();
         let service = Instance { id: id.into(), name: "web".into(), address: ip.into(), port, ..Instance::default() };
         let check = Check { id: id.into(), service_id: id.into(), status, ..Check::default() };
         let node = Node { name: "n".into(), address: "127.0.0.1".into(), ..Node::default() };
@@ -86,7 +87,8 @@ impl Registry {
     /// Serves applications on `listener` until the tasks stop.
     fn serve(&self, listener: TcpListener) -> Tasks {
         let tasks = Tasks::new();
-        let (settings, authority) = (Settings::new("n", "dc1"), Arc::new(Authority::open(self.reader.clone())));
+        let settings = Settings::new("n", "dc1");
+        let authority = Arc::new(Authority::open(self.reader.clone()));
         let reads = Reads::start(
             settings,
             self.reader.clone(),
@@ -130,7 +132,8 @@ async fn until(endpoints: &mut watch::Receiver<Endpoints>, condition: impl FnMut
 async fn calls_reach(channel: &Channel, names: &[&str], calls: usize) {
     let mut client = HealthClient::new(channel.clone());
     let reach = async {
-        let (mut in_a_row, mut reached) = (0, std::collections::BTreeSet::new());
+        let mut in_a_row = 0;
+        let mut reached = std::collections::BTreeSet::new();
         while in_a_row < calls || reached.len() < names.len() {
             let asked = names[in_a_row % names.len()];
             match client.check(HealthCheckRequest { service: asked.into() }).await {
@@ -147,7 +150,8 @@ async fn calls_reach(channel: &Channel, names: &[&str], calls: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_follow_the_instances_and_go_on_without_the_agent() {
-    let (a, b) = (instance("a").await, instance("b").await);
+    let a = instance("a").await;
+    let b = instance("b").await;
     let mut registry = Registry::new();
     registry.register("a", a, Status::Passing);
     registry.register("b", b, Status::Passing);
