@@ -226,7 +226,8 @@ impl FrameDecoder {
     /// Expects the beginning of a file.
     #[must_use]
     pub fn new(format: Format) -> Self {
-        let (buffer, header) = (BytesMut::new(), Bytes::new());
+        let buffer = BytesMut::new();
+        let header = Bytes::new();
         Self { format, buffer, crc: Hasher::new(), header, position: Position::Beginning }
     }
 
@@ -254,7 +255,8 @@ impl FrameDecoder {
             if header.is_empty() {
                 return Err(FrameError::Damaged("missing header".into()));
             }
-            (self.header, self.position) = (header, Position::Records);
+            self.header = header;
+            self.position = Position::Records;
         }
         Ok(Some(&self.header))
     }

@@ -97,7 +97,8 @@ where
         if self.wants_relay {
             request.headers_mut().insert(RELAY, HeaderValue::from_static("1"));
         }
-        let (response, server) = (self.service.call(request), self.server.clone());
+        let response = self.service.call(request);
+        let server = self.server.clone();
         Box::pin(async move {
             let response = response.await?;
             let refusal = Status::from_header_map(response.headers()).filter(|status| status.code() == OTHER_CLUSTER);

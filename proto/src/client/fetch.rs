@@ -71,7 +71,8 @@ mod tests {
     /// The received body, and whether it was complete.
     async fn taken(replies: Vec<Result<FetchReply, Status>>) -> (String, bool) {
         let fetched = answer(stream::iter(replies)).await.unwrap();
-        let (mut body, mut whole) = (fetched.body.to_vec(), true);
+        let mut body = fetched.body.to_vec();
+        let mut whole = true;
         if let Some(rest) = fetched.rest {
             let rest: Vec<Result<Bytes, BackendError>> = rest.collect().await;
             whole = rest.iter().all(Result::is_ok);

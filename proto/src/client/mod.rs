@@ -242,7 +242,8 @@ impl Client {
             .keep_alive_timeout(KEEPALIVE_LIMIT);
         let connector = Connector::new(self.tls.clone(), &self.datacenter).limited(self.backoff.clone());
         let channel = endpoint.connect_with_connector_lazy(connector);
-        let (service, origin) = (TracedChannel::new(channel, server), self.origin.clone());
+        let service = TracedChannel::new(channel, server);
+        let origin = self.origin.clone();
         let channel = OriginChannel { service, origin, wants_relay: self.wants_relay, server: server.into() };
         Ok(Connection { writes: WriteBatches::new(Server(channel.clone())), channel, renewals, users: Arc::default() })
     }

@@ -334,7 +334,8 @@ impl From<&AccessCommand> for internal::AccessCommand {
                 access_command::Command::Initialise(initialise)
             }
             AccessCommand::Bootstrap { token, reset } => {
-                let (token, reset) = (Some((&**token).into()), reset.map(|index| index.0));
+                let token = Some((&**token).into());
+                let reset = reset.map(|index| index.0);
                 access_command::Command::Bootstrap(internal::BootstrapAccess { token, reset })
             }
             AccessCommand::Put { row, named, presence } => access_command::Command::Put(internal::PutAccess {

@@ -40,7 +40,8 @@ impl From<&Command> for internal::Command {
                 command::Command::UpdateCoordinates(internal::UpdateCoordinates { updates })
             }
             Command::SetAutopilot { autopilot, expected } => {
-                let (autopilot, expected) = (Some((&**autopilot).into()), expected.map(|index| index.0));
+                let autopilot = Some((&**autopilot).into());
+                let expected = expected.map(|index| index.0);
                 command::Command::SetAutopilot(internal::SetAutopilot { autopilot, expected })
             }
             Command::Key(what) => command::Command::Key(what.into()),

@@ -29,7 +29,8 @@ impl From<&Check> for v1::Check {
 
 impl From<&Instance> for v1::Instance {
     fn from(instance: &Instance) -> Self {
-        let (service, locality) = (&*instance.service, instance.locality().cloned().unwrap_or_default());
+        let service = &*instance.service;
+        let locality = instance.locality().cloned().unwrap_or_default();
         let network = |(name, on): (&SmolStr, &ServiceAddress)| {
             (name.to_string(), v1::NetworkAddress { address: on.address.to_string(), port: on.port.into() })
         };

@@ -636,7 +636,8 @@ fn parts_of_a_restore_hold_no_parts() {
 
 #[test]
 fn a_change_of_the_servers_comes_back() {
-    let (id, address) = (ServerName::Id("i".into()), ServerName::Address("127.0.0.1:1".into()));
+    let id = ServerName::Id("i".into());
+    let address = ServerName::Address("127.0.0.1:1".into());
     for change in [
         ServersChange::TransferLeader(None),
         ServersChange::TransferLeader(Some(id.clone())),

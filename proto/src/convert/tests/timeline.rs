@@ -52,7 +52,8 @@ pub fn command() -> BoxedStrategy<TimelineCommand> {
 
 fn version() -> BoxedStrategy<Content> {
     let version = |(row, operation, which): (KeyValue, _, usize)| {
-        let (key, pasts) = (row.key.clone(), [Past::Absent, Past::Locked, Past::Row(Arc::new(row))]);
+        let key = row.key.clone();
+        let pasts = [Past::Absent, Past::Locked, Past::Row(Arc::new(row))];
         Content::Version(Version { key, operation, former: pasts[which].clone() })
     };
     (key_value(), select(KeyOperation::ALL), 0..3_usize).prop_map(version).boxed()
@@ -69,7 +70,9 @@ fn event() -> BoxedStrategy<Content> {
         option::of(series()),
     )
         .prop_map(|(kind, action, [node, service, service_id, id, name, detail], was, is, series)| {
-            let (node, service, service_id) = (node.into(), service.into(), service_id.into());
+            let node = node.into();
+            let service = service.into();
+            let service_id = service_id.into();
             Content::Event(Arc::new(Event {
                 kind,
                 action,
