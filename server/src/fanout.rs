@@ -198,7 +198,9 @@ impl Ring {
             return ChangesAfter::TooOld { floor: self.floor };
         }
         let from = self.changes.partition_point(|kept| kept.index <= cursor);
-        let (mut encoded, mut bytes, mut last) = (Vec::new(), 0, cursor);
+        let mut encoded = Vec::new();
+        let mut bytes = 0;
+        let mut last = cursor;
         for kept in self.changes.range(from..).take(MAX_BATCH_CHANGES) {
             let change = kept.for_host(node);
             bytes += change.len();
@@ -254,7 +256,8 @@ mod tests {
     fn lagging_watcher_restarts_without_affecting_others() {
         let fanout = Fanout::with_limits(4, usize::MAX);
         push(&fanout, 1..=3);
-        let (slow, fast) = (Index(0), Index(3));
+        let slow = Index(0);
+        let fast = Index(3);
         push(&fanout, 4..=6);
         assert_eq!(fanout.after(slow, &Key::default()), ChangesAfter::TooOld { floor: Index(2) });
         assert_eq!(indexes(fanout.after(fast, &Key::default())), [4, 5, 6]);

@@ -55,10 +55,12 @@ pub fn check(directory: &Path, limit: Option<Duration>, now: Time) -> Result<(),
 /// Notes the time now and then, and when the server stops. Does nothing without a directory or a limit.
 pub fn start(directory: Option<PathBuf>, limit: Option<Duration>, tasks: &Tasks) {
     let (Some(directory), Some(limit)) = (directory, limit) else { return };
-    let (stopping, interval) = (tasks.stopping(), (limit / 4).clamp(Duration::from_secs(1), INTERVAL_MAX));
+    let stopping = tasks.stopping();
+    let interval = (limit / 4).clamp(Duration::from_secs(1), INTERVAL_MAX);
     tasks.spawn("last seen", async move {
         loop {
-            let (directory, is_last) = (directory.clone(), stopping.is_cancelled());
+            let directory = directory.clone();
+            let is_last = stopping.is_cancelled();
             if let Ok(Err(error)) = tokio::task::spawn_blocking(move || note(&directory, Time::now())).await {
                 tracing::warn!(%error, "cannot note that this server runs");
             }
@@ -81,7 +83,9 @@ mod tests {
     #[test]
     fn only_a_note_older_than_the_limit_prevents_a_start() {
         let directory = tempfile::tempdir().unwrap();
-        let (path, limit, hours) = (directory.path(), Some(INTERVAL_MAX), |count: u64| Time(count * 3_600_000));
+        let path = directory.path();
+        let limit = Some(INTERVAL_MAX);
+        let hours = |count: u64| Time(count * 3_600_000);
         assert!(check(path, limit, hours(100)).is_ok());
         note(path, hours(100)).unwrap();
         assert!(check(path, limit, hours(101)).is_ok() && check(path, limit, hours(50)).is_ok());

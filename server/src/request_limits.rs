@@ -42,7 +42,8 @@ impl RequestLimiter {
     /// Applies these limits from now on.
     pub fn set(&self, settings: RequestLimits) {
         if self.0.load().settings != settings {
-            let (reads, writes) = (settings.reads.map(RateLimiter::new), settings.writes.map(RateLimiter::new));
+            let reads = settings.reads.map(RateLimiter::new);
+            let writes = settings.writes.map(RateLimiter::new);
             self.0.store(Arc::new(Limiters { settings, reads, writes }));
         }
     }
@@ -55,7 +56,8 @@ impl RequestLimiter {
 
     /// Counts an HTTP request of another node. Returns whether it must be refused. Writes count when they are proposed.
     pub fn sheds_read(&self, fetch: &Fetch) -> bool {
-        let (limiters, target) = (self.0.load(), &fetch.path_and_query);
+        let limiters = self.0.load();
+        let target = &fetch.path_and_query;
         let is_vital = VITAL_READS.iter().any(|path| target.starts_with(path));
         fetch.method == "GET"
             && !is_vital

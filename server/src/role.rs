@@ -135,7 +135,9 @@ impl Role for ServerRole {
         let raft = self.start_raft(settings, writer, fanout.clone(), tasks.clone()).await?;
         let origin = Origin { cluster: cluster.clone(), view: Some(reader.clone()) };
         let own_client = || own_client(&config, &tls, &authority, &origin);
-        let (node_id, client, rpc) = (prepared.node_id, own_client(), address.rpc.clone());
+        let node_id = prepared.node_id;
+        let client = own_client();
+        let rpc = address.rpc.clone();
         self.running = Some(Running { raft: raft.clone(), node_id, client, authority: authority.clone() });
 
         let timers = SessionTimers::new(reader.clone());
@@ -279,7 +281,9 @@ fn start_replication(
     notices: Notices,
     tasks: &Tasks,
 ) {
-    let (raft, reader, authority) = (raft.clone(), reader.clone(), authority.clone());
+    let raft = raft.clone();
+    let reader = reader.clone();
+    let authority = authority.clone();
     Replicator { backend, raft, reader, authority, tokens: config.acl.replicates_tokens, notices }.start(tasks);
 }
 

@@ -85,7 +85,9 @@ impl ArchiveService {
     /// Returns the path of the archive, or `None` without a data directory.
     async fn keep_current_state(&self) -> Result<Option<PathBuf>, AskError> {
         let Some(archives) = self.before_restore.clone() else { return Ok(None) };
-        let (state, manifest, server) = (self.reader.base_with_keys(), self.manifest(), self.node_name.clone());
+        let state = self.reader.base_with_keys();
+        let manifest = self.manifest();
+        let server = self.node_name.clone();
         blocking(move || {
             archives.add(manifest, &state).map(Some).map_err(|error| {
                 let directory = archives.directory().display();
@@ -285,7 +287,8 @@ fn read_parts(
     level: ClusterLevel,
     sender: &mpsc::Sender<Result<Arc<[Record]>, ArchiveError>>,
 ) {
-    let (mut part, mut part_bytes) = (Vec::new(), 0);
+    let mut part = Vec::new();
+    let mut part_bytes = 0;
     let gone = || ArchiveError::Io(io::ErrorKind::BrokenPipe.into());
     let is_membership =
         |record: &Record| matches!(record, Record::Access(AccessRow::Token(token)) if hosts::is_membership(token));

@@ -39,7 +39,8 @@ impl ArchiveService {
         }
         let (known_leader, last) = self.consensus.contact();
         let contact = Contact { known_leader, last: last.unwrap_or(Duration::MAX) };
-        let (state, manifest) = (self.reader.base_with_keys(), self.manifest());
+        let state = self.reader.base_with_keys();
+        let manifest = self.manifest();
         let warnings = if options.for_consul { report_omissions(state.clone()).await? } else { Vec::new() };
         let (sender, pieces) = mpsc::channel(AHEAD);
         let index = state.index();

@@ -151,7 +151,8 @@ mod tests {
             (&["a", "b"], &["c"], Some("has 1, and none of the present 2")),
         ];
         for (present, in_archive, expected) in cases {
-            let (mut loader, mut archived) = (Loader::default(), ArchiveSummary::default());
+            let mut loader = Loader::default();
+            let mut archived = ArchiveSummary::default();
             records(present).into_iter().for_each(|record| loader.push(record));
             archived.add(&Entry { kind: "ACLToken".into(), bytes: 0, records: records(in_archive) });
             let warning = all_tokens_removed(&archived, &loader.finish(Index(9)));

@@ -82,7 +82,8 @@ impl CertificateAuthority {
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         // The CA is valid as long as the secret.
-        (parameters.not_before, parameters.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(2100, 1, 1));
+        parameters.not_before = date_time_ymd(2020, 1, 1);
+        parameters.not_after = date_time_ymd(2100, 1, 1);
         let certificate = parameters.self_signed(&key)?.der().clone();
         let client_name = format!("client.{}.{}", names.datacenter, names.domain);
         let fingerprint = tls::fingerprint(&certificate).to_vec().into();
@@ -139,7 +140,8 @@ impl CertificateAuthority {
         parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         parameters.use_authority_key_identifier_extension = true;
         let now = OffsetDateTime::now_utc();
-        (parameters.not_before, parameters.not_after) = (now - CLOCK_SKEW, now + LIFE);
+        parameters.not_before = now - CLOCK_SKEW;
+        parameters.not_after = now + LIFE;
         let certificate =
             parameters.signed_by(&PublicKey(public_key), &self.issuer).map_err(|error| error.to_string())?;
         Ok((certificate.der().clone(), (now + LIFE).unix_timestamp()))

@@ -108,7 +108,8 @@ impl EnrollmentService {
     /// Starts to follow the secret from which the CA is derived, and the hosts that are absent.
     pub fn start(self: &Arc<Self>, raft: &RaftNode, tasks: &Tasks) {
         absence::start(self.config.clone(), raft.clone(), self.reader.clone(), tasks);
-        let (this, stopping) = (self.clone(), tasks.stopping());
+        let this = self.clone();
+        let stopping = tasks.stopping();
         tasks.spawn("the CA of sidecars", async move {
             stopping.run_until_cancelled(this.follow_secret()).await.unwrap_or(Ok(()))
         });
@@ -116,7 +117,8 @@ impl EnrollmentService {
 
     async fn follow_secret(&self) -> Result<(), String> {
         let mut trusted = TrustedAuthorities::default();
-        let (mut known_secret, mut authority) = (None, None);
+        let mut known_secret = None;
+        let mut authority = None;
         loop {
             let (secret, index) = {
                 let state = self.reader.load();
@@ -125,7 +127,8 @@ impl EnrollmentService {
             if secret != known_secret {
                 let text = secret.as_ref().and_then(Secret::text);
                 let derived = text.map(|text| CertificateAuthority::derive(text, &self.config.tls)).transpose();
-                (authority, known_secret) = (derived.map_err(|error| error.to_string())?.map(Arc::new), secret);
+                authority = derived.map_err(|error| error.to_string())?.map(Arc::new);
+                known_secret = secret;
             }
             if trusted.update(authority.as_deref().map(CertificateAuthority::certificate), Instant::now()) {
                 let issued = Issued { client_authorities: trusted.certificates(), ..Issued::default() };

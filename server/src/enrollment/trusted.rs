@@ -49,7 +49,8 @@ mod tests {
 
     #[test]
     fn a_replaced_ca_is_accepted_for_a_limited_time() {
-        let (start, mut trusted) = (Instant::now(), TrustedAuthorities::default());
+        let start = Instant::now();
+        let mut trusted = TrustedAuthorities::default();
         let certificate = |number: u8| CertificateDer::from(vec![number]);
         // The time in seconds, the current CA, whether that is a change, and the accepted CAs.
         let steps: [(u64, Option<u8>, bool, &[u8]); 7] = [

@@ -143,7 +143,8 @@ mod tests {
 
     /// The state after one more instance of a service was registered.
     fn with_instance(state: &State, name: &str) -> State {
-        let (mut state, index) = (state.clone(), Index(state.index().0 + 10));
+        let index = Index(state.index().0 + 10);
+        let mut state = state.clone();
         let node = Node { name: format!("n{index}").into(), ..Node::default() };
         let service = Some(Service { id: name.into(), name: name.into(), ..Service::default() });
         let registration = Registration { node, service, ..Registration::default() };
@@ -183,7 +184,8 @@ mod tests {
 
     #[tokio::test]
     async fn running_stream_overtakes_new_streams() {
-        let (cache, state) = (EncodedPartCache::default(), with_instance(&State::default(), "web"));
+        let cache = EncodedPartCache::default();
+        let state = with_instance(&State::default(), "web");
         let new_streams =
             (0..100 * cache.first_parts.available_permits()).map(|_| cache.get_first(&state, web(), &NOBODY));
         let mut new_streams: Vec<_> = new_streams.map(Box::pin).collect();
@@ -198,7 +200,8 @@ mod tests {
     fn oldest_parts_are_evicted_at_the_limits() {
         let key = |index: usize| PartKey { topic: web(), is_own: false, from: None, to: Index(index as u64) };
         for (bytes, kept) in [(1, MAX_PARTS), (MAX_BYTES / 4, 4), (MAX_BYTES + 1, 1)] {
-            let (mut recent, part) = (RecentParts::default(), EncodedPart::from([Bytes::from(vec![0; bytes])]));
+            let mut recent = RecentParts::default();
+            let part = EncodedPart::from([Bytes::from(vec![0; bytes])]);
             (0..=2 * MAX_PARTS).for_each(|index| recent.insert(key(index), &part));
             assert_eq!((recent.parts.len(), recent.order.len(), recent.bytes), (kept, kept, kept * bytes));
             assert!(recent.parts.contains_key(&key(2 * MAX_PARTS)));

@@ -49,7 +49,9 @@ impl EncodedState {
 }
 
 fn encode(records: impl Iterator<Item = Record>) -> Vec<Vec<Bytes>> {
-    let (mut pieces, mut piece, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut pieces = Vec::new();
+    let mut piece = Vec::new();
+    let mut bytes = 0;
     for record in records {
         let record = encode_record(&record);
         bytes += record.len();

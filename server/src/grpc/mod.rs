@@ -257,7 +257,8 @@ impl Registry for RegistryService {
 
     async fn write(&self, request: Request<WriteRequest>) -> Result<Response<WriteReply>, Status> {
         Meter::of(request.extensions()).hold(request.get_ref().commands.len() * COMMAND_BYTES)?;
-        let (relays, WriteRequest { commands, tokens }) = (self.inner.relays(&request), request.into_inner());
+        let relays = self.inner.relays(&request);
+        let WriteRequest { commands, tokens } = request.into_inner();
         Ok(Response::new(WriteReply { outcomes: self.inner.propose(commands, &tokens, relays).await }))
     }
 
@@ -399,12 +400,14 @@ impl Inner {
 
     fn refuse(&self, request: &WatchRequest) -> Result<(), Status> {
         if request.protocol_version != PROTOCOL_VERSION {
-            let (ours, theirs) = (PROTOCOL_VERSION, request.protocol_version);
+            let ours = PROTOCOL_VERSION;
+            let theirs = request.protocol_version;
             let reason = format!("this server speaks protocol version {ours}, not {theirs}: upgrade the older of both");
             return Err(Status::failed_precondition(reason));
         }
         if request.datacenter != self.datacenter {
-            let (ours, theirs) = (&self.datacenter, &request.datacenter);
+            let ours = &self.datacenter;
+            let theirs = &request.datacenter;
             let reason = format!("this server is of datacenter {ours:?}, not {theirs:?}: check -join and -datacenter");
             return Err(Status::failed_precondition(reason));
         }

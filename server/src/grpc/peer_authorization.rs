@@ -178,8 +178,10 @@ mod tests {
             "/some.other.Service/Method",
         ];
         // Expected results for each method, with required and with optional certificates.
-        let (all, none) = ([true; 6], [false; 6]);
-        let (node, remote) = ([false, false, false, true, true, false], [false, false, false, false, true, false]);
+        let all = [true; 6];
+        let none = [false; 6];
+        let node = [false, false, false, true, true, false];
+        let remote = [false, false, false, false, true, false];
         for (peer, demanded, otherwise) in [
             (server("dc1"), all, all),
             (server("DC1"), all, all),

@@ -57,7 +57,8 @@ impl Inner {
         if index == Index(0) {
             return Some(Resumption::Continued);
         }
-        let (history, ours) = (self.reader.load().history(), self.executor.consensus.server_ids());
+        let history = self.reader.load().history();
+        let ours = self.executor.consensus.server_ids();
         let has_common_server = ours.iter().any(|id| request.server_ids.contains(id));
         // Without epochs on one side, the servers stand for the history, and the stream waits until it has the index.
         let Some(position) = request.position.filter(|_| !history.epochs.is_empty()) else {

@@ -75,7 +75,8 @@ pub(super) fn start(
     registration: WatcherEntry,
 ) -> Result<SubscribeStream, Status> {
     let (sender, events) = mpsc::channel(QUEUED_MESSAGES);
-    let (stopping, tasks) = (inner.tasks.stopping(), inner.tasks.clone());
+    let stopping = inner.tasks.stopping();
+    let tasks = inner.tasks.clone();
     let begin = first.begin.clone().unwrap_or_default();
     let span = debug_span!("subscriptions", node = begin.node, resume = begin.resume_index);
     if !beginning.trusts_indexes() {
@@ -209,7 +210,8 @@ impl Subscriber {
 
     /// Sends the changes since the last call, and a heartbeat if it is due, or soon due and there are changes.
     async fn send_changes(&mut self, has_changes: bool) -> Result<(), Ended> {
-        let (state, now) = (self.inner.reader.base(), Instant::now());
+        let state = self.inner.reader.base();
+        let now = Instant::now();
         let has_caught_up = state.index() > Index(0) && state.index() >= self.beginning.floor;
         let mut event = SubscribeEvent::default();
         let advance = if has_changes { HEARTBEAT_ADVANCE } else { Duration::ZERO };
@@ -227,9 +229,11 @@ impl Subscriber {
             let has_parts = self.add_parts(&mut event, &state, changed).await?;
             let has_reached = self.wanted_index > self.sent_index && state.index() >= self.wanted_index;
             if has_parts || has_reached || now >= self.progress_at {
-                (event.index, event.indexes) = (state.index().0, Some(state.indexes().into()));
+                event.index = state.index().0;
+                event.indexes = Some(state.indexes().into());
                 event.epoch = encode_epoch(state.position().epoch);
-                (self.sent_index, self.progress_at) = (state.index(), now + PROGRESS);
+                self.sent_index = state.index();
+                self.progress_at = now + PROGRESS;
             }
             self.sent = Some(state);
         }
@@ -254,7 +258,9 @@ impl Subscriber {
         let common = self.common_part(state).map(|part| encode_part(&part)).unwrap_or_default();
         let mut has_parts = !common.is_empty();
         self.add_part(event, &common).await?;
-        let (inner, sent, mut added) = (self.inner.clone(), self.sent.clone(), mem::take(&mut self.added));
+        let inner = self.inner.clone();
+        let sent = self.sent.clone();
+        let mut added = mem::take(&mut self.added);
         let node = Key::new(&self.node);
         changed.retain(|topic| topic.can_be_copied() && !added.contains_key(topic));
         added.retain(|topic, index| *index != state.index_of(topic));

@@ -125,7 +125,8 @@ pub(super) fn start(
 ) -> WatchStream {
     let (sender, messages) = mpsc::channel(QUEUED_MESSAGES);
     let (wants, wanted) = mpsc::channel(1);
-    let (stopping, tasks) = (inner.tasks.stopping(), inner.tasks.clone());
+    let stopping = inner.tasks.stopping();
+    let tasks = inner.tasks.clone();
     let span = debug_span!("watch", node = request.node, resume = request.resume_index);
     let cursor = Some(Index(request.resume_index)).filter(|index| *index > Index(0) && beginning.trusts_indexes());
     if cursor.is_none() {
@@ -133,7 +134,9 @@ pub(super) fn start(
         let _ = wants.try_send(beginning.floor);
     }
     let key = Key::new(&request.node);
-    let (node, resumption, beat) = (request.node, beginning.resumption, Instant::now());
+    let node = request.node;
+    let resumption = beginning.resumption;
+    let beat = Instant::now();
     let beside = HeartbeatTask { inner: inner.clone(), node, shown, resumption, sender, wanted, beat, is_first: true };
     let life = async move {
         let _counted = WATCH_STREAMS.hold();

@@ -77,7 +77,8 @@ mod tests {
     #[test]
     fn a_node_is_watching_while_it_holds_a_stream() {
         let watchers = Arc::new(Watchers::new(2));
-        let (first, second) = (watchers.enter("Web-1").unwrap(), watchers.enter("web-1").unwrap());
+        let first = watchers.enter("Web-1").unwrap();
+        let second = watchers.enter("web-1").unwrap();
         assert!(watchers.enter("other").is_err(), "all places are taken");
         assert!(watchers.watching(&"web-1".into()) && !watchers.watching(&"other".into()));
         drop(first);

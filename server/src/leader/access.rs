@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn the_token_for_dns_is_created_once() {
-        let (mut state, acl) = (State::default(), Acl { initial_dns: Credential::new(SECRET), ..acl("") });
+        let mut state = State::default();
+        let acl = Acl { initial_dns: Credential::new(SECRET), ..acl("") };
         let first = commands(&state, &acl, false, Time(1));
         apply(&mut state, first);
         let token = state.access_token_by_secret(Secret::new(SECRET).digest()).unwrap().clone();

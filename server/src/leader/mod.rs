@@ -207,7 +207,8 @@ impl Run {
 
     /// Gossip may change the nodes that any caller may write, and a proven voter may change its own.
     fn trust(&self) -> impl Fn(&Member, &str) -> bool + use<> {
-        let (anybody, servers) = (self.duties.authority.recall(&Credential::none()), self.duties.raft.servers());
+        let anybody = self.duties.authority.recall(&Credential::none());
+        let servers = self.duties.raft.servers();
         move |member, node| {
             anybody.as_ref().is_some_and(|anybody| anybody.rights.allow(Resource::Node, Level::Write, node))
                 || (tags::is_server(member)
@@ -295,7 +296,8 @@ impl Run {
                         .map_err(|error| format!("{}: cannot write agreed.json: {error}", dir.display()))?;
                 }
                 tracing::info!(servers = %names(&agreement), "agreed to form a cluster");
-                (self.agreed, self.agreed_at) = (Some(agreement), Some(Instant::now()));
+                self.agreed = Some(agreement);
+                self.agreed_at = Some(Instant::now());
             }
             Step::Initialise(servers) => {
                 match duties.raft.bootstrap(servers).await {
@@ -443,7 +445,8 @@ impl Run {
         let address = formation::address(member, rpc);
         match (member.status, known) {
             (MemberStatus::Alive, None) => {
-                let (ours, by) = ((duties.cluster.get(), &present[..]), duties.authority.own_credential());
+                let ours = (duties.cluster.get(), &present[..]);
+                let by = duties.authority.own_credential();
                 if !identity::may_add((member, &address.rpc), ours, &duties.client, &by).await {
                     return Ok(false);
                 }

@@ -76,7 +76,9 @@ mod tests {
 
     #[test]
     fn a_service_critical_for_too_long_goes_where_its_agent_is_gone() {
-        let (second, minute, never) = (Duration::from_secs(1), Duration::from_secs(60), Duration::ZERO);
+        let second = Duration::from_secs(1);
+        let minute = Duration::from_secs(60);
+        let never = Duration::ZERO;
         for (agent, check, output, after, now, goes) in [
             (Status::Critical, Status::Critical, "refused", minute, MINUTE + 1, true),
             (Status::Critical, Status::Critical, "refused", minute, MINUTE, false),

@@ -144,7 +144,8 @@ pub fn rename_step(name: &str, id: Uuid, state: &State) -> Option<Command> {
 
 fn alive(member: &Member, former: Option<&Arc<Node>>, state: &State, datacenter: &str) -> Option<Command> {
     let address = member.address.ip().to_string();
-    let (existing, id) = (state.node(&member.name), tags::id(member));
+    let existing = state.node(&member.name);
+    let id = tags::id(member);
     let service = tags::server_address(member, datacenter).map(|rpc| server_service(member, rpc));
     let passes = state.node_check(&member.name, SERF_HEALTH).is_some_and(|check| check.status == Status::Passing);
     let same_address = existing.is_some_and(|node| node.address == address.as_str());
@@ -388,7 +389,8 @@ mod tests {
         ];
         let tagged = |pairs: Tagged| pairs.iter().map(|&(network, address)| (network.into(), address.into())).collect();
         for (address, expected) in table {
-            let (mut state, name) = (State::default(), "n1".into());
+            let mut state = State::default();
+            let name = "n1".into();
             let node = Node { name, address: "10.0.0.1".into(), tagged_addresses: tagged(old), ..Node::default() };
             let registration = Registration { node, ..Registration::default() };
             state.apply(Index(1), Time(0), &Command::Register(Box::new(registration)));
@@ -469,7 +471,8 @@ mod tests {
     #[test]
     fn a_renamed_host_takes_the_name_of_one_that_is_gone() {
         let mut state = State::default();
-        let (old, gone) = (member("old", MemberStatus::Alive), member("new", MemberStatus::Alive));
+        let old = member("old", MemberStatus::Alive);
+        let gone = member("new", MemberStatus::Alive);
         settled_with_services(&mut state, &gone, 2);
         settled_with_services(&mut state, &old, 1);
         let new = Member { name: "new".into(), ..old.clone() };
@@ -505,7 +508,8 @@ mod tests {
     fn node_missing_in_the_pool_turns_critical() {
         let mut state = State::default();
         settle(&mut state, &[member("n1", MemberStatus::Alive), member("n2", MemberStatus::Alive)]);
-        let (mut unmet, start) = (MissingMembers::default(), Instant::now());
+        let mut unmet = MissingMembers::default();
+        let start = Instant::now();
         let met = [member("n1", MemberStatus::Alive)];
         assert_eq!(unmet.look(&met, &state, start), []);
         let lost = unmet.look(&met, &state, start + MEETING_TIME);

@@ -229,7 +229,8 @@ mod tests {
 
     #[test]
     fn a_dead_server_is_removed_when_that_helps_or_it_is_gone_for_long() {
-        let (long, keeps) = (DEAD_AFTER, Autopilot { cleanup_dead_servers: false, ..Autopilot::default() });
+        let long = DEAD_AFTER;
+        let keeps = Autopilot { cleanup_dead_servers: false, ..Autopilot::default() };
         let default = Autopilot::default();
         let wants_three = Autopilot { min_quorum: 3, ..Autopilot::default() };
         for (answers, autopilot, gone_for, removed) in [

@@ -28,7 +28,8 @@ const BUSY_COMMANDS: u64 = 8;
 #[must_use]
 pub fn exclusions(config: &Config) -> Option<Arc<Exclusions>> {
     let values = &config.values;
-    let (prefixes, locked) = (values.history_exclude_prefixes.clone(), values.history_exclude_locked);
+    let prefixes = values.history_exclude_prefixes.clone();
+    let locked = values.history_exclude_locked;
     values.history_enabled.then(|| Arc::new(Exclusions { prefixes, locked }))
 }
 

@@ -88,7 +88,8 @@ impl FailureLimiter {
             HELD_BACK_NODES.set(0);
         }
         if self.since.is_none_or(|since| now.duration_since(since) >= INTERVAL) {
-            (self.since, self.turned) = (Some(now), 0);
+            self.since = Some(now);
+            self.turned = 0;
             self.reported &= wanting > 0;
         }
         let most = if share >= 1.0 { usize::MAX } else { share_of(nodes, share).max(ALWAYS) };
@@ -130,7 +131,8 @@ mod tests {
 
     #[test]
     fn a_share_may_turn_critical_in_each_interval() {
-        let (mut brake, start) = (FailureLimiter::default(), Instant::now());
+        let mut brake = FailureLimiter::default();
+        let start = Instant::now();
         let table = [(0, 300, 200), (1, 100, 0), (9, 100, 0), (10, 100, 100), (11, 150, 100), (12, 1, 0)];
         for (second, wanting, allowed) in table {
             let now = start + Duration::from_secs(second);

@@ -86,7 +86,9 @@ impl Admission {
         recovered: Option<Recovered>,
     ) -> Self {
         let file = directory.map(|directory| directory.join(CLUSTER_FILE));
-        let (storing, began_empty, reported) = (Default::default(), log.last().is_none(), Mutex::default());
+        let storing = Default::default();
+        let began_empty = log.last().is_none();
+        let reported = Mutex::default();
         Self { id, address, cluster, file, storing, reader, log, began_empty, recovered, reported }
     }
 
@@ -108,7 +110,8 @@ impl Admission {
         members: &StoredMembership,
         mut entries: impl Iterator<Item = LogId>,
     ) -> Result<(), AdmissionError> {
-        let (id, theirs) = (vote.leader_id.node_id, sender.and_then(|sender| sender.history.cluster));
+        let id = vote.leader_id.node_id;
+        let theirs = sender.and_then(|sender| sender.history.cluster);
         self.cluster.check(theirs)?;
         let (own_vote, committed) = self.log.vote_and_committed();
         let is_member = members.get_node(&id).is_some();

@@ -437,8 +437,10 @@ mod tests {
 
     #[test]
     fn the_file_node_id_sets_the_first_id_and_shows_it_afterwards() {
-        let (dir, id) = (tempfile::tempdir().unwrap(), Uuid::new_v4());
-        let (file, owner) = (dir.path().join("node-id"), Owner { node_id: None, ..owner() });
+        let dir = tempfile::tempdir().unwrap();
+        let id = Uuid::new_v4();
+        let file = dir.path().join("node-id");
+        let owner = Owner { node_id: None, ..owner() };
         fs::write(&file, "mine").unwrap();
         assert!(DataDir::open(dir.path(), &owner).unwrap_err().to_string().contains("\"mine\" is not a node ID"));
         for content in [format!("{id}\n"), Uuid::new_v4().to_string(), String::new()] {

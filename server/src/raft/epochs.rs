@@ -27,7 +27,8 @@ impl Epochs {
 
     /// The epoch that begins with `entry`, if any. `state` has all entries up to `previous`.
     pub fn begun_by(&mut self, entry: &Entry, previous: Option<LogId>, state: &State) -> Option<Epoch> {
-        let (leader, start) = (entry.log_id.leader_id, state.next_index(entry.log_id.index));
+        let leader = entry.log_id.leader_id;
+        let start = state.next_index(entry.log_id.index);
         let is_new_leader = previous.is_none_or(|previous| previous.leader_id != leader);
         self.awaits_command |= is_new_leader;
         let (cause, unique) = match &entry.payload {

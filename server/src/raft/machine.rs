@@ -73,7 +73,8 @@ impl Machine {
     /// log from there.
     pub fn new(view: view::Writer, sink: Arc<dyn ChangeSink>, store: Arc<StateStore>, stored: Stored) -> Self {
         let Stored { meta, state } = stored;
-        let (applied, membership) = (meta.last_log_id, meta.last_membership);
+        let applied = meta.last_log_id;
+        let membership = meta.last_membership;
         let stored_keys = store.keys_index();
         let epochs = Epochs::after(&state);
         let mut machine = Self { state, applied, membership, epochs, view, sink, store, stored_keys };
@@ -173,7 +174,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
     where
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let (mut batch, former) = (Batch::default(), self.use_stored_keys());
+        let mut batch = Batch::default();
+        let former = self.use_stored_keys();
         while let Some(entry) = entries.next().await {
             let (entry, responder) = entry?;
             self.apply_entry(entry, responder, &mut batch)?;
@@ -229,7 +231,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        let (state, store) = (self.state.clone(), self.store.clone());
+        let state = self.state.clone();
+        let store = self.store.clone();
         let commit = move || store.commit(&state).and_then(|()| store.snapshot());
         let snapshot = environment::blocking(commit).await??;
         let snapshot = snapshot.ok_or_else(|| io::Error::other("no entry was applied yet"))?;

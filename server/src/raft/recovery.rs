@@ -167,7 +167,8 @@ mod tests {
 
     fn present() -> Membership {
         let server = |id: u64| {
-            let (rpc, name) = (format!("127.0.0.1:{}", 8000 + id), format!("s{id}").as_str().into());
+            let rpc = format!("127.0.0.1:{}", 8000 + id);
+            let name = format!("s{id}").as_str().into();
             (id, ServerAddress { rpc, node_id: Uuid::from_u128(id.into()), name })
         };
         Membership::new(vec![[1, 2, 3].into()], (1..=3).map(server).collect::<BTreeMap<_, _>>()).unwrap()
@@ -176,7 +177,8 @@ mod tests {
     #[test]
     fn a_file_that_was_followed_does_not_come_back_after_a_power_loss() {
         let dir = tempfile::tempdir().unwrap();
-        let (asked, done) = (dir.path().join(FILE), dir.path().join(DONE));
+        let asked = dir.path().join(FILE);
+        let done = dir.path().join(DONE);
         fs::write(&asked, format!(r#"[{{"id": "{}", "address": "10.0.0.1:8300"}}]"#, id(1))).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let mut log = LogStore::open(None, |reason| panic!("{reason}")).unwrap();

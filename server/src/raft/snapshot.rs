@@ -81,7 +81,8 @@ pub(super) fn begin<W: Write>(output: W, meta: &SnapshotMeta) -> io::Result<Fram
 
 /// Reads a complete snapshot.
 pub(super) fn read(mut input: impl Read) -> Result<Stored, SnapshotError> {
-    let (mut receiver, mut piece) = (SnapshotReceiver::new(None), Vec::new());
+    let mut receiver = SnapshotReceiver::new(None);
+    let mut piece = Vec::new();
     while input.by_ref().take(PIECE_BYTES as u64).read_to_end(&mut piece).map_err(SnapshotError::Io)? > 0 {
         receiver.push(&piece)?;
         piece.clear();

@@ -33,7 +33,8 @@ impl Memory {
         if continuity != Some(Continuity::Continues) || restored_here != self.restored_here {
             self.copied.clear();
         }
-        (self.position, self.restored_here) = (primary.map(History::position), restored_here);
+        self.position = primary.map(History::position);
+        self.restored_here = restored_here;
         self.cluster = primary.and_then(|history| history.cluster);
     }
 

@@ -134,9 +134,11 @@ impl Replicator {
         self.notices.set(Kind::Replication, symptom);
 
         if let Some(reason) = problem {
-            (report.last_error, report.error) = (Time::now(), reason);
+            report.last_error = Time::now();
+            report.error = reason;
         } else {
-            (report.last_success, report.error) = (Time::now(), String::new());
+            report.last_success = Time::now();
+            report.error = String::new();
         }
         self.authority.set_replication(report.clone());
         repeated

@@ -166,7 +166,8 @@ impl<'a> Round<'a> {
 
     async fn copy_changed(&mut self, list: &List) -> Result<(), String> {
         let rows = self.read_changed(list).await?;
-        let (state, mut writes) = (self.replicator.reader.base(), Vec::new());
+        let state = self.replicator.reader.base();
+        let mut writes = Vec::new();
         let hidden = self.why_hidden(list);
         for (id, row) in rows {
             let version = version(&row);
@@ -192,7 +193,8 @@ impl<'a> Round<'a> {
         }
         let primary = &self.replicator.primary();
         let reads = stream::iter(changed).map(|(id, _)| async move { (primary.row(&id).await, id) });
-        let (mut reads, mut rows) = (reads.buffered(CONCURRENT_READS), Vec::new());
+        let mut reads = reads.buffered(CONCURRENT_READS);
+        let mut rows = Vec::new();
         while let Some((row, id)) = reads.next().await {
             match row {
                 Ok(row) => rows.extend(row.map(|row| (id, row))),

@@ -160,7 +160,8 @@ impl RowId {
         macro_rules! unless_equal {
             ($variant:ident, $type:ident, $new:expr, $old:expr) => {{
                 let new = $new;
-                let (create_index, modify_index) = (new.create_index, new.modify_index);
+                let create_index = new.create_index;
+                let modify_index = new.modify_index;
                 let old = $old.map(|old| $type { create_index, modify_index, ..$type::clone(old) });
                 (old.as_ref() != Some(&new)).then(|| AccessRow::$variant(Arc::new(new)))
             }};
@@ -277,8 +278,8 @@ mod tests {
 
     #[test]
     fn a_copy_has_the_most_that_is_known_of_its_secret() {
-        let (text, digest) =
-            (|secret| Some(Secret::new(secret)), |secret| Some(Secret::digested(SecretDigest::of(secret))));
+        let text = |secret| Some(Secret::new(secret));
+        let digest = |secret| Some(Secret::digested(SecretDigest::of(secret)));
         // The primary's secret if it is shown, the local secret and its creation time, and the result.
         for (there, here, created_here, expected) in [
             (text("a"), None, 1, text("a")),
@@ -300,7 +301,8 @@ mod tests {
     #[test]
     fn an_equal_row_is_not_written_again() {
         let token = token_with(Secret::new("a"), 1_700_000_000_123);
-        let (id, state) = (RowId::Token(ACCESSOR), state_with(Some(token.clone())));
+        let id = RowId::Token(ACCESSOR);
+        let state = state_with(Some(token.clone()));
         assert_eq!(id.change(&listed(&token, true), &state).unwrap(), None);
         let changed = AccessToken { description: "other".into(), ..token };
         assert!(id.change(&listed(&changed, true), &state).unwrap().is_some());

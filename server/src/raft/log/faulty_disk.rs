@@ -115,7 +115,8 @@ impl Segment for (FaultyDisk, Arc<Mutex<Sectors>>) {
     }
 
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
-        let (start, sectors) = (offset as usize, self.1.lock());
+        let start = offset as usize;
+        let sectors = self.1.lock();
         let found = sectors.now.get(start..start + into.len());
         into.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
@@ -124,11 +125,13 @@ impl Segment for (FaultyDisk, Arc<Mutex<Sectors>>) {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut sectors = self.1.lock();
         put(&mut sectors.now, offset as usize, bytes);
-        let (mut at, mut rest) = (offset as usize, bytes);
+        let mut at = offset as usize;
+        let mut rest = bytes;
         while !rest.is_empty() {
             let (sector, others) = rest.split_at(rest.len().min(SECTOR_BYTES - at % SECTOR_BYTES));
             sectors.loose.push((at, sector.to_vec()));
-            (at, rest) = (at + sector.len(), others);
+            at += sector.len();
+            rest = others;
         }
         Ok(())
     }

@@ -238,7 +238,9 @@ mod tests {
 
     /// Returns the contents of the records and the offset after the last frame, or the damage.
     fn read(bytes: &[u8]) -> Result<(Vec<Vec<u8>>, usize), Damage> {
-        let (mut frames, mut expected, mut found) = (Frames::new(bytes)?, None, Vec::new());
+        let mut frames = Frames::new(bytes)?;
+        let mut expected = None;
+        let mut found = Vec::new();
         while let Some(frame) = frames.next(expected)? {
             expected = Some(frame.sequence + 1);
             for record in frame.records() {
@@ -292,7 +294,8 @@ mod tests {
     #[test]
     fn a_missing_frame_is_seen() {
         let all = segment(&[vec![1; 3], vec![2; 3], vec![3; 3]]);
-        let (one, two) = (segment(&[vec![1; 3]]).len(), segment(&[vec![1; 3], vec![2; 3]]).len());
+        let one = segment(&[vec![1; 3]]).len();
+        let two = segment(&[vec![1; 3], vec![2; 3]]).len();
         let without = [&all[..one], &all[two..]].concat();
         assert_eq!(read(&without), Err(Damage::Sequence { at: one, expected: 11, found: 12 }));
     }

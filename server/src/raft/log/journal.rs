@@ -229,7 +229,8 @@ impl Journal {
 
     /// Writes and syncs the buffer, then makes its entries visible to readers.
     fn flush(&mut self, effects: Vec<Effect>) -> io::Result<()> {
-        let (written, is_new) = (self.buffer.len(), self.newest.size == 0);
+        let written = self.buffer.len();
+        let is_new = self.newest.size == 0;
         let end = self.newest.end + written as u64;
         if end > self.newest.size {
             self.newest.size = end.next_multiple_of(GROWTH);

@@ -270,7 +270,8 @@ impl Drop for LogStore {
 impl Shared {
     fn open(disk: Arc<dyn Disk>) -> io::Result<(Arc<Self>, Journal)> {
         let journal = Journal::open(disk)?;
-        let (marks, last) = (journal.marks(), journal.last()?);
+        let marks = journal.marks();
+        let last = journal.last()?;
         let log = Log {
             vote: marks.vote,
             committed: marks.committed,
@@ -324,7 +325,8 @@ impl Shared {
         if on_disk.is_empty() {
             return Ok(cached);
         }
-        let (lookup, range) = (self.lookup.clone(), on_disk.clone());
+        let lookup = self.lookup.clone();
+        let range = on_disk.clone();
         let read = move || read_entries(&lookup, range, limit);
         let (mut entries, mut left) = environment::blocking(read).await??;
         if self.lock().purged.is_some_and(|purged| purged.index() >= on_disk.start) {
@@ -366,7 +368,8 @@ fn end(range: &impl RangeBounds<u64>) -> u64 {
 
 /// Reads the entries of a range from the disk. Also returns the unused part of the limit.
 fn read_entries(lookup: &Lookup, range: std::ops::Range<u64>, limit: usize) -> io::Result<(Vec<Entry>, usize)> {
-    let (mut entries, mut left) = (Vec::new(), limit);
+    let mut entries = Vec::new();
+    let mut left = limit;
     for entry in lookup.entries(range)? {
         let entry = entry?;
         let bytes = recent_entries::bytes(&entry);
@@ -448,7 +451,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     /// Returns once the truncation is durable: a snapshot may follow, which is committed to another file.
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        let (from, (sender, done)) = (last.map_or(0, |id| id.index() + 1), oneshot::channel());
+        let from = last.map_or(0, |id| id.index() + 1);
+        let (sender, done) = oneshot::channel();
         self.shared.queue(LogOperation::Truncate(from), OnDurable::Waiting(sender), |log| {
             log.tail.truncate(from);
             log.last = log.last.min(last);

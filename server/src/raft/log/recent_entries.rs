@@ -54,7 +54,8 @@ impl Tail {
 
     /// The entries in `range`: at most `limit` bytes, but at least one entry.
     pub fn range(&self, range: Range<u64>, limit: usize) -> Vec<Entry> {
-        let (start, end) = (self.offset(range.start), self.offset(range.end));
+        let start = self.offset(range.start);
+        let end = self.offset(range.end);
         let mut left = limit;
         let fits = |entry: &&Entry| {
             let fits = bytes(entry) <= left || left == limit;

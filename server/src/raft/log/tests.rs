@@ -292,7 +292,8 @@ async fn no_commit_waits_for_more_than_one_file_to_go() {
     for entry in megabytes(0..40) {
         log.blocking_append([entry]).await.unwrap();
     }
-    let (before, commits) = (files(&path), log.reader().commits());
+    let before = files(&path);
+    let commits = log.reader().commits();
     log.purge(log_id(1, 39)).await.unwrap();
     let dead = &before[..before.len() - 1];
     loop {

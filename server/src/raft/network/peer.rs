@@ -340,7 +340,8 @@ impl Peer {
         rpc: VoteRequest<TypeConfig>,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let (admission, last) = (&self.peers.admission, rpc.last_log_id);
+        let admission = &self.peers.admission;
+        let last = rpc.last_log_id;
         let is_first = matches!(method, Method::PreVote) && !admission.has_report();
         let answer = self.call(method, format::VoteRequest::from(rpc), option.hard_ttl()).await;
         let answer: format::VoteResponse = answer.map_err(|error| self.rpc_error(RPCTypes::Vote, error))?;
@@ -411,7 +412,8 @@ async fn send_pieces(opening: Bytes, snapshot: SnapshotData, sender: mpsc::Sende
             reader.by_ref().take(PIECE_BYTES as u64).read_to_end(&mut bytes).map(|_| (reader, bytes))
         };
         let (rest, bytes) = environment::blocking(read).await??;
-        (reader, piece) = (rest, bytes.into());
+        reader = rest;
+        piece = bytes.into();
     }
     Ok(())
 }
@@ -464,7 +466,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let (id, target) = (self.peers.id, self.target);
+        let id = self.peers.id;
+        let target = self.target;
         let sent = tokio::select! {
             closed = cancel => return Err(closed.into()),
             sent = tokio::time::timeout(SNAPSHOT_LIMIT, self.send_snapshot(vote, snapshot)) => match sent {

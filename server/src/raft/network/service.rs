@@ -328,7 +328,8 @@ impl UnaryService<Bytes> for Unary {
     type Future = BoxFuture<Response<Bytes>, Status>;
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
-        let (server, method) = (self.0.clone(), self.1);
+        let server = self.0.clone();
+        let method = self.1;
         Box::pin(async move {
             let peer = request.extensions().get::<ConnectInfo>();
             server.answer(method, request.get_ref(), peer).await.map(Response::new)

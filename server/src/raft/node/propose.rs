@@ -39,10 +39,12 @@ impl RaftNode {
     /// once each has either failed or is committed, applied, and visible in this node's view. The
     /// outcomes are in the same order, and an error of one command does not affect the others.
     pub async fn propose_all(&self, commands: Vec<Command>) -> Vec<Result<Written, ProposeError>> {
-        let (now, began) = (environment::now(), Instant::now());
+        let now = environment::now();
+        let began = Instant::now();
         let metrics = commands.iter().map(CommandMetrics::of).collect();
         let mut outcomes: Vec<Option<Outcome>> = Vec::with_capacity(commands.len());
-        let (mut proposals, mut kib) = (Vec::with_capacity(commands.len()), 0);
+        let mut proposals = Vec::with_capacity(commands.len());
+        let mut kib = 0;
         let catch_up = CatchUp::new();
         for command in commands {
             let proposal = match self.fit_to_level(now, command, &catch_up).await {
@@ -71,7 +73,8 @@ impl RaftNode {
 
     /// Writes the proposals, `kib` KiB in total, and returns one outcome for each.
     async fn write(&self, proposals: Vec<Proposal>, kib: usize) -> Vec<Outcome> {
-        let (count, limit) = (proposals.len(), self.inner.settings.propose_limit);
+        let count = proposals.len();
+        let limit = self.inner.settings.propose_limit;
         if count == 0 {
             return Vec::new();
         }

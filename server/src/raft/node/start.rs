@@ -46,7 +46,8 @@ impl RaftNode {
         tasks: &Tasks,
     ) -> Result<Self, StartError> {
         let config = settings.config().map_err(|error| StartError::Settings(error.to_string()))?;
-        let (data_dir, for_failures) = (settings.data_dir.clone(), tasks.clone());
+        let data_dir = settings.data_dir.clone();
+        let for_failures = tasks.clone();
         let open = move || open(data_dir.as_deref(), for_failures);
         let opened = environment::blocking(open).await.map_err(|error| StartError::Storage(error.to_string()))?;
         let (log, store, stored) = opened?;
@@ -54,10 +55,11 @@ impl RaftNode {
             Some(dir) => recovery::recover(&dir.join(RAFT_DIR), settings.raft_id, &log, &stored.meta).await?,
             None => None,
         };
-        let (log_reader, reader) = (log.reader(), writer.reader());
+        let log_reader = log.reader();
+        let reader = writer.reader();
         let machine = Machine::new(writer, sink, store.clone(), stored);
-        let (own, directory) =
-            ((settings.raft_id, settings.server.rpc.clone()), settings.data_dir.as_ref().map(|dir| dir.join(RAFT_DIR)));
+        let own = (settings.raft_id, settings.server.rpc.clone());
+        let directory = settings.data_dir.as_ref().map(|dir| dir.join(RAFT_DIR));
         let admission = Admission::new(
             own,
             settings.cluster.clone(),

@@ -123,10 +123,12 @@ mod tests {
     fn reads_see_the_changes_before_the_file_has_them() {
         let mut random = SmallRng::seed_from_u64(1);
         for _ in 0..200 {
-            let (file, expected) = (Arc::new(Mutex::new(vec![0xff_u8; 40])), Mutex::new(vec![0xff_u8; 40]));
+            let file = Arc::new(Mutex::new(vec![0xff_u8; 40]));
+            let expected = Mutex::new(vec![0xff_u8; 40]);
             let deferred = DeferredFile::new(file.clone());
             for step in 1..10_u8 {
-                let (offset, length) = (random.random_range(0..60), random.random_range(1..20));
+                let offset = random.random_range(0..60);
+                let length = random.random_range(1..20);
                 for segment in [&deferred as &dyn Segment, &expected] {
                     match length % 4 {
                         0 => segment.resize(offset).unwrap(),

@@ -246,7 +246,8 @@ impl StateStore {
     ) -> Result<(Self, Stored), StoreError> {
         let deferred = Arc::new(DeferredFile::new(segment.clone()));
         let file = StoreFile::new(deferred.clone());
-        let (transfers, sealed) = (Transfers::new(file.written()), file.sealed());
+        let transfers = Transfers::new(file.written());
+        let sealed = file.sealed();
         let at_path = |failure: Failure| failure.at(&path);
         let size = file::discard_unfinished(&*deferred).and_then(|()| deferred.size());
         let size = size.map_err(Failure::from).map_err(at_path)?;
@@ -289,7 +290,8 @@ impl StateStore {
             let transaction = begin(&database.redb)?;
             // Locked after the transaction has begun, which waits while a snapshot is received.
             let mut stored = self.stored.lock();
-            let (last, committed) = (new.meta.last_log_id, stored.meta.last_log_id);
+            let last = new.meta.last_log_id;
+            let committed = stored.meta.last_log_id;
             if last < committed || (last == committed && last.is_some()) {
                 return Ok(());
             }
@@ -343,7 +345,8 @@ impl StateStore {
         transaction.commit()?;
         FailPoint::StateCommitted.pass();
         database.readers.committed(Instant::now());
-        let (keys, index): (Arc<dyn StoredKeys>, _) = (Arc::new(KeyTable::open(database)?), new.state.index());
+        let keys: Arc<dyn StoredKeys> = Arc::new(KeyTable::open(database)?);
+        let index = new.state.index();
         new.state.store_keys(&keys, index);
         *stored = new;
         *self.keys.lock() = Some((keys, index));
@@ -424,7 +427,8 @@ fn write(transaction: &WriteTransaction, new: &Stored, old: &State) -> Result<()
     remove_trees(transaction, &new.state)?;
     let mut edits = new.state.edits(old).peekable();
     while let Some(table) = edits.peek().map(|edit| edit.table) {
-        let (mut rows, mut growth) = (transaction.open_table(definition(table))?, 0);
+        let mut rows = transaction.open_table(definition(table))?;
+        let mut growth = 0;
         while let Some(edit) = edits.next_if(|edit| edit.table == table) {
             debug_assert!(
                 edit.record.iter().all(|record| record::fits(record, new.state.level())),

@@ -56,7 +56,8 @@ mod tests {
 
     #[test]
     fn the_age_is_that_of_the_oldest_remaining_reader() {
-        let (readers, start) = (Readers::default(), Instant::now());
+        let readers = Readers::default();
+        let start = Instant::now();
         let mut guards = Vec::new();
         for seconds in [10, 30, 100] {
             guards.push(readers.add());

@@ -112,7 +112,8 @@ fn a_damaged_file_is_refused_by_name() {
     let mut random = SmallRng::seed_from_u64(5);
     let mut refused = 0;
     for _ in 0..200 {
-        let (at, mut altered) = (random.random_range(0..whole.len()), whole.clone());
+        let at = random.random_range(0..whole.len());
+        let mut altered = whole.clone();
         altered[at] ^= 0x10;
         refused += usize::from(check(&altered, format!("byte {at}")));
     }
@@ -182,7 +183,8 @@ fn locked(session: Uuid) -> Stored {
 
 #[test]
 fn a_lock_is_released_after_a_restart_also_if_an_earlier_version_wrote_last() {
-    let (session, key) = (Uuid::from_u128(7), "lock");
+    let session = Uuid::from_u128(7);
+    let key = "lock";
     for written_before in [false, true] {
         let segment: Arc<dyn Segment> = Arc::new(Mutex::new(Vec::<u8>::new()));
         on(segment.clone()).unwrap().0.commit(&locked(session)).unwrap();
@@ -222,7 +224,8 @@ fn a_transfer_sends_its_state_while_commits_continue_until_it_costs_too_much() {
     store.commit(&first).unwrap();
     let begin = || {
         let SnapshotData::Stored(snapshot) = store.snapshot().unwrap().unwrap().snapshot else { panic!("not stored") };
-        let (mut reader, mut begun) = (snapshot.read(), vec![0; 1000]);
+        let mut reader = snapshot.read();
+        let mut begun = vec![0; 1000];
         reader.read_exact(&mut begun).unwrap();
         (reader, begun)
     };
@@ -387,7 +390,8 @@ fn stored_keys_have_the_names_and_indexes_of_those_in_memory() {
         let mut on_disk = in_memory.state.clone();
         assert!(store.store_keys(&mut on_disk));
         for prefix in ["key/", "key/00000", "key/00001", "key/0000001", "other", "key/", "key/00000"] {
-            let (topic, names) = (Topic::Prefix(prefix.into()), on_disk.key_names_from(prefix, prefix));
+            let topic = Topic::Prefix(prefix.into());
+            let names = on_disk.key_names_from(prefix, prefix);
             assert_eq!(on_disk.index_of(&topic), in_memory.state.index_of(&topic), "{prefix}");
             assert!(names.eq(in_memory.state.keys_below(prefix).map(|row| row.key.clone())), "{prefix}");
         }

@@ -39,11 +39,14 @@ impl StoredTimeline for KeyTable {
     fn blocks(&self, log: Log, from: Place, after: Index, text: &str) -> Box<dyn Iterator<Item = Block> + Send> {
         let Some(table) = &self.logs[log as usize] else { return Box::new(iter::empty()) };
         let mut rows = self.database.expect(|| Ok(table.blocks.range_owned(..=&from.to_bytes()[..])?));
-        let (database, text, mut has_ended) = (self.database.clone(), Finder::new(text).into_owned(), false);
+        let database = self.database.clone();
+        let text = Finder::new(text).into_owned();
+        let mut has_ended = false;
         Box::new(iter::from_fn(move || {
             database.expect(|| {
                 while !has_ended && let Some((key, stored)) = rows.next_back().transpose()? {
-                    let (key, stored) = (key.value(), stored.value());
+                    let key = key.value();
+                    let stored = stored.value();
                     has_ended = place(key)?.index <= after;
                     // Protobuf has keys as they are, and searching is many times faster than decoding.
                     if text.find(record::content(log.table(), key, stored)?).is_some() {
@@ -60,7 +63,8 @@ impl StoredTimeline for KeyTable {
 
     fn block_sizes(&self, log: Log) -> Box<dyn Iterator<Item = (Place, u64)> + Send> {
         let Some(table) = &self.logs[log as usize] else { return Box::new(iter::empty()) };
-        let (mut rows, database) = (self.database.expect(|| Ok(table.blocks.range_owned(..)?)), self.database.clone());
+        let mut rows = self.database.expect(|| Ok(table.blocks.range_owned(..)?));
+        let database = self.database.clone();
         Box::new(iter::from_fn(move || {
             database.expect(|| {
                 let Some((key, stored)) = rows.next().transpose()? else { return Ok(None) };
@@ -94,7 +98,8 @@ pub(super) fn count_bytes(transaction: &WriteTransaction, table: Table, growth: 
 
 /// Writes a new block.
 pub(super) fn insert(transaction: &WriteTransaction, block: Block) -> Result<(), Failure> {
-    let (table, key) = (block.log().table(), block.place().to_bytes());
+    let table = block.log().table();
+    let key = block.place().to_bytes();
     let stored = record::encode(&key, &Record::Timeline(block));
     transaction.open_table(definition(table))?.insert(&key[..], &*stored)?;
     count_bytes(transaction, table, stored.len() as i64)

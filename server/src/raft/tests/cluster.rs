@@ -79,7 +79,8 @@ impl Place {
         };
         let node = RaftNode::start(settings, writer, Arc::new(Ignored), &tasks).await.unwrap();
         let listener = TcpListener::bind(self.port.address).await.unwrap();
-        let (service, stopping) = (node.service(), tasks.stopping());
+        let service = node.service();
+        let stopping = tasks.stopping();
         tasks.spawn("rpc", async move {
             let stop = stopping.cancelled_owned();
             let serving = Server::builder().add_service(service);

@@ -109,7 +109,8 @@ async fn replaced_state_is_dropped_on_another_thread() {
     let (sender, gone) = mpsc::channel();
     let value = Bytes::from_owner(Probe(sender));
     let key = "k".into();
-    let (create_index, modify_index) = (Index(1), Index(1));
+    let create_index = Index(1);
+    let modify_index = Index(1);
     let row = KeyValue { key, value, flags: 0, session: None, lock_index: 0, create_index, modify_index };
     let mut loader = Loader::default();
     loader.push(Record::Key(Arc::new(row)));
@@ -118,7 +119,8 @@ async fn replaced_state_is_dropped_on_another_thread() {
     let mut machine = Machine::new(writer, Arc::new(Ignored), Arc::new(store), empty);
     let next = snapshot::read(&sent(&stored(70))[..]).unwrap();
     for received in [Stored { meta: meta(5), state: loader.finish_at(5) }, next] {
-        let (meta, index) = (received.meta.clone(), received.state.index());
+        let meta = received.meta.clone();
+        let index = received.state.index();
         machine
             .install_snapshot(&meta, SnapshotData::Received(Box::new(Received { stored: received, keys: None })))
             .await

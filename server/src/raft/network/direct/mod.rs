@@ -41,7 +41,8 @@ fn frame(number: u32, kind: u8, body: &[u8]) -> Bytes {
 /// The number, the method or result, and the body of a frame; `None` if it is too short.
 fn parse(mut frame: BytesMut) -> Option<(u32, u8, Bytes)> {
     (frame.len() >= HEAD_BYTES).then(|| {
-        let (number, kind) = (frame.get_u32(), frame.get_u8());
+        let number = frame.get_u32();
+        let kind = frame.get_u8();
         (number, kind, frame.freeze())
     })
 }

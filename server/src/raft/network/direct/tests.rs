@@ -41,9 +41,11 @@ async fn next(frames: &mut Framed<TcpStream, LengthDelimitedCodec>) -> (u32, u8,
 #[tokio::test]
 async fn responses_reach_their_callers_in_any_order() {
     let (connection, peer) = connected(&WELCOME).await;
-    let (connection, mut frames) = (connection.ok().unwrap(), Framed::new(peer, codec()));
+    let connection = connection.ok().unwrap();
+    let mut frames = Framed::new(peer, codec());
     let answers = async {
-        let (first, second) = (next(&mut frames).await, next(&mut frames).await);
+        let first = next(&mut frames).await;
+        let second = next(&mut frames).await;
         assert_eq!([first.1, second.1], [Method::Append as u8, Method::Vote as u8]);
         frames.send(frame(second.0, Code::Aborted as u8, b"no")).await.unwrap();
         frames.send(frame(first.0, Code::Ok as u8, &first.2)).await.unwrap();

@@ -83,9 +83,11 @@ impl PoweredDisk {
             1 => disk.clone(),
             _ => disk.cut(|| random.random_bool(KEPT)),
         };
-        (supply.medium, supply.state) = (cut(&supply.medium, outcome), cut(&supply.state, outcome));
+        supply.medium = cut(&supply.medium, outcome);
+        supply.state = cut(&supply.state, outcome);
         supply.life += 1;
-        (supply.left, supply.off) = (None, false);
+        supply.left = None;
+        supply.off = false;
     }
 
     /// Schedules a power failure after this many writes and syncs. [`PoweredDisk::is_off`] reports it.
@@ -221,13 +223,15 @@ mod tests {
 
     #[test]
     fn synced_data_survives_a_power_loss() {
-        let (disk, mut random) = (PoweredDisk::new(0), SmallRng::seed_from_u64(1));
+        let disk = PoweredDisk::new(0);
+        let mut random = SmallRng::seed_from_u64(1);
         let first = disk.attach();
         let old = first.create(0).unwrap();
         old.write_at(0, &[7; 1000]).unwrap();
         old.sync().unwrap();
         first.sync_names().unwrap();
-        let (mut lost, mut unnamed) = (0, 0);
+        let mut lost = 0;
+        let mut unnamed = 0;
         for round in 0..40 {
             let handle = disk.attach();
             let segment = handle.open(0).unwrap();
@@ -236,7 +240,9 @@ mod tests {
             disk.lose_power(&mut random);
             assert!(segment.write_at(0, b"late").is_err());
             let now = disk.attach();
-            let (segment, mut synced, mut written) = (now.open(0).unwrap(), [0; 1000], [0; 4]);
+            let segment = now.open(0).unwrap();
+            let mut synced = [0; 1000];
+            let mut written = [0; 4];
             segment.read_at(0, &mut synced).unwrap();
             assert_eq!(synced, [7; 1000]);
             let is_there = segment.size().unwrap() == 1028 && segment.read_at(1024, &mut written).is_ok();

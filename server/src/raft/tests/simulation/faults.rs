@@ -105,7 +105,9 @@ impl Faults {
     pub fn new(servers: usize, only: Option<Rare>) -> Self {
         let random = SmallRng::seed_from_u64(shared_state::random_u64());
         let pairs = (0..=servers).flat_map(|b| (0..b).map(move |a| (a, b, Link::Healthy)));
-        let (active, armed, next) = (Vec::new(), Vec::new(), Duration::from_secs(1));
+        let active = Vec::new();
+        let armed = Vec::new();
+        let next = Duration::from_secs(1);
         Self { random, servers, active, armed, next, only, links: pairs.collect(), count: 0 }
     }
 
@@ -188,7 +190,8 @@ impl Faults {
                 Fault::CutOff(self.some(count))
             }
             5 => {
-                let (from, to) = (self.important(), self.any());
+                let from = self.important();
+                let to = self.any();
                 if from == to {
                     return;
                 }
@@ -196,7 +199,8 @@ impl Faults {
             }
             6..8 => Fault::Frozen(self.important()),
             8..10 => {
-                let (server, down_ms) = (self.important(), self.random.random_range(50..3000));
+                let server = self.important();
+                let down_ms = self.random.random_range(50..3000);
                 return self.crash(sim, server, down_ms);
             }
             10 => {
@@ -206,7 +210,8 @@ impl Faults {
             11..14 => return self.arm_for_acknowledgement(sim),
             14..16 => {
                 let moment = Moment::Elected(shared_state::with(|world| world.elections));
-                let (victims, down_ms) = (self.some(majority), self.random.random_range(20..300));
+                let victims = self.some(majority);
+                let down_ms = self.random.random_range(20..300);
                 let server = self.important();
                 self.crash(sim, server, for_ms);
                 return self.armed.push(Armed { moment, victims, down_ms, cut_off: None });
@@ -229,7 +234,8 @@ impl Faults {
         self.add(sim, Fault::SlowDisks, 2000);
         let more = self.random.random_range(0..4);
         let moment = Moment::Acknowledged(shared_state::with(|world| world.acknowledged) + more);
-        let (victims, down_ms) = ((0..self.servers).collect(), self.random.random_range(50..600));
+        let victims = (0..self.servers).collect();
+        let down_ms = self.random.random_range(50..600);
         self.armed.push(Armed { moment, victims, down_ms, cut_off: None });
     }
 
@@ -250,7 +256,8 @@ impl Faults {
         let is_read_only = self.random.random_bool(0.7);
         shared_state::with(|world| world.read_only = is_read_only);
         let moment = Moment::At(sim.elapsed() + Duration::from_millis(apart_ms));
-        let (victims, down_ms) = ([followers[0]].into(), self.random.random_range(1..60));
+        let victims = [followers[0]].into();
+        let down_ms = self.random.random_range(1..60);
         self.armed.push(Armed { moment, victims, down_ms, cut_off: Some(leader) });
     }
 
@@ -336,7 +343,8 @@ impl Faults {
             if *link == wanted {
                 continue;
             }
-            let (one, other) = (self.host(*a), self.host(*b));
+            let one = self.host(*a);
+            let other = self.host(*b);
             sim.release(one.as_str(), other.as_str());
             match wanted {
                 Link::Healthy => {}

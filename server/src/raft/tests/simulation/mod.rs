@@ -110,7 +110,8 @@ fn run_in_this_process() {
     if env::var_os(TRACE).is_some() {
         report.trace.iter().for_each(|line| eprintln!("{line}"));
     }
-    let ((operations, unknown), digest) = (report.operations, report.digest());
+    let (operations, unknown) = report.operations;
+    let digest = report.digest();
     eprintln!(
         "seed {seed}: {operations} operations ({unknown} unknown), {} registrations, {} faults, {} elections, \
          trace {digest:016x}",
@@ -168,7 +169,8 @@ fn a_broken_connection_causes_no_stale_read() {
 
 #[allow(clippy::print_stderr, reason = "what ran is to be seen with the result")]
 fn run_all(seeds: &[u64], variables: &[&str]) {
-    let (next, failed) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
+    let next = AtomicUsize::new(0);
+    let failed = Mutex::new(Vec::new());
     thread::scope(|scope| {
         for _ in 0..PROCESSES.min(seeds.len()) {
             scope.spawn(|| {
@@ -194,7 +196,8 @@ fn run_all(seeds: &[u64], variables: &[&str]) {
 
 #[test]
 fn a_seed_gives_the_same_trace_again() {
-    let ((_, first), (_, second)) = (run(7, &[TRACE]), run(7, &[TRACE]));
+    let (_, first) = run(7, &[TRACE]);
+    let (_, second) = run(7, &[TRACE]);
     let differs = first.lines().zip(second.lines()).position(|(one, other)| one != other);
     if let Some(line) = differs {
         panic!("line {line} differs:\n{:?}\n{:?}", first.lines().nth(line), second.lines().nth(line));

@@ -27,7 +27,8 @@ impl Linear {
 
     /// The violations, and the number of keys for which the check was inconclusive.
     pub fn check(&self) -> (Vec<String>, usize) {
-        let (mut wrong, mut undecided) = (Vec::new(), 0);
+        let mut wrong = Vec::new();
+        let mut undecided = 0;
         for (key, operations) in history::by_key(self.operations.clone()) {
             match check(&operations) {
                 Verdict::Linearizable => {}
