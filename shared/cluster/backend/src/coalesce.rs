@@ -229,7 +229,8 @@ mod tests {
 
     /// The time until all callers have asked `calls` times. All but the first one arrive during the first request.
     async fn time_of(callers: usize, calls: u32) -> Duration {
-        let (coalesce, start) = (Coalesce::new(Distant, Tasks::new()), Instant::now());
+        let coalesce = Coalesce::new(Distant, Tasks::new());
+        let start = Instant::now();
         let caller = async |number| {
             sleep(if number == 0 { Duration::ZERO } else { ROUND_TRIP / 2 }).await;
             for _ in 0..calls {

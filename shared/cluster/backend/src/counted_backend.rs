@@ -38,7 +38,9 @@ impl CountedBackend {
     async fn fetch(&self, fetch: Fetch, by: &Credential) -> Result<Response, BackendError> {
         let path = fetch.path_and_query.split('?').next().unwrap_or_default();
         let key = path.strip_prefix("/v1/kv/").map(decode_path).unwrap_or_default();
-        let (token, is_read, sent) = (self.authority.accessor(&fetch.token), fetch.method == "GET", fetch.body.len());
+        let token = self.authority.accessor(&fetch.token);
+        let is_read = fetch.method == "GET";
+        let sent = fetch.body.len();
         let response = self.backend.send(Request::Fetch(fetch), by).await?;
         if let Response::Fetched(fetched) = &response {
             let bytes = sent + fetched.body.len() + usize::try_from(fetched.rest_bytes).unwrap_or_default();

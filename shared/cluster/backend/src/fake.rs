@@ -61,8 +61,10 @@ impl Fake {
         let (writer, reader) = view::new();
         let contact = Contact { known_leader: true, last: Duration::ZERO };
         let inner = Inner { writer, next: FIRST_INDEX, contact, barriers: 0 };
-        let (server, remote) = (LocalInterface::default(), LocalInterface::default());
-        let (fetches, is_cut) = (Mutex::default(), AtomicBool::new(false));
+        let server = LocalInterface::default();
+        let remote = LocalInterface::default();
+        let fetches = Mutex::default();
+        let is_cut = AtomicBool::new(false);
         Arc::new(Self {
             reader,
             server,
@@ -175,7 +177,8 @@ impl Fake {
     async fn fetch(&self, fetch: Fetch) -> Result<Fetched, BackendError> {
         self.fetches.lock().unwrap().push(fetch.clone());
         if self.is_cut.load(Relaxed) && !fetch.datacenter.is_empty() {
-            let (datacenter, reason) = (fetch.datacenter, "it is cut off".into());
+            let datacenter = fetch.datacenter;
+            let reason = "it is cut off".into();
             return Err(BackendError::DatacenterUnavailable { datacenter, reason });
         }
         let remote = Fetch { crossed: true, ..fetch.clone() };
@@ -194,7 +197,8 @@ impl Fake {
 
     fn save_archive(&self) -> Archive {
         let pieces = ["the ", "snapshot"].map(|piece| Ok(Bytes::from_static(piece.as_bytes())));
-        let (index, contact) = (self.reader.load().index(), self.contact());
+        let index = self.reader.load().index();
+        let contact = self.contact();
         Archive { index, contact, warnings: Vec::new(), pieces: ByteStream::new(stream::iter(pieces)) }
     }
 

@@ -128,7 +128,8 @@ impl<R: Recipient> WriteBatches<R> {
     /// empty, in which case the sending task must end.
     fn next(&self) -> Option<Vec<Waiting<R::Write>>> {
         let mut queue = self.queue();
-        let (mut next, mut bytes) = (Vec::new(), 0);
+        let mut next = Vec::new();
+        let mut bytes = 0;
         while next.len() < COMMANDS
             && let Some(waiting) = queue.waiting.pop_front()
         {

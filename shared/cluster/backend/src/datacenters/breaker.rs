@@ -58,7 +58,8 @@ mod tests {
 
     #[test]
     fn it_opens_after_failures_in_a_row_and_stays_so_until_it_is_closed() {
-        let (mut breaker, now) = (Breaker::default(), Instant::now());
+        let mut breaker = Breaker::default();
+        let now = Instant::now();
         let fails = |breaker: &mut Breaker, times| (0..times).filter(|_| breaker.failed("refused", now)).count();
         assert_eq!(fails(&mut breaker, FAILURES - 1), 0);
         breaker.succeeded();

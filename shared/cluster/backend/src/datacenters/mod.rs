@@ -173,7 +173,8 @@ impl Inner {
                 self.gates().remove(&gate.datacenter);
             }
             if let Some(after) = gate.breaker().close(Instant::now()) {
-                let (datacenter, after_s) = (&gate.datacenter, after.as_secs());
+                let datacenter = &gate.datacenter;
+                let after_s = after.as_secs();
                 let now = if is_gone { "datacenter has left" } else { "datacenter reachable again" };
                 tracing::info!(datacenter, after_s, "{now}");
             }

@@ -40,7 +40,8 @@ impl<S: Servers> Route<S> {
         if !self.servers.applies_once() {
             return self.send(&mut Request::Write(command), by).await;
         }
-        let (started, mut writer) = (Instant::now(), self.writers.take());
+        let started = Instant::now();
+        let mut writer = self.writers.take();
         let mut request = Request::Write(Command::Once(writer.next_id(seen), Box::new(command)));
         loop {
             let Delivered { response, is_repetition, .. } = self.retry(&mut request, by, started).await?;
@@ -63,8 +64,10 @@ impl<S: Servers> Route<S> {
         if delivery == Delivery::Barrier {
             response = response.min(BARRIER_HOLD);
         }
-        let (end, mut hold_end) = (started + response, started + hold.min(response));
-        let (mut tried, mut is_repetition) = (FailedAttempts::default(), false);
+        let end = started + response;
+        let mut hold_end = started + hold.min(response);
+        let mut tried = FailedAttempts::default();
+        let mut is_repetition = false;
         loop {
             if let Some(server) = self.choose(delivery.is_for_any_server(), &tried) {
                 let sent = timeout_at(end, self.attempt(&server, request, by)).await;
@@ -81,7 +84,8 @@ impl<S: Servers> Route<S> {
                     Err(error) => error,
                 };
                 if matches!(error, AskError::Unknown(_)) {
-                    (is_repetition, hold_end) = (true, end.min(Instant::now() + hold));
+                    is_repetition = true;
+                    hold_end = end.min(Instant::now() + hold);
                 }
                 if self.failed(&mut tried, server, error) {
                     continue;

@@ -64,7 +64,8 @@ impl<S: Servers> Route<S> {
             };
             if is_blocking && matches!(error, AskError::Unknown(_)) && Instant::now() >= patience {
                 // The query has waited at a working server, and its wait begins again at the next one.
-                (deadline, patience) = (Instant::now() + limit, Instant::now() + self.timeouts.hold);
+                deadline = Instant::now() + limit;
+                patience = Instant::now() + self.timeouts.hold;
             }
             let immediately = self.failed(&mut tried, server, error);
             if self.all_unreachable(&tried) {

@@ -109,7 +109,8 @@ impl<S: Servers> Route<S> {
 
     /// Returns when there is news that a request in flight should not wait for `server`.
     async fn superseded(&self, server: &String, delivery: Delivery) {
-        let (mut target, mut findings) = (self.router.target.subscribe(), self.router.findings.subscribe());
+        let mut target = self.router.target.subscribe();
+        let mut findings = self.router.findings.subscribe();
         let was_target = target.borrow().as_ref() == Some(server);
         loop {
             let has_failed = tokio::select! {
@@ -129,7 +130,8 @@ impl<S: Servers> Route<S> {
 
     /// The servers to try. Those that the last probe has found silent are left out.
     fn candidates(&self) -> Vec<String> {
-        let (all, findings) = (self.servers.to_ask(), self.router.findings.borrow());
+        let all = self.servers.to_ask();
+        let findings = self.router.findings.borrow();
         let answering: Vec<String> = all.iter().filter(|server| !findings.silent.contains(server)).cloned().collect();
         if answering.is_empty() { all } else { answering }
     }

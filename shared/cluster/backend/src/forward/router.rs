@@ -140,9 +140,11 @@ impl Router {
 
     /// Returns whether nothing needs another look.
     async fn probe(&self, servers: &impl Servers) -> bool {
-        let (asked, changes) = (servers.to_ask(), self.target.subscribe());
+        let asked = servers.to_ask();
+        let changes = self.target.subscribe();
         let answers = ask_all(servers, &asked).await;
-        let (mut findings, mut leader) = (Findings::default(), None);
+        let mut findings = Findings::default();
+        let mut leader = None;
         for server in asked {
             match answers.get(&server).cloned() {
                 Some(Some(named)) => {

@@ -137,7 +137,8 @@ fn forward(leader: Option<&str>, all: &[&str], answers: Vec<Result<u64, AskError
 
 fn scripted(leader: Option<&str>, all: &[&str], answers: Vec<Result<u64, AskError>>) -> Scripted {
     let all = all.iter().map(ToString::to_string).collect();
-    let (leader, answers) = (leader.map(Into::into), Mutex::new(answers.into()));
+    let leader = leader.map(Into::into);
+    let answers = Mutex::new(answers.into());
     Scripted { leader, all, answers, ..Scripted::default() }
 }
 
@@ -232,7 +233,8 @@ async fn unanswered_request_is_sent_to_another_server() {
     let body = |fetched: Result<Fetched, BackendError>| fetched.unwrap().body;
     assert_eq!(body(forward.fetch(fetch(false)).await), "a");
     assert_eq!(body(forward.fetch(fetch(false)).await), "b", "the first could not be reached");
-    let (one, other) = (body(forward.fetch(fetch(true)).await), body(forward.fetch(fetch(true)).await));
+    let one = body(forward.fetch(fetch(true)).await);
+    let other = body(forward.fetch(fetch(true)).await);
     assert_ne!(one, other);
     asked(&forward);
     forward.fetch(fetch(true)).await.unwrap();
@@ -268,7 +270,8 @@ async fn remote_request_uses_any_server() {
 async fn change_of_servers_and_restore_are_sent_once_to_the_confirmed_leader() {
     let reset = || Err(AskError::Unknown("reset".into()));
     let answers = vec![not_leader(Some("b")), Ok(1), reset(), Ok(1), reset(), Ok(1), Ok(7)];
-    let (forward, by) = (forward(Some("a"), &["a", "b"], answers), Credential::none());
+    let forward = forward(Some("a"), &["a", "b"], answers);
+    let by = Credential::none();
     let change = || ServersChange::TransferLeader(None);
     assert_eq!(forward.change_servers(change(), &by).await, Err(BackendError::Failed("reset".into())));
     assert_eq!(asked(&forward), ["a", "b", "b"]);
@@ -285,10 +288,12 @@ fn delete_key() -> Command {
 #[tokio::test(start_paused = true)]
 async fn a_write_leaves_a_silent_leader_with_its_id_and_later_ones_do_not_try_it() {
     for (named, target) in [("a", "b"), ("b", "b")] {
-        let (probed, frozen) = (Some(named.into()), vec!["a".into()]);
+        let probed = Some(named.into());
+        let frozen = vec!["a".into()];
         let servers =
             Scripted { probed, frozen, applies_once: true, ..scripted(Some("a"), &["a", "b"], vec![Ok(1), Ok(2)]) };
-        let (forward, started) = (forward_to(servers), Instant::now());
+        let forward = forward_to(servers);
+        let started = Instant::now();
         for _ in 0..2 {
             forward.write(delete_key(), &Credential::none()).await.unwrap();
         }

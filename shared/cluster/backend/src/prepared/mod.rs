@@ -121,7 +121,8 @@ struct Tags<'q> {
 
 impl<'q> Tags<'q> {
     fn new(tags: &'q [SmolStr]) -> Self {
-        let (mut wanted, mut unwanted) = (Vec::new(), Vec::new());
+        let mut wanted = Vec::new();
+        let mut unwanted = Vec::new();
         for tag in tags {
             match tag.strip_prefix('!') {
                 Some(tag) => unwanted.push(tag),
