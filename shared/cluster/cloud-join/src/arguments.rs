@@ -19,7 +19,8 @@ impl<'a> Arguments<'a> {
     /// # Errors
     /// The key with a syntax error, and the remedy.
     pub fn parse(text: &str, variable: &'a dyn Fn(&str) -> Option<String>) -> Result<Self, String> {
-        let (mut values, mut rest) = (BTreeMap::new(), text.trim());
+        let mut values = BTreeMap::new();
+        let mut rest = text.trim();
         while !rest.is_empty() {
             let end = rest.find(|c: char| c == '=' || c.is_whitespace()).unwrap_or(rest.len());
             let (key, after) = rest.split_at(end);
@@ -100,7 +101,8 @@ fn value(text: &str) -> Option<(String, &str)> {
         let end = text.find(char::is_whitespace).unwrap_or(text.len());
         return Some((text[..end].into(), &text[end..]));
     };
-    let (mut value, mut characters) = (String::new(), text[1..].char_indices());
+    let mut value = String::new();
+    let mut characters = text[1..].char_indices();
     while let Some((at, character)) = characters.next() {
         match character {
             '\\' if quote == '"' => value.push(match characters.next()?.1 {

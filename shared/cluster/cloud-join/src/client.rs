@@ -63,7 +63,8 @@ pub struct Request {
 
 impl Request {
     pub fn get(url: impl Into<String>) -> Self {
-        let (headers, body) = (Vec::new(), Bytes::new());
+        let headers = Vec::new();
+        let body = Bytes::new();
         Self { method: Method::GET, url: url.into(), headers, body, limit: REQUEST_LIMIT }
     }
 
@@ -161,7 +162,8 @@ impl Client {
                 HeaderValue::from_str(value).map_err(|_| format!("the value for {name} has invalid characters"))?;
             headers.insert(name, value);
         }
-        let (mut attempt, mut pause) = (1, self.pause);
+        let mut attempt = 1;
+        let mut pause = self.pause;
         loop {
             let exchange = tokio::time::timeout(request.limit, self.exchange(request, &url, &headers)).await;
             let (status, reply) = exchange.unwrap_or_else(|_| Err(request_timeout(&request.method, &url).into()))?;
@@ -178,7 +180,8 @@ impl Client {
                 return Err(request_error(&request.method, &url, &reason).into());
             }
             tokio::time::sleep(next).await;
-            (attempt, pause) = (attempt + 1, pause * 2);
+            attempt = attempt + 1;
+            pause = pause * 2;
         }
     }
 

@@ -24,7 +24,8 @@ pub struct DigitalOcean {
 
 impl DigitalOcean {
     pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, String> {
-        let (tag, token) = (arguments.required("tag_name")?, arguments.required("api_token")?);
+        let tag = arguments.required("tag_name")?;
+        let token = arguments.required("api_token")?;
         arguments.hide(Some(&token));
         Ok(Self { region: arguments.get("region"), tag, token })
     }
@@ -33,7 +34,8 @@ impl DigitalOcean {
 #[async_trait]
 impl Provider for DigitalOcean {
     async fn addresses(&self, client: &Client) -> Result<Vec<String>, DiscoveryError> {
-        let (base, tag) = (&client.endpoints.digitalocean, query::encode(&self.tag));
+        let base = &client.endpoints.digitalocean;
+        let tag = query::encode(&self.tag);
         let mut found = Vec::new();
         for page in 1_u32.. {
             let url = format!("{base}/v2/droplets?tag_name={tag}&per_page={PAGE}&page={page}");

@@ -86,7 +86,8 @@ impl Provider for Mdns {
         let query = query.to_vec().map_err(|error| failed(&error))?;
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await.map_err(|error| failed(&error))?;
         socket.send_to(&query, client.endpoints.mdns).await.map_err(|error| failed(&error))?;
-        let (mut records, mut packet) = (Vec::new(), vec![0; MESSAGE_BYTES_MAX]);
+        let mut records = Vec::new();
+        let mut packet = vec![0; MESSAGE_BYTES_MAX];
         let end = Instant::now() + self.timeout.min(TIMEOUT_MAX);
         while let Ok(received) = tokio::time::timeout_at(end, socket.recv_from(&mut packet)).await {
             let (length, _) = received.map_err(|error| failed(&error))?;
@@ -116,7 +117,8 @@ mod tests {
     }
 
     fn records(instance: &str, port: u16, addresses: &[IpAddr]) -> Vec<Record> {
-        let (full, host) = (name(&format!("{instance}._lictor._tcp.local.")), name(&format!("{instance}.local.")));
+        let full = name(&format!("{instance}._lictor._tcp.local."));
+        let host = name(&format!("{instance}.local."));
         let pointer = Record::from_rdata(name("_lictor._tcp.local."), 10, RData::PTR(PTR(full.clone())));
         let service = Record::from_rdata(full, 10, RData::SRV(SRV::new(0, 0, port, host.clone())));
         let addresses = addresses.iter().map(|ip| match ip {

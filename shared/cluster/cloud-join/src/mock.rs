@@ -65,14 +65,18 @@ impl Mock {
 
     async fn serve(tls: Option<TlsAcceptor>, answer: impl Fn(&Received) -> Scripted + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, answer): (_, Arc<Answers>) = (listener.local_addr().unwrap(), Arc::new(Box::new(answer)));
+        let address = listener.local_addr().unwrap();
+        let answer: Arc<Answers> = Arc::new(Box::new(answer));
         let received = Arc::new(Mutex::new(Vec::new()));
-        let (record, mut connections) = (received.clone(), JoinSet::new());
+        let record = received.clone();
+        let mut connections = JoinSet::new();
         let scheme = if tls.is_some() { "https" } else { "http" };
         connections.spawn(async move {
             let mut open = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
-                let (record, answer, tls) = (record.clone(), answer.clone(), tls.clone());
+                let record = record.clone();
+                let answer = answer.clone();
+                let tls = tls.clone();
                 open.spawn(async move {
                     let respond = service_fn(|request| respond(request, &record, &answer));
                     // A client that disconnects early is not an error.

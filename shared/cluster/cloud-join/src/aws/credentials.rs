@@ -165,7 +165,8 @@ async fn assume(role: &str, token: &str, client: &Client, region: &str) -> Resul
         let element = document.descendants().find(|node| node.tag_name().name() == name);
         element.and_then(|node| node.text()).map(str::to_owned).ok_or_else(|| reply.invalid(&format_args!("no {name}")))
     };
-    let (key_id, secret_key) = (value("AccessKeyId")?, value("SecretAccessKey")?);
+    let key_id = value("AccessKeyId")?;
+    let secret_key = value("SecretAccessKey")?;
     Ok(Credentials { key_id, secret_key, session_token: Some(value("SessionToken")?) })
 }
 

@@ -50,7 +50,8 @@ impl AddressType {
 
 /// The addresses of the running instances with a tag.
 pub async fn instances(api: &Api<'_>, tag: &Tag, address: AddressType) -> Result<Vec<String>, DiscoveryError> {
-    let (mut found, mut next) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut next = None;
     loop {
         let (addresses, token) = page(api, tag, address, next).await?;
         found.extend(addresses);

@@ -116,7 +116,8 @@ async fn expired_credentials_of_the_role_are_replaced() {
             _ => (404, Vec::new(), String::new()),
         }
     });
-    let (mock, source) = (mock.await, source("provider=aws tag_key=a tag_value=b", &[]));
+    let mock = mock.await;
+    let source = source("provider=aws tag_key=a tag_value=b", &[]);
     let error = source.addresses(&mock.client()).await.unwrap_err().to_string();
     assert!(error.ends_with("400: RequestExpired: Request has expired."), "{error}");
     assert_eq!(source.addresses(&mock.client()).await.unwrap(), ["10.0.0.1"]);
@@ -131,7 +132,8 @@ async fn metadata_is_read_without_a_token_and_at_the_given_address() {
         "GET /latest/meta-data/placement/region" => ok("us-west-2"),
         _ => (403, Vec::new(), String::new()),
     });
-    let (metadata, api) = (metadata.await, Mock::in_order(vec![page(&[&[1]], "")]).await);
+    let metadata = metadata.await;
+    let api = Mock::in_order(vec![page(&[&[1]], "")]).await;
     let entry = "provider=aws tag_key=a tag_value=b access_key_id=A secret_access_key=s";
     let found = api.addresses(entry, &[("AWS_EC2_METADATA_SERVICE_ENDPOINT", &metadata.url())]).await;
     assert_eq!(found.unwrap(), ["10.0.0.1"]);

@@ -134,7 +134,8 @@ impl Azure {
 impl Provider for Azure {
     async fn addresses(&self, client: &Client) -> Result<Vec<String>, DiscoveryError> {
         let token = self.token(client).await?;
-        let (mut found, mut url) = (Vec::new(), self.url(client));
+        let mut found = Vec::new();
+        let mut url = self.url(client);
         let api = HttpUrl::parse(&url)?;
         loop {
             let page: Page = client.send(&Request::get(&url).bearer(&token)).await?.json()?;

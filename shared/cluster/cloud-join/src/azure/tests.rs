@@ -63,7 +63,8 @@ async fn scale_set_with_a_managed_identity_whose_token_expires() {
         _ => ok(json!({"value": [interface("10.0.0.1", "")]})),
     });
     let variables = [("ARM_SUBSCRIPTION_ID", "s")];
-    let (mock, source) = (mock.await, source("provider=azure resource_group=g vm_scale_set=v", &variables));
+    let mock = mock.await;
+    let source = source("provider=azure resource_group=g vm_scale_set=v", &variables);
     let error = source.addresses(&mock.client()).await.unwrap_err().to_string();
     assert!(error.ends_with(&format!("401: {EXPIRED}")), "{error}");
     assert_eq!(source.addresses(&mock.client()).await.unwrap(), ["10.0.0.1"]);

@@ -92,7 +92,8 @@ impl Provider for Gce {
             query::encode(&project),
             query::encode(&self.filter())
         );
-        let (mut found, mut next) = (Vec::new(), String::new());
+        let mut found = Vec::new();
+        let mut next = String::new();
         loop {
             let page: Page = client.send(&Request::get(format!("{url}{next}")).bearer(&token)).await?.json()?;
             let scopes = page.items.into_iter().filter(|(scope, _)| self.has_zone(scope));

@@ -83,7 +83,8 @@ impl Provider for Kubernetes {
         let selectors = [("labelSelector", &self.label_selector), ("fieldSelector", &self.field_selector)];
         let selectors = selectors.into_iter().filter(|(_, selector)| !selector.is_empty());
         let selectors: String = selectors.map(|(name, text)| format!("&{name}={}", query::encode(text))).collect();
-        let (mut found, mut next) = (Vec::new(), String::new());
+        let mut found = Vec::new();
+        let mut next = String::new();
         loop {
             let reply = server.get(&format!("{pods}{selectors}{next}")).await?;
             let page: PodList = reply.json()?;

@@ -93,8 +93,8 @@ async fn running_pods_of_all_pages() {
 
 #[tokio::test]
 async fn the_files_of_a_list_are_merged() {
-    let (mock, folder) =
-        (Mock::in_order(vec![ok(list(&[pod("10.0.0.1", |_| {})], ""))]).await, tempfile::tempdir().unwrap());
+    let mock = Mock::in_order(vec![ok(list(&[pod("10.0.0.1", |_| {})], ""))]).await;
+    let folder = tempfile::tempdir().unwrap();
     let second = kubeconfig(folder.path(), &mock.url());
     let user = fs::read_to_string(&second).unwrap().replace("5ecre7-token", "first");
     let user = format!("users:{}", user.split_once("users:").unwrap().1);
@@ -197,7 +197,8 @@ async fn service_account_of_a_pod() {
         "Bearer 5ecre7" => ok(list(&[pod("10.0.0.1", |_| {})], "")),
         _ => (401, Vec::new(), String::new()),
     });
-    let (mock, folder) = (mock.await, tempfile::tempdir().unwrap());
+    let mock = mock.await;
+    let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("token"), "5ecre7").unwrap();
     fs::write(folder.path().join("ca.crt"), &certificates.ca).unwrap();
     let endpoints = Endpoints { service_account: folder.path().into(), ..Endpoints::at("") };

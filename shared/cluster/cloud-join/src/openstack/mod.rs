@@ -68,7 +68,8 @@ impl OpenStack {
             (None, Some(name)) => Some(json!({"name": name, "domain": domain})),
             (None, None) => None,
         };
-        let (user, password) = (value("user_name", "OS_USERNAME"), value("password", "OS_PASSWORD"));
+        let user = value("user_name", "OS_USERNAME");
+        let password = value("password", "OS_PASSWORD");
         let token = value("token", "OS_AUTH_TOKEN");
         let identity = match (&token, user, &password) {
             (Some(token), ..) => json!({"methods": ["token"], "token": {"id": token}}),
@@ -115,7 +116,8 @@ impl Provider for OpenStack {
     async fn addresses(&self, client: &Client) -> Result<Vec<String>, DiscoveryError> {
         let client = &client.with_tls(None, self.accepts_any_certificate);
         let (token, compute) = self.authenticate(client).await?;
-        let (mut found, mut parameters) = (Vec::new(), "status=ACTIVE".to_owned());
+        let mut found = Vec::new();
+        let mut parameters = "status=ACTIVE".to_owned();
         loop {
             let request = Request::get(format!("{compute}/servers/detail?{parameters}")).header(AUTH_TOKEN, &token);
             let page: Page = client.send(&request).await?.json()?;
