@@ -126,7 +126,9 @@ mod tests {
 
     #[test]
     fn records_are_bounded_in_size_and_age() {
-        let (records, now, long) = (Records::default(), Instant::now(), "é".repeat(1000));
+        let records = Records::default();
+        let now = Instant::now();
+        let long = "é".repeat(1000);
         let mut symptoms = vec![Symptom::warning(Kind::Disk, &long, &long).with(&long); 100];
         symptoms.push(Symptom::error(Kind::Clock, "late", ""));
         let settings = (0..100).map(|number| (number.to_string(), long.clone())).collect();

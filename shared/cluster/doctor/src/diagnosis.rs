@@ -77,7 +77,8 @@ pub fn diagnose(cluster: &Cluster<'_>) -> Diagnosis {
 fn servers(cluster: &Cluster<'_>, findings: &mut Findings) {
     let Some(Servers { voters, tolerance, unhealthy }) = &cluster.servers else {
         let known = cluster.members.iter().filter(|member| member.is_server);
-        let (all, alive) = (known.clone().count(), known.filter(|member| member.is_alive).count());
+        let all = known.clone().count();
+        let alive = known.filter(|member| member.is_alive).count();
         let seen = if cluster.members.is_empty() {
             String::new()
         } else {
@@ -135,8 +136,8 @@ fn differences(alive: &[&Member<'_>], findings: &mut Findings) {
     for (key, values) in settings {
         let usual = most_common(&values);
         for (member, value) in values.into_iter().filter(|(_, value)| *value != usual) {
-            let (summary, remedy) =
-                (format!("Agents differ from {key} = {usual}"), "Give all agents the same value, and restart them");
+            let summary = format!("Agents differ from {key} = {usual}");
+            let remedy = "Give all agents the same value, and restart them";
             findings.add(Some(member.name), Symptom::warning(Kind::Settings, &summary, remedy).with(value));
         }
     }
@@ -147,7 +148,8 @@ fn most_common<'a>(values: &[(&Member<'_>, &'a str)]) -> &'a str {
     let mut counts: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
     for (member, value) in values {
         let (servers, agents) = counts.entry(value).or_default();
-        (*servers, *agents) = (*servers + usize::from(member.is_server), *agents + 1);
+        *servers += usize::from(member.is_server);
+        *agents += 1;
     }
     counts.into_iter().max_by_key(|(_, count)| *count).map_or("", |(value, _)| value)
 }
