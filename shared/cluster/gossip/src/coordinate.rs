@@ -129,7 +129,8 @@ mod tests {
         let mut random = SmallRng::seed_from_u64(7);
         let mut all: Vec<_> = (0..nodes).map(|_| Vivaldi::default()).collect();
         for round in 0..rounds * nodes {
-            let (node, peer) = (round % nodes, random.random_range(0..nodes));
+            let node = round % nodes;
+            let peer = random.random_range(0..nodes);
             if node != peer {
                 let coordinate = all[peer].coordinate();
                 let measured = trip_s(node, peer) * random.random_range(1.0 - noise..1.0 + noise + 1e-9);

@@ -323,7 +323,8 @@ mod tests {
     #[test]
     fn nonces_never_repeat_when_the_count_ends() {
         let mut nonces = Nonces { drawn: [7; 8], count: u32::MAX };
-        let (last, next) = (nonces.next(), nonces.next());
+        let last = nonces.next();
+        let next = nonces.next();
         assert_eq!(last[8..], [255; 4]);
         assert_eq!(next[8..], [0; 4]);
         assert_ne!(last[..8], next[..8]);

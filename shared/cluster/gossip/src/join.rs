@@ -105,7 +105,8 @@ impl Pool {
     /// Lets a sidecar change to the cluster at one of these addresses, if that has a server and its own has none.
     async fn change_cluster(&self, addresses: &[SocketAddr], targets: &[SocketAddr]) -> bool {
         let Some(own) = self.shared.cluster.as_ref() else { return false };
-        let (former, is_sidecar) = (own.get(), !tags::is_server(&self.own()));
+        let former = own.get();
+        let is_sidecar = !tags::is_server(&self.own());
         if addresses.is_empty() || !is_sidecar || former.is_none() || self.knows_server() {
             return false;
         }

@@ -212,7 +212,8 @@ impl Pool {
     }
 
     async fn round(&self, members: Vec<Member>, request: &KeyRequest) -> Vec<(String, Result<KeyReply, String>)> {
-        let (own, envelope) = (self.own().name, &self.shared.envelope);
+        let own = self.own().name;
+        let envelope = &self.shared.envelope;
         let questions = members.into_iter().map(|member| {
             let here = member.name == own;
             async move {

@@ -372,7 +372,8 @@ mod tests {
     fn a_rotation_outlives_a_restart_and_the_file_counts_more_than_the_configuration() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("gossip/lan.keyring");
-        let (old, new) = (GossipKey::generate().unwrap(), GossipKey::generate().unwrap());
+        let old = GossipKey::generate().unwrap();
+        let new = GossipKey::generate().unwrap();
         let ring = Keyring::open(&file, Some(old.clone())).unwrap();
         assert!(matches!(ring.use_key(&new), Err(KeyringError::Absent)));
         assert!(recorder::is_durable(|| ring.install(new.clone()).unwrap()));

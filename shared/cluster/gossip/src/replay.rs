@@ -35,7 +35,8 @@ impl ReplayGuard {
     /// Records a decrypted packet. Returns false if it was received before or is older than the window.
     pub fn is_new(&mut self, nonce: MessageNonce) -> bool {
         let [a, b, c, d, e, f, g, h, count @ ..] = nonce;
-        let (drawn, count) = ([a, b, c, d, e, f, g, h], u32::from_be_bytes(count));
+        let drawn = [a, b, c, d, e, f, g, h];
+        let count = u32::from_be_bytes(count);
         self.turn += 1;
         if self.senders.len() >= MAX_SENDERS && !self.senders.contains_key(&drawn) {
             self.evict_idle_senders();
@@ -107,7 +108,8 @@ mod tests {
         #[test]
         fn each_packet_passes_once_in_whatever_order(counts in prop::collection::vec(0_u32..5000, 1..400)) {
             let mut guard = ReplayGuard::default();
-            let (mut passed, mut newest) = (HashSet::new(), counts[0]);
+            let mut passed = HashSet::new();
+            let mut newest = counts[0];
             for count in counts {
                 let old = newest.saturating_sub(count) >= WINDOW;
                 prop_assert_eq!(guard.is_new(nonce(1, count)), !old && passed.insert(count), "{}", count);

@@ -145,7 +145,8 @@ impl Shared {
             let _ = self.events.send(event);
         }
         for (address, request) in output.exchanges {
-            let (shared, stopping) = (Arc::clone(self), self.tasks.stopping());
+            let shared = Arc::clone(self);
+            let stopping = self.tasks.stopping();
             self.tasks.spawn_short(async move {
                 tokio::select! {
                     () = stopping.cancelled() => {}
@@ -170,7 +171,8 @@ async fn exchange(shared: &Arc<Shared>, address: SocketAddr, request: Request) {
 
 /// Passes each change of the node's cluster to the protocol.
 async fn publish_cluster(shared: Arc<Shared>, cluster: OwnCluster) -> Result<(), Infallible> {
-    let (stopping, mut changes) = (shared.tasks.stopping(), cluster.changes());
+    let stopping = shared.tasks.stopping();
+    let mut changes = cluster.changes();
     loop {
         if let Some(id) = cluster.get() {
             shared.with(|protocol, now| protocol.set_cluster(now, id));

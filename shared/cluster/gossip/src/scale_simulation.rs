@@ -162,7 +162,8 @@ fn crash_known_within(seed: u64, size: u16, killed: usize) -> Duration {
     let names: Vec<String> = network.nodes[1..=killed].iter().map(|node| node.protocol.name.clone()).collect();
     network.nodes[1..=killed].iter_mut().for_each(|node| node.running = false);
     let living: Vec<usize> = (0..network.nodes.len()).filter(|node| network.nodes[*node].running).collect();
-    let (from, expected) = (network.now, living.len() * killed);
+    let from = network.now;
+    let expected = living.len() * killed;
     let mut known: HashMap<(usize, String), Duration> = HashMap::new();
     while known.len() < expected && network.now < from + 2 * KNOWN_WITHIN {
         network.pass(SECOND / 10);
@@ -255,7 +256,8 @@ mod tests {
 
     #[test]
     fn traffic_does_not_grow_with_the_pool() {
-        let (small, large) = (traffic(5, 20, 20 * SECOND), traffic(5, 80, 20 * SECOND));
+        let small = traffic(5, 20, 20 * SECOND);
+        let large = traffic(5, 80, 20 * SECOND);
         assert!(large.0 <= MORE_TRAFFIC * small.0 && large.1 <= MORE_TRAFFIC * small.1, "{small:?} {large:?}");
     }
 }

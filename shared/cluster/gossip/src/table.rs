@@ -101,7 +101,8 @@ impl Table {
             }
             Entry::Occupied(mut occupied) => {
                 let held = occupied.get_mut();
-                let (was, comes) = (&held.record, &incoming);
+                let was = &held.record;
+                let comes = &incoming;
                 if was.identity.address == address {
                     match comes.identity.generation.cmp(&was.identity.generation) {
                         Ordering::Less => return Merge::Unchanged,
@@ -216,7 +217,8 @@ impl Table {
         if let Some(held) = self.by_name.get(&record.name) {
             release(&mut self.by_address, &held.record);
         }
-        let (name, identity) = (record.name.clone(), record.identity);
+        let name = record.name.clone();
+        let identity = record.identity;
         self.by_name.insert(name.clone(), TableEntry { noticed: record.revision, record, since_s: seconds(now) });
         self.take_address(&name, identity, now);
         self.touch(name);
@@ -225,7 +227,8 @@ impl Table {
     /// Removes members other than `own` that have been down for longer than the reap time.
     pub fn reap(&mut self, own: &str, now: Duration) {
         let before = self.by_name.len();
-        let (failed, left) = (seconds(self.reap_failed_after), seconds(self.reap_left_after));
+        let failed = seconds(self.reap_failed_after);
+        let left = seconds(self.reap_left_after);
         let Self { by_name, touched, .. } = self;
         by_name.retain(|name, held| {
             let facts = held.record.facts;

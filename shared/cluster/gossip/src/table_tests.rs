@@ -33,7 +33,8 @@ fn records_meet() {
     let a = |generation| record("a", 1, generation);
     let moved = |generation| record("a", 2, generation);
     let conflict = Merge::Conflict(SocketAddr::from(([127, 0, 0, 1], 1)));
-    let (same, changed) = (Merge::Unchanged, Merge::Changed);
+    let same = Merge::Unchanged;
+    let changed = Merge::Changed;
     #[rustfmt::skip]
     let table = [
         ("the same again", vec![a(5)], a(5), same, vec![("a", 1, Alive)]),

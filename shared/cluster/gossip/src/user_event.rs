@@ -137,7 +137,8 @@ mod tests {
     #[test]
     fn events_are_taken_once_in_any_order_and_the_latest_are_kept() {
         let many: Vec<_> = (1..=300).map(|time| event(time, u128::from(time))).collect();
-        let (mut forwards, mut backwards) = (EventBuffer::default(), EventBuffer::default());
+        let mut forwards = EventBuffer::default();
+        let mut backwards = EventBuffer::default();
         for event in &many {
             assert!(forwards.take(event.clone()).is_some());
             assert!(forwards.take(event.clone()).is_none(), "known");

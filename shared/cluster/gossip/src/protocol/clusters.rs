@@ -79,7 +79,8 @@ pub(crate) struct KnownClusters {
 impl KnownClusters {
     /// Checks that a member belongs to no other cluster.
     pub fn check(&self, record: &Record) -> Result<(), OtherCluster> {
-        let (datacenter, address) = (record.datacenter(), record.identity.address);
+        let datacenter = record.datacenter();
+        let address = record.identity.address;
         // The member may have replaced the server at its address.
         let server = || self.servers.iter().find(|(of, at, _)| of == datacenter && *at != address);
         let ours = self.own.filter(|_| datacenter == self.datacenter).or_else(|| server().map(|(.., id)| *id));
@@ -89,7 +90,8 @@ impl KnownClusters {
 
 impl Protocol {
     pub(crate) fn known_clusters(&self) -> KnownClusters {
-        let (own, servers) = (self.own(), self.table.all().filter(|record| record.is_serving()));
+        let own = self.own();
+        let servers = self.table.all().filter(|record| record.is_serving());
         let server = |record: &Record| Some((record.datacenter().into(), record.identity.address, record.cluster()?));
         KnownClusters {
             datacenter: own.datacenter().into(),
@@ -123,7 +125,8 @@ impl Protocol {
 
     /// Returns the reason to refuse a peer's table, and reports it.
     pub(crate) fn cluster_objection(&self, theirs: &Knowledge) -> Option<String> {
-        let (own, sender) = (self.own(), theirs.records.first()?);
+        let own = self.own();
+        let sender = theirs.records.first()?;
         let addressee = theirs.addressee.as_ref().filter(|name| **name != own.name);
         // A node learns its cluster from a server, which can take long after it has joined that cluster's pool.
         let joined = || sender.cluster().filter(|id| self.table.all().any(|member| member.cluster() == Some(*id)));

@@ -79,7 +79,9 @@ impl Protocol {
     /// Returns the reason to reject `claimant` if another member has its name or node ID.
     pub(crate) fn objection(&mut self, now: Duration, claimant: &Record) -> Option<String> {
         let held = self.holder(claimant)?;
-        let (name, address, holder) = (&claimant.name, claimant.identity.address, held.identity.address);
+        let name = &claimant.name;
+        let address = claimant.identity.address;
+        let holder = held.identity.address;
         let reason = if held.name == *name {
             format!(
                 "the node name {name:?} of {address} is in use by the alive member at {holder}; give one of them another \

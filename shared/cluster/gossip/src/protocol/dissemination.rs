@@ -127,7 +127,8 @@ impl Protocol {
     pub fn force_leave(&mut self, now: Duration, name: &str, prune: bool) -> Result<(), UnknownMember> {
         let record = self.table.record(name).filter(|record| !record.facts.pruned);
         let Some(record) = record else { return Err(UnknownMember(name.to_owned())) };
-        let (identity, facts) = (record.identity, DepartureFacts { leaves: true, down: true, pruned: prune });
+        let identity = record.identity;
+        let facts = DepartureFacts { leaves: true, down: true, pruned: prune };
         if matches!(record.facts.status(), MemberStatus::Failed | MemberStatus::Left)
             && self.table.observe(identity, facts, now)
         {

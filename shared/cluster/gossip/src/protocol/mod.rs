@@ -185,7 +185,8 @@ impl Protocol {
             output: Output::default(),
         };
         protocol.push_pull_at = protocol.jittered(timing.push_pull);
-        let (name, mut tags) = (config.name.clone(), config.tags.clone());
+        let name = config.name.clone();
+        let mut tags = config.tags.clone();
         if let Some(cluster) = &config.cluster {
             tags.insert(tags::CLUSTER.into(), cluster.get().map(|id| id.to_string()).unwrap_or_default());
         }
@@ -509,8 +510,10 @@ impl Protocol {
                 self.logged.remove(&name);
                 continue;
             };
-            let (identity, status) = (record.identity, record.facts.status());
-            let (address, revision) = (identity.address, record.revision);
+            let identity = record.identity;
+            let status = record.facts.status();
+            let address = identity.address;
+            let revision = record.revision;
             let former = self.logged.insert(name.clone(), (address, status, revision));
             if former.is_none_or(|(former, then, _)| (former, then) != (address, status)) {
                 match status {

@@ -108,7 +108,8 @@ impl Protocol {
                 self.handle_own_record(now, record);
                 continue;
             }
-            let (identity, name) = (record.identity, record.name.clone());
+            let identity = record.identity;
+            let name = record.name.clone();
             if record.cluster().is_some() {
                 self.expelled.forget(identity.address);
             }

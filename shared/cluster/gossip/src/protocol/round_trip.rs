@@ -132,7 +132,8 @@ impl Protocol {
         if peer.latest_s.len() > LATENCY_WINDOW {
             peer.latest_s.pop_front();
         }
-        let (before, random) = (self.round_trips.vivaldi.coordinate(), &mut self.random);
+        let before = self.round_trips.vivaldi.coordinate();
+        let random = &mut self.random;
         self.round_trips
             .vivaldi
             .observe(&peer.coordinate, peer.latest_s.make_contiguous(), || random.random_range(-1.0..1.0));

@@ -65,7 +65,8 @@ impl Suspicions {
             Entry::Vacant(vacant) => Some(vacant.insert(fresh)),
             Entry::Occupied(occupied) => {
                 let held = occupied.into_mut();
-                let (ours, theirs) = ((held.identity.order(), held.incarnation), (identity.order(), incarnation));
+                let ours = (held.identity.order(), held.incarnation);
+                let theirs = (identity.order(), incarnation);
                 if theirs > ours {
                     *held = fresh;
                 }
@@ -139,7 +140,8 @@ impl Protocol {
             return;
         }
         held.others.push(by);
-        let (waiting, confirmations) = (held.own.clone(), held.others.len());
+        let waiting = held.own.clone();
+        let confirmations = held.others.len();
         self.broadcast(&Broadcast::Suspicion { identity, incarnation, by });
         if let Some((since, timer)) = waiting {
             self.set_timer((since + self.suspicion_time_out(confirmations)).max(now), timer);
@@ -200,7 +202,8 @@ mod tests {
     #[test]
     fn a_suspicion_is_of_one_incarnation_and_is_decided_once() {
         let identity = Identity { address: SocketAddr::from(([10, 0, 0, 1], 1)), generation: 5, renewal: 0 };
-        let (mut suspicions, until) = (Suspicions::default(), Duration::from_secs(9));
+        let mut suspicions = Suspicions::default();
+        let until = Duration::from_secs(9);
         suspicions.at(identity, 2, until).unwrap().others.push(identity.address);
         assert!(suspicions.at(identity, 1, until).is_none(), "an earlier one is over");
         assert_eq!(suspicions.at(identity, 2, until).unwrap().others.len(), 1);

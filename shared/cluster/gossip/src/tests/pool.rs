@@ -283,7 +283,8 @@ fn all_alive(members: &[Member]) -> bool {
 
 #[tokio::test]
 async fn node_without_the_gossip_key_cannot_join() {
-    let (inside, outside) = (key(), key());
+    let inside = key();
+    let outside = key();
     let (one, _tasks) = start_with("one", &[&inside]).await;
     let (two, _tasks) = start_with("two", &[&inside]).await;
     two.join(&[one.local_address()]).await.unwrap();
@@ -303,7 +304,8 @@ async fn node_without_the_gossip_key_cannot_join() {
 
 #[tokio::test]
 async fn keys_are_rotated_without_a_gap() {
-    let (old, new) = (key(), key());
+    let old = key();
+    let new = key();
     let mut pools = Vec::new();
     for name in ["one", "two", "three"] {
         let (pool, tasks) = start_with(name, &[&old]).await;
@@ -341,7 +343,8 @@ async fn keys_are_rotated_without_a_gap() {
 
 #[tokio::test]
 async fn one_member_that_is_not_ready_keeps_all_as_they_are() {
-    let (old, new) = (key(), key());
+    let old = key();
+    let new = key();
     let (one, _tasks) = start_with("one", &[&old, &new]).await;
     let (two, _tasks) = start_with("two", &[&old]).await;
     two.join(&[one.local_address()]).await.unwrap();
@@ -357,7 +360,8 @@ async fn one_member_that_is_not_ready_keeps_all_as_they_are() {
 
 #[tokio::test]
 async fn replayed_key_exchange_is_rejected() {
-    let (old, new) = (key(), key());
+    let old = key();
+    let new = key();
     let (one, _tasks) = start_with("one", &[&old]).await;
     // Record a request to another member, and replay it under the same key.
     let listener = TcpListener::bind(anywhere()).await.unwrap();
