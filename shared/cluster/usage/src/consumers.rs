@@ -143,7 +143,8 @@ impl Reports<'_> {
     /// `shows_tokens` says whether the caller may see the descriptions of tokens.
     #[must_use]
     pub fn consumers(&self, service: &str, shows_tokens: bool) -> Consumers {
-        let (name, all) = (Key::new(service), Key::new(ALL_SERVICES));
+        let name = Key::new(service);
+        let all = Key::new(ALL_SERVICES);
         let exists = self.state.service(service).is_some();
         let mut consumers = Vec::new();
         for host in self.hosts() {
@@ -182,7 +183,8 @@ impl Reports<'_> {
         let oldest = period.map_or(Time(0), |period| self.ago(period));
         let services =
             self.state.services().filter(|service| service.name.as_str() != SERVER_SERVICE).filter_map(|service| {
-                let (last, instances) = (last_uses.get(&service.name.key()).copied(), service.instances);
+                let last = last_uses.get(&service.name.key()).copied();
+                let instances = service.instances;
                 let is_unused = last.is_none_or(|last| last < oldest);
                 is_unused.then(|| UnusedService {
                     service: service.name.to_string(),
@@ -210,12 +212,14 @@ impl Reports<'_> {
                     missing.nodes.extend((missing.hosts <= 5).then(|| host.name.to_string()));
                 }
                 missing.interfaces.insert(*interface);
-                (missing.rate, *last) = (missing.rate + row.rate, row.last.max(*last));
+                missing.rate += row.rate;
+                *last = row.last.max(*last);
             }
         }
         let mut found: Vec<_> = found.into_iter().collect();
         found.sort_by(|(_, one), (_, other)| other.0.rate.total_cmp(&one.0.rate).then(other.2.cmp(&one.2)));
-        let (total, services) = (found.len(), || self.state.services().map(|service| service.name.as_str()));
+        let total = found.len();
+        let services = || self.state.services().map(|service| service.name.as_str());
         let names = found.into_iter().take(MAX_MISSING).map(|(name, (missing, _, last))| {
             // Names of another length are not near, and comparing long ones takes time.
             let similar =
@@ -239,7 +243,8 @@ impl Reports<'_> {
                         let sum = sums.entry((kind, from, to)).or_default();
                         sum.hosts +=
                             usize::from(std::mem::replace(&mut sum.last_host, &host.name) != host.name.as_str());
-                        (sum.rate, sum.watches) = (sum.rate + row.rate, sum.watches.saturating_add(row.watches));
+                        sum.rate += row.rate;
+                        sum.watches = sum.watches.saturating_add(row.watches);
                     }
                 }
             }

@@ -65,7 +65,8 @@ pub(crate) struct Host {
 impl Host {
     /// `room` is the number of rows that may be added.
     fn take(&mut self, report: Report, state: &State, mut room: usize, now: Time) {
-        (self.last_report, self.reports) = (now, self.reports.wrapping_add(1));
+        self.last_report = now;
+        self.reports = self.reports.wrapping_add(1);
         let costs = report.costs.into_iter().filter(|(spender, _)| spender.1.len() <= PREFIX_BYTES);
         let costs = costs.map(|(spender, Cost { reads, writes, bytes })| {
             (spender, Cost { reads: bounded(reads), writes: bounded(writes), bytes: bounded(bytes) })
@@ -80,7 +81,8 @@ impl Host {
             } else if room > 0 && lookup.0.as_str().len() <= NAME_BYTES {
                 let is_known = state.service(lookup.0.as_str()).is_some();
                 self.lookups.insert(lookup, Use { is_known, ..new });
-                (room, has_grown) = (room - 1, true);
+                room -= 1;
+                has_grown = true;
             }
         }
         if has_grown {
@@ -152,7 +154,8 @@ impl Ledger {
         if inner.last_sweep < before(now, SWEEP_PAUSE) {
             inner.sweep(now);
         }
-        let (key, room) = (Key::new(&report.node), MAX_ROWS.saturating_sub(inner.rows));
+        let key = Key::new(&report.node);
+        let room = MAX_ROWS.saturating_sub(inner.rows);
         if report.node.len() <= NAME_BYTES && (inner.hosts.len() < MAX_HOSTS || inner.hosts.contains_key(&key)) {
             let since = before(now, Duration::from_secs(report.age.into()));
             let new = || Arc::new(Host { name: report.node.clone().into(), since, ..Host::default() });
@@ -247,7 +250,8 @@ impl Reports<'_> {
         host: &'h Host,
         service: Option<&Key>,
     ) -> impl Iterator<Item = (&'h Lookup, Use)> + use<'h> {
-        let (is_current, service) = (self.is_current(host), service.cloned());
+        let is_current = self.is_current(host);
+        let service = service.cloned();
         let rows = host.lookups.range(Lookup(service.clone().unwrap_or_default(), Interface::Dns, None)..);
         let rows = rows.take_while(move |(lookup, _)| service.as_ref().is_none_or(|service| lookup.0 == *service));
         rows.map(move |(lookup, row)| match is_current && row.report == host.reports {
@@ -260,7 +264,8 @@ impl Reports<'_> {
     pub fn coverage(&self) -> Coverage {
         let is_alive =
             |node: &str| self.state.node_check(node, SERF_HEALTH).is_some_and(|check| check.status == Status::Passing);
-        let (mut reporting, mut silent) = (Vec::new(), Vec::new());
+        let mut reporting = Vec::new();
+        let mut silent = Vec::new();
         for node in self.state.nodes().filter(|node| is_alive(&node.name)) {
             let host = self.hosts.binary_search_by_key(&&node.name.key(), |(key, _)| key).map(|at| &self.hosts[at].1);
             match host.ok().filter(|host| host.last_report >= self.ago(OVERDUE)) {

@@ -34,7 +34,8 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let (mut state, (mut writer, reader)) = (State::default(), view::new());
+        let mut state = State::default();
+        let (mut writer, reader) = view::new();
         for (node, service) in [("a", "shop"), ("b", "DB"), ("b", "idle"), ("c", "")] {
             let service = (!service.is_empty()).then(|| Service {
                 id: service.into(),
@@ -188,7 +189,8 @@ fn the_report_of_one_host_cannot_make_the_figures_infinite() {
 
 #[test]
 fn top_ranks_tokens_and_prefixes_also_if_a_client_uses_very_many() {
-    let (mut world, [scatterer, reader]) = (World::new(), [1, 2].map(|id| Some(Uuid::from_u128(id))));
+    let mut world = World::new();
+    let [scatterer, reader] = [1, 2].map(|id| Some(Uuid::from_u128(id)));
     (0..100).for_each(|_| world.usage.spend_read(reader, "app/config/a", 10));
     (0..1000).for_each(|number| world.usage.spend_write(scatterer, &format!("jobs/{number}/state"), 0));
     world.report_after(10, false);

@@ -42,7 +42,9 @@ impl Reports<'_> {
     /// Each list has at most `limit` entries. `shows_tokens` says whether the caller may see the descriptions of tokens.
     #[must_use]
     pub fn top(&self, limit: usize, shows_tokens: bool) -> Top {
-        let (mut hosts, mut tokens, mut prefixes) = (Sums::<&str>::new(), Sums::<Uuid>::new(), Sums::<&str>::new());
+        let mut hosts = Sums::<&str>::new();
+        let mut tokens = Sums::<Uuid>::new();
+        let mut prefixes = Sums::<&str>::new();
         let mut total = Cost::default();
         for host in self.hosts().filter(|host| self.is_current(host)) {
             for (Spender(token, prefix), cost) in &host.costs {
