@@ -119,7 +119,8 @@ mod tests {
     #[test]
     fn a_file_keeps_the_id() {
         let directory = tempfile::tempdir().unwrap();
-        let (file, id) = (directory.path().join("cluster-id"), ClusterId::random());
+        let file = directory.path().join("cluster-id");
+        let id = ClusterId::random();
         assert_eq!(ClusterId::load(&file).unwrap(), None);
         id.save(&file).unwrap();
         assert_eq!(ClusterId::load(&file).unwrap(), Some(id));
@@ -131,7 +132,9 @@ mod tests {
 
     #[test]
     fn only_two_known_clusters_conflict() {
-        let (own, ours, theirs) = (OwnCluster::default(), ClusterId::random(), ClusterId::random());
+        let own = OwnCluster::default();
+        let ours = ClusterId::random();
+        let theirs = ClusterId::random();
         assert_eq!(own.check(Some(theirs)), Ok(()));
         own.set(ours);
         assert_eq!([own.check(None), own.check(Some(ours))], [Ok(()), Ok(())]);

@@ -104,7 +104,8 @@ impl Running {
         drop(command);
         let id = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
         let standard_input = child.stdin.take();
-        let (written, tail) = (Some(receiver), Tail::new(limit));
+        let written = Some(receiver);
+        let tail = Tail::new(limit);
         Ok(Self { name, child, id, group: Group(id), standard_input, input: given.input, written, tail })
     }
 
@@ -206,7 +207,8 @@ pub async fn run(command: &[impl AsRef<OsStr>], given: ProcessInput, limit: usiz
 pub async fn run_in_terminal(command: &[impl AsRef<OsStr>], given: ProcessInput) -> Result<ExitStatus, String> {
     let (name, mut command) = prepared(command, &given)?;
     let mut child = command.spawn().map_err(|error| failed(&name, &error))?;
-    let (mut standard_input, mut input) = (child.stdin.take(), given.input);
+    let mut standard_input = child.stdin.take();
+    let mut input = given.input;
     let status = tokio::select! {
         status = child.wait() => status,
         () = feed(&mut standard_input, &mut input) => child.wait().await,

@@ -87,7 +87,8 @@ impl Tasks {
     }
 
     fn spawn_named(&self, name: &'static str, task: BoxedTask<Result<(), String>>) {
-        let (shutdown, failure) = (self.shutdown.clone(), self.failure.clone());
+        let shutdown = self.shutdown.clone();
+        let failure = self.failure.clone();
         self.spawn_short(async move {
             let mut ended = EndedEarly { name, shutdown, failure, reason: "it panicked".into() };
             ended.reason = match task.await {

@@ -158,7 +158,8 @@ mod tests {
     #[test]
     fn replace_leaves_the_old_content_or_the_new() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, unfinished) = (dir.path().join("a.json"), dir.path().join("a.json.new"));
+        let path = dir.path().join("a.json");
+        let unfinished = dir.path().join("a.json.new");
         // Left behind by a killed process.
         fs::write(&unfinished, "half").unwrap();
         fs::set_permissions(&unfinished, fs::Permissions::from_mode(0o644)).unwrap();
@@ -174,7 +175,8 @@ mod tests {
     #[test]
     fn replace_syncs_the_content_then_the_name() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, unfinished) = (dir.path().join("a"), dir.path().join("a.new"));
+        let path = dir.path().join("a");
+        let unfinished = dir.path().join("a.new");
         let operations = recorder::operations(|| replace(&path, "text").unwrap());
         let expected = [
             Operation::Create(unfinished.clone()),
@@ -209,7 +211,8 @@ mod tests {
     #[test]
     fn create_directory_syncs_every_directory_above_a_new_one() {
         let dir = tempfile::tempdir().unwrap();
-        let (outer, inner) = (dir.path().join("outer"), dir.path().join("outer/inner"));
+        let outer = dir.path().join("outer");
+        let inner = dir.path().join("outer/inner");
         let operations = recorder::operations(|| create_directory(&inner).unwrap());
         let expected = [
             Operation::Create(outer.clone()),

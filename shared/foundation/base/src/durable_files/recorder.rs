@@ -34,7 +34,8 @@ pub fn operations(work: impl FnOnce()) -> Vec<Operation> {
 /// The paths that a power loss after these operations could remove, restore, or leave without content.
 #[must_use]
 pub fn unsynced(operations: &[Operation]) -> BTreeSet<PathBuf> {
-    let (mut names, mut contents) = (BTreeSet::new(), BTreeSet::new());
+    let mut names = BTreeSet::new();
+    let mut contents = BTreeSet::new();
     for operation in operations {
         match operation {
             Operation::Create(path) => {

@@ -134,7 +134,8 @@ impl<'a> Lexer<'a> {
     }
 
     fn number(&mut self) -> Result<Token, SyntaxError> {
-        let (rest, source_offset) = (self.rest(), self.source_offset());
+        let rest = self.rest();
+        let source_offset = self.source_offset();
         let mut last = ' ';
         let is_part = |c: char| {
             let sign = (c == '-' || c == '+') && matches!(last, ' ' | 'e' | 'E');
