@@ -250,7 +250,8 @@ mod tests {
     #[tokio::test]
     async fn clients_wait_for_the_next_process() {
         let directory = tempfile::tempdir().unwrap();
-        let (path, any_port) = (directory.path().join("socket"), "127.0.0.1:0".parse().unwrap());
+        let path = directory.path().join("socket");
+        let any_port = "127.0.0.1:0".parse().unwrap();
         let mut first = Listeners::default();
         let tcp = first.tcp(any_port).await.unwrap().local_addr().unwrap();
         let udp = first.udp(any_port).await.unwrap().local_addr().unwrap();

@@ -112,7 +112,8 @@ impl HttpUrl {
     /// Whether credentials for this URL's host may be sent to the host of `other`: the same
     /// host or a subdomain, as in Go's client.
     pub fn trusts(&self, other: &Self) -> bool {
-        let (own, other) = (self.host().to_ascii_lowercase(), other.host().to_ascii_lowercase());
+        let own = self.host().to_ascii_lowercase();
+        let other = other.host().to_ascii_lowercase();
         other == own || other.strip_suffix(&own).is_some_and(|rest| rest.ends_with('.') && !other.starts_with('['))
     }
 
@@ -237,7 +238,8 @@ fn without_dots(path: &str) -> String {
 /// is malformed, this may hide more than the password.
 #[must_use]
 pub fn without_passwords(text: &str) -> String {
-    let (mut shown, mut rest) = (String::with_capacity(text.len()), text);
+    let mut shown = String::with_capacity(text.len());
+    let mut rest = text;
     while let Some(at) = rest.find("://") {
         let (before, after) = rest.split_at(at + "://".len());
         shown.push_str(before);

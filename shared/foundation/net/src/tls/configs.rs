@@ -92,7 +92,8 @@ impl TlsConfigs {
                 config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
                 Some(Arc::new(config))
             };
-            (material.dns_https, material.dns_quic) = (with(&[HTTP2, HTTP1]), with(&[DNS_QUIC]));
+            material.dns_https = with(&[HTTP2, HTTP1]);
+            material.dns_quic = with(&[DNS_QUIC]);
         }
         Ok(material)
     }

@@ -59,7 +59,8 @@ pub type Authority = (CertificateDer<'static>, PathBuf);
 
 /// Reads the trusted CAs from the file and the directory.
 pub fn authorities(interface: &Interface) -> Result<(RootCertStore, Vec<Authority>), TlsError> {
-    let (mut roots, mut found) = (RootCertStore::empty(), Vec::new());
+    let mut roots = RootCertStore::empty();
+    let mut found = Vec::new();
     let mut add = |source: &Source, certificate: CertificateDer<'static>, path: &Path| {
         let unusable = |error| TlsError::new(source, format!("{}: not a CA certificate: {error}", path.display()));
         roots.add(certificate.clone()).map_err(unusable)?;

@@ -38,7 +38,8 @@ impl Authority {
     fn issue(&self, file: &str, names: &[&str], until: i32) -> Pair {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let mut parameters = CertificateParams::new(names).unwrap();
-        (parameters.not_before, parameters.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(until, 1, 1));
+        parameters.not_before = date_time_ymd(2020, 1, 1);
+        parameters.not_after = date_time_ymd(until, 1, 1);
         let key = KeyPair::generate().unwrap();
         let certificate = parameters.signed_by(&key, &self.issuer).unwrap();
         let source = |ending: &str, text: String| {
@@ -62,7 +63,8 @@ impl Authority {
             verify_outgoing: true,
             ..Interface::default()
         };
-        let (datacenter, domain) = ("dc1".into(), "consul".into());
+        let datacenter = "dc1".into();
+        let domain = "consul".into();
         Settings { datacenter, domain, internal_rpc, verify_server_hostname: true, ..Settings::default() }
     }
 
@@ -129,10 +131,12 @@ async fn certificate_identifies_the_peer() {
 async fn the_ca_of_sidecars_makes_no_server() {
     use rustls::pki_types::pem::PemObject;
 
-    let (files, issuing) = (Authority::new(), Authority::new());
+    let files = Authority::new();
+    let issuing = Authority::new();
     let client_authorities = vec![CertificateDer::from_pem_file(issuing.ca().path).unwrap()];
     let asked = Tls::open_issued(&files.server(), Issued { client_authorities, ..Issued::default() }).unwrap();
-    let (client, server) = (Peer::Client { datacenter: "dc1".into() }, Peer::Server { datacenter: "dc1".into() });
+    let client = Peer::Client { datacenter: "dc1".into() };
+    let server = Peer::Server { datacenter: "dc1".into() };
     for (authority, name, expected) in [
         (&issuing, "server.dc1.consul", &client),
         (&issuing, "server.dc2.consul", &client),
@@ -146,14 +150,16 @@ async fn the_ca_of_sidecars_makes_no_server() {
 
 #[tokio::test]
 async fn reasons_for_rejected_connections() {
-    let (authority, stranger) = (Authority::new(), Authority::new());
+    let authority = Authority::new();
+    let stranger = Authority::new();
     let asked = tls(&authority.server());
     let mut settings = authority.server();
     settings.internal_rpc.pair = Some(authority.issue("expired", &["client.dc1.consul"], 2021));
     assert_eq!(reason(meet(&tls(&settings), &asked).await.1), Some(TlsRejection::Expired));
     settings.internal_rpc.pair = Some(stranger.issue("strange", &["server.dc1.consul"], 2100));
     assert_eq!(reason(meet(&tls(&settings), &asked).await.1), Some(TlsRejection::Untrusted));
-    (settings.internal_rpc.pair, settings.internal_rpc.verify_incoming) = (None, false);
+    settings.internal_rpc.pair = None;
+    settings.internal_rpc.verify_incoming = false;
     assert_eq!(reason(meet(&tls(&settings), &asked).await.1), Some(TlsRejection::NoCertificate));
     // Without `verify_incoming`, clients need no certificate.
     let mut lenient = authority.server();
@@ -163,7 +169,8 @@ async fn reasons_for_rejected_connections() {
 
 #[tokio::test]
 async fn servers_that_are_none_are_not_asked() {
-    let (authority, stranger) = (Authority::new(), Authority::new());
+    let authority = Authority::new();
+    let stranger = Authority::new();
     let strict = authority.server();
     let lenient = Settings { verify_server_hostname: false, ..strict.clone() };
     for (issuer, names, until, by_strict, by_lenient) in [
@@ -258,7 +265,8 @@ fn overwrite(path: &Path, text: &str) {
 async fn renewed_files_are_for_new_connections_and_broken_ones_for_none() {
     let authority = Authority::new();
     let settings = authority.server();
-    let (asking, asked) = (tls(&authority.server()), tls(&settings));
+    let asking = tls(&authority.server());
+    let asked = tls(&settings);
     let (ours, theirs) = connection().await;
     let mut arrival = IncomingConnection::new(theirs, asked.clone(), Port::Rpc);
     let ask = async {
