@@ -115,8 +115,10 @@ impl Batch {
     /// # Errors
     /// Those of `recvmmsg(2)`; [`io::ErrorKind::WouldBlock`] if there are no datagrams in time.
     pub fn receive(&mut self, socket: BorrowedFd<'_>, waits: Waits) -> io::Result<usize> {
-        (self.received, self.can_join) = (0, self.joins);
-        let (mut vectors, mut headers) = (no_vectors(), no_headers());
+        self.received = 0;
+        self.can_join = self.joins;
+        let mut vectors = no_vectors();
+        let mut headers = no_headers();
         let questions = self.questions.chunks_mut(self.question_bytes);
         for (((slot, question), vector), header) in
             self.slots.iter_mut().zip(questions).zip(&mut vectors).zip(&mut headers)
@@ -152,10 +154,13 @@ impl Batch {
     /// next call sends the others.
     pub fn send(&mut self, socket: BorrowedFd<'_>) -> io::Result<()> {
         loop {
-            let (mut vectors, mut headers) = (no_vectors(), no_headers());
+            let mut vectors = no_vectors();
+            let mut headers = no_headers();
             let leaders = self.leaders();
             // The leader of each message, and the numbers of messages and of answers in them.
-            let (mut messages, mut count, mut used) = ([0; BATCH], 0, 0);
+            let mut messages = [0; BATCH];
+            let mut count = 0;
+            let mut used = 0;
             for leader in (0..self.received).filter(|place| leaders[*place] == *place) {
                 let start = used;
                 for place in (leader..self.received).filter(|place| leaders[*place] == leader) {
