@@ -188,7 +188,8 @@ impl Record {
             other => format!("{name}={other}"),
         });
         let fields = fields.collect::<Vec<_>>().join(" ");
-        let (colon, level) = (if fields.is_empty() { "" } else { ": " }, format!("[{}]", self.level));
+        let colon = if fields.is_empty() { "" } else { ": " };
+        let level = format!("[{}]", self.level);
         let part = part_of_program(&self.module);
         format!("{colour}{level:<7}{end} {part}: {}{colon}{fields}\n", self.message)
     }
@@ -321,7 +322,8 @@ mod tests {
     /// A monitor that receives the events of this thread while the second value exists.
     fn monitor() -> (Monitor, impl Sized) {
         // With only one subscriber in the process, `tracing` lets any thread decide which events are enabled for all.
-        let (monitor, second) = (Monitor::default(), tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new()));
+        let monitor = Monitor::default();
+        let second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
         let logging = tracing::subscriber::set_default(tracing_subscriber::registry().with(monitor.layer()));
         (monitor, (second, logging))
     }

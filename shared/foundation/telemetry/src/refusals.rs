@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn each_peer_is_logged_once_in_an_interval() {
-        let (mut logged, start) = (LoggedPeers(BTreeMap::new()), Instant::now());
+        let mut logged = LoggedPeers(BTreeMap::new());
+        let start = Instant::now();
         let attempts = [("a", 0), ("a", 1), ("b", 1), ("a", 599), ("a", 600), ("b", 600)];
         let lines =
             attempts.map(|(peer, second)| logged.add(Protocol::Raft, peer, start + Duration::from_secs(second)));

@@ -90,7 +90,10 @@ impl SpanContext {
     pub fn read(text: &str) -> Option<(Self, bool)> {
         let mut parts = text.split('-');
         let mut next = |digits| parts.next().filter(|part| part.len() == digits && part.bytes().all(is_digit));
-        let (version, trace, span, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
+        let version = next(2)?;
+        let trace = next(32)?;
+        let span = next(16)?;
+        let flags = next(2)?;
         // Future versions may append more fields.
         if version == "ff" || (version == "00" && parts.next().is_some()) {
             return None;
@@ -225,7 +228,8 @@ impl Span {
     }
 
     fn begin(kind: Kind, name: &'static str, trace: u128, parent: Option<u64>, has_remote_parent: bool) -> Self {
-        let (span_context, now) = (SpanContext { trace, span: not_zero(rand::random) }, SystemTime::now());
+        let span_context = SpanContext { trace, span: not_zero(rand::random) };
+        let now = SystemTime::now();
         let so_far = Ended {
             span_context,
             parent,
@@ -364,7 +368,8 @@ mod tests {
 
     #[test]
     fn headers_are_read_as_their_source_has_it() {
-        let (trace, span) = ("0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331");
+        let trace = "0af7651916cd43dd8448eb211c80319c";
+        let span = "b7ad6b7169203331";
         let read = |text: String| SpanContext::read(&text);
         let (span_context, sampled) = read(format!("00-{trace}-{span}-01")).unwrap();
         assert!(sampled);

@@ -155,7 +155,9 @@ mod tests {
 
     #[test]
     fn this_host_can_be_read() {
-        let (system, memory, process) = (system(), memory(), process());
+        let system = system();
+        let memory = memory();
+        let process = process();
         assert!(!system.hostname.is_empty() && system.booted_s > 0 && system.processes > 0, "{system:?}");
         assert!(memory.total > memory.available && memory.available > 0, "{memory:?}");
         assert!(!cpus().is_empty());

@@ -151,7 +151,8 @@ impl Sizes {
     /// Records that a holder's count has changed from `before` to `after`.
     pub fn change(&self, before: usize, after: usize) {
         let magnitude = |count: usize| count.checked_ilog10().map(|digits| (digits as usize).min(MAGNITUDES.len() - 1));
-        let (before, after) = (magnitude(before), magnitude(after));
+        let before = magnitude(before);
+        let after = magnitude(after);
         if before == after {
             return;
         }

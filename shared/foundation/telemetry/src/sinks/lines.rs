@@ -131,7 +131,8 @@ mod tests {
 
     #[test]
     fn counters_and_timers_report_their_increase() {
-        let (mut changes, naming) = (Changes::default(), Naming::default());
+        let mut changes = Changes::default();
+        let naming = Naming::default();
         let mut report = |count, timer| {
             let series = [Series::gauge("consul.g", "H.", 7.5), Series::counter("consul.c", "H.", count), timer];
             lines(&mut changes, &series, &Dialect::Plain, &naming)

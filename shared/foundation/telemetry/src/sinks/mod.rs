@@ -90,7 +90,8 @@ impl Link {
 
     /// Records the result of a report, and logs the beginning and the end of an outage.
     fn note(&mut self, sent: io::Result<()>, retry: Duration) {
-        let (sink, address) = (self.sink.name, &self.sink.address);
+        let sink = self.sink.name;
+        let address = &self.sink.address;
         match sent {
             Ok(()) => {
                 self.sent += 1;
@@ -103,7 +104,9 @@ impl Link {
                 if !self.is_lost {
                     tracing::warn!(sink, %address, %error, "cannot send metrics; retrying");
                 }
-                (self.connection, self.is_lost, self.sent) = (None, true, 0);
+                self.connection = None;
+                self.is_lost = true;
+                self.sent = 0;
                 self.retry_at = Instant::now() + retry;
             }
         }

@@ -29,11 +29,9 @@ async fn packet(socket: &UdpSocket) -> String {
 async fn every_kind_of_sink_receives_the_metrics() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("dogstatsd");
-    let (udp, tcp, unix) = (
-        UdpSocket::bind("127.0.0.1:0").await.unwrap(),
-        TcpListener::bind("127.0.0.1:0").await.unwrap(),
-        UnixDatagram::bind(&path).unwrap(),
-    );
+    let udp = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let unix = UnixDatagram::bind(&path).unwrap();
     let reporting = start(vec![
         sink(Address::Udp(udp.local_addr().unwrap().to_string())),
         sink(Address::Tcp(tcp.local_addr().unwrap().to_string())),
@@ -62,7 +60,8 @@ async fn a_lost_sink_is_retried_and_does_not_affect_the_others() {
         packet(&works).await;
     }
     let listener = TcpListener::bind(port).await.unwrap();
-    let (mut lines, mut line) = (BufReader::new(listener.accept().await.unwrap().0), String::new());
+    let mut lines = BufReader::new(listener.accept().await.unwrap().0);
+    let mut line = String::new();
     lines.read_line(&mut line).await.unwrap();
     assert_eq!(line, "consul.g:7|g\n");
     while !lost(0.0) {
