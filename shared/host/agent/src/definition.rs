@@ -206,7 +206,8 @@ impl CheckRegistration {
 }
 
 fn read_service(fields: &mut Fields<'_>) -> Result<Service, DefinitionError> {
-    let (id, (port, ports)) = (fields.text("id")?, placement::ports(fields)?);
+    let id = fields.text("id")?;
+    let (port, ports) = placement::ports(fields)?;
     Ok(Service {
         id: ServiceId(id),
         name: fields.text("name")?.into(),
@@ -345,7 +346,8 @@ struct ReadCheck {
 }
 
 fn read_check(fields: &mut Fields<'_>) -> Result<ReadCheck, DefinitionError> {
-    let (id, check_id) = (fields.text("id")?, fields.text("checkid")?);
+    let id = fields.text("id")?;
+    let check_id = fields.text("checkid")?;
     let mut status = fields.text("status")?;
     if fields.strictness() == Strictness::File && Status::parse(&status).is_none() {
         // Consul accepts any text and treats an unknown status as not passing.
@@ -370,7 +372,8 @@ fn read_check(fields: &mut Fields<'_>) -> Result<ReadCheck, DefinitionError> {
 /// # Errors
 /// A field has another type.
 pub fn check_definition(fields: &mut Fields<'_>) -> Result<CheckDefinition, DefinitionError> {
-    let (args, script_args) = (fields.texts("args")?, fields.texts("scriptargs")?);
+    let args = fields.texts("args")?;
+    let script_args = fields.texts("scriptargs")?;
     let deregister = fields.duration("deregistercriticalserviceafter")?;
     let h2ping = fields.text("h2ping")?;
     if fields.strictness() == Strictness::Body {

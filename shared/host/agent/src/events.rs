@@ -59,7 +59,9 @@ impl Events {
         let inner =
             Inner { pool: pool.clone(), agent: agent.clone(), recent: Mutex::default(), taken: watch::Sender::new(0) };
         let events = Self { inner: Arc::new(inner) };
-        let (own, stopping, mut incoming) = (events.clone(), tasks.stopping(), pool.events());
+        let own = events.clone();
+        let stopping = tasks.stopping();
+        let mut incoming = pool.events();
         tasks.spawn("user events", async move {
             loop {
                 let received = tokio::select! {

@@ -164,7 +164,8 @@ pub enum AgentError {
 impl AgentError {
     /// Adds the check's name and file, if it is defined in a file.
     fn of(self, check: &CheckRegistration) -> Self {
-        let (file, name) = (check.file.clone(), check.name.clone());
+        let file = check.file.clone();
+        let name = check.name.clone();
         if file.is_empty() { self } else { Self::InFile { file, name, error: Box::new(self) } }
     }
 }
@@ -409,7 +410,8 @@ impl Agent {
         self.refuse_unsupported([&registration], Origin::Agent)?;
         self.refuse_unsent()?;
         let now = Instant::now();
-        let (group, by) = (registration.service_id.key(), registration.token.or(by));
+        let group = registration.service_id.key();
+        let by = registration.token.or(by);
         let fate = self.change(|local| {
             local.put_check(&registration, &by, now)?;
             local.offer_token(&group, by);

@@ -55,7 +55,8 @@ impl Agent {
     }
 
     async fn set_maintenance(&self, row: Check, about: Option<&Service>, on: bool) -> Result<(), AgentError> {
-        let (id, group) = (row.id.clone(), row.service_id.key());
+        let id = row.id.clone();
+        let group = row.service_id.key();
         if on {
             let fate = self.change(|local| {
                 local.enter_maintenance(row, about, Instant::now())?;

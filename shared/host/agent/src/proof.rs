@@ -53,7 +53,8 @@ impl Prover {
 
     /// Uses the key of the data directory from now on.
     pub fn set_key(&mut self, key: &str, leniency: Leniency) {
-        (self.host, self.leniency) = (Some(hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes())), leniency);
+        self.host = Some(hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()));
+        self.leniency = leniency;
     }
 
     /// The token whose HMAC new proofs have.
@@ -129,7 +130,8 @@ fn message(check: &Check) -> Option<Vec<u8>> {
         Ok(Value::Object(fields)) => fields,
         _ => Map::new(),
     };
-    let (mut given, defaults) = (fields(&definition), fields(&CheckDefinition::default()));
+    let mut given = fields(&definition);
+    let defaults = fields(&CheckDefinition::default());
     given.retain(|name, value| defaults.get(name) != Some(value));
     given.sort_keys();
     Some(serde_json::json!([check.id.key(), check.service_id.key(), given]).to_string().into_bytes())

@@ -169,7 +169,8 @@ impl Sync {
         tokio::pin!(current_view);
         self.adopt_last_known();
         loop {
-            let (view_changed, token_changed) = (own_node.next(), access.next());
+            let view_changed = own_node.next();
+            let token_changed = access.next();
             self.pass();
             if self.settle_at.is_some_and(|at| at <= Instant::now()) {
                 self.settle().await;
@@ -211,12 +212,14 @@ impl Sync {
         self.agent.change(|local| local.adopt(&inner.reader.base(), Instant::now()));
         self.adopted = true;
         inner.adopted.send_replace(true);
-        (self.next_pass, self.settle_at) = (Instant::now(), Some(Instant::now() + SETTLE_DELAY));
+        self.next_pass = Instant::now();
+        self.settle_at = Some(Instant::now() + SETTLE_DELAY);
     }
 
     /// Records that the registry has all registrations with their proofs, unless writes are under way.
     async fn settle(&mut self) {
-        let (inner, was_due) = (&self.agent.inner, self.settle_at.take().is_some());
+        let inner = &self.agent.inner;
+        let was_due = self.settle_at.take().is_some();
         let Some((file, _)) = inner.host_file.get().filter(|_| was_due) else { return };
         let base = inner.reader.base();
         if !self.flying.is_empty() || self.outage.is_some() || base.index() < self.floor {
@@ -234,7 +237,9 @@ impl Sync {
         let now = Instant::now();
         if std::mem::replace(&mut self.replacements, base.replacements()) != base.replacements() {
             // The registry may have lost this agent's writes, and their indexes mean nothing in it.
-            (self.floor, self.next_pass, self.show_due) = (Index(0), now, true);
+            self.floor = Index(0);
+            self.next_pass = now;
+            self.show_due = true;
         }
         self.show_due |= base.index() != self.seen;
         self.seen = base.index();

@@ -54,9 +54,11 @@ async fn follow(runner: &Runner) {
     let itself = (Key::new(own), runner.key.clone());
     let topic = Topic::Node(Key::new(node));
     let is_local = Key::new(node) == itself.0;
-    let (changes, access) = (inner.reader.wait_for(&topic), inner.authority.changes());
+    let changes = inner.reader.wait_for(&topic);
+    let access = inner.authority.changes();
     loop {
-        let (next, next_access) = (changes.next(), access.next());
+        let next = changes.next();
+        let next_access = access.next();
         // Held while waiting, which keeps a token of another datacenter up to date.
         let Some(sight) = sight(runner, is_local).await else {
             tokio::time::sleep(RETRY_PAUSE).await;
@@ -146,14 +148,16 @@ fn judge(
     itself: &(Key, Key),
     sight: &Sight,
 ) -> (Status, String) {
-    let (node_key, service) = (Key::new(node), definition.alias_service.as_str());
+    let node_key = Key::new(node);
+    let service = definition.alias_service.as_str();
     if !sight.sees_node(node) || state.node(node).is_none() {
         return (Status::Critical, format!("Node {node} could not be found"));
     }
     if !service.is_empty() && state.node_service(node, service).is_none_or(|found| !sight.sees_service(&found.name)) {
         return (Status::Critical, format!("Service {service} could not be found on node {node}"));
     }
-    let (own, service) = (Key::default(), Key::new(service));
+    let own = Key::default();
+    let service = Key::new(service);
     let of_service = (service != own).then(|| state.checks_about(&node_key, &service));
     let checks = state.checks_about(&node_key, &own).chain(of_service.into_iter().flatten());
     let counts = |check: &&Arc<Check>| (check.node.key(), check.id.key()) != *itself;

@@ -236,7 +236,8 @@ mod tests {
         for (code, expected) in [(0, Status::Passing), (1, Status::Warning), (2, Status::Critical)] {
             let path = directory.path().join(format!("{code}.sock"));
             let listener = UnixListener::bind(&path).unwrap();
-            let (definition, mut begun) = (runs_true(), Vec::new());
+            let definition = runs_true();
+            let mut begun = Vec::new();
             let socket = Socket::Unix(path);
             let (lines, (status, output)) =
                 tokio::join!(engine(listener, code), probe(&socket, &definition, limit, &mut begun));
@@ -256,7 +257,9 @@ mod tests {
 
     /// An engine that keeps the output of each command open. `state` is what it says about all of them.
     async fn engine_with_open_output(listener: UnixListener, state: Value) {
-        let (mut open, mut started, state) = (Vec::new(), 0, state.to_string());
+        let mut open = Vec::new();
+        let mut started = 0;
+        let state = state.to_string();
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = vec![0; 4096];
             let length = stream.read(&mut request).await.unwrap();
@@ -285,7 +288,8 @@ mod tests {
         let state = json!({"Running": true, "ExitCode": 0});
         let engine = tokio::spawn(engine_with_open_output(UnixListener::bind(&path).unwrap(), state));
         let socket = Socket::Unix(path);
-        let (definition, mut begun) = (runs_true(), Vec::new());
+        let definition = runs_true();
+        let mut begun = Vec::new();
         for _ in 0..UNFINISHED_MAX {
             let (status, output) = probe(&socket, &definition, Duration::from_secs(2), &mut begun).await;
             assert_eq!((status, output.as_str()), (Status::Critical, "Timed out (2s) running check\n\nasked"));

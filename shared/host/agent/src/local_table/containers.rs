@@ -55,7 +55,8 @@ impl Local {
     }
 
     fn put_container(&mut self, wanted: &ContainerService, now: Instant) -> Result<(), ContainerError> {
-        let (definition, check_id) = (&wanted.definition, wanted.check_id());
+        let definition = &wanted.definition;
+        let check_id = wanted.check_id();
         let key = definition.service.id.key();
         if definition.service.name.eq_ignore_ascii_case(SERVER_SERVICE) {
             return Err(ContainerError::Reserved);
@@ -86,7 +87,8 @@ impl Local {
     }
 
     fn put_container_check(&mut self, wanted: &ContainerService, now: Instant) {
-        let (service, id) = (&wanted.definition.service, wanted.check_id());
+        let service = &wanted.definition.service;
+        let id = wanted.check_id();
         let key = id.key();
         self.provisional.remove(&(Key::default(), key.clone()));
         if self.checks.get(&key).is_some_and(|found| found.row.kind == CHECK_KIND) {

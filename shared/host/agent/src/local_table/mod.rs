@@ -335,7 +335,8 @@ impl Local {
         keep_state: bool,
         now: Instant,
     ) {
-        let (mut row, by) = (self.row(registration, origin), registration.token.or(by));
+        let mut row = self.row(registration, origin);
+        let by = registration.token.or(by);
         if let Some(definition) = row.runs.as_mut().filter(|_| origin == Origin::Agent) {
             self.prover.attribute(definition, &by);
             self.prover.sign(&mut row);
@@ -357,7 +358,8 @@ impl Local {
                 known = old.known;
             }
             if proof::runs_the_same(&old.row, &row) && old.kind.is_some() {
-                (old.row, old.registrant) = (Arc::new(row), Some(by));
+                old.row = Arc::new(row);
+                old.registrant = Some(by);
                 old.known = known;
                 // A new registration gives the service time to recover.
                 old.critical_since = None;
@@ -487,7 +489,8 @@ impl Local {
     /// Removes a service with its checks, and the proxy registered with it.
     /// Does nothing if the service does not exist. Returns the changed groups.
     pub(super) fn remove_service(&mut self, id: &ServiceId) -> Vec<Key> {
-        let (key, sidecar) = (id.key(), Key::new(&format!("{id}{SIDECAR_SUFFIX}")));
+        let key = id.key();
+        let sidecar = Key::new(&format!("{id}{SIDECAR_SUFFIX}"));
         let has_sidecar = self.services.get(&sidecar).is_some_and(|found| found.sidecar_of().as_ref() == Some(&key));
         let groups: Vec<Key> = std::iter::once(key).chain(has_sidecar.then_some(sidecar)).collect();
         groups.iter().for_each(|group| self.remove_service_entry(group.clone()));

@@ -30,9 +30,11 @@ impl LocalCheck {
             return found;
         }
         if found == Status::Critical {
-            (self.successes, self.failures) = (0, self.failures.saturating_add(1));
+            self.successes = 0;
+            self.failures = self.failures.saturating_add(1);
         } else {
-            (self.successes, self.failures) = (self.successes.saturating_add(1), 0);
+            self.successes = self.successes.saturating_add(1);
+            self.failures = 0;
         }
         match found {
             Status::Critical if self.failures >= critical_after => Status::Critical,

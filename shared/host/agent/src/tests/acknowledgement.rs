@@ -6,7 +6,8 @@ use super::*;
 
 /// Starts an agent with that data directory, like a new process.
 pub(super) fn process(registry: &Arc<Registry>, data_dir: &Path) -> (Agent, Tasks) {
-    let (agent, tasks) = (idle(registry, false), Tasks::new());
+    let agent = idle(registry, false);
+    let tasks = Tasks::new();
     agent.open_journal(data_dir.to_owned(), false, &tasks).unwrap();
     agent.start(&tasks);
     (agent, tasks)
@@ -27,7 +28,8 @@ pub(super) fn kill(tasks: &Tasks) {
 
 #[tokio::test(start_paused = true)]
 async fn changes_without_servers_survive_a_kill() {
-    let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
+    let registry = Registry::new();
+    let data_dir = tempfile::tempdir().unwrap();
     let (agent, tasks) = process(&registry, data_dir.path());
     agent.adopted().await;
     let ttl = |id: &str| json!({"Name": id, "Check": {"CheckID": id, "TTL": "10h", "Status": "passing"}});
@@ -72,7 +74,8 @@ async fn changes_without_servers_survive_a_kill() {
 
 #[tokio::test(start_paused = true)]
 async fn journal_never_brings_back_an_older_state() {
-    let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
+    let registry = Registry::new();
+    let data_dir = tempfile::tempdir().unwrap();
     let (agent, tasks) = process(&registry, data_dir.path());
     agent.adopted().await;
     registry.leads.store(false, Ordering::SeqCst);
@@ -93,7 +96,8 @@ async fn journal_never_brings_back_an_older_state() {
 
 #[tokio::test(start_paused = true)]
 async fn change_that_is_not_durable_is_an_error() {
-    let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
+    let registry = Registry::new();
+    let data_dir = tempfile::tempdir().unwrap();
     let by = Credential::none();
     let (agent, _tasks) = started(&registry).await;
     registry.shows("the node", |state| state.node("here").is_some()).await;
@@ -103,7 +107,8 @@ async fn change_that_is_not_durable_is_an_error() {
 
     // The journal cannot be written, because there is a file at the path of its directory.
     let file = data_dir.path().join("file");
-    let (agent, tasks) = (idle(&registry, false), Tasks::new());
+    let agent = idle(&registry, false);
+    let tasks = Tasks::new();
     agent.open_journal(file.clone(), false, &tasks).unwrap();
     agent.start(&tasks);
     std::fs::remove_dir_all(&file).unwrap();
@@ -121,7 +126,8 @@ async fn change_that_is_not_durable_is_an_error() {
 
 #[tokio::test(start_paused = true)]
 async fn host_that_leaves_has_its_registrations_when_it_returns() {
-    let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
+    let registry = Registry::new();
+    let data_dir = tempfile::tempdir().unwrap();
     let (agent, tasks) = process(&registry, data_dir.path());
     agent.adopted().await;
     register(&agent, &json!({"Name": "web", "Port": 80})).await;
@@ -136,7 +142,8 @@ async fn host_that_leaves_has_its_registrations_when_it_returns() {
 
 #[tokio::test(start_paused = true)]
 async fn token_of_a_registration_outlives_a_restart() {
-    let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
+    let registry = Registry::new();
+    let data_dir = tempfile::tempdir().unwrap();
     let (agent, tasks) = process(&registry, data_dir.path());
     agent.adopted().await;
     agent.register_service(service(&json!({"Name": "web"})), false, &Credential::new("own-token")).await.unwrap();
@@ -150,7 +157,8 @@ async fn token_of_a_registration_outlives_a_restart() {
 
 #[tokio::test(start_paused = true)]
 async fn service_replaced_before_adoption_has_only_its_new_check() {
-    let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
+    let registry = Registry::new();
+    let data_dir = tempfile::tempdir().unwrap();
     let web = |check: &str| json!({"Name": "web", "Check": {"CheckID": check, "TTL": "1h"}});
     let (agent, tasks) = process(&registry, data_dir.path());
     agent.adopted().await;
@@ -169,7 +177,8 @@ async fn service_replaced_before_adoption_has_only_its_new_check() {
 
 #[tokio::test(start_paused = true)]
 async fn host_that_has_not_read_its_registrations_does_not_leave() {
-    let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
+    let registry = Registry::new();
+    let data_dir = tempfile::tempdir().unwrap();
     registry.leads.store(false, Ordering::SeqCst);
     let (agent, tasks) = process(&registry, data_dir.path());
     assert!(tasks.shutdown(Duration::from_secs(5)).await);
@@ -182,7 +191,8 @@ fn shown_port(registry: &Registry, id: &str) -> Option<u16> {
 
 #[tokio::test(start_paused = true)]
 async fn change_is_visible_when_acknowledged_although_the_leader_is_slow() {
-    let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
+    let registry = Registry::new();
+    let data_dir = tempfile::tempdir().unwrap();
     let (agent, _tasks) = process(&registry, data_dir.path());
     register(&agent, &json!({"Name": "web", "Port": 1})).await;
     registry.is_slow.store(true, Ordering::SeqCst);
@@ -195,7 +205,8 @@ async fn change_is_visible_when_acknowledged_although_the_leader_is_slow() {
 
 #[tokio::test(start_paused = true)]
 async fn change_is_visible_when_acknowledged_although_the_first_state_is_late() {
-    let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
+    let registry = Registry::new();
+    let data_dir = tempfile::tempdir().unwrap();
     registry.leads.store(false, Ordering::SeqCst);
     let (agent, _tasks) = process(&registry, data_dir.path());
     let late = registry.clone();
@@ -209,7 +220,8 @@ async fn change_is_visible_when_acknowledged_although_the_first_state_is_late() 
 
 #[tokio::test(start_paused = true)]
 async fn slow_registration_does_not_appear_after_its_deregistration() {
-    let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
+    let registry = Registry::new();
+    let data_dir = tempfile::tempdir().unwrap();
     let (agent, _tasks) = process(&registry, data_dir.path());
     register(&agent, &json!({"Name": "first"})).await;
     registry.is_slow.store(true, Ordering::SeqCst);
@@ -225,7 +237,8 @@ async fn slow_registration_does_not_appear_after_its_deregistration() {
 
 #[tokio::test(start_paused = true)]
 async fn committed_change_is_not_hidden_by_one_from_an_outage() {
-    let (registry, data_dir) = (Registry::new(), tempfile::tempdir().unwrap());
+    let registry = Registry::new();
+    let data_dir = tempfile::tempdir().unwrap();
     let (agent, _tasks) = process(&registry, data_dir.path());
     register(&agent, &json!({"Name": "first"})).await;
     for port in 1..20 {

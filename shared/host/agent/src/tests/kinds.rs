@@ -163,7 +163,8 @@ async fn unsigned_commands_in_the_registry_run_only_after_an_upgrade_and_if_any_
         registry.apply(&foreign(None, vec![planted]));
         let settings = AgentSettings { script_checks: scripts, ..settings(false) };
         let agent = Agent::new(settings, registry.reader.clone(), registry.clone(), open_to_all(&registry));
-        let (directory, tasks) = (tempfile::tempdir().unwrap(), Tasks::new());
+        let directory = tempfile::tempdir().unwrap();
+        let tasks = Tasks::new();
         agent.open_journal(directory.path().to_owned(), is_upgrade, &tasks).unwrap();
         agent.start(&tasks);
         agent.adopted().await;
@@ -288,7 +289,8 @@ async fn a_grpc_check_asks_the_health_service() {
         let says = Arc::new(AtomicU8::new(1));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let target = format!("{}/web", listener.local_addr().unwrap());
-        let (acceptor, server_says) = (acceptor.clone(), says.clone());
+        let acceptor = acceptor.clone();
+        let server_says = says.clone();
         let server = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 if tls {

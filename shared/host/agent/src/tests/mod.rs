@@ -97,7 +97,8 @@ impl Registry {
             let checks = state.node_checks("here").map(|c| format!("{} {} {}", c.id, c.status, c.output));
             services.chain(checks).collect::<Vec<_>>().join(", ")
         };
-        let (shown, base) = (rows(&self.reader.load()), rows(&self.reader.base()));
+        let shown = rows(&self.reader.load());
+        let base = rows(&self.reader.base());
         assert!(seen.is_ok(), "{what}: shown {shown}; the servers have {base}");
     }
 }
@@ -158,7 +159,8 @@ fn idle(registry: &Arc<Registry>, is_server: bool) -> Agent {
 }
 
 async fn started(registry: &Arc<Registry>) -> (Agent, Tasks) {
-    let (agent, tasks) = (idle(registry, false), Tasks::new());
+    let agent = idle(registry, false);
+    let tasks = Tasks::new();
     agent.start(&tasks);
     agent.adopted().await;
     (agent, tasks)

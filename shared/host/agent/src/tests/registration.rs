@@ -101,7 +101,8 @@ async fn damage_done_by_others_is_mended() {
 #[tokio::test(start_paused = true)]
 async fn a_servers_own_rows_are_left_to_the_leader() {
     let registry = Registry::new();
-    let (agent, tasks) = (idle(&registry, true), Tasks::new());
+    let agent = idle(&registry, true);
+    let tasks = Tasks::new();
     agent.start(&tasks);
     registry.shows("the node", |state| state.node("here").is_some()).await;
     let server = Service { id: "consul".into(), name: "consul".into(), ..Service::default() };
@@ -170,9 +171,11 @@ async fn a_change_during_a_write_of_the_same_group_does_not_wait() {
 #[tokio::test(start_paused = true)]
 async fn another_token_ends_the_delay_of_a_rejected_service() {
     for is_of_agent in [false, true] {
-        let (registry, token) = (Registry::new(), Credential::new("right"));
+        let registry = Registry::new();
+        let token = Credential::new("right");
         *registry.required_token.lock() = Some(token.clone());
-        let ((agent, _tasks), web) = (started(&registry).await, service(&json!({"Name": "web"})));
+        let (agent, _tasks) = started(&registry).await;
+        let web = service(&json!({"Name": "web"}));
         agent.load_files(std::slice::from_ref(&web), &[]).unwrap();
         tokio::time::sleep(Duration::from_secs(600)).await;
         assert!(agent.rejection(&web.service.id).is_some());

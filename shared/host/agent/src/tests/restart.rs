@@ -53,7 +53,8 @@ async fn restarted_agent_adopts_its_registrations() {
     registry.apply(&foreign(Some(stray), vec![]));
 
     registry.leads.store(false, Ordering::SeqCst);
-    let (agent, tasks) = (idle(&registry, false), Tasks::new());
+    let agent = idle(&registry, false);
+    let tasks = Tasks::new();
     agent.load_files(&[file], &[]).unwrap();
     agent.start(&tasks);
     agent.register_service(service(&json!({"Name": "old", "Port": 2})), false, &Credential::none()).await.unwrap();
@@ -87,7 +88,8 @@ async fn status_in_a_file_applies_only_to_a_new_check() {
     let registry = Registry::new();
     let file = [service(&json!({"Name": "web", "Check": {"CheckID": "ttl", "TTL": "1h", "Status": "passing"}}))];
     for expected in [Status::Passing, Status::Critical] {
-        let (agent, tasks) = (idle(&registry, false), Tasks::new());
+        let agent = idle(&registry, false);
+        let tasks = Tasks::new();
         agent.load_files(&file, &[]).unwrap();
         agent.start(&tasks);
         agent.adopted().await;
@@ -133,7 +135,8 @@ async fn deregistered_services_are_not_adopted() {
     agent.register_service(service(&json!({"Name": "web"})), false, &Credential::none()).await.unwrap();
     assert!(tasks.shutdown(Duration::from_secs(5)).await);
     registry.leads.store(false, Ordering::SeqCst);
-    let (agent, tasks) = (idle(&registry, false), Tasks::new());
+    let agent = idle(&registry, false);
+    let tasks = Tasks::new();
     agent.start(&tasks);
     agent.deregister_service(&"web".into()).await.unwrap();
     registry.leads.store(true, Ordering::SeqCst);

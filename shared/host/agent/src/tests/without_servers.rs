@@ -11,7 +11,8 @@ async fn a_write_without_a_leader_is_made_when_there_is_one() {
     let before = Instant::now();
     agent.register_service(service(&json!({"Name": "web"})), false, &Credential::none()).await.unwrap();
     assert!(before.elapsed() < Duration::from_millis(500), "the call does not wait: {:?}", before.elapsed());
-    let (shown, base) = (registry.reader.load_full(), registry.reader.base());
+    let shown = registry.reader.load_full();
+    let base = registry.reader.base();
     assert_eq!((shown.instances("web").count(), base.instances("web").count()), (1, 0), "it is shown here at once");
     tokio::time::sleep(Duration::from_secs(60)).await;
     registry.leads.store(true, Ordering::SeqCst);
@@ -30,7 +31,8 @@ async fn local_results_show_while_nothing_can_be_written_and_are_the_registrys_a
         agent.register_service(service(&body), false, &Credential::none()).await.unwrap();
     }
     registry.leads.store(false, Ordering::SeqCst);
-    let (before, topic) = (registry.index(), Topic::Service(Key::new("s7")));
+    let before = registry.index();
+    let topic = Topic::Service(Key::new("s7"));
     let mut index = registry.reader.load().index_of(&topic);
     for (n, wanted) in [Status::Critical, Status::Passing, Status::Warning].into_iter().enumerate() {
         let woken = registry.reader.wait_for(&topic);
@@ -57,7 +59,8 @@ async fn local_results_show_while_nothing_can_be_written_and_are_the_registrys_a
         .await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(registry.index().0 - before.0, 2, "unchanged services are not written");
-    let (shown, base) = (registry.reader.load_full(), registry.reader.base());
+    let shown = registry.reader.load_full();
+    let base = registry.reader.base();
     assert_eq!(shown.records().collect::<Vec<_>>(), base.records().collect::<Vec<_>>());
     assert!(shown.index_of(&topic) > index);
 }
@@ -94,7 +97,8 @@ async fn offline_registrations_reach_the_registry() {
     assert!(tasks.shutdown(Duration::from_secs(5)).await);
 
     registry.leads.store(false, Ordering::SeqCst);
-    let (agent, tasks) = (idle(&registry, false), Tasks::new());
+    let agent = idle(&registry, false);
+    let tasks = Tasks::new();
     agent.start(&tasks);
     agent.register_service(service(&json!({"Name": "new"})), false, &Credential::none()).await.unwrap();
     let ids = |agent: &Agent| agent.services().iter().map(|s| format!("{}:{}", s.id, s.port)).collect::<Vec<_>>();
