@@ -43,11 +43,15 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
     let listen = listen(&given, bind, is_server, host)?;
     let dns = dns_settings(&given, &datacenter, &node_name, &listen, host)?;
     let in_wan_pool = is_server && listen.serf_wan > 0;
-    let (ignored, warnings) =
-        (warnings::ignored(&given, in_wan_pool), warnings::warnings(&given, &listen, &node_name, host));
-    let (rpc_timeouts, request_limits) = (limits::rpc_timeouts(&given), limits::requests(&given)?);
-    let (http_limits, rpc_limits, rpc_rate) = (limits::http(&given)?, limits::rpc(&given), limits::rpc_rate(&given)?);
-    let (grpc_limits, grpc_streams_per_client) = (limits::grpc(&given), limits::grpc_streams(&given));
+    let ignored = warnings::ignored(&given, in_wan_pool);
+    let warnings = warnings::warnings(&given, &listen, &node_name, host);
+    let rpc_timeouts = limits::rpc_timeouts(&given);
+    let request_limits = limits::requests(&given)?;
+    let http_limits = limits::http(&given)?;
+    let rpc_limits = limits::rpc(&given);
+    let rpc_rate = limits::rpc_rate(&given)?;
+    let grpc_limits = limits::grpc(&given);
+    let grpc_streams_per_client = limits::grpc_streams(&given);
     Ok(Config {
         values: given.values(),
         node_id: node_id(&given)?,

@@ -24,9 +24,12 @@ pub fn with_prefix(interface: &Interface) -> String {
 }
 
 fn value(interface: &Interface, attribute: &str) -> Result<String, String> {
-    let (address, width) = (interface.address, bits(interface.address));
-    let (number, hosts) = (number(address), host_mask(interface.prefix, width));
-    let (network, last) = (number & !hosts, number | hosts);
+    let address = interface.address;
+    let width = bits(interface.address);
+    let number = number(address);
+    let hosts = host_mask(interface.prefix, width);
+    let network = number & !hosts;
+    let last = number | hosts;
     let is_v4 = address.is_ipv4();
     // The first and last address of an IPv4 network are not usable, except in networks of one or two addresses.
     let reserved = u128::from(is_v4 && hosts > 1);

@@ -41,7 +41,8 @@ pub(crate) fn backup(given: &Partial, dev: bool, host: Host) -> Resolved<Option<
         let problem = format!("{} is too short (give at least \"1s\", or \"0s\" for no backups)", show(interval));
         return Err(ConfigError::setting("backup.interval", problem));
     }
-    let (retain, data_dir) = (NonZeroUsize::new(given.backup_retain.unwrap_or(RETAIN)), given.data_dir.as_ref());
+    let retain = NonZeroUsize::new(given.backup_retain.unwrap_or(RETAIN));
+    let data_dir = given.data_dir.as_ref();
     let wrong = |problem: String| ConfigError::setting("backup.path", problem);
     let path = bucket.url.as_str();
     let place = if path.starts_with("s3://") {

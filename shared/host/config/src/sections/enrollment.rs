@@ -108,7 +108,8 @@ pub(crate) fn with_invitation(mut given: Partial) -> Result<Partial, ConfigError
 
 /// Resolves the settings.
 pub(crate) fn enrollment(given: &Partial, is_server: bool, host: Host) -> Result<Enrollment, ConfigError> {
-    let (certificate, settings) = (given.requests_certificate == Some(true), given.requests_settings == Some(true));
+    let certificate = given.requests_certificate == Some(true);
+    let settings = given.requests_settings == Some(true);
     let key = if settings { "auto_config.enabled" } else { "auto_encrypt.tls" };
     if is_server && (certificate || settings) {
         return Err(ConfigError::setting(key, "only sidecars request certificates from the servers (remove it)"));

@@ -131,7 +131,8 @@ pub(crate) fn rpc_rate(given: &Partial) -> Resolved<Option<Rate>> {
 
 pub(crate) fn rpc_timeouts(given: &Partial) -> Timeouts {
     // A longer time would overflow a deadline.
-    let (usual, longest) = (Timeouts::default(), Duration::from_secs(365 * 24 * 3600));
+    let usual = Timeouts::default();
+    let longest = Duration::from_secs(365 * 24 * 3600);
     Timeouts {
         hold: given.rpc_hold_timeout.unwrap_or(usual.hold).min(longest),
         response: given.rpc_client_timeout.filter(|limit| !limit.is_zero()).unwrap_or(usual.response).min(longest),

@@ -111,7 +111,8 @@ pub(crate) fn listen(given: &Partial, bind: IpAddr, is_server: bool, host: Host)
         let text = given.as_deref().map(|text| host.expand(setting, text)).transpose()?;
         Ok::<_, ConfigError>(text.filter(|text| !text.trim().is_empty()))
     };
-    let (http, dns) = (of("addresses.http", &given.http_addr)?, of("addresses.dns", &given.dns_addr)?);
+    let http = of("addresses.http", &given.http_addr)?;
+    let dns = of("addresses.dns", &given.dns_addr)?;
     let grpc = of("addresses.grpc", &given.grpc_addr)?;
     let grpc_port = port("-grpc-port", given.grpc_port, GRPC_PORT)?;
     let bound = |setting, given: &Option<SmolStr>| {

@@ -102,7 +102,8 @@ impl InterfaceSettings<'_> {
     fn interface(&self) -> Result<Interface, ConfigError> {
         let pair = self.file("cert_file").zip(self.file("key_file"));
         let pair = pair.map(|(certificate, key)| Pair { certificate, key });
-        let (incoming, outgoing) = (self.on("verify_incoming"), self.on("verify_outgoing"));
+        let incoming = self.on("verify_incoming");
+        let outgoing = self.on("verify_outgoing");
         let interface = Interface {
             ca_file: self.file("ca_file"),
             ca_path: self.file("ca_path"),
@@ -220,7 +221,8 @@ mod tests {
             https { verify_incoming = false } }"#;
         for text in [older, stanza] {
             let settings = read(text, true).unwrap();
-            let (rpc, https) = (&settings.internal_rpc, settings.https.as_ref().unwrap());
+            let rpc = &settings.internal_rpc;
+            let https = settings.https.as_ref().unwrap();
             assert_eq!(rpc.ca_file.as_ref().unwrap().path, std::path::Path::new("ca.pem"), "{text}");
             assert!(rpc.verify_incoming && rpc.verify_outgoing && settings.verify_server_hostname, "{text}");
             assert!(rpc.pair.is_some() && rpc.pair.as_ref().unwrap().key.path.ends_with("k.pem"), "{text}");

@@ -68,7 +68,8 @@ fn parse(endpoint: &str) -> Option<(String, u16, bool)> {
         "https" => true,
         _ => return None,
     };
-    let (authority, host) = (uri.authority()?, uri.host()?);
+    let authority = uri.authority()?;
+    let host = uri.host()?;
     let is_plain =
         uri.path().trim_matches('/').is_empty() && uri.query().is_none() && !authority.as_str().contains('@');
     // An invalid port is an error, not a missing port.

@@ -68,7 +68,8 @@ fn asked(document: &Value) -> DecodedKeys {
 
 /// The names that the decoder requests, and those it ignores, for `with` but not for `without`.
 fn asked_beyond(without: &Value, with: &Value) -> [BTreeSet<String>; 2] {
-    let (without, mut with) = (asked(without), asked(with));
+    let without = asked(without);
+    let mut with = asked(with);
     for (names, others) in [(&mut with.taken, without.taken), (&mut with.ignored, without.ignored)] {
         for name in others {
             let place = names.iter().position(|other| *other == name);
@@ -193,7 +194,8 @@ fn merge(into: &mut Value, other: Value) {
 fn a_reload_applies_what_the_rows_say() {
     let mut wrong = Vec::new();
     for (row, key) in rows().flat_map(|row| row.keys().flat_map(expanded).map(move |key| (row, key))) {
-        let (mut found, mut refused) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut refused = Vec::new();
         for node in NODES {
             let node = Value::Object(hcl::parse(&format!("{node} {EVERYTHING}")).unwrap());
             let taken = |document: &Value| {
