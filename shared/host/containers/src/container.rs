@@ -133,7 +133,8 @@ impl Container {
     pub fn share_network(&mut self, owner: Self) {
         let starts = parse_moment(&self.state.started_at).zip(parse_moment(&owner.state.started_at));
         self.state.has_lost_network = starts.is_some_and(|(own, of_owner)| own < of_owner);
-        (self.host_config, self.network_settings) = (owner.host_config, owner.network_settings);
+        self.host_config = owner.host_config;
+        self.network_settings = owner.network_settings;
         self.network_of = Some(owner.id);
     }
 }

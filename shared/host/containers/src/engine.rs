@@ -193,7 +193,8 @@ mod tests {
 
     #[test]
     fn events_of_docker_and_podman_are_read() {
-        let (changed, ended) = (|| Some(Event::Changed("c1".into())), || Some(Event::Ended("c1".into())));
+        let changed = || Some(Event::Changed("c1".into()));
+        let ended = || Some(Event::Ended("c1".into()));
         let labels = Labels::from([("a".into(), "b".into())]);
         for (kind, action, id, attributes, expected) in [
             ("container", "start", "c1", json!({"a": "b"}), Some(Event::Started("c1".into(), labels))),

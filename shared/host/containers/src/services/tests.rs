@@ -49,7 +49,8 @@ fn summary(container: &Value, settings: &Docker) -> String {
             assert_eq!(runs.disable_redirects, !runs.http.is_empty());
             format!(" {kind}={}{}{} {:?}", runs.http, runs.tcp, runs.grpc, runs.interval + runs.ttl)
         });
-        let (tags, checks) = (service.tags.join("|"), checks.collect::<String>());
+        let tags = service.tags.join("|");
+        let checks = checks.collect::<String>();
         format!("{} {} {}:{} [{tags}]{checks}", service.name, service.id, service.address, service.port)
     };
     derive(container, settings).map_or_else(|reason| reason, |all| all.iter().map(line).collect::<Vec<_>>().join("; "))
@@ -133,7 +134,8 @@ fn a_shared_network_has_the_addresses_of_its_owner() {
 
 #[test]
 fn variables_of_registrator_declare_services() {
-    let (one, two) = (&["80/tcp=:8080", "81/tcp"][..], &["80/tcp=:8080", "443/tcp=:8443"][..]);
+    let one = &["80/tcp=:8080", "81/tcp"][..];
+    let two = &["80/tcp=:8080", "443/tcp=:8443"][..];
     for (variables, ports, expected) in [
         ("SERVICE_TAGS=a", one, ""),
         ("SERVICE_NAME=web SERVICE_IGNORE=1", &[][..], ""),
