@@ -256,7 +256,8 @@ mod tests {
         let post = post.with_headers(&[("X-Key".into(), vec!["5ecret".into()])].into()).unwrap();
         assert!(!format!("{post:?}").contains("5ecret"), "{post:?}");
         let handler = Handler::Server(Box::new(post));
-        let (change, outbound) = (Change { index: 42, document: "111".into() }, Outbound::default());
+        let change = Change { index: 42, document: "111".into() };
+        let outbound = Outbound::default();
         let server = respond(&listener, "HTTP/1.1 204 No Content\r\n\r\n");
         let (request, handled) = tokio::join!(server, handler.handle(&change, &outbound));
         assert_eq!(handled, Ok(()));

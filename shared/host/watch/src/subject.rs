@@ -196,7 +196,8 @@ fn after(events: &[u8], seen: u64) -> Result<Vec<u8>, serde_json::Error> {
 fn index_of(id: &str) -> Option<u64> {
     let digits: String = id.chars().filter(|character| *character != '-').collect();
     let number = u128::from_str_radix(&digits, 16).ok().filter(|_| digits.len() == 32)?;
-    let (upper, lower) = ((number >> 64) as u64, number as u64);
+    let upper = (number >> 64) as u64;
+    let lower = number as u64;
     Some(upper ^ lower)
 }
 
