@@ -60,7 +60,8 @@ fn answers(criterion: &mut Criterion) {
             group.bench_function(BenchmarkId::new("message", instances), |bencher| {
                 bencher.iter(|| answer_packet(black_box(&packet), Transport::Udp, &state, &settings, &mut random));
             });
-            let (mut ready, mut reply) = (DnsResponseCache::seeded(1), Vec::new());
+            let mut ready = DnsResponseCache::seeded(1);
+            let mut reply = Vec::new();
             group.bench_function(BenchmarkId::new("ready", instances), |bencher| {
                 bencher.iter(|| {
                     reply.clear();

@@ -56,7 +56,8 @@ fn question(kind: RecordType, payload: Option<u16>) -> Vec<u8> {
 
 /// Measures how often `answer` can be called per second.
 fn rate(mut answer: impl FnMut() -> bool) -> f64 {
-    let (start, mut answers) = (Instant::now(), 0_u32);
+    let start = Instant::now();
+    let mut answers = 0_u32;
     while start.elapsed() < TIME {
         for _ in 0..64 {
             assert!(answer());
@@ -88,7 +89,8 @@ fn main() {
             }
             for payload in [None, Some(1232)] {
                 let packet = question(kind, payload);
-                let (mut ready, mut reply) = (DnsResponseCache::seeded(1), Vec::new());
+                let mut ready = DnsResponseCache::seeded(1);
+                let mut reply = Vec::new();
                 let answer = || {
                     reply.clear();
                     ready.answer_packet(&packet, &state, &settings, &mut reply)

@@ -29,7 +29,8 @@ pub(super) fn of_node(node: &Node, asked: RecordType) -> &str {
 pub(super) fn of_instance(instance: &Instance, asked: RecordType, name: &Name) -> Option<Location> {
     let service = &instance.service;
     let tagged = |network: &str| service.tagged_addresses.get(network).map(|tagged| tagged.address.as_str());
-    let (own, node) = (choose(&service.address, asked, tagged), of_node(&instance.node, asked));
+    let own = choose(&service.address, asked, tagged);
+    let node = of_node(&instance.node, asked);
     let node_ip = || node.parse::<IpAddr>().ok();
     if own.is_empty() {
         return match node_ip() {

@@ -65,7 +65,8 @@ impl Inquiry<'_> {
     /// The DNS name that a text stands for. Otherwise adds a finding and returns `None`.
     async fn dns_name(&mut self, text: &str) -> Option<Name> {
         let settings = self.settings;
-        let (domain, subject) = (settings.domain.to_string(), |name: &Name| question::parse(name, settings).subject);
+        let domain = settings.domain.to_string();
+        let subject = |name: &Name| question::parse(name, settings).subject;
         let written = dns::domain(text).ok();
         // A single label is a service, even if the domain has the same name.
         if text.contains('.') && written.as_ref().is_some_and(|name| subject(name) != Subject::Elsewhere) {
@@ -88,7 +89,8 @@ impl Inquiry<'_> {
     }
 
     async fn examine(&mut self, name: &Name) -> Result<(), Denial> {
-        let (settings, rights) = (self.settings, self.rights);
+        let settings = self.settings;
+        let rights = self.rights;
         let subject = question::parse(name, settings).subject;
         self.facts.name = name.to_string().trim_end_matches('.').into();
         let (resource, asked, datacenter) = match &subject {
@@ -115,7 +117,9 @@ impl Inquiry<'_> {
         self.examine_agent(resource, asked).await;
         let examined = match &subject {
             Subject::Service { tag, port, .. } => {
-                (self.facts.service, self.facts.tag, self.facts.port) = (asked.clone(), tag.clone(), port.clone());
+                self.facts.service = asked.clone();
+                self.facts.tag = tag.clone();
+                self.facts.port = port.clone();
                 self.service().await
             }
             Subject::Node { .. } => self.node(asked).await,
@@ -173,7 +177,8 @@ impl Inquiry<'_> {
 
     /// Finds what keeps this agent from answering, whatever the catalog has.
     async fn examine_agent(&mut self, resource: Resource, name: &SmolStr) {
-        let (reads, findings) = (&self.responder.reads, &mut self.facts.findings);
+        let reads = &self.responder.reads;
+        let findings = &mut self.facts.findings;
         if reads.reader.is_withheld() {
             findings.push(Finding::Withheld);
         } else if reads.reader.load().index() == Index(0) {
@@ -194,7 +199,8 @@ impl Inquiry<'_> {
 
     /// A state with these rows. From a server, it has only what the token may read.
     async fn rows(&self, subject: LookupSubject, token: &Credential) -> Result<Arc<State>, Finding> {
-        let (reads, topic) = (&self.responder.reads, subject.topic());
+        let reads = &self.responder.reads;
+        let topic = subject.topic();
         let unavailable = |error: &dyn ToString| Finding::Unavailable(error.to_string());
         if self.uses_view() {
             let state = reads.reader.load_full();
@@ -220,7 +226,8 @@ impl Inquiry<'_> {
     }
 
     async fn service(&mut self) -> Result<(), Finding> {
-        let (responder, service) = (self.responder, self.facts.service.clone());
+        let responder = self.responder;
+        let service = self.facts.service.clone();
         let had_answer = self.facts.has_answer;
         // Until the instances are known, the answer could reveal those that the caller may not see.
         self.facts.has_answer &= self.facts.sees_all;
@@ -239,7 +246,8 @@ impl Inquiry<'_> {
         };
         let remote = self.facts.datacenter.as_ref().map(|datacenter| self.settings.of_datacenter(datacenter));
         let rights = responder.rights().filter(|_| remote.is_none());
-        let (tag, port) = (self.facts.tag.as_deref(), self.facts.port.as_deref());
+        let tag = self.facts.tag.as_deref();
+        let port = self.facts.port.as_deref();
         let selection = Selection { service: &service, tag, port, rights: rights.as_deref() };
         let (standings, policies) = selection.judge(&of_dns, remote.as_ref().unwrap_or(self.settings));
         let mut standings = standings.into_iter().peekable();

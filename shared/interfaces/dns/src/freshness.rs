@@ -66,8 +66,10 @@ mod tests {
 
     #[test]
     fn a_verdict_is_good_for_a_moment() {
-        let (fake, now) = (Fake::new(), Instant::now());
-        let (freshness, mut verdict) = (reads(&fake, Duration::ZERO), Verdict::default());
+        let fake = Fake::new();
+        let now = Instant::now();
+        let freshness = reads(&fake, Duration::ZERO);
+        let mut verdict = Verdict::default();
         assert!(!verdict.is_too_old(&freshness, now));
         fake.lose_leader(Duration::ZERO);
         for (after, is_too_old) in [(Duration::ZERO, false), (VERDICT_LIMIT / 2, false), (VERDICT_LIMIT, true)] {

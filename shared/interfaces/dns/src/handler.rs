@@ -150,7 +150,8 @@ pub(super) fn evaluate_query(
     }
     let mut metadata = Metadata::response_from_request(&header.metadata);
     metadata.recursion_available = !settings.recursors.is_empty();
-    let (compress, mark_cut) = (!settings.disable_compression, settings.enable_truncate);
+    let compress = !settings.disable_compression;
+    let mark_cut = settings.enable_truncate;
     let mut envelope = Envelope { metadata, query: None, edns: None, compress, mark_cut };
     if header.metadata.op_code != OpCode::Query {
         return envelope.refuse(ResponseCode::NotImp).map(Reply::once);
@@ -333,7 +334,8 @@ impl PendingRemoteQuery {
 /// Parses the question and the EDNS record. Returns `None` if the message is malformed or
 /// does not have exactly one question.
 fn read(decoder: &mut BinDecoder<'_>, header: &Header) -> Option<(Query, Option<Edns>)> {
-    let (counts, operation) = (&header.counts, header.metadata.op_code);
+    let counts = &header.counts;
+    let operation = header.metadata.op_code;
     if counts.queries != 1 {
         return None;
     }

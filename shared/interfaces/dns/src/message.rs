@@ -112,11 +112,13 @@ impl<'r> Writer<'r> {
 
     /// Writes a name. With `may_point`, its longest known suffix is replaced with a pointer.
     fn name(&mut self, name: &'r Name, may_point: bool) {
-        let (mut known, mut rest) = (0, 0);
+        let mut known = 0;
+        let mut rest = 0;
         if let Some(names) = &self.names {
             for label in name.iter().rev() {
                 let Some(offset) = names.get(&(rest, label)) else { break };
-                (known, rest) = (known + 1, *offset);
+                known += 1;
+                rest = *offset;
             }
         }
         let new = name.iter().len() - known;

@@ -93,7 +93,9 @@ pub(super) fn authority(settings: &Settings, domain: &Name, index: u64) -> Recor
     let time = |seconds: u32| i32::try_from(seconds).unwrap_or(i32::MAX);
     let soa = settings.soa;
     let serial = (index & u64::from(u32::MAX)) as u32;
-    let (refresh, retry, expire) = (time(soa.refresh), time(soa.retry), time(soa.expire));
+    let refresh = time(soa.refresh);
+    let retry = time(soa.retry);
+    let expire = time(soa.expire);
     let data = SOA::new(within("ns"), within("hostmaster"), serial, refresh, retry, expire, soa.min_ttl);
     Record::from_rdata(domain.clone(), soa.min_ttl, RData::SOA(data))
 }

@@ -346,7 +346,8 @@ impl DnsResponseCache {
         let (Some(entry), Some(Step::Reply(reply))) = (entry, &step) else { return CacheResult::Left(step) };
         if reply.message.len() <= MAX_MESSAGE_BYTES {
             let message: Box<[u8]> = reply.message.as_slice().into();
-            let (mut more, mut less) = (message.len(), 0);
+            let mut more = message.len();
+            let mut less = 0;
             if entry.messages.len() < entry.wanted {
                 more += MESSAGE_BYTES;
                 entry.messages.push(message);
@@ -354,7 +355,8 @@ impl DnsResponseCache {
                 less = mem::replace(old, message).len();
                 entry.oldest = (entry.oldest + 1) % entry.wanted;
             }
-            (entry.bytes, self.bytes) = (entry.bytes + more - less, self.bytes + more - less);
+            entry.bytes = entry.bytes + more - less;
+            self.bytes = self.bytes + more - less;
             entry.until_draw = until_draw(entry.ordered);
             self.make_room();
         }

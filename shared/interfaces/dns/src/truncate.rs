@@ -66,7 +66,9 @@ pub(super) fn fit(envelope: &Envelope, answer: &DnsAnswer, limit: Limit) -> Resu
     // estimate needs few attempts, however many answers there are.
     let additional = ADDRESS_BYTES * answer.additional.len() / answer.answers.len().max(1);
     let guess = usize::from(limit.bytes) / (usize::from(limit.bytes) / written.max(1) + additional).max(1);
-    let (mut fits, mut fails, mut best) = (least.saturating_sub(1), most.min(written + 1), None);
+    let mut fits = least.saturating_sub(1);
+    let mut fails = most.min(written + 1);
+    let mut best = None;
     let mut next = guess;
     for attempt in 1.. {
         if fits + 1 >= fails {
@@ -127,7 +129,8 @@ impl Envelope {
         additional: impl Iterator<Item = &'r Record>,
         bytes: u16,
     ) -> Result<Written, ProtoError> {
-        let (query, edns) = (self.query.as_ref(), self.edns.as_ref());
+        let query = self.query.as_ref();
+        let edns = self.edns.as_ref();
         write(Parts { metadata: &self.metadata, query, answers, authority, additional, edns }, bytes, self.compress)
     }
 }

@@ -16,7 +16,8 @@ use super::{Search, Selection};
 
 /// Whether `name` is `ANYTHING.parent`, in any letter case.
 fn is_below(name: &str, parent: &str) -> bool {
-    let (name, parent) = (name.as_bytes(), parent.as_bytes());
+    let name = name.as_bytes();
+    let parent = parent.as_bytes();
     let dot = name.len().checked_sub(parent.len() + 1).filter(|dot| *dot > 0);
     dot.is_some_and(|dot| name[dot] == b'.' && name[dot + 1..].eq_ignore_ascii_case(parent))
 }

@@ -392,7 +392,8 @@ impl<'a, R: Rng> Search<'a, R> {
 
     /// The mesh proxies of a service, and its instances that need none.
     fn connected(&mut self, service: &str) -> DnsAnswer {
-        let (state, worst) = (self.state, selection::worst_served(self.settings));
+        let state = self.state;
+        let worst = selection::worst_served(self.settings);
         let mut instances = state.connect_instances(service);
         instances.retain(|instance| instance.status() <= worst && self.order.sees(instance));
         if instances.is_empty() {
@@ -442,7 +443,9 @@ impl<'a, R: Rng> Search<'a, R> {
     }
 
     fn addresses(&mut self, instances: &[&Arc<Instance>], ttl: u32) -> DnsAnswer {
-        let (mut seen, mut answers, mut alias) = (HashSet::new(), Vec::new(), None);
+        let mut seen = HashSet::new();
+        let mut answers = Vec::new();
+        let mut alias = None;
         for instance in instances {
             match address::of_instance(instance, self.record_type, self.name) {
                 Some(Location::Node(ip) | Location::Address(ip))
@@ -497,8 +500,11 @@ impl<'a, R: Rng> Search<'a, R> {
     }
 
     fn servers(&mut self, instances: &[&Arc<Instance>], ttl: u32) -> DnsAnswer {
-        let (mut answers, mut additional) = (Vec::new(), Vec::new());
-        let (mut seen, mut targets, mut nodes) = (HashSet::new(), HashSet::new(), HashSet::new());
+        let mut answers = Vec::new();
+        let mut additional = Vec::new();
+        let mut seen = HashSet::new();
+        let mut targets = HashSet::new();
+        let mut nodes = HashSet::new();
         let mut hosts = 0;
         let mut unresolved = Vec::new();
         for instance in instances {
@@ -604,7 +610,9 @@ impl<'a, R: Rng> Search<'a, R> {
         let mut servers: Vec<&'a Arc<Instance>> = self.state.instances(SERVER_SERVICE).filter(alive).collect();
         self.order.arrange(&mut servers);
         let ordered = servers.len();
-        let (ttl, mut answers, mut glue) = (self.node_ttl(), Vec::new(), Vec::new());
+        let ttl = self.node_ttl();
+        let mut answers = Vec::new();
+        let mut glue = Vec::new();
         let named = servers.into_iter().filter_map(|server| {
             let ip = server.address().parse::<IpAddr>().ok()?;
             Some((records::node_name(&server.node, self.settings, self.domain)?.to_lowercase(), ip))

@@ -70,7 +70,8 @@ impl Received {
             return Some(Self { wire, ..Self::default() });
         }
         let mut received = Self { wire, ..Self::default() };
-        let (mut at, mut minimum) = (question_end, None);
+        let mut at = question_end;
+        let mut minimum = None;
         for section in 0..3 {
             for _ in 0..received.number(6 + 2 * section)? {
                 at = received.record(section, at, &mut minimum)?;

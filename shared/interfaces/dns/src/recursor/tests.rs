@@ -95,7 +95,8 @@ fn response_by_client() {
         assert_eq!(got.edns.is_some(), edns);
     }
     // The client cannot accept an EDNS record.
-    let (with, without) = (message(true), message(false));
+    let with = message(true);
+    let without = message(false);
     let received = received(&answer(&with, &[60]), &asked(&with));
     let got = Message::from_vec(&received.reply(&asked(&without), 0, 512)).unwrap();
     assert_eq!((got.answers.len(), got.edns.is_some()), (1, false));
@@ -137,7 +138,8 @@ fn mismatched_response_is_ignored() {
 
 #[test]
 fn the_cache_is_bounded_and_forgets() {
-    let (question, start) = (message(false), Instant::now());
+    let question = message(false);
+    let start = Instant::now();
     let asked = asked(&question);
     let mut cache = Cache::default();
     let kept =

@@ -89,7 +89,8 @@ pub(super) async fn accept_all(
         let Ok(connection_permit) = limits.of(protocol).take(Claimant::client(client.ip()), 1) else {
             continue;
         };
-        let (responder, protocol) = (responder.clone(), protocol.clone());
+        let responder = responder.clone();
+        let protocol = protocol.clone();
         let open_queries = limits.streams.clone();
         responder.tasks.clone().spawn_short(async move {
             serve(stream, protocol, responder, open_queries, client.ip()).await;

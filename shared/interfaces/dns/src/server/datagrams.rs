@@ -77,7 +77,8 @@ pub(super) async fn bind(address: SocketAddr, listeners: &mut Listeners) -> io::
 
 /// Starts the threads of a socket.
 pub(super) fn serve(socket: net::UdpSocket, address: SocketAddr, responder: &Arc<Responder>, tasks: &Tasks) {
-    let (responder, stopping) = (responder.clone(), tasks.stopping());
+    let responder = responder.clone();
+    let stopping = tasks.stopping();
     tasks.spawn("DNS by UDP", async move {
         let failed = |reason| Error::Socket { address, protocol: "UDP", reason };
         let (loops, mut ends) = Loops::start(socket, &responder).map_err(failed)?;
@@ -130,13 +131,15 @@ impl Loops {
         let address = socket.local_addr()?.ip();
         let (stopped, running) = io::pipe()?;
         let socket = Arc::new(Socket { socket, address, is_stopping: AtomicBool::new(false), stopped });
-        let (mut loops, mut ends) =
-            (Self { socket: socket.clone(), threads: Vec::new(), _running: running }, Vec::new());
+        let mut loops = Self { socket: socket.clone(), threads: Vec::new(), _running: running };
+        let mut ends = Vec::new();
         let count = available_parallelism().map_or(1, usize::from).min(MAX_LOOPS);
         // Start the last thread first: each needs a handle to the next one.
         for place in (0..count).rev() {
             let (ended, end) = oneshot::channel();
-            let (socket, responder, next) = (socket.clone(), responder.clone(), loops.threads.last().cloned());
+            let socket = socket.clone();
+            let responder = responder.clone();
+            let next = loops.threads.last().cloned();
             let runtime = Handle::current();
             let run = move || {
                 let result = {

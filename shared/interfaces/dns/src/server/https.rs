@@ -54,9 +54,11 @@ pub(super) async fn serve(
 ) {
     let stopping = responder.tasks.stopping();
     let requests = Arc::new(RequestCount::default());
-    let (responder, counted) = (Arc::new(responder), requests.clone());
+    let responder = Arc::new(responder);
+    let counted = requests.clone();
     let service = service_fn(move |request| {
-        let (responder, request_in_progress) = (responder.clone(), RequestInProgress::new(&counted));
+        let responder = responder.clone();
+        let request_in_progress = RequestInProgress::new(&counted);
         let admitted = open_queries.take(Claimant::client(client), 1).map(|lease| (request, lease));
         async move {
             let response = match admitted {

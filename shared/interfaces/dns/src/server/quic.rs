@@ -71,7 +71,9 @@ pub(super) async fn serve(
             incoming.refuse();
             continue;
         };
-        let (responder, config, stopping) = (responder.clone(), config.clone(), stopping.clone());
+        let responder = responder.clone();
+        let config = config.clone();
+        let stopping = stopping.clone();
         let open_queries = limits.streams.clone();
         responder.tasks.clone().spawn_short(async move {
             let serving = accept(incoming, config, &responder, &open_queries);
@@ -122,7 +124,8 @@ async fn accept(
             connection.close(EXCESSIVE_LOAD, b"too many open queries");
             return Ok(());
         };
-        let (connection, responder) = (connection.clone(), responder.clone());
+        let connection = connection.clone();
+        let responder = responder.clone();
         responder.tasks.clone().spawn_short(async move {
             let answered = timeout(IDLE_ENCRYPTED, answer(&connection, from, to, &responder, client)).await;
             drop(lease);

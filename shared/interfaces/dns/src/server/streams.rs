@@ -61,8 +61,10 @@ async fn answer_all(
 ) -> io::Result<()> {
     let idle = if transport == Transport::Encrypted { IDLE_ENCRYPTED } else { IDLE_PLAIN };
     let waiting = Arc::new(Semaphore::new(MAX_WAITING as usize));
-    let (mut received, mut answers) = (Received::new(from), Vec::new());
-    let (mut stopped, mut has_asked) = (Box::pin(responder.tasks.stopping().cancelled_owned()), false);
+    let mut received = Received::new(from);
+    let mut answers = Vec::new();
+    let mut stopped = Box::pin(responder.tasks.stopping().cancelled_owned());
+    let mut has_asked = false;
     loop {
         if answers.len() >= RESPONSE_BYTES || !received.has_query() {
             send(to, &mut answers).await?;
@@ -84,7 +86,8 @@ async fn answer_all(
             Outcome::PendingReply(later) => {
                 send(to, &mut answers).await?;
                 let query_permit = waiting.clone().acquire_owned().await.map_err(io::Error::other)?;
-                let (to, stopping) = (to.clone(), responder.tasks.stopping());
+                let to = to.clone();
+                let stopping = responder.tasks.stopping();
                 responder.tasks.spawn_short(async move {
                     if let Some(Some(answer)) = run_with_grace(&stopping, later.reply()).await
                         && let Err(error) = send_one(&to, &answer).await

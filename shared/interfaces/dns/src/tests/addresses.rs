@@ -46,7 +46,8 @@ fn the_address_that_fits_the_question_is_given() {
         let name = six(last);
         (format!("SRV 1 1 80 {name}"), format!("{name} 0 AAAA fd00::{last}"))
     };
-    let (six_6, six_7) = (glued("6"), glued("7"));
+    let six_6 = glued("6");
+    let six_7 = glued("7");
     let table: &[(&str, RecordType, &[&str], &[&str])] = &[
         ("bare.service.consul.", RecordType::A, &["A 10.0.0.6"], &[]),
         ("bare.service.consul.", RecordType::AAAA, &["AAAA fd00::6"], &[]),

@@ -61,7 +61,8 @@ const EXISTING: [(&str, RecordType); 16] = [
 
 #[test]
 fn every_name_above_an_existing_one_exists() {
-    let (state, settings) = (catalog(), Settings::default());
+    let state = catalog();
+    let settings = Settings::default();
     let reverse_six = format!("6.{}8.b.d.0.1.0.0.2.ip6.arpa.", "0.".repeat(23));
     for (text, kind) in EXISTING.into_iter().chain([(reverse_six.as_str(), RecordType::PTR)]) {
         let found = lookup(&state, &settings, text, kind);
@@ -84,7 +85,8 @@ fn every_name_above_an_existing_one_exists() {
 
 #[test]
 fn names_with_nothing_below_do_not_exist() {
-    let (state, settings) = (catalog(), Settings::default());
+    let state = catalog();
+    let settings = Settings::default();
     for name in [
         "none.consul.",
         "none.service.consul.",

@@ -94,7 +94,8 @@ async fn a_padded_query_gets_a_padded_response_with_its_do_bit() {
         serving(bind_tls(ANY_PORT, certificate.tls.clone(), &mut Listeners::default()).await.unwrap(), many(3));
     let mut stream = certificate.connect(address, "dot").await.unwrap();
     for name in ["web.service.consul.", "a-longer-name.service.consul."] {
-        let (mut query, mut edns) = (question(name, RecordType::A), hickory_proto::op::Edns::new());
+        let mut query = question(name, RecordType::A);
+        let mut edns = hickory_proto::op::Edns::new();
         edns.set_dnssec_ok(true).options_mut().insert(EdnsOption::Unknown(12, vec![0; 40]));
         query.edns = Some(edns);
         let query = query.to_vec().unwrap();

@@ -15,7 +15,8 @@ fn unhealthy_instances_are_left_out() {
     catalog.instance("n2", "10.0.0.2", "web", Status::Warning);
     catalog.instance("n3", "10.0.0.3", "web", Status::Critical);
     catalog.instance("n4", "10.0.0.4", "down", Status::Critical);
-    let (state, settings) = (&catalog.state, Settings::default());
+    let state = &catalog.state;
+    let settings = Settings::default();
     let strict = Settings { only_passing: true, ..Settings::default() };
     let web = "web.service.consul.";
     let record = |n| format!("web.service.consul. 0 A 10.0.0.{n}");
@@ -129,7 +130,8 @@ fn addresses_have_names_both_ways() {
     let service = Service { id: "db".into(), name: "db".into(), address: "10.9.9.9".into(), ..Service::default() };
     let node = Node { name: "n".into(), address: "10.0.0.1".into(), ..Node::default() };
     catalog.put(Registration { node, service: Some(service), ..Registration::default() });
-    let (state, settings) = (&catalog.state, Settings::default());
+    let state = &catalog.state;
+    let settings = Settings::default();
     let hex = "20010db8000000000000000000000006.addr.dc1.consul.";
     assert_eq!(answers(state, &settings, hex, RecordType::AAAA), [format!("{hex} 0 AAAA 2001:db8::6")]);
     assert!(answers(state, &settings, hex, RecordType::A).is_empty());

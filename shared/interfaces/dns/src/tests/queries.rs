@@ -128,7 +128,8 @@ fn the_nearest_come_first() {
 fn cached_dns_responses_are_never_stale() {
     let mut catalog = catalog();
     catalog.query(1, named("q", "web"));
-    let (mut ready, settings) = (DnsResponseCache::seeded(1), Settings::default());
+    let mut ready = DnsResponseCache::seeded(1);
+    let settings = Settings::default();
     let packet = with_edns(question("q.query.consul.", RecordType::A), 4096).to_vec().unwrap();
     let mut seen = |state: &State| {
         let state = Arc::new(state.clone());

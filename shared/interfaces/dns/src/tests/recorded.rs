@@ -85,7 +85,9 @@ fn every_answer_is_as_recorded() {
     registrations().into_iter().for_each(|registration| catalog.put(registration));
     let recorded: Vec<Value> = serde_json::from_str(include_str!("../testdata/answers.json")).unwrap();
     assert_eq!(recorded.len(), 50);
-    let (state, settings, mut ready) = (Arc::new(catalog.state), Settings::default(), DnsResponseCache::seeded(1));
+    let state = Arc::new(catalog.state);
+    let settings = Settings::default();
+    let mut ready = DnsResponseCache::seeded(1);
     for want in recorded {
         let step = want["step"].as_str().unwrap();
         let [how, name, record_type] = step.split(' ').collect::<Vec<_>>()[..] else { panic!("{step}") };

@@ -244,7 +244,8 @@ fn a_change_elsewhere_keeps_an_answer_and_one_of_its_own_does_not() {
 #[test]
 fn cached_responses_expire_with_another_history() {
     // The same indexes with different rows, as after the registry was rebuilt.
-    let (mut before, mut after) = (Catalog::default(), Catalog::default());
+    let mut before = Catalog::default();
+    let mut after = Catalog::default();
     before.instance("n", "10.0.0.1", "web", Status::Passing);
     after.instance("n", "10.0.0.2", "web", Status::Passing);
     let web = question("web.service.consul.", RecordType::A);

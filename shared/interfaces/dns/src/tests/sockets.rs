@@ -51,7 +51,8 @@ async fn started(state: State) -> (SocketAddr, Tasks) {
 pub(super) fn serving(bound: Bound, state: State) -> (SocketAddr, Tasks) {
     let (mut writer, reader) = view::new();
     writer.replace(state);
-    let (address, tasks) = (bound.address(), Tasks::new());
+    let address = bound.address();
+    let tasks = Tasks::new();
     serve(vec![bound], Settings::default(), reads(reader, Fake::new(), Duration::ZERO, &tasks), &tasks);
     (address, tasks)
 }
@@ -94,9 +95,12 @@ async fn udp_and_tcp_answer_until_shutdown_frees_the_port() {
 async fn shutdown_completes_accepted_queries_and_leaves_the_socket_to_the_next_process() {
     let recursor = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let recursors = vec![recursor.local_addr().unwrap().to_string().parse().unwrap()];
-    let (mut listeners, mut inherited, tasks) = (Listeners::default(), Listeners::default(), Tasks::new());
+    let mut listeners = Listeners::default();
+    let mut inherited = Listeners::default();
+    let tasks = Tasks::new();
     let bound = crate::bind("127.0.0.1:0".parse().unwrap(), &mut listeners).await.unwrap();
-    let (address, (mut writer, reader)) = (bound.address(), view::new());
+    let address = bound.address();
+    let (mut writer, reader) = view::new();
     writer.replace(many(1));
     let reads = reads(reader, Fake::new(), Duration::ZERO, &tasks);
     serve(vec![bound], Settings { recursors, ..Settings::default() }, reads, &tasks);
@@ -148,7 +152,8 @@ async fn foreign_network_is_rate_limited_and_gets_no_recursion() {
     let (mut writer, reader) = view::new();
     writer.replace(many(2));
     let bound = bind("0.0.0.0:0".parse().unwrap()).await.unwrap();
-    let (port, tasks) = (bound.address().port(), Tasks::new());
+    let port = bound.address().port();
+    let tasks = Tasks::new();
     let settings = Settings {
         responses: lictor_net::limits::Rate::per_second(0.001, 20),
         recursors: vec!["127.0.0.1:9".parse().unwrap()],
@@ -162,7 +167,8 @@ async fn foreign_network_is_rate_limited_and_gets_no_recursion() {
         socket
     };
     let ours = question("web.service.consul.", RecordType::A);
-    let (near, remote) = (client([127, 0, 0, 1].into()).await, client(outside).await);
+    let near = client([127, 0, 0, 1].into()).await;
+    let remote = client(outside).await;
     let worlds = by_udp(&remote, &[question("example.com.", RecordType::A)]).await.remove(0);
     assert_eq!((worlds.metadata.response_code, worlds.metadata.recursion_available), (ResponseCode::Refused, false));
     let answers = by_udp(&remote, &vec![ours.clone(); 19]).await;
@@ -202,7 +208,8 @@ async fn a_burst_is_answered_number_by_number_and_a_change_is_seen_at_once() {
     let (mut writer, reader) = view::new();
     writer.replace(catalog.state.clone());
     let bound = bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
-    let (address, tasks) = (bound.address(), Tasks::new());
+    let address = bound.address();
+    let tasks = Tasks::new();
     serve(vec![bound], Settings::default(), reads(reader, Fake::new(), Duration::ZERO, &tasks), &tasks);
     for client in 0..8_u16 {
         let client_socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
@@ -233,7 +240,8 @@ async fn a_burst_is_answered_number_by_number_and_a_change_is_seen_at_once() {
 #[tokio::test]
 async fn at_a_wildcard_each_is_answered_from_the_address_asked() {
     let bound = bind("0.0.0.0:0".parse().unwrap()).await.unwrap();
-    let (port, tasks) = (bound.address().port(), Tasks::new());
+    let port = bound.address().port();
+    let tasks = Tasks::new();
     let (mut writer, reader) = view::new();
     writer.replace(many(1));
     serve(vec![bound], Settings::default(), reads(reader, Fake::new(), Duration::ZERO, &tasks), &tasks);
@@ -289,7 +297,8 @@ async fn a_view_that_is_too_old_is_not_answered_from() {
         recursors: vec![recursor.local_addr().unwrap().to_string().parse().unwrap()],
         ..Settings::default()
     };
-    let (fake, tasks) = (Fake::new(), Tasks::new());
+    let fake = Fake::new();
+    let tasks = Tasks::new();
     let (mut writer, reader) = view::new();
     writer.replace(many(2));
     let bound = bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
