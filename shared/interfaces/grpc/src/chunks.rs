@@ -62,7 +62,8 @@ impl<R: Row> Iterator for Parts<'_, R> {
 
     fn next(&mut self) -> Option<Part<R>> {
         self.end.as_ref()?;
-        let (mut part, mut bytes) = (Part { upserted: Vec::new(), removed: Vec::new(), end: None }, 0);
+        let mut part = Part { upserted: Vec::new(), removed: Vec::new(), end: None };
+        let mut bytes = 0;
         while bytes < PART_BYTES {
             if let Some(entry) = self.removed.next() {
                 bytes += entry.identity.0.as_str().len() + entry.identity.1.as_str().len() + FRAMING_BYTES;

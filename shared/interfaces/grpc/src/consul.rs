@@ -134,14 +134,16 @@ impl ServerDiscoveryService for ConsulServices {
         let in_wan = request.get_ref().wan;
         let (permit, stream_permits) = self.registry.admit(&request.map(drop)).await?;
         require_token(&permit)?;
-        let (reader, stopping) = (self.registry.reader().clone(), self.registry.tasks().stopping());
+        let reader = self.registry.reader().clone();
+        let stopping = self.registry.tasks().stopping();
         let changes = reader.wait_for(&Topic::Service(Key::new(SERVER_SERVICE)));
         let access = permit.authority.changes();
         let held = (self.registry.clone(), changes, access, permit, stream_permits);
         let responses = stream::try_unfold((held, Vec::new()), move |(held, sent)| async move {
             let servers = loop {
                 let (registry, changes, access, permit, _) = &held;
-                let (changed, revoked) = (changes.next(), access.next());
+                let changed = changes.next();
+                let revoked = access.next();
                 if !permit.still_holds() {
                     return Err(Status::unauthenticated("the token or its permissions have changed"));
                 }

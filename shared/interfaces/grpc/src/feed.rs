@@ -62,7 +62,8 @@ impl<S: Subject> Feed<S> {
         }
         let content = self.subject.list(state, &newest.seen.content);
         newest.state = Arc::downgrade(state);
-        (newest.order, newest.seen.index) = (order, state.index());
+        newest.order = order;
+        newest.seen.index = state.index();
         if !content.is_same(&newest.seen.content) {
             newest.seen.content = Arc::new(content);
         }

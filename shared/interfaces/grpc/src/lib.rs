@@ -113,7 +113,8 @@ pub fn serve(applications: Applications) {
         return;
     }
     let Applications { domain, reads, interface, tasks, connections, streams_per_client, .. } = applications;
-    let (reader, registry) = (reads.reader.clone(), RegistryService::new(&reads, streams_per_client, &tasks));
+    let reader = reads.reader.clone();
+    let registry = RegistryService::new(&reads, streams_per_client, &tasks);
     let discovery = DiscoveryService { registry: registry.clone(), domain, lists: ServiceLists::default(), reads };
     let consul = interface.map(|interface| ConsulServices { registry: registry.clone(), interface });
     let acceptor = Arc::new(Acceptor::new(Port::Grpc, MAX_CONNECTIONS, connections));

@@ -191,8 +191,9 @@ impl Inner {
             Topic::Service(name) => self.usage.watch(name.as_str(), Interface::Grpc, caller.accessor),
             _ => Watching::default(),
         };
-        let (reader, backend, stream_permits) =
-            (self.reader.clone(), self.backend.clone(), self.stream_permits(caller.client, watching)?);
+        let reader = self.reader.clone();
+        let backend = self.backend.clone();
+        let stream_permits = self.stream_permits(caller.client, watching)?;
         let permit = Permit { authority: self.authority.clone(), shown: caller.shown, rights: caller.rights };
         let opening = Opening { question, feed, resume, reader, backend, permit, stream_permits };
         Ok(Response::new(stream::start(opening, &self.tasks)))

@@ -133,7 +133,8 @@ pub fn start<Q: Selection>(opening: Opening<Q>, tasks: &Tasks) -> Events<Q::Resp
         index: Index(0),
         beat: Instant::now(),
     };
-    let (stopping, reason) = (tasks.stopping(), ended.clone());
+    let stopping = tasks.stopping();
+    let reason = ended.clone();
     // The connection reads the status after the last sender has been dropped.
     let last_sender = watch.sender.clone();
     let life = async move {
@@ -270,7 +271,8 @@ impl<Q: Selection> Watch<Q> {
     /// Sends the whole set, unless the watcher has it from an earlier stream.
     async fn begin(&mut self, content: Arc<Content<RowOf<Q>>>) -> Result<(), Ended> {
         let reported = SentSet::new(&self.question, content, None);
-        let (digest, end) = (reported.digest, reported.end.clone());
+        let digest = reported.digest;
+        let end = reported.end.clone();
         let has_it = self.resume.take().is_some_and(|at| at.digest == digest && at.index <= self.index.0);
         let rows: Vec<_> = if has_it { Vec::new() } else { reported.selected().cloned().collect() };
         self.reported = Some(reported);

@@ -158,7 +158,9 @@ impl Subject for NamesSubject {
         let mut previous = Previous { entries: &previous.entries };
         let mut instances = state.all_instances().peekable();
         let entry = |service: &lictor_registry::state::ServiceEntry| {
-            let (name, mut tags, mut count) = (service.name.key(), BTreeSet::new(), 0);
+            let name = service.name.key();
+            let mut tags = BTreeSet::new();
+            let mut count = 0;
             // Both iterators are sorted by name.
             while let Some(instance) = instances.next_if(|instance| instance.service.name.key() <= name) {
                 count += 1;
@@ -183,7 +185,8 @@ impl Subject for NodeSubject {
     }
 
     fn list(&self, state: &State, previous: &Content<v1::Instance>) -> Content<v1::Instance> {
-        let (name, of_node) = (self.0.as_str(), Key::default());
+        let name = self.0.as_str();
+        let of_node = Key::default();
         let Some(node) = state.node(name) else { return Content::default() };
         let mut previous = Previous { entries: &previous.entries };
         let entry = |service: &Arc<lictor_registry::model::Service>| {

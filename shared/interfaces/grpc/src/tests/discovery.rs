@@ -266,14 +266,16 @@ async fn names_select_ports_and_services_with_dots() {
     let Command::Register(mut web) = register("n1", "web", "web", &["api"], 80, Status::Warning) else { panic!() };
     let service = web.service.as_mut().unwrap();
     service.ports = vec![NamedPort { name: "Admin".into(), port: 90, is_default: false }];
-    (service.locality, service.weights) = (Locality::new("r", "z"), Weights { passing: 1, warning: 0 });
+    service.locality = Locality::new("r", "z");
+    service.weights = Weights { passing: 1, warning: 0 };
     world.apply(&Command::Register(web));
     world.apply(&register("n1", "long", "my.long.name", &[], 81, Status::Passing));
     let mut proxy = incremental(&world).await;
     let asked = ["api.web", "my.long.name", "web.service.admin.port.consul", "web.service.other.port.consul"];
     let found = proxy.ask(subscribe(ENDPOINTS, &asked)).await;
     let all: Vec<_> = found.resources.iter().map(|found| endpoints(found.resource.as_ref().unwrap())).collect();
-    let (healthy, degraded) = (HealthStatus::Healthy, HealthStatus::Degraded);
+    let healthy = HealthStatus::Healthy;
+    let degraded = HealthStatus::Degraded;
     assert_eq!(all, [[(80, degraded)].into(), [(81, healthy)].into(), [(90, degraded)].into(), [].into()]);
     let assignment =
         ClusterLoadAssignment::decode(found.resources[0].resource.as_ref().unwrap().value.clone()).unwrap();

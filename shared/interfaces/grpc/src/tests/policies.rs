@@ -68,7 +68,8 @@ async fn all_interfaces_follow_the_policies() {
             watcher.catch_up().await;
         }
     }
-    let (ledger, state) = (Ledger::default(), world.reader.load_full());
+    let ledger = Ledger::default();
+    let state = world.reader.load_full();
     ledger.take(world.reads.usage.report("n1", false, Instant::now()), &state, Time::now());
     let consumers = ledger.reports(&state, Time::now()).consumers("web", false).consumers;
     let consumers: Vec<_> = consumers.iter().map(|consumer| (consumer.interface, consumer.watches)).collect();

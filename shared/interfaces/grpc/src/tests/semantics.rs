@@ -169,7 +169,8 @@ async fn large_sets_and_deltas_come_in_parts() {
     let mut world = World::new();
     let tag = "t".repeat(100_000);
     for number in 0..10 {
-        let (id, status) = (format!("web-{number}"), Status::Passing);
+        let id = format!("web-{number}");
+        let status = Status::Passing;
         world.apply(&register("n1", &id, "web", &[&tag], 80, status));
     }
     let mut watcher = Watcher::all_of("web");
@@ -210,7 +211,8 @@ async fn the_services_are_told_with_their_tags_and_counts() {
     world.apply(&deregister("n1", "a"));
     world.apply(&register("n1", "db", "db", &[], 80, Status::Passing));
     world.apply(&deregister("n2", "a"));
-    let (mut gone, mut come) = (Vec::new(), Vec::new());
+    let mut gone = Vec::new();
+    let mut come = Vec::new();
     while gone.is_empty() || come.is_empty() {
         let Event::Delta(delta) = next().await else { panic!("a delta") };
         gone.extend(delta.removed);

@@ -17,7 +17,8 @@ const CHANGES: u16 = 1000;
 async fn stalled_and_active_reader() {
     let mut world = World::new();
     world.apply(&register("n1", "web", "web", &[], 1, Status::Passing));
-    let (mut fast, mut slow) = (Watcher::all_of("web"), Watcher::all_of("web"));
+    let mut fast = Watcher::all_of("web");
+    let mut slow = Watcher::all_of("web");
     fast.connect(&world).await;
     slow.connect(&world).await;
     fast.catch_up().await;

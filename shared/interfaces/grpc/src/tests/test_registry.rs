@@ -63,12 +63,11 @@ impl World {
     fn with(settings: Settings) -> Self {
         let (writer, reader) = view::new();
         let authority = Arc::new(Authority::new(settings, OwnTokens::default(), reader.clone()));
-        let (backend, tasks): (Arc<dyn Backend>, _) = (Arc::new(Silent), Tasks::new());
+        let backend: Arc<dyn Backend> = Arc::new(Silent);
+        let tasks = Tasks::new();
         let asker = Asker::new("n1", Locality::new("r", "near").as_deref(), &Meta::new());
-        let (own, usage) = (
-            lictor_reads::Settings { asker, ..lictor_reads::Settings::new("n1", "dc1") },
-            Usage::new(true, reader.clone()),
-        );
+        let own = lictor_reads::Settings { asker, ..lictor_reads::Settings::new("n1", "dc1") };
+        let usage = Usage::new(true, reader.clone());
         let reads = Reads::start(own, reader.clone(), backend, authority, None, usage, &tasks);
         let service = RegistryService::new(&reads, usize::MAX, &tasks);
         Self { writer, reader, reads, service, tasks, next: 10 }

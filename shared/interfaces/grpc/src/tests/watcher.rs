@@ -61,7 +61,8 @@ impl Watcher {
     pub async fn connect(&mut self, world: &World) {
         let request = WatchServiceRequest { resume: self.position, ..self.request.clone() };
         self.stream = Some(world.service.watch_service(Request::new(request)).await.unwrap().into_inner());
-        (self.parts, self.heard) = (Default::default(), 0);
+        self.parts = Default::default();
+        self.heard = 0;
     }
 
     pub fn disconnect(&mut self) {

@@ -98,7 +98,8 @@ impl From<DiscoveryRequest> for Asked {
 
 impl From<DeltaDiscoveryRequest> for Asked {
     fn from(request: DeltaDiscoveryRequest) -> Self {
-        let (added, removed) = (request.resource_names_subscribe, request.resource_names_unsubscribe);
+        let added = request.resource_names_subscribe;
+        let removed = request.resource_names_unsubscribe;
         Self {
             client: request.node,
             type_url: request.type_url,

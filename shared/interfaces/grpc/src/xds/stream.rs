@@ -87,7 +87,9 @@ pub(super) async fn start<V: Variant>(
         consumed: BTreeMap::new(),
         responses: 0,
     };
-    let (tasks, reason, last_sender) = (service.registry.tasks(), ended.clone(), session.sender.clone());
+    let tasks = service.registry.tasks();
+    let reason = ended.clone();
+    let last_sender = session.sender.clone();
     let stopping = tasks.stopping();
     let life = async move {
         let _counted = APPLICATION_STREAMS.hold();
@@ -397,7 +399,8 @@ impl<V: Variant> Session<V> {
         // Another datacenter checks the permissions itself.
         let selected = cluster_name.filter(|cluster| remote.is_some() || self.sees(&cluster.service));
         let asker = remote.is_none().then_some(&self.service.reads.settings.asker);
-        let (rights, remote) = (&self.permit.rights, remote.unwrap_or_default());
+        let rights = &self.permit.rights;
+        let remote = remote.unwrap_or_default();
         let instances = |cluster: &ClusterName| {
             if remote.index > Index(0) {
                 let is_certain = cluster.remote().is_some_and(|(_, is_certain)| is_certain);
@@ -414,7 +417,8 @@ impl<V: Variant> Session<V> {
             }
             Kind::Listener => selected.map(|selected| kind.wrap(&client_listener(name, settings(selected)))),
             Kind::Routes if name == SERVICES => {
-                let (datacenter, domain) = (self.service.registry.datacenter(), &self.service.domain);
+                let datacenter = self.service.registry.datacenter();
+                let domain = &self.service.domain;
                 let clusters = self.all(services, Kind::Cluster).into_iter();
                 let hosts = clusters.filter_map(|(name, cluster)| Some((name, cluster?.hosts(datacenter, domain))));
                 Some(kind.wrap(&routes(hosts)))
