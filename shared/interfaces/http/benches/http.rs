@@ -88,7 +88,8 @@ fn catalog() -> State {
 }
 
 async fn interface(reader: Reader, tasks: &Tasks) -> SocketAddr {
-    let (mut fixture, authority) = (Fixture::default(), Arc::new(Authority::open(reader.clone())));
+    let mut fixture = Fixture::default();
+    let authority = Arc::new(Authority::open(reader.clone()));
     fixture.http.identity.server_address = None;
     fixture.start(reader, Arc::new(Silent), authority, tasks).await.address
 }
@@ -121,7 +122,8 @@ fn encode(criterion: &mut Criterion) {
 }
 
 fn kept(criterion: &mut Criterion) {
-    let (runtime, tasks) = (Runtime::new().expect("a runtime"), Tasks::new());
+    let runtime = Runtime::new().expect("a runtime");
+    let tasks = Tasks::new();
     let (mut writer, reader) = view::new();
     writer.replace(catalog());
     let address = runtime.block_on(interface(reader, &tasks));

@@ -127,7 +127,8 @@ mod tests {
     fn a_request_is_a_line() {
         let (sender, lines): (_, Receiver<Vec<u8>>) = channel();
         let audit = Audit::start(LineSender(sender)).unwrap();
-        let (accessor, address) = (Some(Uuid::from_u128(7)), Some([10, 0, 0, 7].into()));
+        let accessor = Some(Uuid::from_u128(7));
+        let address = Some([10, 0, 0, 7].into());
         let entry = Entry {
             accessor,
             address,

@@ -60,7 +60,8 @@ pub(super) fn count_lookup(context: &Context, request: &Request) -> Option<Watch
         // That node has counted it.
         Origin::OtherNode => return None,
     };
-    let (service, token) = (Counted::of(context, request).service, request.caller.accessor);
+    let service = Counted::of(context, request).service;
+    let token = request.caller.accessor;
     if service.is_empty() || !context.reads.is_local(datacenter_asked(&request.query)) {
         return None;
     }

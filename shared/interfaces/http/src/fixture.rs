@@ -60,7 +60,8 @@ impl Default for Fixture {
             consul_metrics: ConsulMetrics::default(),
             shown: serde_json::Map::new(),
         };
-        let (max_stale, leader_wait) = (Duration::from_secs(72 * 3600), Duration::ZERO);
+        let max_stale = Duration::from_secs(72 * 3600);
+        let leader_wait = Duration::ZERO;
         let reads = lictor_reads::Settings { max_stale, leader_wait, ..lictor_reads::Settings::new(NODE, "dc1") };
         Self { http, reads, profiler: None }
     }
@@ -80,9 +81,12 @@ impl Fixture {
     ) -> Started {
         let Self { http, mut reads, profiler } = self;
         let Identity { datacenter, node_name, server_address, .. } = http.identity.clone();
-        (reads.datacenter, reads.node_name, reads.is_server) = (datacenter, node_name, server_address.is_some());
+        reads.datacenter = datacenter;
+        reads.node_name = node_name;
+        reads.is_server = server_address.is_some();
         let agent = Agent::new(agent_settings(), reader.clone(), backend.clone(), authority.clone());
-        let (members, wan) = (Pool::start(pool(), tasks).await.unwrap(), Pool::start(wan_pool(), tasks).await.unwrap());
+        let members = Pool::start(pool(), tasks).await.unwrap();
+        let wan = Pool::start(wan_pool(), tasks).await.unwrap();
         let (control, requests) = control::channel();
         let reads = Reads::start(reads, reader.clone(), backend, authority, Some(wan), Usage::new(true, reader), tasks);
         let host = Host {

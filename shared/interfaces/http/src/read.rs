@@ -156,7 +156,8 @@ impl Rows {
             Some((text, schema)) => Some(Filter::parse(text, schema)?),
             None => None,
         };
-        let (caller, has_hidden) = (request.caller.clone(), AtomicBool::new(false));
+        let caller = request.caller.clone();
+        let has_hidden = AtomicBool::new(false);
         Ok(Self { filter, pretty: query.has("pretty"), caller, has_hidden })
     }
 
@@ -378,7 +379,8 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Read, 
     let access = context.authority.is_enabled().then(|| context.authority.changes());
     let time_out = tokio::time::sleep(with_jitter(options.wait));
     tokio::pin!(time_out);
-    let (mut has_waited, mut held) = (false, None);
+    let mut has_waited = false;
+    let mut held = None;
     loop {
         // Subscribe before reading the state, so that no change is missed.
         let next = next_of(&waiting);

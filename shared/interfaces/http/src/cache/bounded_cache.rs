@@ -57,7 +57,8 @@ struct Entry<V> {
 
 impl<V> Entry<V> {
     fn touch(&mut self) {
-        (self.used, self.passed) = (true, 0);
+        self.used = true;
+        self.passed = 0;
     }
 }
 

@@ -100,7 +100,8 @@ impl KeyCopies {
         if !options.mode.allows_stale() || options.index > Index(0) {
             return remote::fetch(context, request).await;
         }
-        let (copies, caller) = (&context.key_copies, &request.caller);
+        let copies = &context.key_copies;
+        let caller = &request.caller;
         let question = question_key(request, caller);
         let copy = copies.of(&question, request);
         if let Some(copy) = &copy {
@@ -150,10 +151,12 @@ impl KeyCopies {
             limit: ANSWER_LIMIT,
             ..Fetch::default()
         };
-        let (authority, caller) = (context.authority.clone(), request.caller.clone());
+        let authority = context.authority.clone();
+        let caller = request.caller.clone();
         let updater =
             Updater { copy, follower: Follower::new(context.backend.clone(), fetch, PACE), authority, caller };
-        let (copies, stopping) = (self.copies.clone(), self.tasks.stopping());
+        let copies = self.copies.clone();
+        let stopping = self.tasks.stopping();
         self.tasks.spawn_short(async move {
             stopping.run_until_cancelled(updater.follow()).await;
             copies.lock().remove(&question);
@@ -176,7 +179,8 @@ impl KeyCopy {
     fn is_popular(&self) -> bool {
         let mut content = self.content.lock();
         if content.reads < READS && content.since.elapsed() > READS_LIMIT {
-            (content.reads, content.since) = (0, Instant::now());
+            content.reads = 0;
+            content.since = Instant::now();
         }
         content.reads = content.reads.saturating_add(1);
         content.reads == READS
@@ -188,7 +192,8 @@ impl KeyCopy {
 
     fn restart(&self) {
         let mut content = self.content.lock();
-        (content.answer, content.restarts) = (None, content.restarts + 1);
+        content.answer = None;
+        content.restarts += 1;
         drop(content);
         self.restarted.notify_one();
     }
@@ -214,7 +219,8 @@ struct Updater {
 impl Updater {
     /// Runs until nobody reads the copy, or the data cannot be copied.
     async fn follow(mut self) {
-        let (mut used_at, mut restarts) = (Instant::now(), 0);
+        let mut used_at = Instant::now();
+        let mut restarts = 0;
         loop {
             if self.copy.used.swap(false, Relaxed) {
                 used_at = Instant::now();

@@ -46,7 +46,8 @@ pub(crate) async fn answer(
 
 /// The rows that the request selects. They are not sorted by distance, because the coordinates of their nodes are unknown here.
 fn selected(instances: &CachedInstances, request: &Request) -> Result<Answer, Failure> {
-    let (wanted, passing) = (InstanceSelector::parse(request), switch(&request.query, "passing")?);
+    let wanted = InstanceSelector::parse(request);
+    let passing = switch(&request.query, "passing")?;
     let form = Rows::wanted(request, Some(&schema::HEALTH_SERVICE))?;
     let rows = instances.visible().filter(|row| {
         (!passing || row.instance.status() == Status::Passing)

@@ -199,7 +199,8 @@ pub async fn evict_unused_periodically(answers: Arc<ResponseCache>, stopping: Ca
 impl ResponseCache {
     /// The number of entries and their size in bytes.
     pub(crate) fn size(&self) -> (usize, usize) {
-        let (slots, targets) = (self.slots.size(), self.targets.size());
+        let slots = self.slots.size();
+        let targets = self.targets.size();
         (slots.0 + targets.0, slots.1 + targets.1)
     }
 }

@@ -96,7 +96,8 @@ impl SharedRead {
 
     /// Waits for the response to the next shared request, or sends a separate one if the response is streamed.
     pub async fn answer(&self) -> Result<Answer, Failure> {
-        let (read, stopped) = (self.0.question(), || Failure::Rejected("this node is stopping".into()));
+        let read = self.0.question();
+        let stopped = || Failure::Rejected("this node is stopping".into());
         if !read.is_streamed.load(Relaxed)
             && let Some(answer) = self.0.ask().await.ok_or_else(stopped)??.copy_or_take()
         {

@@ -54,7 +54,8 @@ pub(crate) async fn datacenters(context: &Context, request: &Request) -> Result<
 }
 
 pub(crate) async fn nodes(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let (meta, near) = (NodeMeta::parse(&request.query), context.near(request));
+    let meta = NodeMeta::parse(&request.query);
+    let near = context.near(request);
     let question = Read::about(Topic::Nodes, &schema::CATALOG_NODE);
     let question = question.depends_on_if(!near.is_empty(), Topic::Coordinates);
     read(context, request, question, |state, rows| {
@@ -102,7 +103,8 @@ fn required_address(rows: &Rows) -> Option<&str> {
 
 pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let name = named(&request.parameter, "Missing service name")?;
-    let (wanted, near) = (InstanceSelector::parse(request), context.near(request));
+    let wanted = InstanceSelector::parse(request);
+    let near = context.near(request);
     let question = Read::about(Topic::Service(Key::new(name)), &schema::CATALOG_SERVICE);
     let question = question.depends_on_if(!near.is_empty(), Topic::Coordinates);
     read(context, request, question, |state, rows| {
@@ -116,7 +118,8 @@ pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answ
 /// The mesh proxies of a service, and its instances that need none.
 pub(crate) async fn connect(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let name = named(&request.parameter, "Missing service name")?;
-    let (wanted, near) = (InstanceSelector::parse(request), context.near(request));
+    let wanted = InstanceSelector::parse(request);
+    let near = context.near(request);
     let question = Read::about(Topic::Service(Key::new(name)), &schema::CATALOG_SERVICE);
     let question = question.and(Topic::Proxies(Key::new(name))).depends_on_if(!near.is_empty(), Topic::Coordinates);
     read(context, request, question, |state, rows| {

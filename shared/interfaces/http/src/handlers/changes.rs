@@ -246,7 +246,9 @@ impl<'a> VisibleChanges<'a> {
     /// Determines the differences. Changes that the caller may not see count towards
     /// the limit, too, which bounds the work.
     fn between(before: &'a State, after: &'a State, rights: &Rights) -> Self {
-        let (mut reported, mut is_all, states) = (Self::default(), false, [before, after]);
+        let mut reported = Self::default();
+        let mut is_all = false;
+        let states = [before, after];
         first(after.changed_nodes(before), &mut is_all).for_each(|row| reported.node(row, states, rights));
         first(after.changed_services(before), &mut is_all).for_each(|row| reported.service(row, rights));
         first(after.changed_checks(before), &mut is_all).for_each(|row| reported.check(row, states, rights));
@@ -288,7 +290,8 @@ impl<'a> VisibleChanges<'a> {
             }
         }
         let status = |check: &Check| check.status.as_str();
-        let (was, is) = (row.before.map(status), row.after.map(status));
+        let was = row.before.map(status);
+        let is = row.after.map(status);
         // A new output alone is not reported as a change.
         if was != is {
             self.changes.push(ChangeRow { kind: "check", node, service, service_id, check: name, was, is });

@@ -55,7 +55,8 @@ pub(crate) async fn datacenters(context: &Context, request: &Request) -> Result<
         return Ok(answer);
     }
     let pool = context.wan.as_ref().unwrap_or(&context.members);
-    let (members, coordinates) = (pool.members(), pool.coordinates());
+    let members = pool.members();
+    let coordinates = pool.coordinates();
     let coordinates: BTreeMap<&str, Coordinate> =
         coordinates.iter().map(|(name, coordinate)| (name.as_str(), *coordinate)).collect();
     let mut datacenters: BTreeMap<&str, Vec<NodeCoordinateRow<'_>>> = BTreeMap::new();

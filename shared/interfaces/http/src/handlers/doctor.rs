@@ -30,7 +30,8 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
         }
     }
     let report = if leads(context) { Some(context.backend.servers(false, &request.token).await?) } else { None };
-    let (mut members, now) = (context.members.members(), Instant::now());
+    let mut members = context.members.members();
+    let now = Instant::now();
     members.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     let state = context.reader.load_full();
     let autopilot = state.autopilot().cloned().unwrap_or_default();

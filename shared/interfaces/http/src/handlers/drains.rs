@@ -93,7 +93,8 @@ pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer,
     if !context.holds_keys() {
         return remote::fetch(context, request).await;
     }
-    let (rows, freshness) = (Rows::wanted(request, None)?, context.reads.ensure(mode).await?);
+    let rows = Rows::wanted(request, None)?;
+    let freshness = context.reads.ensure(mode).await?;
     let state = context.reader.base();
     let sees_any = rows.rights().sees_any_service();
     let body = scans::run_if(sees_any, request.claimant, || {
@@ -109,7 +110,8 @@ pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer,
 }
 
 pub(crate) async fn begin(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let (selector, query) = (selector(context, request)?, &request.query);
+    let selector = selector(context, request)?;
+    let query = &request.query;
     let reason = query.get("reason").map(str::trim).filter(|reason| !reason.is_empty());
     let reason =
         reason.ok_or_else(|| Failure::BadRequest("Missing reason: say why, for those who find the drain".into()))?;
@@ -119,7 +121,8 @@ pub(crate) async fn begin(context: &Context, request: &Request) -> Result<Answer
             || format!("Invalid weight {text:?}: use 1 to 65535, or none to take the instances out of traffic");
         text.parse::<u16>().ok().filter(|weight| *weight > 0).ok_or_else(|| Failure::BadRequest(invalid()))
     });
-    let (weight, is_forced) = (weight.transpose()?.map(u32::from), switch(query, "force")?);
+    let weight = weight.transpose()?.map(u32::from);
+    let is_forced = switch(query, "force")?;
     let drain = NewDrain { selector, weight, reason: reason.into(), duration, is_forced };
     write(context, request, DrainCommand::Begin(Box::new(drain))).await
 }

@@ -33,7 +33,8 @@ pub(crate) async fn fire(context: &Context, request: &Request) -> Result<Answer,
 }
 
 pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let (mut rows, options) = (Rows::wanted(request, None)?, Options::parse(&request.query)?);
+    let mut rows = Rows::wanted(request, None)?;
+    let options = Options::parse(&request.query)?;
     let name = request.query.filled("name");
     let mut changes = context.events.changes();
     let access = context.authority.changes();

@@ -35,7 +35,9 @@ pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer,
 
 pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let name = named(&request.parameter, "Missing service name")?;
-    let (meta, near, since) = (NodeMeta::parse(&request.query), context.near(request), request.query.has(SINCE));
+    let meta = NodeMeta::parse(&request.query);
+    let near = context.near(request);
+    let since = request.query.has(SINCE);
     let question = Read::about(Topic::Service(Key::new(name)), &schema::HEALTH_CHECK);
     let question = question.depends_on_if(!near.is_empty(), Topic::Coordinates);
     read(context, request, question, |state, rows| {
@@ -52,8 +54,10 @@ pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answe
 
 pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let name = named(&request.parameter, "Missing service name")?;
-    let (wanted, near) = (InstanceSelector::parse(request), context.near(request));
-    let (passing, since) = (switch(&request.query, "passing")?, request.query.has(SINCE));
+    let wanted = InstanceSelector::parse(request);
+    let near = context.near(request);
+    let passing = switch(&request.query, "passing")?;
+    let since = request.query.has(SINCE);
     let question = about_instances(name).depends_on_if(!near.is_empty(), Topic::Coordinates);
     read(context, request, question, |state, rows| {
         let worst = if passing { Status::Passing } else { Status::Critical };
@@ -73,8 +77,10 @@ pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answ
 /// The mesh proxies of a service, and its instances that need none.
 pub(crate) async fn connect(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let name = named(&request.parameter, "Missing service name")?;
-    let (wanted, near) = (InstanceSelector::parse(request), context.near(request));
-    let (passing, since) = (switch(&request.query, "passing")?, request.query.has(SINCE));
+    let wanted = InstanceSelector::parse(request);
+    let near = context.near(request);
+    let passing = switch(&request.query, "passing")?;
+    let since = request.query.has(SINCE);
     let question = about_instances(name).and(Topic::Proxies(Key::new(name)));
     let question = question.depends_on_if(!near.is_empty(), Topic::Coordinates);
     read(context, request, question, |state, rows| {
@@ -94,8 +100,11 @@ fn about_instances(name: &str) -> Read {
 
 pub(crate) async fn state(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let name = named(&request.parameter, "Missing check state")?;
-    let (meta, near) = (NodeMeta::parse(&request.query), context.near(request));
-    let (any, status, since) = (name == "any", Status::parse(name), request.query.has(SINCE));
+    let meta = NodeMeta::parse(&request.query);
+    let near = context.near(request);
+    let any = name == "any";
+    let status = Status::parse(name);
+    let since = request.query.has(SINCE);
     let question = Read::about(status.map_or(Topic::Checks, Topic::Status), &schema::HEALTH_CHECK);
     // The row of a check contains its service's tags.
     let question = question.depends_on_if(true, Topic::Services);

@@ -20,7 +20,8 @@ use crate::{
 
 /// Information about the agent that serves the page.
 pub(crate) async fn agent(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let (settings, (domain, dns_port)) = (&context.settings, &context.settings.dns);
+    let settings = &context.settings;
+    let (domain, dns_port) = &context.settings.dns;
     let answer = json!({
         "NodeName": settings.identity.node_name,
         "Datacenter": settings.identity.datacenter,
@@ -43,7 +44,8 @@ pub(crate) async fn overview(context: &Context, request: &Request) -> Result<Ans
 /// All nodes with their services and checks; with `?summary`, only their number and status.
 pub(crate) async fn nodes(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let question = Read { topics: everything(), ..Read::about(Topic::Nodes, &schema::NODE_DUMP) };
-    let (is_summary, since) = (request.query.has("summary"), request.query.has(SINCE));
+    let is_summary = request.query.has("summary");
+    let since = request.query.has(SINCE);
     read(context, request, question, |state, rows| match is_summary {
         // Filters use the same fields with `summary` as without it.
         true => {

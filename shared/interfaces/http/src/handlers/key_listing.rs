@@ -52,7 +52,8 @@ pub(crate) fn answer(state: &State, rows: &Rows, prefix: &str, form: Form, claim
         has_begun: false,
         has_hidden: false,
     };
-    let (mut whole, mut length) = (Vec::new(), 0);
+    let mut whole = Vec::new();
+    let mut length = 0;
     for piece in listing.by_ref() {
         length += piece.len();
         if length <= MAX_WHOLE_BYTES {
@@ -108,7 +109,8 @@ impl Listing {
 
     /// The rows of one piece as a JSON list. Sets the start of the next piece, if there is one.
     fn rows(&mut self, start: &str) -> Bytes {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         for row in self.state.keys_from(&self.prefix, start) {
             if !self.is_visible(&row.key) {
                 self.has_hidden = true;
@@ -125,7 +127,9 @@ impl Listing {
 
     /// As [`Listing::rows`], for names. A folder costs one search, however many keys it has.
     fn names(&mut self, start: &str, separator: &str) -> Bytes {
-        let (mut names, mut bytes, mut next) = (Vec::new(), 0, Some(start.to_owned()));
+        let mut names = Vec::new();
+        let mut bytes = 0;
+        let mut next = Some(start.to_owned());
         while let Some(start) = next.take() {
             for key in self.state.key_names_from(&self.prefix, &start) {
                 if !self.is_visible(&key) {

@@ -106,7 +106,8 @@ async fn ask(context: &Context, request: &Request, datacenter: &str) -> Result<V
         ..Fetch::default()
     };
     let fetched = context.backend.fetch(fetch).await.map_err(|error| error.to_string())?;
-    let (status, body) = (fetched.status, fetched.whole(REMOTE_BYTES).await.map_err(|error| error.to_string())?);
+    let status = fetched.status;
+    let body = fetched.whole(REMOTE_BYTES).await.map_err(|error| error.to_string())?;
     match status {
         200 if body.is_empty() => Ok(Vec::new()),
         200 => serde_json::from_slice(&body).map_err(|error| error.to_string()),

@@ -31,8 +31,10 @@ use crate::{
 const CONTENT_TYPE_OPTIONS: HeaderName = HeaderName::from_static("x-content-type-options");
 
 pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let (key, query) = (request.parameter.as_str(), &request.query);
-    let (lists_keys, recurses) = (query.has("keys"), query.has("recurse"));
+    let key = request.parameter.as_str();
+    let query = &request.query;
+    let lists_keys = query.has("keys");
+    let recurses = query.has("recurse");
     if !lists_keys && !recurses {
         name(request)?;
     }
@@ -104,7 +106,8 @@ pub(crate) async fn put(context: &Context, request: &Request) -> Result<Answer, 
     refuse_conflict(request, &["cas", "acquire", "release"])?;
     context.refuse_other_datacenter(datacenter_asked(&request.query))?;
     let number = |name| request.query.get(name).map(unsigned).transpose();
-    let (flags, cas) = (number("flags")?, number("cas")?);
+    let flags = number("flags")?;
+    let cas = number("cas")?;
     let limit = context.settings.limits.kv_value_bytes;
     if request.body.len() > limit {
         return Err(Failure::TooLarge(limit));

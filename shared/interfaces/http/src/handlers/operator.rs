@@ -82,13 +82,15 @@ pub(crate) async fn autopilot_configuration(context: &Context, request: &Request
 pub(crate) async fn set_autopilot_configuration(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let wrong = |text: &str| Failure::BadRequest(format!("Error parsing cas value: invalid index {text:?}"));
     let cas = request.query.get("cas").map(|text| text.parse().map(Index).map_err(|_| wrong(text)));
-    let (autopilot, expected) = (Box::new(autopilot(&request.body)?), cas.transpose()?);
+    let autopilot = Box::new(autopilot(&request.body)?);
+    let expected = cas.transpose()?;
     context.write(request, Command::SetAutopilot { autopilot, expected }).await
 }
 
 /// Returns 429 if a server is unhealthy.
 pub(crate) async fn autopilot_health(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let (report, members) = (context.backend.servers(false, &request.token).await?, context.members.members());
+    let report = context.backend.servers(false, &request.token).await?;
+    let members = context.members.members();
     let autopilot = context.reader.load_full().autopilot().cloned().unwrap_or_default();
     let health = HealthRow::new(&report, &members, &autopilot);
     let answer = Answer::json(Rows::wanted(request, None)?.value(&health));
@@ -97,7 +99,8 @@ pub(crate) async fn autopilot_health(context: &Context, request: &Request) -> Re
 
 /// As [`autopilot_health`], with the role of each server. Always returns 200.
 pub(crate) async fn autopilot_state(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let (report, members) = (context.backend.servers(false, &request.token).await?, context.members.members());
+    let report = context.backend.servers(false, &request.token).await?;
+    let members = context.members.members();
     let state = context.reader.load_full();
     let autopilot = state.autopilot().cloned().unwrap_or_default();
     let health = HealthRow::new(&report, &members, &autopilot);

@@ -111,8 +111,10 @@ async fn answer(context: &Context, request: &Request, name: &str) -> Result<Answ
     }
     let parameters = &request.query;
     let limit = parameters.filled("limit").map(limit).transpose()?;
-    let (passing, connect) = (switch(parameters, "passing")?, switch(parameters, "connect")?);
-    let (mut unanswered, mut is_secret) = (None, false);
+    let passing = switch(parameters, "passing")?;
+    let connect = switch(parameters, "connect")?;
+    let mut unanswered = None;
+    let mut is_secret = false;
     resolve_token(context, request, name).await?;
     let answer = find(context, request, name, |state, rows, query, freshness| {
         let caller = match by_own_token(context, request, query)? {

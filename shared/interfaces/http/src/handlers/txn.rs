@@ -47,7 +47,9 @@ pub(crate) async fn transact(context: &Context, request: &Request) -> Result<Ans
         // The permission for an operation may depend on a row that this node does not have.
         return write_at_server(context, request).await;
     }
-    let (mut places, mut operations, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+    let mut places = Vec::new();
+    let mut operations = Vec::new();
+    let mut errors = Vec::new();
     for (place, operation) in (0..).zip(read.steps) {
         let operation = match operation {
             Ok(operation) => operation,

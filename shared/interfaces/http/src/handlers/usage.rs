@@ -39,8 +39,8 @@ async fn answer<T: Serialize>(
     if let Some(answer) = from_leader(context, request).await? {
         return Ok(answer);
     }
-    let (state, shows_tokens) =
-        (context.reader.load_full(), request.caller.rights.allow(Resource::Acl, Level::Read, ""));
+    let state = context.reader.load_full();
+    let shows_tokens = request.caller.rights.allow(Resource::Acl, Level::Read, "");
     let body = || encode(&ask(&context.ledger.reports(&state, Time::now()), shows_tokens), request.query.has("pretty"));
     Ok(Answer::json(scans::run(request.claimant, body).await))
 }

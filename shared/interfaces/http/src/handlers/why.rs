@@ -12,7 +12,8 @@ use crate::{
 };
 
 pub(crate) async fn explain(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let (name, rights) = (named(&request.parameter, "Missing name")?, &request.caller.rights);
+    let name = named(&request.parameter, "Missing name")?;
+    let rights = &request.caller.rights;
     context.refuse_other_datacenter(datacenter_asked(&request.query))?;
     let explainer = context.explainer.as_ref().ok_or(Failure::NoEndpoint)?;
     let mut explanation = explainer.explain(name, &request.token, rights).await?;

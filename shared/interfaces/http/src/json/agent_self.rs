@@ -77,7 +77,8 @@ impl AgentSelf<'_> {
     /// Creates the response.
     #[must_use]
     pub fn row(&self) -> Value {
-        let (identity, versions) = (&self.settings.identity, &self.settings.versions);
+        let identity = &self.settings.identity;
+        let versions = &self.settings.versions;
         let is_server = identity.server_address.is_some();
         let primary = &self.access.primary_datacenter;
         let primary = if primary.is_empty() { identity.datacenter.as_str() } else { primary };

@@ -156,7 +156,8 @@ impl<'a> KeyChangeRow<'a> {
             Past::Absent => (None, "absent"),
             Past::Locked => (None, "locked"),
         };
-        let (operation, author) = (version.operation.as_str(), AuthorRow::new(stamp, may_write, rights));
+        let operation = version.operation.as_str();
+        let author = AuthorRow::new(stamp, may_write, rights);
         Self { at: stamp.at.into(), key: &version.key, operation, author, former, former_state }
     }
 }

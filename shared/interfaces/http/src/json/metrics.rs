@@ -12,7 +12,9 @@ use serde_json::{Map, Value, json};
 /// Creates the response. `timestamp` is in Consul's format, `uptime` is the age of the process.
 #[must_use]
 pub fn summary(series: &[Series], timestamp: &str, uptime: Duration) -> Value {
-    let (mut gauges, mut counters, mut samples) = (Vec::new(), Vec::new(), Vec::new());
+    let mut gauges = Vec::new();
+    let mut counters = Vec::new();
+    let mut samples = Vec::new();
     for series in series {
         match &series.reading {
             Reading::Gauge(value) => {

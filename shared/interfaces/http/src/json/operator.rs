@@ -309,7 +309,8 @@ mod tests {
             assert_eq!((row.healthy, row.failure_tolerance), (healthy == [true, true], tolerance));
             let state = State::default();
             let whole = serde_json::to_value(StateRow::new(&row, &report, &state)).unwrap();
-            let (first, leader) = (uuid::Uuid::from_u128(1).to_string(), &whole["Leader"]);
+            let first = uuid::Uuid::from_u128(1).to_string();
+            let leader = &whole["Leader"];
             assert_eq!((leader.as_str(), whole["Voters"].as_array().unwrap().len()), (Some(first.as_str()), 3));
             assert_eq!(whole["Servers"][&first]["Status"], "leader");
             let second = &whole["Servers"][report.servers[1].node_id.to_string()];

@@ -68,7 +68,9 @@ pub fn deregister(body: &[u8]) -> Result<Addressed<Result<Command, Failure>>, Fa
     let body = parse(body)?;
     let mut fields = Fields::of(&body, Strictness::Body)?;
     let datacenter = fields.text("datacenter")?;
-    let (node, service, check) = (fields.text("node")?, fields.text("serviceid")?, fields.text("checkid")?);
+    let node = fields.text("node")?;
+    let service = fields.text("serviceid")?;
+    let check = fields.text("checkid")?;
     finish(fields, &REQUEST_FIELDS)?;
     let what = match (node.is_empty(), service.is_empty(), check.is_empty()) {
         (true, _, _) => Err(Failure::Rejected("Must provide node".into())),
@@ -182,7 +184,8 @@ fn node(fields: &mut Fields<'_>) -> Result<Node, DefinitionError> {
 }
 
 pub(super) fn service(mut fields: Fields<'_>) -> Result<Service, DefinitionError> {
-    let (id, name) = (fields.text("id")?, fields.text("service")?);
+    let id = fields.text("id")?;
+    let name = fields.text("service")?;
     // Only agents register the proxy in `SidecarService`.
     let (mesh, _) = mesh::read(&mut fields)?;
     let (port, ports) = placement::ports(&mut fields)?;

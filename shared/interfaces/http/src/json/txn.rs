@@ -132,7 +132,8 @@ fn unsigned(fields: &mut Fields<'_>, name: &str) -> Result<u64, Bad> {
 
 fn key(verb: &str, mut fields: Fields<'_>, _: NodeNames<'_>) -> Result<Operation, Bad> {
     let key = fields.text("key")?;
-    let (flags, index) = (unsigned(&mut fields, "flags")?, Index(unsigned(&mut fields, "index")?));
+    let flags = unsigned(&mut fields, "flags")?;
+    let index = Index(unsigned(&mut fields, "index")?);
     let value = STANDARD.decode(fields.text("value")?.as_bytes());
     let value =
         value.map_err(|error| Bad::Unreadable(format!("the value of key {key:?} is not valid Base64: {error}")))?;
@@ -175,7 +176,8 @@ fn session_id(text: &str) -> Result<Uuid, Bad> {
 fn node(verb: &str, mut fields: Fields<'_>, names: NodeNames<'_>) -> Result<Operation, Bad> {
     let mut row = part(fields.fields("node")?, "node")?;
     fields.finish()?;
-    let (name, id) = (row.text("node")?, row.text("id")?);
+    let name = row.text("node")?;
+    let id = row.text("id")?;
     let id = if id.is_empty() { Ok(None) } else { Uuid::try_parse(&id).map(Some) };
     let id = id.map_err(|error| senseless(format!("Bad node ID: {error}")))?;
     let name = match id.filter(|_| name.is_empty() && verb == "get") {

@@ -123,8 +123,9 @@ impl InstanceReasons {
     /// An instance that is not served, without reasons.
     fn of(node: &Node, service: &Service, port: Option<&str>) -> Self {
         let address = if service.address.is_empty() { &node.address } else { &service.address }.to_string();
-        let (node, id, port) =
-            (node.name.to_string(), service.id.to_string(), service.port_named(port).unwrap_or(service.port));
+        let node = node.name.to_string();
+        let id = service.id.to_string();
+        let port = service.port_named(port).unwrap_or(service.port);
         Self { node, id, address, port, served: false, weight: 0, reasons: Vec::new() }
     }
 }
@@ -167,8 +168,8 @@ fn reasons(instance: &Instance, standing: Standing, facts: &Explanation) -> Vec<
             Some(reason("dns-token", "The agent's token for DNS may not read this service or its node", DNS_TOKEN))
         }
         Standing::LacksTag => {
-            let (tag, tags) =
-                (facts.tag.as_deref().unwrap_or_default(), listed(service.tags.iter().map(AsRef::as_ref).collect()));
+            let tag = facts.tag.as_deref().unwrap_or_default();
+            let tags = listed(service.tags.iter().map(AsRef::as_ref).collect());
             Some(reason(
                 "tag",
                 format!("It lacks the tag {tag:?} (its tags: {tags})"),
@@ -176,10 +177,8 @@ fn reasons(instance: &Instance, standing: Standing, facts: &Explanation) -> Vec<
             ))
         }
         Standing::LacksPort => {
-            let (port, ports) = (
-                facts.port.as_deref().unwrap_or_default(),
-                listed(service.ports.iter().map(|own| &*own.name).collect()),
-            );
+            let port = facts.port.as_deref().unwrap_or_default();
+            let ports = listed(service.ports.iter().map(|own| &*own.name).collect());
             Some(reason(
                 "port",
                 format!("It has no port named {port:?} (its named ports: {ports})"),
@@ -232,9 +231,10 @@ fn undrain(facts: &Explanation) -> String {
 }
 
 fn of_check(check: &Check, instance: &Instance, facts: &Explanation) -> Reason {
-    let (node, name) =
-        (instance.node.name.as_str(), if check.name.is_empty() { check.id.as_str() } else { &check.name });
-    let (of, notes) = (if check.service_id.is_empty() { "Its node's" } else { "Its" }, &check.notes);
+    let node = instance.node.name.as_str();
+    let name = if check.name.is_empty() { check.id.as_str() } else { &check.name };
+    let of = if check.service_id.is_empty() { "Its node's" } else { "Its" };
+    let notes = &check.notes;
     let found = match check.status {
         _ if check.is_drain() => reason("drain", format!("It is drained: {notes}"), undrain(facts)),
         _ if check.is_maintenance() && check.service_id.is_empty() => reason(

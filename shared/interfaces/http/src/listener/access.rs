@@ -49,7 +49,8 @@ mod tests {
             write_from: vec!["10.0.0.0/8".parse().unwrap()],
             ..Access::default()
         };
-        let (near, remote) = (Some([10, 0, 0, 1].into()), Some([192, 168, 0, 1].into()));
+        let near = Some([10, 0, 0, 1].into());
+        let remote = Some([192, 168, 0, 1].into());
         for (method, path, peer, allowed) in [
             (Method::GET, "/v1/agent/monitor", near, false),
             (Method::GET, "/v1/kv/%73ecret%2Fa", near, false),

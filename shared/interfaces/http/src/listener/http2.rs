@@ -57,7 +57,8 @@ pub(super) fn builder() -> Builder<TokioExecutor> {
 
 /// Serves a connection until it ends.
 pub(super) async fn serve(server: Arc<Server>, stream: Stream, peer: Option<IpAddr>) {
-    let (stopping, activity) = (server.stopping.clone(), Activity::default());
+    let stopping = server.stopping.clone();
+    let activity = Activity::default();
     let of_requests = activity.clone();
     let service = service_fn(move |request| admit(&server, request, peer, of_requests.clone()));
     let connection = builder().serve_connection(TokioIo::new(Paced::new(stream)), service);
@@ -150,12 +151,14 @@ impl Activity {
 
     /// Returns when the connection is idle, or its client does not read.
     async fn ended(&self) {
-        let (mut count, mut active) = (0, Instant::now());
+        let mut count = 0;
+        let mut active = Instant::now();
         loop {
             sleep(LOOK_EVERY).await;
             let marks = self.0.lock();
             if marks.count != count || !marks.present.is_empty() {
-                (count, active) = (marks.count, Instant::now());
+                count = marks.count;
+                active = Instant::now();
             }
             let is_stalled = marks.present.values().flatten().next().is_some_and(|since| since.elapsed() > WRITE_LIMIT);
             if is_stalled || active.elapsed() >= IDLE_LIMIT {
@@ -210,7 +213,8 @@ impl hyper::body::Body for WatchedBody {
                 other => return other,
             }
         }
-        let (length, mark) = (self.rest.len().min(PART_BYTES), Arc::new(self.activity.mark(true)));
+        let length = self.rest.len().min(PART_BYTES);
+        let mark = Arc::new(self.activity.mark(true));
         self.unsent = Some(mark.clone());
         let part = Part { bytes: self.rest.split_to(length), _unsent: mark, _request: self.request.clone() };
         Poll::Ready(Some(Ok(Frame::data(Bytes::from_owner(part)))))
@@ -235,7 +239,8 @@ mod tests {
         for (marks, expected) in
             [(&[][..], Some(IDLE_LIMIT)), (&[false], None), (&[false, true], Some(WRITE_LIMIT + LOOK_EVERY))]
         {
-            let (activity, began) = (Activity::default(), Instant::now());
+            let activity = Activity::default();
+            let began = Instant::now();
             let _marks: Vec<Mark> = marks.iter().map(|waits| activity.mark(*waits)).collect();
             let ended = timeout(IDLE_LIMIT * 10, activity.ended()).await;
             assert_eq!(ended.ok().map(|()| began.elapsed()), expected, "{marks:?}");

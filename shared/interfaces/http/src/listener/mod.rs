@@ -156,11 +156,14 @@ impl Server {
             }
         }
         let stopping = self.stopping.clone();
-        let (turns, secured) = (RequestPhase::default(), matches!(stream, Either::Right(_)));
+        let turns = RequestPhase::default();
+        let secured = matches!(stream, Either::Right(_));
         let stream = TimeoutStream::new(stream, TIMEOUTS, turns.clone());
         let phase = turns.clone();
         let service = service_fn(move |request| {
-            let (server, in_progress, is_of_many) = (self.clone(), turns.begin(), turns.is_of_many());
+            let server = self.clone();
+            let in_progress = turns.begin();
+            let is_of_many = turns.is_of_many();
             async move {
                 if is_of_many {
                     tokio::task::yield_now().await;
@@ -341,10 +344,12 @@ impl Server {
         };
         let query = Query::parse(head.uri.query().unwrap_or_default());
         let target: Arc<str> = head.uri.path_and_query().map_or("", PathAndQuery::as_str).into();
-        let (method, caller) = (head.method.clone(), Caller::new(&head.headers, &query, peer, &self.context.authority));
+        let method = head.method.clone();
+        let caller = Caller::new(&head.headers, &query, peer, &self.context.authority);
         // Release the connection's buffer of 8 kB, because a request may wait for minutes.
         drop(head);
-        let (place, asked) = (found.place, (method.clone(), target.clone()));
+        let place = found.place;
+        let asked = (method.clone(), target.clone());
         let answered = self.handle(found, method, target, query, body, caller).await;
         conclude(&self.context, answered, place, (&asked.0, &asked.1), peer, began)
     }
@@ -369,9 +374,12 @@ impl Server {
             (self.receive(body, &mut lease).await?, None)
         };
 
-        let (stopping, answers) = (self.stopping.clone(), self.context.answers.clone());
-        let (endpoint, parameter) = (found.place, found.parameter);
-        let (pieces, Caller { peer, forwarded_for, token }) = (Mutex::new(pieces), caller);
+        let stopping = self.stopping.clone();
+        let answers = self.context.answers.clone();
+        let endpoint = found.place;
+        let parameter = found.parameter;
+        let pieces = Mutex::new(pieces);
+        let Caller { peer, forwarded_for, token } = caller;
         let origin = Origin::Client;
         let request = Request {
             origin,
@@ -391,7 +399,8 @@ impl Server {
             stopping,
             answers,
         };
-        let (context, target) = (&self.context, request.target.clone());
+        let context = &self.context;
+        let target = request.target.clone();
         let answer = route::handle(context, request).await;
         if let Some(repeat) = answer.as_ref().ok().and_then(Answer::repeat) {
             let key = repeat.caller.sharing_key();
@@ -444,8 +453,8 @@ fn conclude(
 fn log_failure(context: &Context, method: &Method, target: &str, from: Option<IpAddr>, failure: &Failure) {
     if !matches!(failure.status(), StatusCode::NOT_FOUND | StatusCode::TOO_MANY_REQUESTS) {
         let from = from.map(|address| address.to_string());
-        let (url, error) =
-            (redaction::path(target, &context.reader), redaction::text(&failure.to_string(), &context.reader));
+        let url = redaction::path(target, &context.reader);
+        let error = redaction::text(&failure.to_string(), &context.reader);
         tracing::warn!(%method, url, from, %error, "Request error");
     }
 }
@@ -515,7 +524,8 @@ impl Caller {
 
 /// Streams a body of unlimited length, with a timeout for each part.
 fn stream_body(body: Incoming) -> ByteStream {
-    let (began, came) = (Instant::now(), 0);
+    let began = Instant::now();
+    let came = 0;
     let pieces = stream::unfold((Some(body), came), move |(body, came)| async move {
         let mut body = body?;
         let failed = |reason| Some((Err(BackendError::Refused(reason)), (None, came)));

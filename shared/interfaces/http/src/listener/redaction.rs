@@ -57,8 +57,10 @@ mod tests {
 
     #[test]
     fn paths_lose_their_secrets_and_nothing_else() {
-        let (backend, accessor) = (Fake::new(), Uuid::from_u128(1));
-        let (management, servers) = (Some(Secret::new(SECRET)), Secret::new("s".repeat(72)));
+        let backend = Fake::new();
+        let accessor = Uuid::from_u128(1);
+        let management = Some(Secret::new(SECRET));
+        let servers = Secret::new("s".repeat(72));
         backend.apply(&Command::Access(AccessCommand::Initialise { management, accessor, servers }));
         let by_accessor = format!("/v1/acl/token/{accessor}");
         for (target, expected) in [

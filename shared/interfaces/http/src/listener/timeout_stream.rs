@@ -140,7 +140,8 @@ pub struct TimeoutStream<S> {
 impl<S> TimeoutStream<S> {
     /// Wraps a stream. `turns` tells when a head is complete.
     pub fn new(stream: S, limits: Timeouts, turns: RequestPhase) -> Self {
-        let (idle, write) = (ActivityTimer::default(), ActivityTimer::default());
+        let idle = ActivityTimer::default();
+        let write = ActivityTimer::default();
         Self { stream, limits, turns, heard: None, head: None, idle, write, linger: None, lingered: None }
     }
 
@@ -150,7 +151,8 @@ impl<S> TimeoutStream<S> {
 
     fn patience<T>(&mut self, context: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if written.is_ready() {
-            (self.write.active, self.idle.active) = (true, true);
+            self.write.active = true;
+            self.idle.active = true;
             return written;
         }
         let limit = self.limits.write;
@@ -191,14 +193,16 @@ impl<S: AsyncRead + Unpin> AsyncRead for TimeoutStream<S> {
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
         if read.is_ready() {
             if buffer.filled().len() > before {
-                (self.heard, self.idle.active) = (Some(self.turns.now()), true);
+                self.heard = Some(self.turns.now());
+                self.idle.active = true;
             }
             return read;
         }
         self.turns.0.waited.store(true, Relaxed);
         if !self.is_in_head() {
             self.head = None;
-            let (answering, limit) = (self.turns.is_answering(), self.limits.idle);
+            let answering = self.turns.is_answering();
+            let limit = self.limits.idle;
             return self.idle.poll(context, answering, limit).map(|()| Err(io::ErrorKind::TimedOut.into()));
         }
         let limit = self.limits.head;
@@ -330,7 +334,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_quiet_stream_outlives_the_idle_limit() {
-        let (limit, idle) = (Duration::from_secs(30), Duration::from_secs(120));
+        let limit = Duration::from_secs(30);
+        let idle = Duration::from_secs(120);
         let mut client = serve(limits(limit, idle), move || {
             let quiet = stream::once(async move {
                 tokio::time::sleep(idle * 5).await;
@@ -346,16 +351,19 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_download_outlives_the_idle_limit() {
-        let (limit, idle) = (Duration::from_secs(30), Duration::from_secs(120));
+        let limit = Duration::from_secs(30);
+        let idle = Duration::from_secs(120);
         let mut client = serve(limits(limit, idle), || Full::new(Bytes::from_static(&[b'x'; 4096])));
         client.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
-        let (began, mut received) = (Instant::now(), Vec::new());
+        let began = Instant::now();
+        let mut received = Vec::new();
         while !received.ends_with(&[b'x'; 4096]) {
             tokio::time::sleep(limit / 2).await;
             assert!(client.read_buf(&mut received).await.unwrap() > 0, "closed after {:?}", began.elapsed());
         }
         assert!(began.elapsed() > idle * 3, "too fast for this test: {:?}", began.elapsed());
-        let (sent, mut rest) = (Instant::now(), Vec::new());
+        let sent = Instant::now();
+        let mut rest = Vec::new();
         client.read_to_end(&mut rest).await.unwrap();
         assert!(sent.elapsed() <= idle * 2, "an idle connection stayed open for {:?}", sent.elapsed());
     }
@@ -380,7 +388,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_an_incomplete_head_times_out() {
-        let (limit, long) = (Duration::from_secs(10), Duration::from_secs(60));
+        let limit = Duration::from_secs(10);
+        let long = Duration::from_secs(60);
         let (ours, mut theirs) = duplex(64);
         let turns = RequestPhase::default();
         let mut ours = TimeoutStream::new(ours, limits(limit, long * 10), turns.clone());

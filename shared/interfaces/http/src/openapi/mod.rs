@@ -225,7 +225,8 @@ impl Operation {
     }
 
     fn responses(&self, generator: &mut SchemaGenerator) -> Value {
-        let (message, empty) = (generator.subschema_for::<Text>(), generator.subschema_for::<Empty>());
+        let message = generator.subschema_for::<Text>();
+        let empty = generator.subschema_for::<Empty>();
         let common = self.kind.refusals().iter().map(|status| (*status, &[][..]));
         let mut bodies: BTreeMap<u16, Vec<Schema>> = BTreeMap::new();
         for (status, described) in common.chain(self.responses.iter().copied()) {

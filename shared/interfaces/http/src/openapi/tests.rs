@@ -214,7 +214,9 @@ fn bodies_that_consul_took_are_described() {
     let recorded = include_str!("../../../../../tests/conformance/recorded/catalog.json");
     for step in serde_json::from_str::<Vec<Value>>(recorded).unwrap() {
         let mut words = step["step"].as_str().unwrap().splitn(3, ' ');
-        let (method, target, body) = (words.next().unwrap(), words.next().unwrap(), words.next().unwrap_or_default());
+        let method = words.next().unwrap();
+        let target = words.next().unwrap();
+        let body = words.next().unwrap_or_default();
         let (Some(operation), Ok(body)) = (described(method, target), serde_json::from_str(body)) else { continue };
         if step["status"] == 200 {
             let schema = &operation["requestBody"]["content"][JSON]["schema"];

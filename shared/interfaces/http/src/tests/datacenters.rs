@@ -36,7 +36,8 @@ async fn dc_parameter_selects_the_datacenter() {
             "/v1/session/list?dc=dc2",
             "/v1/query?dc=dc2",
         ] {
-            let (here, there) = (asked.get(path).await, remote.get(path).await);
+            let here = asked.get(path).await;
+            let there = remote.get(path).await;
             assert_eq!((here.status, &here.body), (there.status, &there.body), "{path}");
             assert_eq!(here.header("x-consul-index"), there.header("x-consul-index"), "{path}");
         }

@@ -177,7 +177,8 @@ async fn the_configuration_says_who_may_do_what() {
 async fn an_inherited_socket_loses_a_mode_that_is_no_longer_configured() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("http.sock");
-    let (socket, mut listeners) = (std::os::unix::net::UnixListener::bind(&path).unwrap(), Listeners::default());
+    let socket = std::os::unix::net::UnixListener::bind(&path).unwrap();
+    let mut listeners = Listeners::default();
     let mode = || std::fs::metadata(&path).unwrap().permissions().mode();
     let default = mode();
     std::fs::set_permissions(&path, PermissionsExt::from_mode(default ^ 0o022)).unwrap();

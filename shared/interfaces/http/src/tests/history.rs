@@ -20,7 +20,9 @@ async fn put(server: &TestServer, path: &str, value: &str) -> u64 {
 
 /// These fields of the entries on all pages, and the keys and reasons of the gaps.
 async fn read_all(server: &TestServer, method: Method, path: &str, cursor: &str, fields: [&str; 2]) -> (Value, Value) {
-    let (mut entries, mut gaps, mut next) = (Vec::new(), Vec::new(), String::new());
+    let mut entries = Vec::new();
+    let mut gaps = Vec::new();
+    let mut next = String::new();
     loop {
         let reply = server.send(method.clone(), &format!("{HISTORY}/{path}&limit=2&{cursor}={next}"), "").await;
         assert_eq!(reply.status, StatusCode::OK, "{path}: {:?}", reply.body);

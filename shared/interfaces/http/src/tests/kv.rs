@@ -152,8 +152,8 @@ async fn a_node_without_keys_has_a_server_answer() {
         (Method::PUT, format!("/v1/session/renew/{session}"), ""),
         (Method::PUT, "/v1/txn".into(), transaction),
     ] {
-        let (here, there) =
-            (sidecar.send(method.clone(), &path, body).await, server.send(method.clone(), &path, body).await);
+        let here = sidecar.send(method.clone(), &path, body).await;
+        let there = server.send(method.clone(), &path, body).await;
         assert_eq!((here.status, &here.body), (there.status, &there.body), "{method} {path}");
         for name in ["content-type", "x-consul-index", "x-consul-knownleader", "x-consul-effective-consistency"] {
             assert_eq!(here.header(name), there.header(name), "{method} {path}: {name}");

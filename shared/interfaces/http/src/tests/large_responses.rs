@@ -18,7 +18,8 @@ const ALL_CHECKS: &str = "/v1/health/state/any?stale";
 async fn server() -> TestServer {
     let server = TestServer::start().await;
     server.register("web", 80);
-    let (node, notes) = (Node { name: "noisy".into(), ..Node::default() }, "x".repeat(ANSWER_BYTES));
+    let node = Node { name: "noisy".into(), ..Node::default() };
+    let notes = "x".repeat(ANSWER_BYTES);
     let check = Check { node: node.name.clone(), id: "noisy".into(), notes: notes.into(), ..Check::default() };
     let registration = Registration { node, checks: vec![check], ..Registration::default() };
     server.backend.apply(&Command::Register(Box::new(registration)));
@@ -70,7 +71,8 @@ async fn compression_takes_turns_with_scans() {
         plain = async { (server.get(ALL_CHECKS).await, server.get(ALL_CHECKS).await).1 } => plain,
     };
     drop(paused);
-    let (compressed, mut body) = (compressed.await, Vec::new());
+    let compressed = compressed.await;
+    let mut body = Vec::new();
     assert_eq!(compressed.header("content-encoding"), Some("gzip"));
     GzDecoder::new(&compressed.body[..]).read_to_end(&mut body).unwrap();
     assert!(body == plain.body);

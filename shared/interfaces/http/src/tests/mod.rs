@@ -114,12 +114,14 @@ impl TestServer {
         change: impl FnOnce(&mut Fixture),
     ) -> Self {
         let mut fixture = Fixture { profiler, ..Fixture::default() };
-        (fixture.http.page_files, fixture.reads.cached_services) = (lictor_ui::FILES, copied.to_vec());
+        fixture.http.page_files = lictor_ui::FILES;
+        fixture.reads.cached_services = copied.to_vec();
         change(&mut fixture);
         let tasks = Tasks::new();
         let Started { address, context, requests } =
             fixture.start(backend.reader(), backend.clone(), backend.authority(), &tasks).await;
-        let (agent, monitor) = (context.agent.clone(), context.monitor.clone());
+        let agent = context.agent.clone();
+        let monitor = context.monitor.clone();
         Self { backend, address, agent, requests: Mutex::new(requests), monitor, context, tasks }
     }
 

@@ -46,7 +46,8 @@ async fn the_life_of_a_query() {
     assert_eq!((&row[0]["Name"], &row[0]["Token"]), (&json!("q"), &json!("<hidden>")));
     assert_eq!(server.get("/v1/query").await.json(), row);
     let update = |body: Value| {
-        let (server, path) = (&server, &path);
+        let server = &server;
+        let path = &path;
         async move { server.send(Method::PUT, path, &body.to_string()).await }
     };
     let updated =
@@ -135,7 +136,8 @@ async fn response_depends_on_the_client_address() {
 async fn a_blocked_read_wakes_for_its_query_alone() {
     let server = server().await;
     let body = |service: &str| json!({"Name": service, "Service": {"Service": service}});
-    let (own, other) = (create(&server, &body("own")).await, create(&server, &body("other")).await);
+    let own = create(&server, &body("own")).await;
+    let other = create(&server, &body("other")).await;
     let put = |id: String, ttl: &'static str| {
         let body = json!({"Name": format!("of {id}"), "Service": {"Service": "x"}, "DNS": {"TTL": ttl}}).to_string();
         let server = &server;

@@ -15,7 +15,8 @@ use crate::{
 
 fn instance(number: usize, name: &str) -> Command {
     let node = Node { name: format!("n{}", number / 100).into(), ..Node::default() };
-    let (id, address) = (number.to_string().into(), format!("10.0.{}.{}", number / 256, number % 256).into());
+    let id = number.to_string().into();
+    let address = format!("10.0.{}.{}", number / 256, number % 256).into();
     let service = Some(Service { id, name: name.into(), address, ..Service::default() });
     Command::Register(Box::new(Registration { node, service, ..Registration::default() }))
 }
@@ -32,7 +33,9 @@ async fn waiting_callers_share_a_response_that_is_too_large_for_the_cache() {
 
 /// The response is the number of instances, followed by this many spaces.
 async fn share_a_scan(padding: usize) {
-    let (backend, cache, scans) = (Fake::new(), ResponseCache::default(), AtomicUsize::new(0));
+    let backend = Fake::new();
+    let cache = ResponseCache::default();
+    let scans = AtomicUsize::new(0);
     let reader = backend.reader();
     let encode = |state: &State| {
         scans.fetch_add(1, Relaxed);
@@ -41,7 +44,8 @@ async fn share_a_scan(padding: usize) {
         Some(Answer::json((instances.to_string() + &" ".repeat(padding)).into()))
     };
     let ask = || Box::pin(cache.answer_scan(b"list", Default::default(), &reader, vec![Topic::Services], &encode));
-    let (paused, mut callers) = (pause().await, Vec::new());
+    let paused = pause().await;
+    let mut callers = Vec::new();
     for number in 0..10 {
         backend.apply(&instance(number, "web"));
         let mut caller = ask();

@@ -64,11 +64,13 @@ pub(crate) async fn create(context: &Context, request: &Request) -> Result<Answe
     if !context.holds_keys() {
         return remote::fetch_once(context, request).await;
     }
-    let (invitee, life) = (invitee(request)?, lifetime(&request.query, "ttl", DEFAULT_LIFE)?);
+    let invitee = invitee(request)?;
+    let life = lifetime(&request.query, "ttl", DEFAULT_LIFE)?;
     let tls = context.inviting.as_ref().filter(|tls| tls.secures_rpc() && !tls.server_authorities().is_empty());
     let tls = tls.ok_or_else(|| Failure::Conflict(NOT_ENABLED.into()))?;
     context.reads.ensure(Mode::Leader).await?;
-    let (datacenter, server_name) = (context.datacenter().to_owned(), tls.server_name(context.datacenter()));
+    let datacenter = context.datacenter().to_owned();
+    let server_name = tls.server_name(context.datacenter());
     let invitation = Invitation {
         secret: Credential::new(&Uuid::new_v4().to_string()),
         node: invitee.node().map(str::to_owned),

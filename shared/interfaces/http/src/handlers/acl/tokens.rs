@@ -33,7 +33,9 @@ pub(crate) const LIFE_MIN: Duration = Duration::from_secs(60);
 
 pub(crate) async fn tokens(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = |name: &str| request.query.filled(name).and_then(|text| Uuid::try_parse(text).ok());
-    let (policy, role, method) = (id("policy"), id("role"), request.query.filled("authmethod"));
+    let policy = id("policy");
+    let role = id("role");
+    let method = request.query.filled("authmethod");
     let service = request.query.filled("servicename");
     let filters =
         ["policy", "role", "authmethod", "servicename"].into_iter().filter_map(|name| request.query.filled(name));
@@ -172,7 +174,8 @@ fn check_life(life: Duration) -> Result<(), Failure> {
     if life >= LIFE_MIN {
         return Ok(());
     }
-    let (limit, life) = (duration::show(LIFE_MIN), duration::show(life));
+    let limit = duration::show(LIFE_MIN);
+    let life = duration::show(life);
     Err(Failure::Rejected(format!("ExpirationTime cannot be less than {limit} in the future (was {life})")))
 }
 

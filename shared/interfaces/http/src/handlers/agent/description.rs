@@ -17,7 +17,9 @@ use crate::{
 const REPORT_LIMIT: Duration = Duration::from_millis(250);
 
 pub(crate) async fn this(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let (own, services, checks) = (context.members.own(), context.agent.services(), context.agent.checks());
+    let own = context.members.own();
+    let services = context.agent.services();
+    let checks = context.agent.checks();
     let report = match context.holds_keys() {
         true => tokio::time::timeout(REPORT_LIMIT, context.backend.servers(false, &request.token)).await,
         false => Ok(Ok(Default::default())),

@@ -123,7 +123,9 @@ pub(crate) async fn monitor(context: &Context, request: &Request) -> Result<Answ
 
 /// Resolves when the caller's permissions have changed, because its token was deleted or modified.
 pub(crate) fn until_revoked(context: &Context, request: &Request) -> impl Future<Output = ()> + Send + use<> {
-    let (authority, token, known) = (context.authority.clone(), request.token.clone(), request.caller.clone());
+    let authority = context.authority.clone();
+    let token = request.token.clone();
+    let known = request.caller.clone();
     async move {
         while authority.still_has(&token, &known.rights) {
             tokio::time::sleep(TOKEN_INTERVAL).await;

@@ -111,7 +111,8 @@ pub(crate) async fn services(context: &Context, request: &Request) -> Result<Ans
 /// Returns a service. With `?hash=`, waits until the hash of its content differs.
 pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = named(&request.parameter, "Missing service ID")?;
-    let (rows, options) = (Rows::wanted(request, None)?, Options::parse(&request.query)?);
+    let rows = Rows::wanted(request, None)?;
+    let options = Options::parse(&request.query)?;
     know_service(context, id).await?;
     // Every change is written to the registry, so a change of the node there is the signal to check again.
     let changes = context.reader.wait_for(&Topic::Node(context.agent.node().name.key()));
@@ -139,7 +140,8 @@ pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answ
 pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let rows = Rows::wanted(request, Some(&schema::AGENT_CHECK))?;
     context.agent.loaded().await?;
-    let (checks, services) = (checks_with_drains(context), context.agent.services());
+    let checks = checks_with_drains(context);
+    let services = context.agent.services();
     let services: BTreeMap<_, _> = services.iter().map(|service| (service.id.key(), service)).collect();
     let row = |check| {
         let check: &lictor_registry::model::Check = check;
@@ -152,7 +154,8 @@ pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answe
 
 /// The checks of this agent, and those by which the servers drain its services. Load balancers read them here.
 fn checks_with_drains(context: &Context) -> Vec<std::sync::Arc<lictor_registry::model::Check>> {
-    let (state, mut checks) = (context.reader.load(), context.agent.checks());
+    let state = context.reader.load();
+    let mut checks = context.agent.checks();
     let drains = state.node_checks(&context.agent.node().name).filter(|check| check.is_drain());
     checks.extend(drains.filter(|check| context.agent.service(&check.service_id).is_some()).cloned());
     checks
@@ -284,7 +287,8 @@ pub(crate) async fn update(context: &Context, request: &Request) -> Result<Answe
     writes_known_check(context, request, id)?;
     let body = parse(&request.body)?;
     let mut fields = Fields::of(&body, Strictness::Body)?;
-    let (status, output) = (fields.text("status")?, fields.text("output")?);
+    let status = fields.text("status")?;
+    let output = fields.text("output")?;
     fields.finish()?;
     let status = registration::status(&status)?;
     context.agent.report(&CheckId::from(id), status, &output).await?;

@@ -71,7 +71,8 @@ impl Selection {
 }
 
 pub(crate) async fn events(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let (selection, paging) = (Selection::parse(&request.query)?, Paging::parse(&request.query)?);
+    let selection = Selection::parse(&request.query)?;
+    let paging = Paging::parse(&request.query)?;
     if !context.holds_keys() {
         return remote::fetch(context, request).await;
     }
@@ -94,7 +95,8 @@ fn sees_any_event(rights: &Rights) -> bool {
 }
 
 fn page(state: &State, rows: &Rows, selection: &Selection, paging: Paging) -> Result<Answer, Failure> {
-    let (rights, instances) = (rows.rights(), state.instances(selection.service.as_str()));
+    let rights = rows.rights();
+    let instances = state.instances(selection.service.as_str());
     let instances = instances.filter(|instance| rights.sees_instance(&instance.node.name, &instance.service.name));
     let hosts = instances.map(|instance| instance.node.name.key()).collect();
     let is_wanted = |event: &Event| selection.has(event, &hosts) && allows(rights, Level::Read, event);

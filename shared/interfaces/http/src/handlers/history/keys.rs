@@ -34,7 +34,8 @@ pub(super) fn scope(context: &Context, request: &Request) -> Result<Scope, Failu
 
 /// The scope of a request for earlier values. Of a prefix, the keys that the caller may not write are left out.
 fn scope_of_values(context: &Context, request: &Request) -> Result<Scope, Failure> {
-    let (scope, rights) = (scope(context, request)?, &request.caller.rights);
+    let scope = scope(context, request)?;
+    let rights = &request.caller.rights;
     match scope.is_prefix {
         true => kv::require(context, request, true, rights)?,
         false => rights.require(Resource::Key, Level::Write, &scope.key)?,
@@ -44,7 +45,8 @@ fn scope_of_values(context: &Context, request: &Request) -> Result<Scope, Failur
 
 /// The requested page of keys.
 pub(super) fn page_limits<'a>(request: &'a Request, visible: &'a dyn VisibleKeys) -> Result<PageLimits<'a>, Failure> {
-    let (after, keys) = (request.query.filled("after"), limit(&request.query, 1000)?);
+    let after = request.query.filled("after");
+    let keys = limit(&request.query, 1000)?;
     Ok(PageLimits { after, keys, bytes: PAGE_BYTES, visible })
 }
 
@@ -72,7 +74,8 @@ fn sees_any(request: &Request, level: Level, scope: &Scope) -> bool {
 }
 
 pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let (scope, paging) = (scope(context, request)?, Paging::parse(&request.query)?);
+    let scope = scope(context, request)?;
+    let paging = Paging::parse(&request.query)?;
     kv::require(context, request, scope.is_prefix, &request.caller.rights)?;
     let sees_any = sees_any(request, Level::Read, &scope);
     answer(context, request, sees_any, |state, rows| {
@@ -101,7 +104,8 @@ pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answ
 }
 
 pub(crate) async fn values(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let (scope, at) = (scope_of_values(context, request)?, required_point(&request.query, "at")?);
+    let scope = scope_of_values(context, request)?;
+    let at = required_point(&request.query, "at")?;
     answer(context, request, sees_any(request, Level::Write, &scope), |state, rows| {
         let at = state.keys_index_at(at)?;
         let visible = visibility(rows, Level::Write, &scope);
@@ -120,7 +124,8 @@ pub(crate) async fn values(context: &Context, request: &Request) -> Result<Answe
 
 pub(crate) async fn differences(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let scope = scope_of_values(context, request)?;
-    let (from, to) = (required_point(&request.query, "from")?, point(&request.query, "to")?);
+    let from = required_point(&request.query, "from")?;
+    let to = point(&request.query, "to")?;
     answer(context, request, sees_any(request, Level::Write, &scope), |state, rows| {
         let from = state.keys_index_at(from)?;
         let to = to.map_or(Ok(state.index()), |to| state.keys_index_at(to))?;

@@ -54,7 +54,8 @@ async fn answer(
     if !context.holds_keys() {
         return remote::fetch(context, request).await;
     }
-    let (rows, freshness) = (Rows::wanted(request, None)?, context.reads.require(mode).await?);
+    let rows = Rows::wanted(request, None)?;
+    let freshness = context.reads.require(mode).await?;
     let answer = scans::run_if(sees_any, request.claimant, || {
         let state = context.reader.base_with_keys();
         encode(&state, &rows).map(|answer| rows.mark_filtered(answer).with_header(INDEX, state.index().0))
@@ -126,7 +127,8 @@ impl Paging {
 
     /// Takes a page of entries. Returns it with the value of `before` for the next one.
     fn take(self, entries: impl Iterator<Item = Entry>, bytes_of: impl Fn(&Entry) -> usize) -> (Vec<Entry>, String) {
-        let (mut page, mut bytes) = (Vec::new(), 0);
+        let mut page = Vec::new();
+        let mut bytes = 0;
         for entry in entries {
             if page.len() == self.limit || bytes > PAGE_BYTES {
                 return (page, format!("{}.{}", entry.place().index, entry.number));
@@ -144,7 +146,8 @@ mod tests {
 
     #[test]
     fn points() {
-        let (now, time) = (Time(1_000_000_000), |ms| Some(Point::Time(Time(ms))));
+        let now = Time(1_000_000_000);
+        let time = |ms| Some(Point::Time(Time(ms)));
         for (text, expected) in [
             ("0", Some(Point::Index(Index(0)))),
             ("42", Some(Point::Index(Index(42)))),

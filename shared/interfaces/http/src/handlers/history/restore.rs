@@ -33,8 +33,11 @@ const WRITES_AT_ONCE: usize = 128;
 const BYTES_AT_ONCE: usize = 512 << 10;
 
 pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let (scope, query, rights) = (scope(context, request)?, &request.query, &request.caller.rights);
-    let (to, is_dry_run) = (required_point(query, "to")?, switch(query, "dry-run")?);
+    let scope = scope(context, request)?;
+    let query = &request.query;
+    let rights = &request.caller.rights;
+    let to = required_point(query, "to")?;
+    let is_dry_run = switch(query, "dry-run")?;
     let may_write = match scope.is_prefix {
         true => rights.allow_all_below(Resource::Key, Level::Write, &scope.key),
         false => rights.allow(Resource::Key, Level::Write, &scope.key),
@@ -81,7 +84,9 @@ async fn write_all<'a>(
     request: &Request,
     writes: &[&'a KeyDifference],
 ) -> Result<Vec<&'a str>, Failure> {
-    let (mut rest, mut batch, mut conflicts) = (writes, Vec::new(), Vec::new());
+    let mut rest = writes;
+    let mut batch = Vec::new();
+    let mut conflicts = Vec::new();
     loop {
         if batch.is_empty() {
             batch = take_batch(&mut rest).to_vec();
@@ -112,7 +117,8 @@ fn take_batch<'w, 'a>(writes: &mut &'w [&'a KeyDifference]) -> &'w [&'a KeyDiffe
 }
 
 fn operation(KeyDifference { key, before, after }: &KeyDifference) -> Operation {
-    let (key, present) = (key.clone(), after.as_ref().map_or(Index(0), |row| row.modify_index));
+    let key = key.clone();
+    let present = after.as_ref().map_or(Index(0), |row| row.modify_index);
     Operation::Key(match before {
         Some(row) => KeyCommand::Cas(KeyEntry { key, value: row.value.clone(), flags: row.flags }, present),
         None => KeyCommand::DeleteCas(key, present),

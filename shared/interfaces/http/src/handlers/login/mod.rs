@@ -112,7 +112,8 @@ fn check_life(life: Duration) -> Result<(), Failure> {
     if life >= LIFE_MIN || life.is_zero() {
         return Ok(());
     }
-    let (life, limit) = (duration::show(life), duration::show(LIFE_MIN));
+    let life = duration::show(life);
+    let limit = duration::show(LIFE_MIN);
     Err(Failure::Rejected(format!("MaxTokenTTL {life} cannot be less than {limit}")))
 }
 

@@ -55,7 +55,8 @@ impl Fetched {
         self.requested = Some(now);
         self.error = match result {
             Ok(keys) => {
-                (self.keys, self.received) = (Arc::new(keys), Some(now));
+                self.keys = Arc::new(keys);
+                self.received = Some(now);
                 None
             }
             Err(error) => Some(error),

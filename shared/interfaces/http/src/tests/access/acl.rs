@@ -39,7 +39,8 @@ async fn with_tokens() -> TestServer {
 #[tokio::test]
 async fn changes_to_fixed_token_fields_are_rejected() {
     let server = with_tokens().await;
-    let (token, local) = (format!("/v1/acl/token/{TOKEN}"), format!("/v1/acl/token/{LOCAL}"));
+    let token = format!("/v1/acl/token/{TOKEN}");
+    let local = format!("/v1/acl/token/{LOCAL}");
     let before = send(&server, Method::GET, &token, &Value::Null).await.json();
     let fixed = [
         (&token, json!({"SecretID": NONE}), "Changing a tokens SecretID is not permitted"),
@@ -192,7 +193,8 @@ async fn fields_are_those_of_consul() {
 
 #[tokio::test]
 async fn endpoints_from_before_consul_1_4_say_that_they_are_gone() {
-    let (server, without) = (server().await, TestServer::start().await);
+    let server = server().await;
+    let without = TestServer::start().await;
     for (method, path) in [
         (Method::PUT, "/v1/acl/create"),
         (Method::PUT, "/v1/acl/update"),
@@ -240,7 +242,8 @@ async fn a_transaction_without_the_right_says_which_operation_is_denied() {
     ] {
         let body = Value::from(operations).to_string();
         let reply = server.send_with(Method::PUT, "/v1/txn", &body, &[("x-consul-token", secret)]).await;
-        let (found, answer) = (reply.status.as_u16(), reply.json());
+        let found = reply.status.as_u16();
+        let answer = reply.json();
         let errors: Vec<Value> =
             denied.iter().map(|place| json!({"OpIndex": place, "What": "Permission denied"})).collect();
         let errors = if errors.is_empty() { Value::Null } else { errors.into() };

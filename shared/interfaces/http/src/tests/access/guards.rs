@@ -25,7 +25,8 @@ pub(super) async fn get_with(server: &TestServer, path: &str, secret: &str) -> R
 
 #[tokio::test]
 async fn cross_site_writes_need_an_allowed_origin() {
-    let (foreign, own) = (("origin", "http://page.test"), ("origin", "http://TEST"));
+    let foreign = ("origin", "http://page.test");
+    let own = ("origin", "http://TEST");
     let site = |relation| ("sec-fetch-site", relation);
     let rows: [(_, &[(&str, &str)], _); 15] = [
         ("", &[], 200),
@@ -80,7 +81,8 @@ async fn an_agent_registers_a_proxy_only_for_a_writer_of_its_destination() {
             json!({"Name": "web-proxy", "Kind": "connect-proxy", "Port": 1, "Proxy": proxy}),
             json!({"Name": "web", "Connect": {"SidecarService": {"Proxy": proxy}}}),
         ] {
-            let (body, headers) = (body.to_string(), [("x-consul-token", secret.as_str())]);
+            let body = body.to_string();
+            let headers = [("x-consul-token", secret.as_str())];
             let reply = server.send_with(Method::PUT, "/v1/agent/service/register", &body, &headers).await;
             assert_eq!(reply.status, status, "{body}: {reply:?}");
         }

@@ -135,7 +135,8 @@ async fn set_up_nomad(server: &TestServer, url: &str) -> Value {
 /// `command/agent/keyring_endpoint.go` and `nomad/structs/workload_id.go`.
 #[tokio::test]
 async fn nomad_sets_up_logins_and_uses_them() {
-    let (server, nomad) = (server().await, Arc::new(Issuer::of("RS256")));
+    let server = server().await;
+    let nomad = Arc::new(Issuer::of("RS256"));
     let published = nomad.clone();
     let mut jwk = published.jwk("k1");
     jwk.as_object_mut().unwrap().extend([("use".into(), json!("sig")), ("alg".into(), json!("RS256"))]);
@@ -181,9 +182,13 @@ async fn nomad_sets_up_logins_and_uses_them() {
 
 #[tokio::test]
 async fn the_last_keys_stay_valid_while_the_issuer_is_down() {
-    let (server, issuer) = (server().await, Issuer::of("ES256"));
-    let (is_up, requests) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
-    let (set, up, counted) = (json!({"keys": [issuer.jwk("a")]}), is_up.clone(), requests.clone());
+    let server = server().await;
+    let issuer = Issuer::of("ES256");
+    let is_up = Arc::new(AtomicBool::new(false));
+    let requests = Arc::new(AtomicUsize::new(0));
+    let set = json!({"keys": [issuer.jwk("a")]});
+    let up = is_up.clone();
+    let counted = requests.clone();
     let address = start(
         None,
         Arc::new(move |_, _| {
@@ -212,7 +217,8 @@ async fn the_last_keys_stay_valid_while_the_issuer_is_down() {
     let reply = log_in(&server, "ci", &token).await;
     assert_eq!((reply.status.as_u16(), reply.headers.contains_key(header::RETRY_AFTER)), (503, true));
     is_up.store(true, Relaxed);
-    let (started, before) = (std::time::Instant::now(), requests.load(Relaxed));
+    let started = std::time::Instant::now();
+    let before = requests.load(Relaxed);
     let reply = loop {
         let reply = log_in(&server, "ci", &token).await;
         if reply.status != StatusCode::SERVICE_UNAVAILABLE || started.elapsed() > PATIENCE {
@@ -244,7 +250,9 @@ async fn the_last_keys_stay_valid_while_the_issuer_is_down() {
 
 #[tokio::test]
 async fn keys_are_discovered_over_https() {
-    let (server, issuer, certificate) = (server().await, Issuer::of("ES256"), Certificate::new());
+    let server = server().await;
+    let issuer = Issuer::of("ES256");
+    let certificate = Certificate::new();
     let set = json!({"keys": [issuer.jwk("a")]});
     let address = start(
         Some(certificate.acceptor.clone()),
@@ -331,9 +339,14 @@ fn api_server(tokens: [String; 3], own: String) -> Respond {
 
 #[tokio::test]
 async fn a_kubernetes_api_server_verifies_service_accounts() {
-    let (server, cluster, certificate) = (server().await, Issuer::of("ES256"), Certificate::new());
+    let server = server().await;
+    let cluster = Issuer::of("ES256");
+    let certificate = Certificate::new();
     let token = |name: &str| cluster.sign(&claims(&json!({"sub": name})));
-    let (web, db, user, own) = (token("web"), token("db"), token("alice"), token("lictor"));
+    let web = token("web");
+    let db = token("db");
+    let user = token("alice");
+    let own = token("lictor");
     let respond = api_server([web.clone(), db.clone(), user.clone()], own.clone());
     let address = start(Some(certificate.acceptor.clone()), respond).await;
     let method = |own: &str| {
@@ -361,7 +374,8 @@ async fn a_kubernetes_api_server_verifies_service_accounts() {
 
 #[tokio::test]
 async fn an_empty_key_set_revokes_the_keys() {
-    let (server, issuer) = (server().await, Issuer::of("ES256"));
+    let server = server().await;
+    let issuer = Issuer::of("ES256");
     let keys = Arc::new(Mutex::new(json!([])));
     let published = keys.clone();
     let address = start(None, Arc::new(move |_, _| Some((200, json!({"keys": *published.lock().unwrap()}))))).await;

@@ -88,7 +88,8 @@ pub(super) fn status_and_text(reply: &Reply) -> (u16, String) {
 
 #[tokio::test]
 async fn the_life_of_a_method_and_its_rules() {
-    let (server, issuer) = (server().await, Issuer::of("ES256"));
+    let server = server().await;
+    let issuer = Issuer::of("ES256");
     let made = put(&server, "/v1/acl/auth-method", &method_of(&issuer)).await;
     assert_eq!((&made["Name"], &made["MaxTokenTTL"]), (&json!("ci"), &json!("5m0s")));
     assert_eq!(made["Config"], method_of(&issuer)["Config"]);
@@ -136,7 +137,8 @@ async fn the_life_of_a_method_and_its_rules() {
 
 #[tokio::test]
 async fn invalid_requests_are_rejected() {
-    let (server, issuer) = (server().await, Issuer::of("ES256"));
+    let server = server().await;
+    let issuer = Issuer::of("ES256");
     put(&server, "/v1/acl/auth-method", &method_of(&issuer)).await;
     let method = |change: &Value| {
         let mut method = method_of(&issuer);
@@ -149,7 +151,8 @@ async fn invalid_requests_are_rejected() {
         rule
     };
     let id = Uuid::from_u128(9).to_string();
-    let (methods, rules) = ("/v1/acl/auth-method", "/v1/acl/binding-rule");
+    let methods = "/v1/acl/auth-method";
+    let rules = "/v1/acl/binding-rule";
     for (path, body, status, sentence) in [
         (methods, json!(7), 400, "Request decode failed"),
         (methods, method(&json!({"Name": ""})), 500, "Invalid Auth Method: no Name is set"),
@@ -199,7 +202,8 @@ async fn invalid_requests_are_rejected() {
 
 #[tokio::test]
 async fn login_token_has_the_bound_permissions() {
-    let (server, issuer) = (server().await, Issuer::of("ES256"));
+    let server = server().await;
+    let issuer = Issuer::of("ES256");
     put(&server, "/v1/acl/auth-method", &method_of(&issuer)).await;
     put(&server, "/v1/acl/binding-rule", &rule()).await;
     let before = Time::now().0;
@@ -233,7 +237,9 @@ async fn login_token_has_the_bound_permissions() {
 
 #[tokio::test]
 async fn failed_login_hides_the_reason() {
-    let (server, issuer, other) = (server().await, Issuer::of("ES256"), Issuer::of("ES256"));
+    let server = server().await;
+    let issuer = Issuer::of("ES256");
+    let other = Issuer::of("ES256");
     let good = jwt(&issuer, "alice", &["dev"]);
     assert_eq!(
         status_and_text(&log_in(&server, &good).await),
@@ -276,7 +282,8 @@ async fn failed_login_hides_the_reason() {
 
 #[tokio::test]
 async fn tokens_end_with_their_method() {
-    let (server, issuer) = (server().await, Issuer::of("ES256"));
+    let server = server().await;
+    let issuer = Issuer::of("ES256");
     put(&server, "/v1/acl/auth-method", &method_of(&issuer)).await;
     put(&server, "/v1/acl/binding-rule", &rule()).await;
     let token = log_in(&server, &jwt(&issuer, "alice", &["dev"])).await.json();
@@ -294,7 +301,8 @@ async fn tokens_end_with_their_method() {
 
 #[tokio::test]
 async fn a_sidecar_has_a_server_do_it() {
-    let (server, issuer) = (server().await, Issuer::of("ES256"));
+    let server = server().await;
+    let issuer = Issuer::of("ES256");
     let sidecar = server_in("dc1", |settings| settings.http.identity.server_address = None).await;
     sidecar.backend.server().open(HttpInterface::new(server.context.clone(), server.tasks.stopping()));
     put(&sidecar, "/v1/acl/auth-method", &method_of(&issuer)).await;
@@ -333,7 +341,8 @@ async fn login_requires_access_control() {
 
 #[tokio::test]
 async fn another_datacenter_writes_methods_at_the_primary_and_makes_local_tokens_itself() {
-    let (primary, issuer) = (server().await, Issuer::of("ES256"));
+    let primary = server().await;
+    let issuer = Issuer::of("ES256");
     let other = server_in("dc2", |_| ()).await;
     other.backend.remote().open(HttpInterface::new(primary.context.clone(), primary.tasks.stopping()));
     put(&other, "/v1/acl/auth-method", &method_of(&issuer)).await;
@@ -372,10 +381,12 @@ async fn another_datacenter_writes_methods_at_the_primary_and_makes_local_tokens
 
 #[tokio::test]
 async fn a_login_right_after_a_restore_can_be_retried() {
-    let (server, issuer) = (server().await, Issuer::of("ES256"));
+    let server = server().await;
+    let issuer = Issuer::of("ES256");
     put(&server, "/v1/acl/auth-method", &method_of(&issuer)).await;
     put(&server, "/v1/acl/binding-rule", &rule()).await;
-    let (id, state) = (Uuid::new_v4(), server.backend.reader().base());
+    let id = Uuid::new_v4();
+    let state = server.backend.reader().base();
     let methods = state.auth_methods().cloned().map(AccessRow::AuthMethod);
     let records =
         methods.chain(state.binding_rules().cloned().map(AccessRow::BindingRule)).map(Record::Access).collect();

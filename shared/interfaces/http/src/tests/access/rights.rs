@@ -174,7 +174,8 @@ fn reading() -> Vec<Row> {
 }
 
 fn history() -> Vec<Row> {
-    let (reads, writes) = (r#"key "a" { policy = "read" }"#, r#"key "a" { policy = "write" }"#);
+    let reads = r#"key "a" { policy = "read" }"#;
+    let writes = r#"key "a" { policy = "write" }"#;
     vec![
         Row(GET, "/v1/lictor/history/keys/*", "a", "", reads, Denied(200)),
         Row(GET, "/v1/lictor/history/keys/*", "?recurse", "", reads, Hidden("create")),
@@ -333,7 +334,9 @@ fn put(backend: &Fake, row: AccessRow) {
 
 /// Creates a token with these rules. Returns its accessor ID and secret.
 fn token(backend: &Fake, rules: &str, expires: Option<Time>) -> (Uuid, String) {
-    let (id, accessor, secret) = (Uuid::new_v4(), Uuid::new_v4(), Uuid::new_v4().to_string());
+    let id = Uuid::new_v4();
+    let accessor = Uuid::new_v4();
+    let secret = Uuid::new_v4().to_string();
     let policy = Policy { id, name: id.to_string().into(), rules: rules.into(), ..Policy::default() };
     put(backend, AccessRow::Policy(Arc::new(policy)));
     let grants = Grants { policies: vec![id], ..Grants::default() };

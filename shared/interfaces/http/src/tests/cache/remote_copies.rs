@@ -40,7 +40,8 @@ async fn copy_answers_during_partition_with_its_age() {
     let (near, remote) = world(|_| ()).await;
     let last_contact = |reply: &Reply| reply.header("x-consul-lastcontact").unwrap().parse::<u64>().unwrap();
     until("the copy comes", async || near.get(&format!("{PATH}&cached")).await.header("x-cache") == Some("HIT")).await;
-    let (here, there) = (near.get(PATH).await, remote.get(PATH).await);
+    let here = near.get(PATH).await;
+    let there = remote.get(PATH).await;
     assert_eq!((here.json(), here.index()), (there.json(), there.index()));
 
     near.backend.cut(true);

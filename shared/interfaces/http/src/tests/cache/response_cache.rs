@@ -117,7 +117,8 @@ async fn seen(answer: Answer) -> (StatusCode, HeaderMap, Bytes) {
 }
 
 fn instance(node: u8, service: &str, tags: u8, port: u16, status: Status) -> Command {
-    let (name, rack) = (format!("n{node}"), format!("r{}", port % 2));
+    let name = format!("n{node}");
+    let rack = format!("r{}", port % 2);
     let node = Node { name: name.into(), meta: [("rack".into(), rack.into())].into(), ..Node::default() };
     let tags = (0..2).filter(|tag| tags & (1 << tag) != 0).map(|tag| format!("t{tag}").into()).collect();
     let id = format!("{service}-1");
@@ -258,7 +259,8 @@ async fn distinct_questions_do_not_grow_what_is_kept() {
     desk.ask(&format!("/v1/health/service/a?stale&x={long}")).await;
     assert_eq!(desk.answers.size(), (0, 0));
     for number in 0..9_000 {
-        let (target, wide) = (format!("/v1/health/service/none-{number}?stale"), number % 16 == 0);
+        let target = format!("/v1/health/service/none-{number}?stale");
+        let wide = number % 16 == 0;
         let target = if wide { format!("/v1/health/service/a?stale&x={number}") } else { target };
         let answer = desk.ask(&target).await;
         desk.answers.remember(&[], &target, 0, answer.repeat().unwrap());

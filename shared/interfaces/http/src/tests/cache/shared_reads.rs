@@ -25,7 +25,8 @@ async fn read_together(sidecar: &TestServer, reads: &[(&str, &str)]) -> (Vec<Byt
 
 /// Keeps a read in progress. Its requests are recognized by their time limit of zero.
 fn hold(sidecar: &TestServer, path: &str, token: &str) -> SharedRead {
-    let (token, any_server) = (Credential::new(token), path.contains("stale"));
+    let token = Credential::new(token);
+    let any_server = path.contains("stale");
     let fetch = Fetch { method: "GET".into(), path_and_query: path.into(), token, any_server, ..Fetch::default() };
     let endpoint = route::table().position(|endpoint| endpoint == (Method::GET, "/v1/kv/*")).unwrap();
     sidecar.context.shared_reads.join_or_start(&sidecar.context.backend, endpoint, fetch)
@@ -44,7 +45,8 @@ async fn identical_reads_share_a_request() {
 
 #[tokio::test]
 async fn streamed_response_is_requested_once_for_each_caller() {
-    let (server, value) = (server().await, "x".repeat(1000));
+    let server = server().await;
+    let value = "x".repeat(1000);
     server.send(Method::PUT, PATH, &value).await;
     let sidecar = sidecar(&server).await;
     for callers in [1, 5] {
@@ -57,7 +59,8 @@ async fn streamed_response_is_requested_once_for_each_caller() {
 async fn joined_read_has_the_callers_token_and_the_current_value() {
     let server = server().await;
     let sidecar = sidecar(&server).await;
-    let (with_token, encoded) = ("/v1/kv/a?raw&token=own", "/v1/kv/a?raw&%74oken=own");
+    let with_token = "/v1/kv/a?raw&token=own";
+    let encoded = "/v1/kv/a?raw&%74oken=own";
     let _held = [hold(&sidecar, PATH, "secret"), hold(&sidecar, with_token, ""), hold(&sidecar, encoded, "")];
     let reads = [
         (PATH, "secret", "secret", true),
