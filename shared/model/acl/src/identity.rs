@@ -63,7 +63,8 @@ pub fn is_policy_name(name: &str) -> bool {
 }
 
 fn is_name(name: &str, is_plain: impl Fn(u8) -> bool) -> bool {
-    let (bytes, sign) = (name.as_bytes(), |byte| matches!(byte, b'-' | b'_'));
+    let bytes = name.as_bytes();
+    let sign = |byte| matches!(byte, b'-' | b'_');
     let ends = [bytes.first(), bytes.last()];
     (1..=MAX_NAME_BYTES).contains(&bytes.len())
         && bytes.iter().all(|byte| is_plain(*byte) || sign(*byte))

@@ -78,7 +78,8 @@ fn decode(text: &str) -> Option<Invitation> {
     // Without a CA, the host would trust any server.
     let (fields, authorities) = parts.split_first().filter(|(_, authorities)| !authorities.is_empty())?;
     let (secret, node, datacenter, domain, servers): (String, _, _, _, _) = serde_json::from_slice(fields).ok()?;
-    let (secret, authorities) = (Credential::new(&secret), authorities.to_vec());
+    let secret = Credential::new(&secret);
+    let authorities = authorities.to_vec();
     Some(Invitation { secret, node, datacenter, domain, servers, authorities })
 }
 

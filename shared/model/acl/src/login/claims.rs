@@ -17,7 +17,9 @@ const MAX_VALUE_BYTES: usize = 1024;
 
 /// Validates the time claims at `now`, in seconds since 1970.
 pub(super) fn check_time(claims: &Value, leeways: Leeways, now: i64) -> Result<(), LoginError> {
-    let (expires, begins, issued) = (second(claims, "exp")?, second(claims, "nbf")?, second(claims, "iat")?);
+    let expires = second(claims, "exp")?;
+    let begins = second(claims, "nbf")?;
+    let issued = second(claims, "iat")?;
     let (begins, expires) = match (begins.or(issued), expires) {
         (None, None) => return Err(LoginError::Timeless),
         (Some(begins), Some(expires)) => (begins, expires),

@@ -26,10 +26,12 @@ pub(super) fn unwrap_key(der: &[u8]) -> Option<Public> {
         return None;
     }
     if let Ok(PublicKey::RSA(key)) = info.parsed() {
-        let (modulus, exponent) = (without_zeros(key.modulus).to_vec(), without_zeros(key.exponent).to_vec());
+        let modulus = without_zeros(key.modulus).to_vec();
+        let exponent = without_zeros(key.exponent).to_vec();
         return Some(Public::Rsa { modulus, exponent });
     }
-    let (algorithm, key) = (&info.algorithm.algorithm, info.subject_public_key.data.to_vec());
+    let algorithm = &info.algorithm.algorithm;
+    let key = info.subject_public_key.data.to_vec();
     let curve = info.algorithm.parameters.as_ref().and_then(|parameters| parameters.as_oid().ok());
     match curve.filter(|_| *algorithm == OID_KEY_TYPE_EC_PUBLIC_KEY) {
         Some(curve) if curve == OID_EC_P256 => Some(Public::P256(key)),

@@ -11,9 +11,11 @@ pub(super) fn interpolate(
     known: impl Fn(&str) -> Option<String>,
     problem: &str,
 ) -> Result<String, String> {
-    let (mut name, mut rest) = (String::new(), template);
+    let mut name = String::new();
+    let mut rest = template;
     while let Some(at) = rest.find("${") {
-        let (before, after) = (&rest[..at], &rest[at + 2..]);
+        let before = &rest[..at];
+        let after = &rest[at + 2..];
         if let Some(before) = before.strip_suffix('$') {
             name += before;
             name += "${";

@@ -92,7 +92,8 @@ impl Key {
             URL_SAFE_NO_PAD.decode(text).map_err(|_| "a part of the key is not base64url without padding")
         };
         let point = |length: usize| {
-            let (x, y) = (bytes("x")?, bytes("y")?);
+            let x = bytes("x")?;
+            let y = bytes("y")?;
             let fits = x.len() == length && y.len() == length;
             if fits {
                 Ok([&[4], &x[..], &y[..]].concat())
@@ -110,7 +111,8 @@ impl Key {
         };
         let public = match (text("kty"), text("crv")) {
             (Some("RSA"), _) => {
-                let (modulus, exponent) = (bytes("n")?, bytes("e")?);
+                let modulus = bytes("n")?;
+                let exponent = bytes("e")?;
                 Public::Rsa { modulus: without_zeros(&modulus).to_vec(), exponent: without_zeros(&exponent).to_vec() }
             }
             (Some("EC"), Some("P-256")) => Public::P256(point(32)?),

@@ -92,7 +92,8 @@ pub fn discovered_keys(document: &[u8], issuer: &str) -> Result<HttpUrl, String>
 
 /// The keys in the configuration.
 fn fixed(fields: &mut Fields<'_>) -> Result<Vec<Key>, MethodError> {
-    let (pems, set) = (fields.texts("jwtvalidationpubkeys")?, fields.take("jwks"));
+    let pems = fields.texts("jwtvalidationpubkeys")?;
+    let set = fields.take("jwks");
     let mut keys = Vec::new();
     for (number, pem) in pems.iter().take(MAX_KEYS + 1).enumerate() {
         let key = Key::of_pem(pem)

@@ -46,7 +46,8 @@ impl Kubernetes {
     pub(super) fn parse(config: &str) -> Result<Self, MethodError> {
         let config: Value = serde_json::from_str(config).map_err(|error| MethodError::Config(error.to_string()))?;
         let mut fields = Fields::of(&config, Strictness::File)?;
-        let (host, own_token) = (fields.text("host")?, fields.text("serviceaccountjwt")?);
+        let host = fields.text("host")?;
+        let own_token = fields.text("serviceaccountjwt")?;
         let authorities = fields.text("cacert")?;
         fields.finish()?;
         if host.is_empty() {
@@ -80,7 +81,8 @@ impl Kubernetes {
     /// The token is not a JWT.
     pub fn review(token: &str) -> Result<(&'static str, String), LoginError> {
         signature::parts(token)?;
-        let (version, kind) = ("authentication.k8s.io/v1", "TokenReview");
+        let version = "authentication.k8s.io/v1";
+        let kind = "TokenReview";
         Ok((REVIEWS, json!({"apiVersion": version, "kind": kind, "spec": {"token": token}}).to_string()))
     }
 }

@@ -300,11 +300,13 @@ impl Authority {
     ) -> Option<Arc<AuthenticatedCaller>> {
         let caller = self.recall(credential)?;
         let Some(accessor) = caller.accessor else { return Some(caller) };
-        let (state, allows) = (self.reader.load(), allows && self.settings().allowed_otherwise);
+        let state = self.reader.load();
+        let allows = allows && self.settings().allowed_otherwise;
         if let Some(rows) = self.remote.rows(credential) {
             return rows.caller(datacenter, allows).filter(|_| !rows.is_local()).map(Arc::new);
         }
-        let (key, basis) = (format!("{datacenter} {}", credential.expose()), (state.index_of(&Topic::Access), allows));
+        let key = format!("{datacenter} {}", credential.expose());
+        let basis = (state.index_of(&Topic::Access), allows);
         let token = state.access_token(accessor).filter(|token| !token.is_local)?;
         self.kept_elsewhere.get(&key, basis).or_else(|| self.kept_elsewhere.put(&key, basis, token, &state, datacenter))
     }
@@ -318,7 +320,8 @@ impl Authority {
     /// The permissions of the token with this accessor ID, if the view has it.
     #[must_use]
     pub fn rights_of(&self, accessor: Uuid) -> Option<Rights> {
-        let (state, settings) = (self.reader.load(), self.settings());
+        let state = self.reader.load();
+        let settings = self.settings();
         let token = state.access_token(accessor).filter(|token| token.is_valid_at(Time::now()))?;
         Some(Rights::new(&rules_of(&state, &token.grants, &settings.datacenter), settings.allowed_otherwise))
     }

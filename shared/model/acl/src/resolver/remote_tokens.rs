@@ -147,7 +147,9 @@ impl RemoteTokens {
     /// Keeps an answer. Returns whether it changes a kept one.
     fn put(&self, credential: &Credential, rows: Option<TokenRows>, settings: &Settings) -> bool {
         let Some(rows) = rows else { return self.forget(credential) };
-        let (now, allows, mut tokens) = (Instant::now(), settings.allowed_otherwise, self.write());
+        let now = Instant::now();
+        let allows = settings.allowed_otherwise;
+        let mut tokens = self.write();
         let former = tokens.get_mut(credential.expose());
         let used = former.as_ref().map_or(now, |kept| kept.used);
         if let Some(kept) = former.filter(|kept| kept.rows == rows && kept.allows == allows) {
@@ -166,7 +168,8 @@ impl RemoteTokens {
 
     /// Forgets the unused tokens, and returns the others. A request or a stream that holds a token's permissions uses it.
     fn sweep(&self) -> Vec<Credential> {
-        let (now, mut tokens) = (Instant::now(), self.write());
+        let now = Instant::now();
+        let mut tokens = self.write();
         tokens.retain(|_, kept| {
             let is_held = Arc::strong_count(&kept.caller) > 1 || Arc::strong_count(&kept.caller.rights) > 1;
             if kept.is_used.swap(false, Relaxed) || is_held {
@@ -206,7 +209,8 @@ impl Authority {
         if let Some(caller) = self.recall(credential) {
             return Ok(caller);
         }
-        let (settings, state) = (Arc::clone(&self.settings()), self.reader.load_full());
+        let settings = Arc::clone(&self.settings());
+        let state = self.reader.load_full();
         let has_expired = !self.reader.is_withheld() && own_token(&state, credential, &settings).is_some();
         // A secondary datacenter that has received global tokens does not need the primary one.
         let is_complete = caught_up.is_ok()

@@ -207,7 +207,8 @@ fn a_certificate_stands_for_its_key() {
 
 #[test]
 fn keys_are_for_what_they_say() {
-    let (issuer, other) = (Issuer::of("ES256"), Issuer::of("ES256"));
+    let issuer = Issuer::of("ES256");
+    let other = Issuer::of("ES256");
     let mut config = config(&issuer, "ES256");
     config.as_object_mut().unwrap().remove("JWTValidationPubKeys");
     config["JWTSupportedAlgs"] = json!(["ES256", "RS256", "PS256"]);
@@ -277,7 +278,8 @@ fn without_an_audience_a_method_takes_only_what_is_for_no_one_in_particular() {
 #[test]
 fn methods_that_could_not_work_are_refused() {
     let issuer = Issuer::of("RS256");
-    let (pem, jwk) = (issuer.pem(), issuer.jwk("a"));
+    let pem = issuer.pem();
+    let jwk = issuer.jwk("a");
     let mut even = jwk.clone();
     even["e"] = "Ag".into();
     let keys: Vec<String> = (0..33).map(|_| pem.clone()).collect();

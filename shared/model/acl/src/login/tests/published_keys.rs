@@ -4,7 +4,8 @@ use super::*;
 
 #[test]
 fn published_keys_verify_a_jwt() {
-    let (issuer, other) = (Issuer::of("ES256"), Issuer::of("ES256"));
+    let issuer = Issuer::of("ES256");
+    let other = Issuer::of("ES256");
     let mut config = config(&issuer, "ES256");
     config.as_object_mut().unwrap().remove("JWTValidationPubKeys");
     config["JWKSURL"] = "https://issuer.test/keys".into();
