@@ -68,7 +68,8 @@ pub struct DatacenterRow<'a> {
 pub fn update(body: &[u8]) -> Result<(SmolStr, NodeCoordinate), BodyError> {
     let body = parse(body)?;
     let mut fields = Fields::of(&body, Strictness::Body)?;
-    let (datacenter, node) = (fields.text("datacenter")?, fields.text("node")?);
+    let datacenter = fields.text("datacenter")?;
+    let node = fields.text("node")?;
     let place = fields.fields("coord")?;
     // Fields of Consul's Enterprise edition. Lictor has one segment and one partition.
     fields.ignore(&["segment", "partition"]);
@@ -79,7 +80,9 @@ pub fn update(body: &[u8]) -> Result<(SmolStr, NodeCoordinate), BodyError> {
     let mut place = place.ok_or_else(|| BodyError::Invalid("Must provide Coord".into()))?;
     let position = place.list("vec")?.iter().map(|value| decimal("Vec", value)).collect::<Result<Vec<_>, _>>()?;
     let mut field = |name| place.take(name).map_or(Ok(0.0), |(key, value)| decimal(key, value));
-    let (error, adjustment, height) = (field("error")?, field("adjustment")?, field("height")?);
+    let error = field("error")?;
+    let adjustment = field("adjustment")?;
+    let height = field("height")?;
     place.finish()?;
     let dimensions = position.len();
     let position = position.try_into().map_err(|_| {

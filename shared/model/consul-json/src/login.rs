@@ -242,7 +242,9 @@ pub fn login(body: &[u8], strictness: Strictness) -> Result<LoginBody, BodyError
     }
     let body = super::parse(body)?;
     let mut fields = Fields::of(&body, strictness)?;
-    let (method, bearer, meta) = (fields.text("authmethod")?, fields.text("bearertoken")?, fields.map("meta")?);
+    let method = fields.text("authmethod")?;
+    let bearer = fields.text("bearertoken")?;
+    let meta = fields.map("meta")?;
     for (what, text) in [("AuthMethod", &method), ("BearerToken", &bearer)] {
         if text.is_empty() {
             return Err(BodyError::Invalid(format!("Invalid Login request: no {what} is set")));

@@ -377,7 +377,8 @@ mod tests {
         assert_eq!((id.as_str(), query.token.0.as_str()), ("x", "secret"));
         let mut shown = serde_json::to_value(QueryRow::new(&query, false)).unwrap();
         let mut wanted = body;
-        (wanted["ID"], wanted["Token"]) = (Uuid::nil().to_string().into(), "<hidden>".into());
+        wanted["ID"] = Uuid::nil().to_string().into();
+        wanted["Token"] = "<hidden>".into();
         for name in ["CreateIndex", "ModifyIndex"] {
             assert_eq!(shown.as_object_mut().unwrap().remove(name), Some(0.into()));
         }

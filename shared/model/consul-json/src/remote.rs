@@ -210,7 +210,8 @@ pub fn nodes(body: &[u8]) -> serde_json::Result<RemoteRows> {
 pub fn connect(body: &[u8], name: &str, in_wan: bool) -> serde_json::Result<RemoteRows> {
     let mut rows: Vec<RemoteInstance> = serde_json::from_slice::<Option<_>>(body)?.unwrap_or_default();
     for service in rows.iter_mut().filter_map(|row| row.service.as_mut()) {
-        (service.service, service.is_native) = (name.into(), true);
+        service.service = name.into();
+        service.is_native = true;
     }
     Ok(remote_rows(rows, in_wan))
 }
@@ -224,7 +225,9 @@ pub fn services(body: &[u8], address: &str) -> serde_json::Result<RemoteRows> {
     let rows: BTreeMap<SmolStr, Vec<SmolStr>> = serde_json::from_slice(body)?;
     let row = |(service, tags): (SmolStr, _)| {
         let node = RemoteNode { node: service.clone(), ..RemoteNode::default() };
-        let (id, address, tags) = (service.clone(), address.into(), Some(tags));
+        let id = service.clone();
+        let address = address.into();
+        let tags = Some(tags);
         let service = RemoteServiceRow { id, service, tags, address, ..RemoteServiceRow::default() };
         RemoteInstance { node, service: Some(service), checks: None }
     };

@@ -273,7 +273,8 @@ impl<'a> ServiceOnNodeRow<'a> {
     /// Creates the row of an instance in this datacenter.
     #[must_use]
     pub fn new(instance: &'a Instance, datacenter: &'a str) -> Self {
-        let (node, service) = (&*instance.node, &*instance.service);
+        let node = &*instance.node;
+        let service = &*instance.service;
         Self {
             id: NodeId(node.id),
             node: &node.name,

@@ -138,7 +138,8 @@ fn node_checks(fields: &mut Fields<'_>) -> Result<(Vec<CheckId>, Vec<CheckId>), 
         }
         Ok(fields.texts(name)?.into_iter().map(CheckId).collect())
     };
-    let (node_checks, checks) = (given("nodechecks")?, given("checks")?);
+    let node_checks = given("nodechecks")?;
+    let checks = given("checks")?;
     Ok(match (node_checks.is_empty(), checks.as_slice()) {
         (_, []) => (Vec::new(), Vec::new()),
         (_, [only]) if only.as_str() == SERF_HEALTH => (node_checks, Vec::new()),
@@ -174,7 +175,8 @@ fn ttl(text: &str) -> Result<Duration, BodyError> {
     if ttl.is_zero() || (SHORTEST_TTL..=LONGEST_TTL).contains(&ttl) {
         return Ok(ttl);
     }
-    let (shortest, longest) = (duration::show(SHORTEST_TTL), duration::show(LONGEST_TTL));
+    let shortest = duration::show(SHORTEST_TTL);
+    let longest = duration::show(LONGEST_TTL);
     let nanoseconds = ttl.as_nanos();
     Err(BodyError::Rejected(format!("Invalid Session TTL '{nanoseconds}', must be between [{shortest}={longest}]")))
 }

@@ -91,8 +91,8 @@ mod tests {
                    "TaggedAddresses": {"wan": {"Address": "198.51.100.2", "Port": 443}}})
         };
         let plain = json!({"Node": "p", "Address": "10.0.0.9", "TaggedAddresses": null});
-        let (near, remote) =
-            ((node("10.0.0.1"), service("", 80)), (node("198.51.100.1"), service("198.51.100.2", 443)));
+        let near = (node("10.0.0.1"), service("", 80));
+        let remote = (node("198.51.100.1"), service("198.51.100.2", 443));
         for (before, after) in [
             (json!([near.0, plain]), json!([remote.0, plain])),
             (

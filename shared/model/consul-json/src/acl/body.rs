@@ -74,7 +74,8 @@ pub fn token(body: &[u8], strictness: Strictness) -> Result<TokenBody, BodyError
     if is_negative(&body, "expirationttl") {
         return Err(BodyError::Rejected("Token Expiration TTL should be > 0".into()));
     }
-    let (ttl, expires) = (fields.duration("expirationttl")?, moment(&fields.text("expirationtime")?)?);
+    let ttl = fields.duration("expirationttl")?;
+    let expires = moment(&fields.text("expirationtime")?)?;
     let is_local = fields.flag("local")?;
     let (grants, named) = grants(&mut fields, true)?;
     let services =
@@ -242,14 +243,16 @@ pub(crate) fn optional_id(text: &str, what: &str) -> Result<Option<Uuid>, BodyEr
 }
 
 fn grants(fields: &mut Fields<'_>, of_token: bool) -> Result<(Grants, Named), BodyError> {
-    let (mut grants, mut named) = (Grants::default(), Named::default());
+    let mut grants = Grants::default();
+    let mut named = Named::default();
     links(fields, "policies", &mut grants.policies, &mut named.policies)?;
     if of_token {
         links(fields, "roles", &mut grants.roles, &mut named.roles)?;
     }
     for value in list(fields, "serviceidentities")? {
         let mut identity = Fields::of(value, fields.strictness())?;
-        let (service, datacenters) = (identity.text("servicename")?, identity.texts("datacenters")?);
+        let service = identity.text("servicename")?;
+        let datacenters = identity.texts("datacenters")?;
         identity.finish()?;
         if !is_service_identity_name(&service) {
             let problem = "has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed";
@@ -259,7 +262,8 @@ fn grants(fields: &mut Fields<'_>, of_token: bool) -> Result<(Grants, Named), Bo
     }
     for value in list(fields, "nodeidentities")? {
         let mut identity = Fields::of(value, fields.strictness())?;
-        let (node, datacenter) = (identity.text("nodename")?, identity.text("datacenter")?);
+        let node = identity.text("nodename")?;
+        let datacenter = identity.text("datacenter")?;
         identity.finish()?;
         if !is_node_identity_name(&node) {
             let problem = "has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed";
@@ -321,7 +325,8 @@ fn merged(identities: Vec<ServiceIdentity>) -> Vec<ServiceIdentity> {
 fn links(fields: &mut Fields<'_>, key: &str, ids: &mut Vec<Uuid>, names: &mut Vec<SmolStr>) -> Result<(), BodyError> {
     for value in list(fields, key)? {
         let mut link = Fields::of(value, fields.strictness())?;
-        let (id, name) = (optional_id(&link.text("id")?, key)?, link.text("name")?);
+        let id = optional_id(&link.text("id")?, key)?;
+        let name = link.text("name")?;
         link.finish()?;
         match id {
             Some(id) if !ids.contains(&id) => ids.push(id),
