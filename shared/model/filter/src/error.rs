@@ -92,11 +92,13 @@ pub struct Position {
 
 impl Position {
     pub(super) fn of(text: &str, offset: usize) -> Self {
-        let (mut line, mut column) = (1, 0);
+        let mut line = 1;
+        let mut column = 0;
         for (_, character) in text.char_indices().take_while(|&(start, _)| start <= offset) {
             column += 1;
             if character == '\n' {
-                (line, column) = (line + 1, 0);
+                line += 1;
+                column = 0;
             }
         }
         if offset >= text.len() {
