@@ -212,8 +212,9 @@ mod tests {
 
     #[test]
     fn histories_diverge_whichever_is_longer() {
-        let (common, lost, recovered) =
-            (history(&[(1, 1)], 50), history(&[(1, 1)], 100), history(&[(1, 1), (2, 51)], 60));
+        let common = history(&[(1, 1)], 50);
+        let lost = history(&[(1, 1)], 100);
+        let recovered = history(&[(1, 1), (2, 51)], 60);
         let grown = History { index: Index(200), ..recovered.clone() };
         for (one, other, diverge) in [
             (&common, &lost, false),

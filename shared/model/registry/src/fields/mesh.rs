@@ -204,10 +204,13 @@ fn problems_of_proxy(mesh: &MeshFields, port: u16) -> Vec<String> {
     refuse_if(mesh.is_native, "A Proxy cannot also be Connect Native, only typical services");
     let proxy = settings(mesh);
     let list = |value: Option<&Value>| value.and_then(Value::as_array).cloned().unwrap_or_default();
-    let (mut destinations, mut addresses) = (BTreeSet::new(), BTreeSet::new());
+    let mut destinations = BTreeSet::new();
+    let mut addresses = BTreeSet::new();
     for upstream in list(proxy.get("Upstreams")) {
         let text = |name: &str| upstream[name].as_str().unwrap_or_default();
-        let (kind, name, port) = (text("DestinationType"), text("DestinationName"), upstream["LocalBindPort"].as_i64());
+        let kind = text("DestinationType");
+        let name = text("DestinationName");
+        let port = upstream["LocalBindPort"].as_i64();
         let is_local = upstream["CentrallyConfigured"] != json!(true);
         let at = if text("LocalBindSocketPath").is_empty() {
             let address = if text("LocalBindAddress").is_empty() { "127.0.0.1" } else { text("LocalBindAddress") };
@@ -241,7 +244,8 @@ fn problems_of_proxy(mesh: &MeshFields, port: u16) -> Vec<String> {
         }
     }
     for path in list(proxy.get("Expose").and_then(|expose| expose.get("Paths"))) {
-        let (port, protocol) = (path["ListenerPort"].as_i64().unwrap_or_default(), path["Protocol"].as_str());
+        let port = path["ListenerPort"].as_i64().unwrap_or_default();
+        let protocol = path["Protocol"].as_str();
         if !(1..=65_535).contains(&port) {
             problems.push(format!("expose.paths: invalid listener port: {port}"));
         }
@@ -254,7 +258,8 @@ fn problems_of_proxy(mesh: &MeshFields, port: u16) -> Vec<String> {
 }
 
 fn problems_of_gateway(mesh: &MeshFields, port: u16) -> Vec<String> {
-    let (kind, proxy) = (&mesh.kind, settings(mesh));
+    let kind = &mesh.kind;
+    let proxy = settings(mesh);
     let mut problems = Vec::new();
     if port == 0 && kind != "ingress-gateway" {
         problems.push(format!("Port must be non-zero for a {kind}"));

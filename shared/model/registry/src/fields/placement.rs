@@ -20,7 +20,8 @@ pub fn locality(fields: &mut Fields<'_>) -> Result<Option<Box<Locality>>, Defini
 /// # Errors
 /// A value has another type, a name is repeated, or it is ambiguous which port is the default.
 pub fn ports(fields: &mut Fields<'_>) -> Result<(u16, Vec<NamedPort>), DefinitionError> {
-    let (single, strictness) = (fields.number("port")?.unwrap_or_default(), fields.strictness());
+    let single = fields.number("port")?.unwrap_or_default();
+    let strictness = fields.strictness();
     let read = |(number, value)| {
         let port = Fields::of(value, strictness).and_then(named_port);
         port.map_err(|error| error.within(format!("port {}", number + 1)))
@@ -44,7 +45,8 @@ pub fn ports(fields: &mut Fields<'_>) -> Result<(u16, Vec<NamedPort>), Definitio
 }
 
 fn named_port(mut fields: Fields<'_>) -> Result<NamedPort, DefinitionError> {
-    let (name, port) = (fields.text("name")?, fields.number("port")?.unwrap_or_default());
+    let name = fields.text("name")?;
+    let port = fields.number("port")?.unwrap_or_default();
     let read = NamedPort { name, port, is_default: fields.flag("default")? };
     fields.finish()?;
     if port == 0 { Err(DefinitionError::invalid("Invalid Ports: a port has no number; set Port")) } else { Ok(read) }
@@ -59,8 +61,8 @@ mod tests {
 
     #[test]
     fn the_default_port_is_unambiguous() {
-        let (http, admin) =
-            (json!({"Name": "http", "Port": 80}), json!({"Name": "admin", "Port": 90, "Default": true}));
+        let http = json!({"Name": "http", "Port": 80});
+        let admin = json!({"Name": "admin", "Port": 90, "Default": true});
         for (body, expected) in [
             (json!({"Port": 7, "Ports": null}), Ok(7)),
             (json!({"Ports": [http, admin]}), Ok(90)),

@@ -124,13 +124,15 @@ impl Key {
     /// Compares two names by their keys, without creating these.
     #[must_use]
     pub fn compare(name: &str, other: &str) -> Ordering {
-        let (mut rest, mut other_rest) = (name.as_bytes(), other.as_bytes());
+        let mut rest = name.as_bytes();
+        let mut other_rest = other.as_bytes();
         // Names in one table often have the same beginning, so compare eight bytes at a time.
         while let Some((bytes, after)) = rest.split_first_chunk::<8>()
             && let Some(other_after) = other_rest.strip_prefix(bytes)
             && bytes.is_ascii()
         {
-            (rest, other_rest) = (after, other_after);
+            rest = after;
+            other_rest = other_after;
         }
         for (byte, other_byte) in rest.iter().zip(other_rest) {
             if !(byte | other_byte).is_ascii() {

@@ -34,7 +34,8 @@ impl State {
         self.keys.forget(time);
         self.timeline.forget(time);
         self.forget_stale_restore(time);
-        let (mut changes, mut replaced) = (Changes::at(time), false);
+        let mut changes = Changes::at(time);
+        let mut replaced = false;
         let outcome = self.execute(command, &mut changes, &mut replaced);
         let change = Change { position: self.position(), rows: changes.rows };
         Applied { change, touched: changes.touched, outcome, replaced }
@@ -180,7 +181,9 @@ impl State {
                 return;
             }
         }
-        let (row, has_new_name, existed) = (Arc::new(row), same.is_none(), old.is_some());
+        let row = Arc::new(row);
+        let has_new_name = same.is_none();
+        let existed = old.is_some();
         self.change(Row::Service(row.clone()), changes);
         if has_new_name {
             self.update_drain_check(&row, existed, changes);

@@ -172,7 +172,8 @@ impl State {
         let own = self.services.iter().filter(|own| self.lacks(&Topic::Service(own.name.key())));
         let mut touched = ChangedTopics::new();
         for service in own.cloned().collect::<Vec<_>>() {
-            let (key, id) = (service.name.key(), (service.node.key(), service.id.key()));
+            let key = service.name.key();
+            let id = (service.node.key(), service.id.key());
             let none = ServiceEntry { name: service.name.clone(), index: Index(0), instances: 0 };
             let mut entry = self.names.get(&key).cloned().unwrap_or(none);
             self.refresh_instance(&id.0, &id.1, &mut touched);

@@ -35,7 +35,8 @@ impl<'a, R> Difference<'a, R> {
     /// The difference for a reader who sees only the rows selected by `sees`.
     #[must_use]
     pub fn filter(self, sees: impl Fn(&R) -> bool) -> Option<Self> {
-        let (before, after) = (self.before.filter(|row| sees(row)), self.after.filter(|row| sees(row)));
+        let before = self.before.filter(|row| sees(row));
+        let after = self.after.filter(|row| sees(row));
         (before.is_some() || after.is_some()).then_some(Self { before, after })
     }
 

@@ -44,7 +44,9 @@ impl State {
     /// The drains that select an instance.
     fn drains_on(&self, service: &Service) -> impl Iterator<Item = &Arc<Drain>> {
         let keys = (!self.drains.is_empty()).then(|| {
-            let (node, id, any) = (service.node.key(), service.id.key(), Key::default);
+            let node = service.node.key();
+            let id = service.id.key();
+            let any = Key::default;
             let places = [(node.clone(), id.clone()), (node, any()), (any(), id), (any(), any())];
             places.map(|(node, id)| (service.name.key(), node, id))
         });

@@ -137,7 +137,8 @@ impl State {
         let (services, removed_services) = diff(before, self.node_services(name), |service| service.id.key());
         let before = since.into_iter().flat_map(|since| since.node_checks(name));
         let (checks, removed_checks) = diff(before, self.node_checks(name), |check| check.id.key());
-        let (node, is_whole) = (entry.map(|entry| (entry.node.clone(), entry.index)), since.is_none());
+        let node = entry.map(|entry| (entry.node.clone(), entry.index));
+        let is_whole = since.is_none();
         Some(NodePart { key: key.clone(), node, is_whole, services, checks, removed_services, removed_checks })
     }
 
@@ -192,8 +193,10 @@ fn diff<'a, R: 'a, Id: Ord>(
     after: impl Iterator<Item = &'a Arc<R>>,
     id: impl Fn(&R) -> Id,
 ) -> (Vec<Arc<R>>, Vec<Id>) {
-    let (mut changed, mut removed) = (Vec::new(), Vec::new());
-    let (mut before, mut after) = (before.peekable(), after.peekable());
+    let mut changed = Vec::new();
+    let mut removed = Vec::new();
+    let mut before = before.peekable();
+    let mut after = after.peekable();
     while let (Some(old), Some(new)) = (before.peek(), after.peek()) {
         // Most rows are shared. Their IDs are not read, which would be a cache miss each.
         if Arc::ptr_eq(old, new) {

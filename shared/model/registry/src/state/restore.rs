@@ -111,8 +111,11 @@ impl State {
         let ahead = self.ahead + (index.0 - self.index.0);
         let mut state = Arc::unwrap_or_clone(staged).loader.finish(index);
         // The saved state may itself be the result of a restore.
-        (state.ahead, state.indexes.restored, state.staged) = (ahead, index, None);
-        (state.history, state.writers) = (self.history.clone(), self.writers.clone());
+        state.ahead = ahead;
+        state.indexes.restored = index;
+        state.staged = None;
+        state.history = self.history.clone();
+        state.writers = self.writers.clone();
         state.timeline = self.timeline.clone();
         state.rise = self.rise.take();
         *self = state;
@@ -160,7 +163,8 @@ mod tests {
             assert!(self.step(RestoreCommand::Begin(id)).is_done());
             let records: Vec<Record> = saved.saved_records().collect();
             for (number, records) in records.chunks(part).enumerate() {
-                let (number, records) = (u32::try_from(number).unwrap(), records.into());
+                let number = u32::try_from(number).unwrap();
+                let records = records.into();
                 assert!(self.step(RestoreCommand::Records { id, number, records }).is_done());
             }
             u32::try_from(records.len().div_ceil(part)).unwrap()
@@ -187,7 +191,8 @@ mod tests {
     #[test]
     fn a_saved_state_takes_effect_as_a_whole_with_its_rows_as_they_were() {
         for (present, keys) in [(3, 40), (90, 40)] {
-            let (saved, mut log) = (saved(keys), Log::new());
+            let saved = saved(keys);
+            let mut log = Log::new();
             (0..present).for_each(|_| log.set("other"));
             let parts = log.begin(ID, &saved, 7);
             assert!(log.state.key("other").is_some() && log.state.key("k000").is_none());
@@ -226,7 +231,8 @@ mod tests {
 
     #[test]
     fn out_of_order_restore_steps_change_nothing() {
-        let (saved, mut log) = (saved(9), Log::new());
+        let saved = saved(9);
+        let mut log = Log::new();
         log.set("other");
         let parts = log.begin(ID, &saved, 4);
         let other = Uuid::from_u128(8);

@@ -192,7 +192,8 @@ impl State {
     }
 
     fn put_service(&mut self, service: &Arc<Service>, touched: &mut ChangedTopics) {
-        let (node, id) = (service.node.key(), service.id.key());
+        let node = service.node.key();
+        let id = service.id.key();
         let name = service.name.key();
         let old = self.services.insert(service.clone());
         // The new one first: a proxy that is registered again does not go.
@@ -272,7 +273,8 @@ impl State {
     }
 
     fn put_check(&mut self, check: &Arc<Check>, touched: &mut ChangedTopics) {
-        let (node, about) = (check.node.key(), check.service_id.key());
+        let node = check.node.key();
+        let about = check.service_id.key();
         if let Some(old) = self.insert_check_row(check) {
             self.touch_check(&old, touched);
             let was_about = old.service_id.key();
@@ -357,7 +359,8 @@ impl State {
 
     fn refresh_service(&mut self, service: &Arc<Service>, node_key: &Key, touched: &mut ChangedTopics) {
         let Some(entry) = self.nodes.get(node_key) else { return };
-        let (own, id) = (Key::default(), service.id.key());
+        let own = Key::default();
+        let id = service.id.key();
         let checks = self.checks_about(node_key, &own).chain(self.checks_about(node_key, &id)).cloned().collect();
         let instance = Instance { node: entry.node.clone(), service: service.clone(), checks };
         let name = service.name.key();
@@ -412,8 +415,10 @@ impl Loader {
             Record::Session(session) => self.state.sessions.put(session),
             Record::CoordinationIndexes(indexes) => {
                 let state = &mut self.state;
-                (state.keys.index, state.keys.forgotten) = (indexes.keys, indexes.keys_forgotten);
-                (state.sessions.index, state.sessions.gone) = (indexes.sessions, indexes.sessions_gone);
+                state.keys.index = indexes.keys;
+                state.keys.forgotten = indexes.keys_forgotten;
+                state.sessions.index = indexes.sessions;
+                state.sessions.gone = indexes.sessions_gone;
                 state.ahead = indexes.ahead;
             }
             Record::Consul(foreign) => self.state.consul.push_back(foreign),
@@ -453,7 +458,9 @@ impl Loader {
             }
         }
         state.indexes = self.indexes;
-        (state.index, state.keys.rows.loaded, state.timeline.logs.loaded) = (index, index, index);
+        state.index = index;
+        state.keys.rows.loaded = index;
+        state.timeline.logs.loaded = index;
         state.load_history(self.history);
         state
     }

@@ -153,7 +153,8 @@ impl State {
     }
 
     fn sessions_with_check(&self, node: &NodeName, check: &str) -> Vec<Uuid> {
-        let (node, check) = (node.key(), Key::new(check));
+        let node = node.key();
+        let check = Key::new(check);
         let bound = self.sessions.on_node(&node).filter(|session| session.checks().any(|id| id.key() == check));
         bound.map(|session| session.id).collect()
     }

@@ -48,7 +48,8 @@ impl State {
 
     pub(super) fn staged_edits(&self, old: &Self) -> impl Iterator<Item = Edit> + use<> {
         let parts = |state: &Self| state.staged.as_ref().map_or_else(Vector::new, |staged| staged.parts.clone());
-        let (old, new) = (parts(old), parts(self));
+        let old = parts(old);
+        let new = parts(self);
         let edits: Vec<_> = list_edits(Table::Staged, &old, &new, |part| Record::Staged(part.clone())).collect();
         edits.into_iter()
     }
@@ -111,7 +112,8 @@ pub(super) fn list_edits<'a, T: ?Sized>(
 ) -> impl Iterator<Item = Edit> + 'a {
     let length = if old.ptr_eq(new) { 0 } else { old.len().max(new.len()) };
     (0..length).filter_map(move |position| {
-        let (before, after) = (old.get(position), new.get(position));
+        let before = old.get(position);
+        let after = new.get(position);
         let is_same = before.zip(after).is_some_and(|(before, after)| Arc::ptr_eq(before, after));
         let key = (position as u64).to_be_bytes().to_vec();
         (!is_same).then(|| Edit { table, key, record: after.map(&record) })
@@ -271,7 +273,8 @@ pub(super) mod tests {
             let keys: Arc<dyn StoredKeys> = Arc::new(KeyVersion(keys.collect(), self.blocks().cloned().collect()));
             let index = state.index();
             assert!(state.store_keys(&keys, index));
-            (self.followed, self.keys) = (state, Some(keys));
+            self.followed = state;
+            self.keys = Some(keys);
             count
         }
 
@@ -303,7 +306,9 @@ pub(super) mod tests {
 
     #[test]
     fn a_large_table_costs_only_its_changes() {
-        let (mut state, mut database, mut random) = (State::default(), Database::default(), 1_u64);
+        let mut state = State::default();
+        let mut database = Database::default();
+        let mut random = 1_u64;
         for round in 0..40 {
             let changes = if round == 0 { 5000 } else { 20 };
             for _ in 0..changes {

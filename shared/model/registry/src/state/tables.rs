@@ -210,7 +210,10 @@ impl State {
     }
 
     pub(super) fn table(&self, table: Table) -> Records<'_> {
-        let (access, keys, timeline, staged) = (&self.access, &self.keys, &self.timeline, self.staged.iter());
+        let access = &self.access;
+        let keys = &self.keys;
+        let timeline = &self.timeline;
+        let staged = self.staged.iter();
         let single = |record: Option<Record>| -> Records<'_> { Box::new(record.into_iter()) };
         match table {
             Table::Nodes => Box::new(self.nodes.values().map(|entry| Record::Node(entry.node.clone(), entry.index))),
@@ -264,7 +267,10 @@ impl State {
 
     /// The edits that turn the stored records of a table in `old` into those of this state.
     pub(super) fn table_edits<'a>(&'a self, table: Table, old: &'a Self) -> Edits<'a> {
-        let (access, old_access, keys, old_keys) = (&self.access, &old.access, &self.keys, &old.keys);
+        let access = &self.access;
+        let old_access = &old.access;
+        let keys = &self.keys;
+        let old_keys = &old.keys;
         let row = Record::Access;
         match table {
             Table::Nodes => edits(table, &old.nodes, &self.nodes, |_, entry| Record::Node(entry.node, entry.index)),
@@ -312,7 +318,8 @@ impl State {
             | Table::Restoring
             | Table::ServerSecret
             | Table::WritesForgotten => {
-                let (Storage::Single(key) | Storage::Rows(key), record) = (table.storage(), self.table(table).next());
+                let (Storage::Single(key) | Storage::Rows(key)) = table.storage();
+                let record = self.table(table).next();
                 let has_changed = record != old.table(table).next();
                 Box::new(has_changed.then(|| Edit { table, key: key.into(), record }).into_iter())
             }

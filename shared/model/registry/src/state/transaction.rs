@@ -22,7 +22,8 @@ const ROW_BYTES: usize = 64;
 impl State {
     /// Executes all operations, or none.
     pub(super) fn transact(&mut self, operations: &[Operation], changes: &mut Changes) -> Outcome {
-        let (mut next, mut made) = (self.clone(), changes.part());
+        let mut next = self.clone();
+        let mut made = changes.part();
         match next.operate_all(operations, &mut made) {
             Ok(results) => {
                 *self = next;
@@ -46,7 +47,9 @@ impl State {
         operations: &[Operation],
         changes: &mut Changes,
     ) -> Result<Vec<OperationResult>, Vec<OperationError>> {
-        let (mut results, mut errors, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut results = Vec::new();
+        let mut errors = Vec::new();
+        let mut bytes = 0;
         for (place, operation) in (0..).zip(operations) {
             match self.operate(operation, changes) {
                 Ok(found) => {

@@ -66,7 +66,8 @@ impl Writers {
                 return;
             }
             self.rows.remove(&write.writer);
-            (self.bytes, self.forgotten) = (self.bytes - bytes(&write.outcome), write.index);
+            self.bytes -= bytes(&write.outcome);
+            self.forgotten = write.index;
         }
     }
 
@@ -130,8 +131,10 @@ mod tests {
 
     #[test]
     fn a_repetition_changes_nothing_and_has_the_first_outcome_also_after_a_restart() {
-        let (mut state, mut database) = (State::default(), Database::default());
-        let (create, set) = (|value| KeyCommand::Cas(entry(value), Index(0)), |value| KeyCommand::Set(entry(value)));
+        let mut state = State::default();
+        let mut database = Database::default();
+        let create = |value| KeyCommand::Cas(entry(value), Index(0));
+        let set = |value| KeyCommand::Set(entry(value));
         // The writer and its sequence number, the write, its outcome, and the value afterwards.
         let steps = [
             ((1, 1), create("first"), Outcome::Done, "first"),
@@ -152,7 +155,8 @@ mod tests {
 
     #[test]
     fn the_memory_is_bounded_and_a_forgotten_write_is_not_applied_again() {
-        let (mut state, mut database) = (State::default(), Database::default());
+        let mut state = State::default();
+        let mut database = Database::default();
         let set = |value: &str| Command::Key(KeyCommand::Set(entry(value)));
         let read = || Command::Transaction(vec![Operation::GetKey("a".into())]);
         apply(&mut state, (0, 1, 0), set(&"x".repeat(MAX_OUTCOME_BYTES / 2)));

@@ -150,7 +150,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn each_tracker_gets_the_changes_of_its_topics_once() {
         let (mut writer, reader) = view::new();
-        let (mut first, mut second) = (tracker(&reader, &["a", "b"]), tracker(&reader, &["b", "c"]));
+        let mut first = tracker(&reader, &["a", "b"]);
+        let mut second = tracker(&reader, &["b", "c"]);
         write(&mut writer, 1, "a");
         assert_eq!((is_woken(&first).await, is_woken(&second).await), (true, false));
         write(&mut writer, 2, "b");
@@ -167,7 +168,8 @@ mod tests {
     #[test]
     fn removed_topics_and_trackers_leave_nothing() {
         let (mut writer, reader) = view::new();
-        let (mut first, mut second) = (tracker(&reader, &["a", "b"]), tracker(&reader, &["a"]));
+        let mut first = tracker(&reader, &["a", "b"]);
+        let mut second = tracker(&reader, &["a"]);
         write(&mut writer, 1, "a");
         first.remove(&service("a"));
         second.take();

@@ -110,7 +110,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn topics_for_later_are_requested_together() {
-        let (pending, start) = (PendingDemand::default(), Instant::now());
+        let pending = PendingDemand::default();
+        let start = Instant::now();
         pending.add_topic_for_later(&service("a"));
         tokio::time::advance(COLLECTING_TIME / 2).await;
         pending.add_topic_for_later(&service("b"));
@@ -120,7 +121,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_reader_that_waits_does_not_wait_for_others() {
-        let (pending, start) = (PendingDemand::default(), Instant::now());
+        let pending = PendingDemand::default();
+        let start = Instant::now();
         pending.add_topic_for_later(&service("a"));
         let waits = async {
             tokio::task::yield_now().await;

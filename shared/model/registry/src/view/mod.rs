@@ -191,7 +191,8 @@ impl Shared {
         self.use_marks.get().iter().for_each(|marks| state.record_uses(Arc::clone(marks)));
         let mut layers = self.layers.lock();
         let index = state.index();
-        let (base, has_diverged) = (&layers.base, matches!(step, Step::Anew { has_diverged: true }));
+        let base = &layers.base;
+        let has_diverged = matches!(step, Step::Anew { has_diverged: true });
         if index < base.index() && !has_diverged {
             return;
         }
@@ -306,7 +307,8 @@ impl Reader {
         if commands.is_empty() && layers.local.is_empty() {
             return;
         }
-        (layers.local, layers.local_time) = (commands, time);
+        layers.local = commands;
+        layers.local_time = time;
         if layers.base.index() > Index(0) {
             self.shared.show(&mut layers, &Step::ChangedTopics(&ChangedTopics::new()));
         }

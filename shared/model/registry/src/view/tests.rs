@@ -25,7 +25,8 @@ pub(super) fn write(writer: &mut Writer, index: u64, service: &str) {
 
 /// A view with the key `k`, and the row of that key.
 fn with_key() -> (Writer, Reader, Arc<KeyValue>) {
-    let ((mut writer, reader), mut state) = (new(), State::default());
+    let (mut writer, reader) = new();
+    let mut state = State::default();
     let entry = KeyEntry { key: "k".into(), value: "v".into(), flags: 0 };
     state.apply(Index(1), Time(0), &Command::Key(KeyCommand::Set(entry)));
     writer.replace(state);
@@ -163,7 +164,8 @@ fn answer(state: &State, topic: &Topic) -> String {
         Topic::Access => format!("{:?}", state.access_policies().collect::<Vec<_>>()),
         Topic::Nodes => format!("{:?}", state.nodes().collect::<Vec<_>>()),
         Topic::Node(key) => {
-            let (services, checks) = (state.node_services(key.as_str()), state.node_checks(key.as_str()));
+            let services = state.node_services(key.as_str());
+            let checks = state.node_checks(key.as_str());
             let rows = (state.node(key.as_str()), services.collect::<Vec<_>>(), checks.collect::<Vec<_>>());
             format!("{rows:?}")
         }
@@ -235,7 +237,8 @@ proptest! {
             happen(&mut writer, &reader, event.clone());
             let after = reader.load_full();
             for topic in &topics {
-                let (was, is) = (before.index_of(topic), after.index_of(topic));
+                let was = before.index_of(topic);
+                let is = after.index_of(topic);
                 let changed = answer(&before, topic) != answer(&after, topic);
                 prop_assert!(is >= was && (is > was || !changed), "{event:?}: {topic:?} from {was} to {is}");
                 prop_assert!(is <= after.highest_index().max(Index(1)), "{topic:?}: {is}");
@@ -245,7 +248,8 @@ proptest! {
             }
         }
         reader.show(Vec::new(), Time(0));
-        let (shown, base) = (reader.load_full(), reader.base());
+        let shown = reader.load_full();
+        let base = reader.base();
         prop_assert_eq!(shown.records().collect::<Vec<_>>(), base.records().collect::<Vec<_>>());
         prop_assert_eq!(shown.index(), base.index());
     }

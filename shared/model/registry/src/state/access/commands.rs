@@ -213,7 +213,8 @@ impl State {
                         "Changing the Rules and Datacenters of the builtin global-management policy is not permitted",
                     );
                 }
-                let (create_index, modify_index) = (old.create_index, old.modify_index);
+                let create_index = old.create_index;
+                let modify_index = old.modify_index;
                 if (Policy { create_index, modify_index, ..policy.clone() }) != *old {
                     self.change_policy(policy.clone(), create_index, changes);
                 }
@@ -249,7 +250,8 @@ impl State {
                 Ok(())
             }
             (Presence::Present, Some(old)) => {
-                let (create_index, modify_index) = (old.create_index, old.modify_index);
+                let create_index = old.create_index;
+                let modify_index = old.modify_index;
                 if (Role { create_index, modify_index, ..role.clone() }) != *old {
                     self.change_role(role, create_index, changes);
                 }

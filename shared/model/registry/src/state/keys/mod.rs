@@ -143,12 +143,14 @@ impl State {
     /// This state without its keys and the entries of its timeline, so that it keeps no version of a database in use. Reading
     /// these from it panics.
     pub(crate) fn without_keys(self: &Arc<Self>) -> Arc<Self> {
-        let (rows, logs) = (self.keys.rows.detached(), self.timeline.logs.detached());
+        let rows = self.keys.rows.detached();
+        let logs = self.timeline.logs.detached();
         if rows.is_none() && logs.is_none() {
             return self.clone();
         }
         let mut state = Self::clone(self);
-        (state.keys.rows, state.timeline.logs) = (rows.unwrap_or_default(), logs.unwrap_or_default());
+        state.keys.rows = rows.unwrap_or_default();
+        state.timeline.logs = logs.unwrap_or_default();
         Arc::new(state)
     }
 
@@ -302,7 +304,8 @@ impl State {
         for lock in locks.cloned().collect::<Vec<_>>() {
             self.keys.held.remove(&lock);
         }
-        (self.keys.index, self.keys.forgotten) = (self.index, self.index);
+        self.keys.index = self.index;
+        self.keys.forgotten = self.index;
         changes.touched.insert(Topic::Prefix(prefix.clone()));
     }
 

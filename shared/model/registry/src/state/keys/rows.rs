@@ -249,7 +249,8 @@ impl KeyRows {
             self.changed_bytes = self.changed.values().map(ChangedKey::bytes).sum();
             let later = self.deleted_trees.iter().filter(|(_, tree)| tree.at > at);
             self.deleted_trees = later.map(|(prefix, tree)| (prefix.clone(), *tree)).collect();
-            (self.stored, self.stored_at) = (Some(stored.clone()), at);
+            self.stored = Some(stored.clone());
+            self.stored_at = at;
         }
         true
     }

@@ -156,7 +156,8 @@ enum Part<'t> {
 
 /// Splits a text at its placeholders, or returns an error message.
 fn parts(text: &str) -> Result<Vec<Part<'_>>, String> {
-    let (mut parts, mut rest) = (Vec::new(), text);
+    let mut parts = Vec::new();
+    let mut rest = text;
     while let Some(at) = rest.find("${") {
         let after = &rest[at + 2..];
         if let Some(before) = rest[..at].strip_suffix('$') {

@@ -405,7 +405,8 @@ impl Model {
             if deletes {
                 self.keys.remove(&key);
             } else if let Some(row) = self.keys.get_mut(&key) {
-                (row.1, row.2) = (None, index);
+                row.1 = None;
+                row.2 = index;
             }
             if delay_ms > 0 {
                 self.delays.insert(key, now + delay_ms);
@@ -450,7 +451,8 @@ fn observe(state: &State, topic: &Topic) -> (Vec<Arc<KeyValue>>, Index) {
 }
 
 fn woken(topics: &[Topic], touched: &ChangedTopics) -> ChangedTopics {
-    let (waiting, mut woken) = (topics.iter().map(|topic| (topic.clone(), ())).collect(), ChangedTopics::new());
+    let waiting = topics.iter().map(|topic| (topic.clone(), ())).collect();
+    let mut woken = ChangedTopics::new();
     for topic in touched {
         for_each_woken(&waiting, topic, |topic, ()| _ = woken.insert(topic.clone()));
     }
@@ -460,7 +462,9 @@ fn woken(topics: &[Topic], touched: &ChangedTopics) -> ChangedTopics {
 /// The registry behaves like the model. Replaying the log, or loading a snapshot taken in the middle, gives the
 /// same state. Indexes never decrease, and grow with every change.
 fn follows_the_model(steps: &[Step], cut: usize, is_identified: bool) -> Result<(), TestCaseError> {
-    let (mut log, mut model, mut database) = (Log::new(), Model::default(), Database::default());
+    let mut log = Log::new();
+    let mut model = Model::default();
+    let mut database = Database::default();
     let mut restored = None;
     if is_identified {
         log.apply(&identify());
@@ -601,7 +605,9 @@ fn a_check_follows_the_sessions_with_its_name() {
     let owner = |number| create(Session { name: "owner".into(), node_checks: vec!["s".into()], ..session(number) });
     assert!(!log.done(&owner(1)), "a server of 0.1.0 would refuse it");
     log.apply(&identify());
-    let (mut copy, passing, critical) = (log.state.clone(), Status::Passing, Status::Critical);
+    let mut copy = log.state.clone();
+    let passing = Status::Passing;
+    let critical = Status::Critical;
     for (command, expected) in [
         (create(session(9)), critical),
         (owner(1), passing),

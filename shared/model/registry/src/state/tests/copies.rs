@@ -60,11 +60,13 @@ fn any_event() -> impl Strategy<Value = Event> {
 fn content(state: &State, topic: &Topic) -> String {
     match topic {
         Topic::Service(key) => {
-            let (name, entry) = (key.as_str(), state.service(key.as_str()));
+            let name = key.as_str();
+            let entry = state.service(key.as_str());
             format!("{entry:?} {:?}", state.instances(name).collect::<Vec<_>>())
         }
         Topic::Node(key) => {
-            let (name, own) = (key.as_str(), Key::default());
+            let name = key.as_str();
+            let own = Key::default();
             let rows = (state.node_services(name).collect::<Vec<_>>(), state.node_checks(name).collect::<Vec<_>>());
             let by_id = state.node(name).and_then(|node| state.node_by_id(node.id?));
             format!("{:?} {rows:?} {by_id:?} {:?}", state.node(name), state.checks_about(key, &own).collect::<Vec<_>>())
@@ -76,7 +78,8 @@ fn content(state: &State, topic: &Topic) -> String {
 proptest! {
     #[test]
     fn copied_topics_are_those_of_the_whole_state(events in prop::collection::vec(any_event(), 1..80)) {
-        let (mut whole, mut sent) = (State::default(), State::default());
+        let mut whole = State::default();
+        let mut sent = State::default();
         let mut copy = whole.restricted_to([]);
         let mut topics = BTreeSet::new();
         for event in events {
@@ -192,7 +195,8 @@ fn own_instances_have_a_lower_index_than_the_whole_service() {
         let registration = Registration { node, service, ..Registration::default() };
         whole.apply(Index(index), Time(0), &Command::Register(Box::new(registration)));
     }
-    let (mut copy, web) = (whole.restricted_to([Topic::Node(Key::new("own"))]), Topic::Service(Key::new("web")));
+    let mut copy = whole.restricted_to([Topic::Node(Key::new("own"))]);
+    let web = Topic::Service(Key::new("web"));
     copy.stand_alone();
     assert!(copy.stand_alone().is_empty(), "each failed attempt to reach a server repeats it");
     assert_eq!(copy.service("web").unwrap().instances, 2);
@@ -210,7 +214,8 @@ fn renamed_node_is_found_by_its_id() {
     let topics = ["new", "old"].map(|name| Topic::Node(Key::new(name)));
     let mut whole = State::default();
     whole.apply(Index(1), Time(0), &register("old"));
-    let (mut copy, sent) = (whole.restricted_to(topics.clone()), whole.clone());
+    let mut copy = whole.restricted_to(topics.clone());
+    let sent = whole.clone();
     whole.apply(Index(2), Time(0), &register("new"));
     let parts = topics.map(|topic| whole.part(&topic, Some(&sent)).unwrap());
     copy.absorb_parts(&parts, whole.position(), whole.indexes());

@@ -16,7 +16,9 @@ fn selector(text: &str) -> Selector {
 }
 
 fn drain(text: &str, weight: Option<u32>, is_forced: bool) -> Command {
-    let (selector, reason, duration) = (selector(text), "why".into(), Duration::from_secs(10));
+    let selector = selector(text);
+    let reason = "why".into();
+    let duration = Duration::from_secs(10);
     Command::Drain(DrainCommand::Begin(Box::new(NewDrain { selector, weight, reason, duration, is_forced })))
 }
 
@@ -68,7 +70,8 @@ fn drains_begin_and_end_or_are_refused() {
 
 #[test]
 fn the_last_resort_is_not_drained_without_force() {
-    let (mut log, meta) = (Log::new(), [(WHEN_UNHEALTHY.into(), "all".into())].into());
+    let mut log = Log::new();
+    let meta = [(WHEN_UNHEALTHY.into(), "all".into())].into();
     log.apply(&register(
         node("n"),
         Some(Service { meta, ..service("a", "web") }),
@@ -134,7 +137,9 @@ proptest! {
     /// Also at a sidecar, and after a restart.
     #[test]
     fn the_catalog_always_shows_exactly_the_drains(commands in prop::collection::vec(any_step(), 1..60)) {
-        let (mut log, mut copy, mut database) = (Log::new(), State::default(), Database::default());
+        let mut log = Log::new();
+        let mut copy = State::default();
+        let mut database = Database::default();
         for command in &commands {
             copy.absorb(&log.apply(command).change);
             for instance in log.state.all_instances().chain(copy.all_instances()) {

@@ -253,7 +253,9 @@ fn proxies_are_found_by_the_service_behind_them() {
 
 /// Random commands for a few nodes, services and checks.
 pub(crate) fn any_command() -> impl Strategy<Value = Command> {
-    let (n, s, c) = (0..3_u8, 0..4_u8, 0..4_u8);
+    let n = 0..3_u8;
+    let s = 0..4_u8;
+    let c = 0..4_u8;
     let status = prop::sample::select(&Status::ALL[..]);
     (n, s, c, status, 0..11_u8).prop_map(|(n, s, c, status, kind)| {
         let name: NodeName = format!("n{n}").into();
@@ -293,7 +295,9 @@ proptest! {
     /// A copy that absorbs all changes, one loaded from records, and one loaded from a database equal the original state.
     #[test]
     fn copies_are_equal(commands in prop::collection::vec(any_command(), 1..60)) {
-        let (mut log, mut copy, mut database) = (Log::new(), State::default(), Database::default());
+        let mut log = Log::new();
+        let mut copy = State::default();
+        let mut database = Database::default();
         for (number, command) in commands.iter().enumerate() {
             let before: Vec<_> = log.state.records().collect();
             let applied = log.apply(command);

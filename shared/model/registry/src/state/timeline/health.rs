@@ -42,8 +42,10 @@ struct Replay {
 impl Replay {
     /// Notes that the instance has had its state from this time on.
     fn fill(&mut self, since: Time, (start, end): (Time, Time)) {
-        let (since, slots) = (since.clamp(start, self.until), &mut self.health.slots);
-        let (count, length) = (slots.len() as u128, u128::from(end.0 - start.0).max(1));
+        let since = since.clamp(start, self.until);
+        let slots = &mut self.health.slots;
+        let count = slots.len() as u128;
+        let length = u128::from(end.0 - start.0).max(1);
         let slot_of = |time: Time| (u128::from(time.0 - start.0) * count / length).min(count - 1) as usize;
         let worst = self.checks.values().copied().max().unwrap_or(Status::Passing);
         let state = if self.is_registered { Slot::Registered(worst) } else { Slot::Unregistered };
@@ -77,10 +79,11 @@ impl State {
         period: (Time, Time),
         slots: usize,
     ) -> Result<Vec<InstanceHealth>, Incomplete> {
-        let (head, name) = (&self.timeline.head, Key::new(service));
+        let head = &self.timeline.head;
+        let name = Key::new(service);
         head.exclusions.as_ref().ok_or(Incomplete::NotRecorded)?;
-        let (period, known) =
-            ((period.0.min(period.1), period.1), head.forgotten[Log::Events as usize].max(head.restored));
+        let period = (period.0.min(period.1), period.1);
+        let known = head.forgotten[Log::Events as usize].max(head.restored);
         let mut by_node: HashMap<Key, Vec<Replay>> = HashMap::new();
         for instance in self.instances(service) {
             let checks = instance.checks.iter().map(|check| (check.id.key(), check.status)).collect();

@@ -97,7 +97,8 @@ impl Item {
                 let rows = tree.rows.below(&tree.prefix).filter(|row| !tree.exclusions.has(&row.key));
                 let numbers = (*lowest..lowest + NUMBERS_PER_ITEM).rev();
                 let entries = rows.zip(numbers).map(|(row, number)| {
-                    let (key, former) = (row.key.clone(), tree.exclusions.past(Some(row)));
+                    let key = row.key.clone();
+                    let former = tree.exclusions.past(Some(row));
                     let version = Version { key, operation: KeyOperation::DeleteTree, former };
                     Entry { stamp: stamp.clone(), number, content: Content::Version(version) }
                 });
@@ -166,7 +167,8 @@ impl Logs {
     }
 
     pub(super) fn push(&mut self, entry: Entry) {
-        let (log, item) = (entry.log() as usize, Item::Entry(entry));
+        let log = entry.log() as usize;
+        let item = Item::Entry(entry);
         self.recent_bytes[log] += item.bytes();
         self.recent[log].push_back(Arc::new(item));
     }
@@ -180,7 +182,8 @@ impl Logs {
         let log = block.log() as usize;
         let items: Vector<_> = block.entries().iter().rev().map(|entry| Arc::new(Item::Entry(entry.clone()))).collect();
         self.recent_bytes[log] += items.iter().map(|item| item.bytes()).sum::<usize>();
-        let (present, place) = (std::mem::take(&mut self.recent[log]), block.place());
+        let present = std::mem::take(&mut self.recent[log]);
+        let place = block.place();
         let last = present.back().map(|item| (item.index(), item.stamp_and_number().1));
         self.recent[log] = if last < Some((place.index, place.number)) { present + items } else { items + present };
     }
@@ -195,7 +198,8 @@ impl Logs {
             *items = items.skip(count_up_to(items, at)).into_iter().collect();
             *bytes = items.iter().map(|item| item.bytes()).sum();
         }
-        (self.stored, self.stored_at) = (Some(stored), at);
+        self.stored = Some(stored);
+        self.stored_at = at;
     }
 }
 
@@ -210,7 +214,8 @@ fn count_up_to(items: &Vector<Arc<Item>>, index: Index) -> usize {
 pub(super) fn pack(entries: impl Iterator<Item = Entry>) -> impl Iterator<Item = Block> {
     let mut entries = entries.peekable();
     iter::from_fn(move || {
-        let (mut block, mut bytes) = (Vec::new(), 0);
+        let mut block = Vec::new();
+        let mut bytes = 0;
         while let Some(entry) = entries.next_if(|entry| {
             bytes += stored_bytes(entry, block.last());
             block.is_empty() || bytes <= BLOCK_BYTES

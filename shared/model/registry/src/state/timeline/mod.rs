@@ -124,7 +124,8 @@ impl Timeline {
     /// The index of a log's last entry at or before a time. `None` if it has none.
     fn index_at(&self, log: Log, time: Time, highest: Index) -> Option<Index> {
         let last_mark = |index| self.entries(log, Place::end_of(index), Index(0), "").next().map(|last| last.stamp.at);
-        let (mut low, mut high) = (self.head.forgotten[log as usize].index.0, highest.0);
+        let mut low = self.head.forgotten[log as usize].index.0;
+        let mut high = highest.0;
         while low < high {
             let middle = low + (high - low).div_ceil(2);
             match last_mark(Index(middle)) {
@@ -145,7 +146,8 @@ impl Timeline {
         if up_to.index <= forgotten.index || up_to.index > now {
             return;
         }
-        (*forgotten, self.hidden_at) = (up_to, now);
+        *forgotten = up_to;
+        self.hidden_at = now;
         if log == Log::Versions {
             let expired = self.purges.iter().filter(|(_, mark)| mark.index <= up_to.index);
             for scope in expired.map(|(scope, _)| scope.clone()).collect::<Vec<_>>() {

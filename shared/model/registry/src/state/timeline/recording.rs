@@ -36,7 +36,8 @@ impl State {
 
     /// The index, the time and the author of this command.
     pub(in crate::state) fn stamp(&self, changes: &Changes) -> Stamp {
-        let (at, author) = (Mark { index: self.index, time: changes.time }, changes.author.clone());
+        let at = Mark { index: self.index, time: changes.time };
+        let author = changes.author.clone();
         let token = author.token.and_then(|accessor| self.access_token(accessor));
         Stamp { at, author, description: token.map(|token| shortened(&token.description)).unwrap_or_default() }
     }
@@ -130,13 +131,16 @@ impl State {
         if !self.is_recording() {
             return;
         }
-        let (node, id) = (service.node.key(), service.id.key());
+        let node = service.node.key();
+        let id = service.id.key();
         let may_reap = matches!(changes.author.cause, Cause::Agent | Cause::Leader);
         let reason = self.checks_about(&node, &id).filter(|_| may_reap).find_map(|check| {
             let limit = check.runs.as_ref()?.removes_service_after().filter(|_| check.status == Status::Critical)?;
             let critical = Duration::from_secs((changes.time.0.saturating_sub(check.since.0) + 500) / 1000);
             let is_due = critical + REPORT_DELAY >= limit;
-            let (name, critical, limit) = (&check.name, duration::show(critical), duration::show(limit));
+            let name = &check.name;
+            let critical = duration::show(critical);
+            let limit = duration::show(limit);
             is_due.then(|| {
                 format!("check {name:?} was critical for {critical}; DeregisterCriticalServiceAfter is {limit}")
             })
@@ -224,7 +228,8 @@ impl State {
         }
         let action = action(old.is_some(), new_name.is_some());
         let (old_name, detail) = old.unwrap_or_default();
-        let (id, name) = (id.map(|id| id.to_string().into()).unwrap_or_default(), new_name.unwrap_or(&old_name));
+        let id = id.map(|id| id.to_string().into()).unwrap_or_default();
+        let name = new_name.unwrap_or(&old_name);
         self.record(Event { kind, action, id, name: shortened(name), detail, ..Event::default() }, changes);
     }
 
@@ -276,7 +281,9 @@ fn node_event(old: Option<&Arc<Node>>, new: &Node) -> Event {
 }
 
 fn about_service(service: &Service) -> Event {
-    let (node, service_id, service) = (service.node.clone(), service.id.clone(), service.name.clone());
+    let node = service.node.clone();
+    let service_id = service.id.clone();
+    let service = service.name.clone();
     Event { kind: EventKind::Service, node, service, service_id, ..Event::default() }
 }
 

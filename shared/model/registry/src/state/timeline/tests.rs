@@ -56,7 +56,8 @@ impl Server {
     }
 
     fn restore(&mut self, saved: &State) {
-        let (id, records) = (Uuid::from_u128(9), saved.saved_records().collect());
+        let id = Uuid::from_u128(9);
+        let records = saved.saved_records().collect();
         self.apply(&Command::Restore(RestoreCommand::Begin(id)));
         self.apply(&Command::Restore(RestoreCommand::Records { id, number: 0, records }));
         self.apply(&Command::Restore(RestoreCommand::Commit { id, parts: 1, saved: saved.index() }));
@@ -127,7 +128,9 @@ fn all_pages<T>(
     keys: usize,
     read: impl Fn(PageLimits<'_>) -> Result<KeyPage<T>, Incomplete>,
 ) -> Result<(Vec<T>, Vec<Gap>), Incomplete> {
-    let (mut rows, mut gaps, mut after) = (Vec::new(), Vec::new(), None::<SmolStr>);
+    let mut rows = Vec::new();
+    let mut gaps = Vec::new();
+    let mut after = None::<SmolStr>;
     loop {
         let page = read(PageLimits { after: after.as_deref(), keys, bytes: 200, visible: &crate::state::AllKeys })?;
         assert!(page.rows.len() <= keys && (page.next.is_none() || page.next > after));
@@ -204,7 +207,8 @@ impl Model {
     }
 
     fn check(&self, server: &Server, scope: &Scope, keys: usize) {
-        let (state, head) = (&server.state, server.state.timeline());
+        let state = &server.state;
+        let head = server.state.timeline();
         let first = head.forgotten[Log::Versions as usize].index.max(head.restored.index);
         let (now, (_, present)) = self.reads.last_key_value().unwrap();
         for (at, (time, rows)) in &self.reads {
@@ -270,7 +274,8 @@ proptest! {
 
     #[test]
     fn earlier_values_equal_what_reads_returned(steps in prop::collection::vec(step(), 1..50), keys in 20..90_usize) {
-        let (mut server, mut model) = (Server::new(), Model::default());
+        let mut server = Server::new();
+        let mut model = Model::default();
         server.apply(&set("a/1", "saved"));
         let saved = server.state.clone();
         // It applies the same commands, and never commits.
@@ -304,7 +309,8 @@ proptest! {
 
 #[test]
 fn a_change_names_its_author_and_has_the_former_row() {
-    let (mut server, accessor) = (Server::new(), Uuid::from_u128(5));
+    let mut server = Server::new();
+    let accessor = Uuid::from_u128(5);
     let token = AccessToken { description: "deploy".into(), ..AccessToken::new(accessor, Secret::new("s3cret")) };
     let put = |row, presence| Command::Access(AccessCommand::Put { row, named: Named::default(), presence });
     server.apply(&put(AccessRow::Token(Arc::new(token)), Presence::Absent));
@@ -408,7 +414,8 @@ fn the_health_of_an_instance_follows_its_checks_and_its_node() {
 
 #[test]
 fn steady_writes_stay_within_the_limits_and_keep_the_events() {
-    let (mut server, events) = (Server::new(), Server::new().events());
+    let mut server = Server::new();
+    let events = Server::new().events();
     for round in 0..3000 {
         server.apply(&set("a", &round.to_string()));
         if round % 50 == 0 {

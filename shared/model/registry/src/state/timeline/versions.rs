@@ -180,7 +180,8 @@ impl State {
     /// # Errors
     /// The versions since then are not complete.
     pub fn keys_index_at(&self, point: Point) -> Result<Index, Incomplete> {
-        let (head, mut index) = (&self.timeline.head, self.last_index_at(Log::Versions, point)?);
+        let head = &self.timeline.head;
+        let mut index = self.last_index_at(Log::Versions, point)?;
         let forgotten = head.forgotten[Log::Versions as usize];
         if let Point::Time(time) = point {
             let marks = [&forgotten, &head.restored].into_iter().chain(self.timeline.purges.values());
