@@ -25,7 +25,8 @@ pub(super) struct ChangedFiles {
 impl ChangedFiles {
     /// The files count as read.
     pub(super) fn new(flags: &AgentFlags, config: &Config) -> Self {
-        let (mut ticks, read) = (interval(PERIOD), stamps(flags, config));
+        let mut ticks = interval(PERIOD);
+        let read = stamps(flags, config);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self { ticks, seen: read.clone(), read }
     }

@@ -35,7 +35,8 @@ impl LeaderLink {
             Some(interface) => interface.answer(fetch).await.ok_or("this server is not ready")?,
             None => self.backend.fetch(fetch).await.map_err(|error| error.to_string())?,
         };
-        let (status, body) = (fetched.status, fetched.whole(1 << 16).await.map_err(|error| error.to_string())?);
+        let status = fetched.status;
+        let body = fetched.whole(1 << 16).await.map_err(|error| error.to_string())?;
         // The leader's reason for a refusal is no JSON.
         serde_json::from_slice(&body).map_err(|_| format!("status {status}: {}", String::from_utf8_lossy(&body)))
     }

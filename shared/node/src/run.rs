@@ -190,7 +190,8 @@ async fn start<R: Role>(
     announce(&config, id);
     let (lan_joining, wan_joining) = join_all(&config, &pool, wan.as_ref(), &tasks).await?;
     let (writer, reader) = view::new();
-    let (interface, notices) = (LocalInterface::default(), Notices::default());
+    let interface = LocalInterface::default();
+    let notices = Notices::default();
     let authority = Arc::new(Authority::new(config.acl.settings.clone(), own_tokens(&config)?, reader.clone()));
     let node = NodeContext {
         config: config.clone(),
@@ -220,7 +221,9 @@ async fn start<R: Role>(
     coordinates::start(agent.node().name.clone(), pool.clone(), link.backend.clone(), authority.clone(), &tasks);
     let reads =
         Reads::start(read_settings(&config), reader.clone(), backend, authority.clone(), wan.clone(), usage, &tasks);
-    let (members, monitor, audit) = (pool.clone(), level.monitor(), audit(&config)?);
+    let members = pool.clone();
+    let monitor = level.monitor();
+    let audit = audit(&config)?;
     let responder = dns.with_catalog(reads.clone());
     let explainer = Some(lictor_dns::explainer(responder.clone()));
     let inviting = config.enrollment.accepts_invitations.then(|| tls.clone());
@@ -342,7 +345,8 @@ fn count_usage(
     reader: &view::Reader,
     tasks: &Tasks,
 ) -> (Arc<dyn Backend>, Arc<Usage>) {
-    let (usage, backend) = (Usage::new(config.values.usage_enabled, reader.clone()), link.backend.clone());
+    let usage = Usage::new(config.values.usage_enabled, reader.clone());
+    let backend = link.backend.clone();
     if !usage.is_enabled() {
         return (measured(backend, config), usage);
     }
@@ -371,10 +375,16 @@ fn announce(config: &Config, id: Uuid) {
     if !config.listen.http_paths.is_empty() {
         tracing::info!(http = ?config.listen.http_paths, "listening");
     }
-    let (http, dns, grpc) = (&config.listen.http, &config.listen.dns, &config.listen.grpc);
+    let http = &config.listen.http;
+    let dns = &config.listen.dns;
+    let grpc = &config.listen.grpc;
     tracing::info!(?http, ?dns, ?grpc, %lan, advertise = %config.advertise, "listening");
-    let (https, grpc_tls, rpc_tls) = (&config.listen.https, &config.listen.grpc_tls, config.tls.secures_rpc());
-    let (dns_tls, dns_https, dns_quic) = (&config.listen.dns_tls, &config.listen.dns_https, &config.listen.dns_quic);
+    let https = &config.listen.https;
+    let grpc_tls = &config.listen.grpc_tls;
+    let rpc_tls = config.tls.secures_rpc();
+    let dns_tls = &config.listen.dns_tls;
+    let dns_https = &config.listen.dns_https;
+    let dns_quic = &config.listen.dns_quic;
     if [dns_tls, dns_https, dns_quic].iter().any(|port| !port.is_empty()) {
         tracing::info!(?dns_tls, ?dns_https, ?dns_quic, "encrypted DNS");
     }

@@ -24,16 +24,21 @@ impl Reporter {
     }
 
     async fn run(self) {
-        let (mut interval, mut failures, mut due) = (FIRST_INTERVAL, 0, Instant::now());
+        let mut interval = FIRST_INTERVAL;
+        let mut failures = 0;
+        let mut due = Instant::now();
         // The ledger that has all earlier lookups, and whether its last report of this agent is empty.
-        let (mut ledger, mut is_whole, mut was_empty) = (None, true, true);
+        let mut ledger = None;
+        let mut is_whole = true;
+        let mut was_empty = true;
         let mut leader = None;
         loop {
             // With jitter, so that agents that start together do not report together.
             sleep(interval.mul_f64(rand::random_range(0.9..1.0))).await;
             let now = Instant::now();
             if std::mem::replace(&mut leader, self.link.backend.leader()) != leader {
-                (is_whole, due) = (true, now);
+                is_whole = true;
+                due = now;
             }
             // Also while nothing is sent, because it makes room in the counters.
             let report = self.usage.report(&self.node, is_whole, now.into_std());
@@ -45,11 +50,14 @@ impl Reporter {
                 Ok(receipt) => {
                     is_whole = ledger.replace(receipt.ledger) != Some(receipt.ledger) && !is_whole;
                     interval = Duration::from_millis(receipt.interval_ms.into()).clamp(FIRST_INTERVAL, SILENCE);
-                    (failures, due, was_empty) = (0, now + SILENCE - interval, report.is_empty());
+                    failures = 0;
+                    due = now + SILENCE - interval;
+                    was_empty = report.is_empty();
                 }
                 Err(error) => {
                     tracing::debug!(error, "cannot report usage");
-                    (failures, is_whole) = (failures + 1, true);
+                    failures += 1;
+                    is_whole = true;
                     due = now + Backoff::new(FIRST_INTERVAL / 2, SILENCE / 2).after(failures);
                 }
             }

@@ -99,7 +99,8 @@ impl Examiner {
         let config = self.config.clone();
         let dns = self.dns.settings();
         let mut symptoms = detached("checkup", move || host::symptoms(&config, &dns)).await.unwrap_or_default();
-        let (config, context) = (&self.config, &self.context);
+        let config = &self.config;
+        let context = &self.context;
         symptoms.extend(ports::symptoms(config, context, &self.tls));
         let notices = self.notices.all();
         // By such a clock, valid certificates seem to have expired.

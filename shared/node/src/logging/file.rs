@@ -66,7 +66,8 @@ impl Write for RotatingFile {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
         if self.is_due(lines.len()) && self.rotate().is_err() {
             // The error cannot be logged here. Retry when the next rotation is due.
-            (self.bytes, self.begun) = (0, SystemTime::now());
+            self.bytes = 0;
+            self.begun = SystemTime::now();
         }
         let written = self.file.write(lines)?;
         self.bytes += written as u64;

@@ -70,7 +70,9 @@ fn message(facility: u8, level: Level, time: Option<LocalTime>, line: &str) -> S
         let month = MONTHS.get(month).unwrap_or(&MONTHS[0]);
         format!("{month} {day:2} {hour:02}:{minute:02}:{second:02} ")
     });
-    let (priority, time, pid) = (facility * 8 + severity, time.unwrap_or_default(), std::process::id());
+    let priority = facility * 8 + severity;
+    let time = time.unwrap_or_default();
+    let pid = std::process::id();
     format!("<{priority}>{time}{TAG}[{pid}]: {}", line.trim_end())
 }
 

@@ -36,7 +36,8 @@ impl<'a> Discovery<'a> {
             Err(error) => Err(error.to_string()),
         };
         if self.latest.as_ref() != Some(&result) {
-            let (provider, pool) = (self.source.name(), self.pool);
+            let provider = self.source.name();
+            let pool = self.pool;
             match &result {
                 Ok(addresses) => tracing::info!(provider, pool, ?addresses, "members discovered"),
                 Err(error) => tracing::warn!(provider, pool, %error, "cannot discover members; retrying"),

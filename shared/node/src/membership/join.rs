@@ -80,7 +80,8 @@ impl Joining {
     /// Retries the hosts and each cloud provider side by side, so that a provider that does not answer delays nothing.
     async fn try_on(self) -> Result<(), String> {
         let Join { retry, providers, max, .. } = &self.join;
-        let (has_joined, client) = (AtomicBool::new(false), Client::default());
+        let has_joined = AtomicBool::new(false);
+        let client = Client::default();
         let hosts = (!retry.is_empty()).then_some(Targets::Hosts(retry));
         let discoveries = providers.iter().map(|source| Discovery::new(source, self.name, client.clone()));
         let targets = hosts.into_iter().chain(discoveries.map(Targets::Discovered));
@@ -96,7 +97,8 @@ impl Joining {
     /// attempts is reached before.
     async fn repeat(&self, mut targets: Targets<'_>, has_joined: &AtomicBool) -> Option<String> {
         let Join { interval, max, .. } = &self.join;
-        let (mut backoff, mut is_reported) = (Backoff::new(FIRST_PAUSE, *interval), false);
+        let mut backoff = Backoff::new(FIRST_PAUSE, *interval);
+        let mut is_reported = false;
         for attempt in 1_u32.. {
             let error = match targets.join(&self.pool, self.default_port).await {
                 Ok(members) => {

@@ -30,7 +30,8 @@ struct Rejoin {
 
 impl Rejoin {
     async fn run(&self) {
-        let (targets, client) = (&self.config.join, Client::default());
+        let targets = &self.config.join;
+        let client = Client::default();
         let hosts = async {
             let hosts = [&targets.start[..], &targets.retry].concat();
             let mut attempts = 0;

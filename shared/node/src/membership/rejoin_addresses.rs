@@ -83,7 +83,8 @@ fn keep(file: PathBuf, pool: Pool, tasks: &Tasks) {
             let addresses = others(&pool);
             // A node that sees no other members has lost them, and needs the old addresses to find them again.
             if !addresses.is_empty() && addresses != kept {
-                let (path, written) = (file.clone(), addresses.clone());
+                let path = file.clone();
+                let written = addresses.clone();
                 let saved = tokio::task::spawn_blocking(move || save(&path, &written)).await;
                 if let Ok(Err(error)) = saved {
                     tracing::warn!(file = %file.display(), %error, "cannot store member addresses");

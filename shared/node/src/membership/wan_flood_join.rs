@@ -28,7 +28,8 @@ pub(crate) fn start(datacenter: String, lan: Pool, wan: Pool, tasks: &Tasks) {
     let stopping = tasks.stopping();
     let mut flood = Flood { datacenter, lan, wan, reported: BTreeSet::new(), strangers: BTreeMap::new() };
     tasks.spawn("WAN flooding", async move {
-        let (mut lan, mut wan) = (flood.lan.changes(), flood.wan.changes());
+        let mut lan = flood.lan.changes();
+        let mut wan = flood.wan.changes();
         let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             lan.borrow_and_update();
@@ -68,7 +69,8 @@ struct Flood {
 impl Flood {
     /// Joins the missing servers. Returns whether none are missing any more.
     async fn round(&mut self) -> bool {
-        let (lan, wan) = (self.lan.members(), self.wan.members());
+        let lan = self.lan.members();
+        let wan = self.wan.members();
         self.look_for_strangers(&lan, &wan);
         let missing = missing(&lan, &wan, &self.datacenter);
         self.reported.retain(|name| missing.contains_key(name));
