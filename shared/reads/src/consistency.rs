@@ -83,7 +83,8 @@ impl Reads {
     /// # Errors
     /// No leader has confirmed the view, and `mode` needs that.
     pub async fn require(&self, mode: Mode) -> Result<Freshness, BackendError> {
-        let (started, limit) = (Instant::now(), self.settings.leader_wait);
+        let started = Instant::now();
+        let limit = self.settings.leader_wait;
         loop {
             let error = match self.ensure(mode).await {
                 Ok(freshness) if freshness.consistency != Consistency::Stale || mode.allows_stale() => {

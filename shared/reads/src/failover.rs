@@ -45,7 +45,8 @@ impl FailoverRequest {
     /// A stale read of a query, without parameters.
     #[must_use]
     pub fn stale(query: &PreparedQuery) -> Self {
-        let (service, dns_ttl) = (query.service.clone(), query.dns_ttl.clone());
+        let service = query.service.clone();
+        let dns_ttl = query.dns_ttl.clone();
         Self { service, dns_ttl, passing: false, connect: false, limit: 0, stale: true }
     }
 }

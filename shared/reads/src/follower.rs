@@ -111,7 +111,9 @@ impl Follower {
     }
 
     fn query(&self) -> Fetch {
-        let (first, index, wait) = (self.first.clone(), self.index, self.pace.wait);
+        let first = self.first.clone();
+        let index = self.index;
+        let wait = self.pace.wait;
         if index == 0 {
             return first;
         }
@@ -121,11 +123,13 @@ impl Follower {
     }
 
     async fn send(&self) -> Result<Followed, FollowError> {
-        let (mut fetched, max_bytes) = (self.backend.fetch(self.query()).await?, self.pace.max_bytes);
+        let mut fetched = self.backend.fetch(self.query()).await?;
+        let max_bytes = self.pace.max_bytes;
         if fetched.body.len() as u64 + fetched.rest_bytes > max_bytes as u64 {
             return Err(FollowError::TooLarge(max_bytes));
         }
-        let (status, headers) = (fetched.status, std::mem::take(&mut fetched.headers));
+        let status = fetched.status;
+        let headers = std::mem::take(&mut fetched.headers);
         let body = timeout(self.pace.wait, fetched.whole(max_bytes)).await;
         let body = body.map_err(|_| BackendError::Failed("no response in time".into()))??;
         if !matches!(status, 200 | 404) {

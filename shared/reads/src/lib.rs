@@ -119,7 +119,8 @@ impl Reads {
         tasks: &Tasks,
     ) -> Arc<Self> {
         let cached_services = remote_services::start(&settings, &backend, &authority, tasks);
-        let (subscribed_services, tasks) = (SubscribedServices::default(), tasks.clone());
+        let subscribed_services = SubscribedServices::default();
+        let tasks = tasks.clone();
         Arc::new(Self {
             settings,
             reader,

@@ -52,7 +52,8 @@ pub struct RemoteService {
 impl RemoteService {
     /// A stale read of all its instances. `parameters` are appended to the query string.
     pub(crate) fn fetch(&self, parameters: &str, token: Credential) -> Fetch {
-        let (service, datacenter) = (encode(&self.service), encode(&self.datacenter));
+        let service = encode(&self.service);
+        let datacenter = encode(&self.datacenter);
         Fetch {
             method: "GET".into(),
             path_and_query: format!("/v1/health/service/{service}?stale&dc={datacenter}{parameters}"),
@@ -136,7 +137,8 @@ pub(crate) fn start(
     tasks: &Tasks,
 ) -> Vec<CachedService> {
     let start = |name: &RemoteService| {
-        let ((sender, content), recheck) = (watch::channel(Content::default()), Arc::new(Notify::new()));
+        let (sender, content) = watch::channel(Content::default());
+        let recheck = Arc::new(Notify::new());
         let updater = Updater {
             name: name.clone(),
             content: sender,
@@ -192,7 +194,8 @@ impl CachedService {
         let local = self.authority.identify(token).await.ok()?;
         let content = self.content.borrow();
         let rights = self.rights(&content, token, &local.rights)?;
-        let (index, mut contact) = (Index(content.index.max(1)), content.contact());
+        let index = Index(content.index.max(1));
+        let mut contact = content.contact();
         contact.known_leader &= !is_lost;
         let rows = content.rows.clone().filter(|_| !contact.is_lost_for(self.max_stale))?;
         Some(CachedInstances { rows, rights, index, contact })
@@ -243,7 +246,9 @@ impl Updater {
     async fn run(self) {
         let RemoteService { datacenter, service } = &self.name;
         let mut follower = self.follower(self.authority.own().default.clone());
-        let (mut outdated, mut is_rechecking, mut is_complete) = (None, false, true);
+        let mut outdated = None;
+        let mut is_rechecking = false;
+        let mut is_complete = true;
         loop {
             let read = tokio::select! {
                 read = self.read_best(&mut follower) => read,

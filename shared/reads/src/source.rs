@@ -47,8 +47,10 @@ mod tests {
 
     #[test]
     fn a_partial_view_copies_only_single_rows_that_the_caller_may_read() {
-        let (whole, partial) = (State::default(), State::default().restricted_to([]));
-        let (web, nobody) = (Topic::Service(Key::new("web")), Authority::open(view::new().1).nobody());
+        let whole = State::default();
+        let partial = State::default().restricted_to([]);
+        let web = Topic::Service(Key::new("web"));
+        let nobody = Authority::open(view::new().1).nobody();
         for (state, topics, rights, expected) in [
             (&whole, vec![Topic::Nodes, web.clone()], Some(&*nobody.rights), Source::View),
             (&partial, vec![Topic::Queries], None, Source::View),

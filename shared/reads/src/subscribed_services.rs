@@ -49,7 +49,8 @@ impl Reads {
         let (sender, receiver) = watch::channel(SubscribedInstances::default());
         services.insert(key.clone(), sender.clone());
         let follower = Follower::new(self.backend.clone(), name.fetch("", token.clone()), PACE);
-        let (stopping, services) = (self.tasks.stopping(), self.subscribed_services.clone());
+        let stopping = self.tasks.stopping();
+        let services = self.subscribed_services.clone();
         self.tasks.spawn_short(async move {
             let unused = async {
                 loop {

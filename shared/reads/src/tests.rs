@@ -72,7 +72,8 @@ async fn a_follower_starts_again_after_older_data_or_an_error_and_pauses_longer_
 async fn concurrent_lookups_share_a_request_only_with_the_same_token() {
     let lookup = Lookup { datacenter: "dc1".into(), subject: LookupSubject::Service("web".into()) };
     for (tokens, requests) in [(["a", "a"], 1), (["a", "b"], 2)] {
-        let (backend, [one, other]) = (backend(vec![(200, 1); 2]), tokens.map(Credential::new));
+        let backend = backend(vec![(200, 1); 2]);
+        let [one, other] = tokens.map(Credential::new);
         let reads = sidecar(&backend);
         let found = tokio::join!(reads.look_up(&lookup, &one), reads.look_up(&lookup, &other));
         assert!(matches!(found, (Ok(Some(_)), Ok(Some(_)))));
