@@ -39,7 +39,9 @@ impl ServerContact {
     #[must_use]
     pub fn new(silence_limit: Duration) -> Self {
         let leader_at = Instant::now();
-        let (at, earlier, peers) = (None, Duration::ZERO, Vec::new());
+        let at = None;
+        let earlier = Duration::ZERO;
+        let peers = Vec::new();
         let heard = HeartbeatState {
             leader_at,
             earlier,
@@ -92,7 +94,8 @@ impl ServerContact {
     /// Records the end of the stream. No leader is known until another one is open.
     pub fn lose(&self) {
         let mut heard = self.heard();
-        (heard.at, heard.server) = (None, None);
+        heard.at = None;
+        heard.server = None;
     }
 
     /// Whether a leader is known, and the age of the view.
@@ -141,7 +144,8 @@ mod tests {
 
     fn heartbeat(leader: &str, leader_contact_ms: u64) -> Heartbeat {
         let servers = vec!["a".into(), "b".into()];
-        let (leader, known_leader) = (leader.into(), !leader.is_empty());
+        let known_leader = !leader.is_empty();
+        let leader = leader.into();
         Heartbeat {
             access: None,
             index: 1,
@@ -184,7 +188,8 @@ mod tests {
 
     #[test]
     fn server_is_followed_while_it_reports_a_leader() {
-        let (contact, server) = (ServerContact::new(Duration::from_secs(60)), "127.0.0.1:8300".parse().unwrap());
+        let contact = ServerContact::new(Duration::from_secs(60));
+        let server = "127.0.0.1:8300".parse().unwrap();
         contact.follow(server);
         assert_eq!(contact.followed(), None);
         for (leader, followed) in [("a", Some(server)), ("", None), ("a", Some(server))] {

@@ -208,14 +208,17 @@ struct Candidate {
 fn select_evictions(mut candidates: Vec<Candidate>, limits: CopyLimits, now: Time) -> Vec<Topic> {
     candidates.sort_unstable_by(|a, b| b.cmp(a));
     let max_topics = if candidates.len() < limits.topics { limits.topics } else { limits.topics * 3 / 4 };
-    let (mut topics, mut instances, mut evicted) = (0, 0, Vec::new());
+    let mut topics = 0;
+    let mut instances = 0;
+    let mut evicted = Vec::new();
     for candidate in candidates {
         let age = Duration::from_millis(now.0.saturating_sub(candidate.last_use.0));
         let is_recent = age <= if candidate.exists { UNUSED_LIMIT } else { MISSING_LIMIT };
         if candidate.is_pinned {
             topics += 1;
         } else if is_recent && topics < max_topics && instances + candidate.instances <= limits.instances {
-            (topics, instances) = (topics + 1, instances + candidate.instances);
+            topics += 1;
+            instances += candidate.instances;
         } else {
             evicted.push(candidate.topic);
         }

@@ -70,7 +70,8 @@ pub fn load_cluster(directory: &Path, cluster: &OwnCluster) {
 
 /// Writes each change of the cluster to the data directory.
 pub fn store_cluster(directory: PathBuf, cluster: OwnCluster, tasks: &Tasks) {
-    let (stopping, mut changes) = (tasks.stopping(), cluster.changes());
+    let stopping = tasks.stopping();
+    let mut changes = cluster.changes();
     let save = move |id: ClusterId| {
         let file = directory.join(CLUSTER_FILE);
         if ClusterId::load(&file).ok().flatten() != Some(id)
@@ -112,7 +113,8 @@ mod tests {
 
     #[test]
     fn a_data_directory_keeps_its_id_whatever_the_name() {
-        let (one, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let one = tempfile::tempdir().unwrap();
+        let other = tempfile::tempdir().unwrap();
         let id = |name: &str, directory: &Path| node_id(name, "dc1", Some(&directory.join("data"))).unwrap();
         let first = id("a", one.path());
         assert_eq!(id("b", one.path()), first, "renamed");

@@ -140,7 +140,8 @@ impl Sidecar {
         tasks: &Tasks,
     ) -> Arc<dyn Backend> {
         let mut contact = ServerContact::new(settings.silence_limit);
-        let (server_ids, last_uses) = (Arc::new(ServerIds::default()), LastUses::default());
+        let server_ids = Arc::new(ServerIds::default());
+        let last_uses = LastUses::default();
         let policy = CopyPolicy::new(&settings.node, &settings.copy, settings.copy_limits, last_uses.clone());
         let mut decoder = StreamDecoder::new(writer);
         if policy.needs_uses() {

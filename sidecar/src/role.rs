@@ -65,11 +65,14 @@ impl Role for SidecarRole {
         let usual = SidecarSettings::new(&config.node_name, &config.datacenter);
         let mut settings =
             SidecarSettings { data_dir, copy: config.catalog_copy.clone(), cluster: context.cluster.clone(), ..usual };
-        (settings.node_id, settings.timeouts) = (node_id, config.rpc_timeouts);
+        settings.node_id = node_id;
+        settings.timeouts = config.rpc_timeouts;
         settings.pool = Some(context.pool.clone());
         settings.last_known = state_saver::last_known(&settings, max_age).await;
-        let (node, datacenter) = (settings.node.clone(), settings.datacenter.clone());
-        let (tls, authority) = (context.tls.clone(), context.authority.clone());
+        let node = settings.node.clone();
+        let datacenter = settings.datacenter.clone();
+        let tls = context.tls.clone();
+        let authority = context.authority.clone();
         let origin = Origin { cluster: context.cluster.clone(), view: Some(context.reader.clone()) };
         let pool = context.pool.clone();
         let backoff = Arc::new(HandshakeBackoff::new(move || pool.alive_count()));

@@ -163,7 +163,8 @@ impl StateSaver {
         authority: Arc<Authority>,
         (contact, server_ids, last_uses): (Arc<ServerContact>, Arc<ServerIds>, LastUses),
     ) -> Self {
-        let (node, datacenter) = (settings.node.to_string(), settings.datacenter.clone());
+        let node = settings.node.to_string();
+        let datacenter = settings.datacenter.clone();
         let header = Header { node, datacenter, release: RELEASE.into(), ..Header::default() };
         // A state loaded at startup is already on disk.
         let state = reader.base();
@@ -176,7 +177,8 @@ impl StateSaver {
     /// # Errors
     /// None: errors are logged and the write is retried.
     pub async fn run(mut self, stopping: CancellationToken) -> Result<(), std::convert::Infallible> {
-        let (mut look_at, mut rest_until) = (Instant::now() + FIRST_LOOK, Instant::now());
+        let mut look_at = Instant::now() + FIRST_LOOK;
+        let mut rest_until = Instant::now();
         loop {
             let invalid = async {
                 sleep_until(rest_until).await;
@@ -189,7 +191,8 @@ impl StateSaver {
             }
             let began = Instant::now();
             let pause = if self.keep(REFRESH).await { SPACING } else { FIRST_LOOK };
-            (look_at, rest_until) = (Instant::now() + pause, Instant::now() + began.elapsed() * INVALIDATION_SHARE);
+            look_at = Instant::now() + pause;
+            rest_until = Instant::now() + began.elapsed() * INVALIDATION_SHARE;
         }
         self.keep(SPACING).await;
         Ok(())
@@ -215,7 +218,8 @@ impl StateSaver {
 
     /// Writes the state if it has changed or was last written `refresh` ago. Returns whether it was due.
     async fn keep(&mut self, refresh: Duration) -> bool {
-        let (state, contact) = (self.reader.base(), self.contact.contact());
+        let state = self.reader.base();
+        let contact = self.contact.contact();
         let now = Written::new(&state, &self.authority);
         let due = self.written.as_ref().is_none_or(|written| {
             (&written.marks, written.replacements, &written.settings) != (&now.marks, now.replacements, &now.settings)

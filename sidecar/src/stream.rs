@@ -240,7 +240,9 @@ impl Follow {
 
     /// Follows one server until its stream ends.
     async fn follow(&mut self, server: SocketAddr) -> Ended {
-        let (router, contact, address) = (self.router.clone(), self.contact.clone(), server.to_string());
+        let router = self.router.clone();
+        let contact = self.contact.clone();
+        let address = server.to_string();
         let silence = self.settings.behind_limit / 2;
         let shortest_stay = self.patience.delay(silence);
         let better_servers = async {
@@ -376,15 +378,16 @@ impl Follow {
             self.decoder.replacement = self.replacement(&heartbeat).or(reload);
         }
         let has_diverged = matches!(self.decoder.replacement, Some(Replacement::Diverged | Replacement::NewCluster));
-        let (own, cluster) =
-            (self.settings.cluster.get(), decode_cluster(&heartbeat.cluster).map_err(Ended::undecodable)?);
+        let own = self.settings.cluster.get();
+        let cluster = decode_cluster(&heartbeat.cluster).map_err(Ended::undecodable)?;
         // A new cluster has its ID a moment after its leader. Until then its servers refuse nobody.
         let may_be_ours = cluster.is_none() && !(has_diverged && heartbeat.resumption() != Resumption::Unspecified);
         if own.is_some() && own != cluster && !may_be_ours {
             return Err(Ended::OtherCluster);
         }
         if !has_diverged {
-            (self.has_deferred, self.own_history_heard) = (false, Instant::now());
+            self.has_deferred = false;
+            self.own_history_heard = Instant::now();
         } else if !self.may_change_history(&heartbeat) {
             return Err(Ended::OtherHistory);
         }
@@ -394,7 +397,8 @@ impl Follow {
         self.remember_servers(server);
         cluster.into_iter().filter(|_| own.is_none()).for_each(|cluster| self.settings.cluster.set(cluster));
         self.show_cluster(cluster, heartbeat.cluster_level());
-        let (theirs, ours) = (Index(heartbeat.index), self.decoder.index());
+        let theirs = Index(heartbeat.index);
+        let ours = self.decoder.index();
         // Servers that do not say how many there are only send everything.
         let wants_everything = self.decoder.writer.is_whole_required()
             || heartbeat.instances.is_none_or(|instances| self.policy.wants_everything(instances));

@@ -97,7 +97,8 @@ impl StreamDecoder {
 
     /// Prepares for a new stream. Drops an incomplete state from the previous one.
     pub fn begin(&mut self) {
-        (self.loading, self.replacement) = (None, None);
+        self.loading = None;
+        self.replacement = None;
     }
 
     /// Applies a message.
@@ -143,7 +144,8 @@ impl StreamDecoder {
 
     /// Replaces the view by a state that shares nothing with it.
     pub fn replace(&mut self, state: State) {
-        let (former, new) = (self.writer.state().position(), state.position());
+        let former = self.writer.state().position();
+        let new = state.position();
         self.may_lack_fields = false;
         match self.replacement.take() {
             None => return self.writer.replace(state),
@@ -161,7 +163,8 @@ impl StreamDecoder {
             return Err(AbsorbError::OutOfPlace("changes"));
         }
         let had = self.index();
-        let (mut state, mut touched) = (State::clone(&self.writer.state()), ChangedTopics::new());
+        let mut state = State::clone(&self.writer.state());
+        let mut touched = ChangedTopics::new();
         for encoded in &changes.changes {
             let change = decode_change(encoded)?;
             let index = change.position.index;

@@ -127,7 +127,8 @@ proptest! {
     #[test]
     fn a_sidecar_that_has_caught_up_has_the_servers_state(steps in prop::collection::vec(step(), 0..60)) {
         let (writer, reader) = view::new();
-        let (mut server, mut absorber) = (Server::default(), StreamDecoder::new(writer));
+        let mut server = Server::default();
+        let mut absorber = StreamDecoder::new(writer);
         for step in steps {
             match step {
                 Step::Write(command) => server.write(&command),
@@ -143,7 +144,8 @@ proptest! {
         deliver(&mut server, &mut absorber, usize::MAX);
         let view = reader.load_full();
         prop_assert_eq!(view.index(), server.state.index());
-        let (had, sent): (Vec<Record>, Vec<Record>) = (view.records().collect(), server.state.records().collect());
+        let had: Vec<Record> = view.records().collect();
+        let sent: Vec<Record> = server.state.records().collect();
         prop_assert_eq!(had, sent);
     }
 }

@@ -51,7 +51,8 @@ impl Follow {
         };
         info!(%server, "following server, with copies of used services only");
         let mut silent_at = Instant::now() + self.patience.limit(self.settings.silence_limit);
-        let (mut swept_at, mut followed) = (Instant::now(), FollowedServer::new(server));
+        let mut swept_at = Instant::now();
+        let mut followed = FollowedServer::new(server);
         loop {
             tokio::select! {
                 event = timeout_at(silent_at, stream.message()) => {
@@ -86,7 +87,9 @@ impl Follow {
 
     /// Everything that this node copies.
     fn first_topics(&self) -> BTreeSet<Topic> {
-        let (state, reader, now) = (self.decoder.writer.state(), self.decoder.writer.reader(), Time::now());
+        let state = self.decoder.writer.state();
+        let reader = self.decoder.writer.reader();
+        let now = Time::now();
         self.record_uses();
         // If the view was whole until now, clients may already wait for changes.
         reader.copies_waited_for().iter().for_each(|topic| _ = self.policy.add(topic, now));
@@ -122,7 +125,8 @@ impl Follow {
 
     /// Requests what readers wait for. Drops other copies if there is no room.
     fn add_demand(&mut self, demand: &Demand, subscriptions: &mut SubscriptionState) {
-        let (now, mut can_make_room) = (Time::now(), true);
+        let now = Time::now();
+        let mut can_make_room = true;
         for topic in &demand.topics {
             let mut has_room = self.policy.add(topic, now);
             if !has_room && can_make_room {
@@ -150,7 +154,8 @@ impl Follow {
 
     /// Drops the copies that nobody uses.
     fn forget_unused(&mut self, subscriptions: &mut SubscriptionState) {
-        let (base, reader) = (self.decoder.writer.state(), self.decoder.writer.reader());
+        let base = self.decoder.writer.state();
+        let reader = self.decoder.writer.reader();
         let forgotten = self.policy.forget_unused(&base, Time::now(), |topic| reader.is_waited_for(topic));
         subscriptions.unsubscribe(&forgotten);
         // A view that is not partial yet keeps everything until the first parts arrive.

@@ -202,7 +202,8 @@ fn settings_file(settings: NodeSettings) -> Value {
 
 /// The same for an invited node, which later starts without any configuration.
 fn invited_file(settings: NodeSettings, node: &str, domain: &str) -> Value {
-    let (dns_token, consul_version) = (settings.dns_token.clone(), settings.consul_version.clone());
+    let dns_token = settings.dns_token.clone();
+    let consul_version = settings.consul_version.clone();
     let mut file = settings_file(settings);
     file["acl"]["tokens"]["dns"] = dns_token.into();
     file["consul_version"] = consul_version.into();

@@ -151,7 +151,9 @@ mod tests {
         let bytes = |byte| Encoded(vec![byte; 3]);
         let settings = Some(serde_json::json!({"encrypt": "x"}));
         let server_authorities = vec![bytes(4), bytes(5)];
-        let (key, certificate, authority) = (bytes(1), bytes(2), bytes(3));
+        let key = bytes(1);
+        let certificate = bytes(2);
+        let authority = bytes(3);
         Enrolled {
             node: "a".into(),
             address: Some([127, 0, 0, 3].into()),
@@ -188,7 +190,8 @@ mod tests {
 
     #[test]
     fn an_expired_certificate_is_not_shown() {
-        let (valid, expired) = (enrolled().certificates(19), enrolled().certificates(20));
+        let valid = enrolled().certificates(19);
+        let expired = enrolled().certificates(20);
         assert_eq!(valid.own.unwrap().chain.len(), 2);
         assert!(expired.own.is_none() && expired.server_authorities.len() == 2);
     }
