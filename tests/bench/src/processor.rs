@@ -57,9 +57,11 @@ impl Processes {
 
     /// Measures the processes during `work`, which returns the number of operations.
     pub fn during(&self, work: impl FnOnce() -> f64) -> Work {
-        let (before, start) = (self.used(), Instant::now());
+        let before = self.used();
+        let start = Instant::now();
         let done = work();
-        let (elapsed, after) = (start.elapsed(), self.used());
+        let elapsed = start.elapsed();
+        let after = self.used();
         let spent = self.named.iter().zip(after.iter().zip(&before));
         let spent = spent.map(|((name, _), (after, before))| (name.clone(), after.saturating_sub(*before))).collect();
         Work { done, elapsed, spent }

@@ -107,7 +107,8 @@ impl Callers {
     /// As [`Callers::answered`], and if this takes too long.
     #[must_use]
     pub fn all_answered(&mut self) -> Vec<Instant> {
-        let (start, mut times) = (Instant::now(), Vec::with_capacity(self.count()));
+        let start = Instant::now();
+        let mut times = Vec::with_capacity(self.count());
         while times.len() < self.count() {
             assert!(start.elapsed() < ANSWER_LIMIT, "{} of {} callers have an answer", times.len(), self.count());
             self.answered(Duration::from_millis(100), |_| times.push(Instant::now()));

@@ -29,7 +29,8 @@ impl Question<'_> {
     /// The message (RFC 1035 section 4.1, RFC 6891 section 6.1.2), with the length prefix of DNS over TCP. dnsperf's
     /// own EDNS queries offer 4096 bytes, which hardly any resolver does.
     fn encode(self) -> Vec<u8> {
-        let (additional, kind) = (u8::from(self.has_edns), if self.kind == "SRV" { 33 } else { 1 });
+        let additional = u8::from(self.has_edns);
+        let kind = if self.kind == "SRV" { 33 } else { 1 };
         // dnsperf sets the ID. Recursion is requested, as by resolver clients.
         let mut message = vec![0, 0, 1, 0, 0, 1, 0, 0, 0, 0, 0, additional];
         for label in self.name.split('.') {
@@ -89,7 +90,8 @@ pub fn answers_by(protocol: &str, port: u16, question: Question<'_>, seconds: u6
         dnsperf.arg(option).arg(value);
     }
     let text = output(&mut dnsperf);
-    let (sent, completed) = (count(&text, "Queries sent:"), count(&text, "Queries completed:"));
+    let sent = count(&text, "Queries sent:");
+    let completed = count(&text, "Queries completed:");
     let good = text.lines().any(|line| line.trim().starts_with("Response codes:") && line.contains("NOERROR"));
     assert!(good && completed >= sent * (1.0 - MAX_LOST_SHARE), "{question:?}: not answered: {text}");
     completed

@@ -38,7 +38,8 @@ impl Reports {
     /// Starts the hosts `host-0`, ... at the server with this RPC port. They look up some of the services `service-0`, ...
     #[must_use]
     pub fn start(port: u16, hosts: usize, connections: usize, services: usize) -> Self {
-        let (runtime, counts) = (runtime(), Arc::<Counts>::default());
+        let runtime = runtime();
+        let counts = Arc::<Counts>::default();
         let address = format!("http://127.0.0.1:{port}");
         let connect = |_| Channel::from_shared(address.clone()).expect("a valid address").connect_lazy();
         let channels: Vec<_> = runtime.block_on(async { (0..connections).map(connect).collect() });
@@ -46,8 +47,8 @@ impl Reports {
             let lookup =
                 |number| json!([[format!("service-{}", (host * 7 + number) % services), "dns", null], 1.25, 0, 0]);
             let cost = |number| json!([[null, format!("app-{number}/config/")], {"Reads": 0.5, "Writes": 0.1, "Bytes": 300.0}]);
-            let (lookups, costs): (Value, Value) =
-                ((0..LOOKUPS).map(lookup).collect(), (0..PREFIXES).map(cost).collect());
+            let lookups: Value = (0..LOOKUPS).map(lookup).collect();
+            let costs: Value = (0..PREFIXES).map(cost).collect();
             let report = json!({"Node": format!("host-{host}"), "Age": 3600, "Lookups": lookups, "Costs": costs});
             let delay = START.mul_f64(host as f64 / hosts as f64);
             runtime.spawn(report_always(
@@ -74,9 +75,11 @@ impl Reports {
 }
 
 async fn report_always(channel: Channel, report: String, delay: Duration, counts: Arc<Counts>) {
-    let (method, path_and_query) = ("POST".into(), "/v1/lictor/usage/report".into());
+    let method = "POST".into();
+    let path_and_query = "/v1/lictor/usage/report".into();
     let request = FetchRequest { method, path_and_query, body: report.into(), ..FetchRequest::default() };
-    let (mut client, mut is_counted) = (RegistryClient::new(channel), false);
+    let mut client = RegistryClient::new(channel);
+    let mut is_counted = false;
     sleep(delay).await;
     while let Some(interval) = send(&mut client, request.clone()).await {
         counts.accepted.fetch_add(1, Relaxed);

@@ -88,7 +88,8 @@ impl Streams {
     }
 
     fn start<F: Future<Output = ()> + Send + 'static>(count: usize, follow: impl Fn(usize, Arc<Seen>) -> F) -> Self {
-        let (runtime, seen) = (runtime(), Arc::new(Seen::default()));
+        let runtime = runtime();
+        let seen = Arc::new(Seen::default());
         for number in 0..count {
             runtime.spawn(follow(number, seen.clone()));
         }
@@ -167,7 +168,8 @@ async fn open_subscriptions(port: u16, number: usize, services: Vec<String>) -> 
     let subscribe = topics.map(|topic| Subscription { topic: Some(topic), index: 0 }).collect();
     let first =
         SubscribeRequest { begin: Some(begin), subscribe, incremental_nodes: true, ..SubscribeRequest::default() };
-    let (client, server) = (Client::new(), format!("127.0.0.1:{port}"));
+    let client = Client::new();
+    let server = format!("127.0.0.1:{port}");
     loop {
         // The host never ends its requests.
         let requests = stream::iter([first.clone()]).chain(stream::pending());
@@ -235,7 +237,8 @@ async fn discover(port: u16, number: usize, services: usize, seen: Arc<Seen>) {
 
 /// Reads the stream of a host that copies everything, until the runtime stops.
 async fn follow(port: u16, request: WatchRequest, seen: Arc<Seen>) {
-    let (client, server) = (Client::new(), format!("127.0.0.1:{port}"));
+    let client = Client::new();
+    let server = format!("127.0.0.1:{port}");
     let mut stream = loop {
         if let Ok(stream) = client.watch(&server, request.clone()).await {
             break stream;

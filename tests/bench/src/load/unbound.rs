@@ -46,7 +46,8 @@ fn configuration(port: u16, services: &[(String, usize)]) -> String {
     );
     for (service, instances) in services {
         for host in 0..*instances {
-            let (address, port) = (registry::address(host), registry::PORT);
+            let address = registry::address(host);
+            let port = registry::PORT;
             // Writing to a `String` does not fail.
             let _ = writeln!(text, "  local-data: \"{service}.service.consul. 0 IN A {address}\"");
             let target = format!("host-{host}.node.dc1.consul.");

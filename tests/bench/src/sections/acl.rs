@@ -82,7 +82,8 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
         let (with, without, note) = in_turn(effort.choose(1, 9), |is_closed| {
             let (pair, header) = if is_closed { (&closed, header.as_str()) } else { (&open, "") };
             let requests = Requests { path, header, script, callers: CALLERS };
-            let (directory, port) = (pair.sidecar.directory(), pair.sidecar.ports.http);
+            let directory = pair.sidecar.directory();
+            let port = pair.sidecar.ports.http;
             throughput(ONCE, &pair.processes(), port, requests, RUN_SECONDS, directory)
         });
         give(compared(what, &with, &without, note));

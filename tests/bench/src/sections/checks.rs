@@ -71,7 +71,8 @@ fn listener() -> (TcpListener, String) {
 
 /// Starts a server that responds to `GET /NUMBER` with 200. Returns its address.
 fn http_target(runs: &Runs) -> String {
-    let ((listener, address), runs) = (listener(), runs.clone());
+    let (listener, address) = listener();
+    let runs = runs.clone();
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let mut request = [0; 1024];
@@ -90,7 +91,8 @@ fn http_target(runs: &Runs) -> String {
 
 /// Starts a server that accepts the connections of one check. Returns its address.
 fn tcp_target(number: usize, runs: &Runs) -> String {
-    let ((listener, address), runs) = (listener(), runs.clone());
+    let (listener, address) = listener();
+    let runs = runs.clone();
     thread::spawn(move || listener.incoming().flatten().for_each(|_| ran(&runs, number)));
     address
 }

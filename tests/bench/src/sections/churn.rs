@@ -25,7 +25,8 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let cluster = Cluster::start_with(3, 2, |agent| agent.argument(LIMITS));
     let services: Vec<(String, usize)> = (0..SERVICES).map(|number| (format!("service-{number}"), 1)).collect();
     registry::fill(&cluster, &services);
-    let (processes, sidecar) = (Processes::of(&cluster), asked(&cluster));
+    let processes = Processes::of(&cluster);
+    let sidecar = asked(&cluster);
     let paths = (0..WATCHERS).map(|number| {
         let service = number * SERVICES / WATCHERS;
         format!("/v1/health/service/service-{service}?passing&stale")
@@ -49,7 +50,8 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
 
 /// Changes services for some seconds while the clients watch. Returns the number of changes.
 fn watched(cluster: &Cluster, callers: &mut Callers, seconds: u32, answers: &mut u32) -> f64 {
-    let (is_done, start) = (AtomicBool::new(false), Instant::now());
+    let is_done = AtomicBool::new(false);
+    let start = Instant::now();
     let count = (CHANGES_PER_SECOND * seconds) as usize;
     thread::scope(|scope| {
         let writers: Vec<_> = (0..WRITERS)
@@ -59,7 +61,8 @@ fn watched(cluster: &Cluster, callers: &mut Callers, seconds: u32, answers: &mut
                     for number in (writer..count).step_by(WRITERS) {
                         let due = Duration::from_secs(1) * number as u32 / CHANGES_PER_SECOND;
                         thread::sleep(due.saturating_sub(start.elapsed()));
-                        let (service, port) = (format!("service-{}", number % SERVICES), registry::PORT + 1 + number);
+                        let service = format!("service-{}", number % SERVICES);
+                        let port = registry::PORT + 1 + number;
                         registry::register(client, &registry::instance(&service, 0, port));
                     }
                 })

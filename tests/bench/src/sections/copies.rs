@@ -48,7 +48,8 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let hosts = effort.choose(HOSTS / 50, HOSTS);
     let cluster =
         Cluster::start_with(1, 2, |agent| agent.argument(LIMITS).argument(streams::LIMITS).argument(USED_MODE));
-    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[1]);
+    let server = &cluster.servers[0];
+    let sidecar = &cluster.sidecars[1];
     fill(server.address(server.ports.http), hosts);
     let last = format!("service-{}", SERVICES - 1);
     registry::wait_for(sidecar, &last, hosts * INSTANCES_OF_HOST / SERVICES);
@@ -72,7 +73,8 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
 
 /// Questions about the whole registry, which a server answers for the sidecar.
 fn searches(server: &Agent, sidecar: &Agent, give: &mut dyn FnMut(Figure)) {
-    let (dns, http) = (sidecar.dns(), sidecar.http());
+    let dns = sidecar.dns();
+    let http = sidecar.http();
     let reverse = |number| {
         let name = format!("{number}.2.0.192.in-addr.arpa");
         milliseconds(|| dns.ask(Transport::Udp, &name, RecordType::PTR).unwrap_or_else(|error| panic!("{error}")))
@@ -103,7 +105,8 @@ fn download(server: &Agent, give: &mut dyn FnMut(Figure)) {
 /// Writes to a server during `work`. Returns the result of `work`, and the longest write in milliseconds.
 fn longest_write<T: Send>(server: &Agent, work: impl FnOnce() -> T + Send) -> (T, f64) {
     thread::scope(|scope| {
-        let (working, mut longest_ms) = (scope.spawn(work), 0.0_f64);
+        let working = scope.spawn(work);
+        let mut longest_ms = 0.0_f64;
         while !working.is_finished() {
             let write = || server.http().put("/v1/kv/bench", &json!(1)).unwrap_or_else(|error| panic!("{error}"));
             longest_ms = longest_ms.max(milliseconds(write));
@@ -115,7 +118,8 @@ fn longest_write<T: Send>(server: &Agent, work: impl FnOnce() -> T + Send) -> (T
 
 /// All sidecars of a server request their copies at the same time, while a client writes.
 fn start_together(server: &Agent, give: &mut dyn FnMut(Figure)) {
-    let (port, start) = (server.ports.server, Instant::now());
+    let port = server.ports.server;
+    let start = Instant::now();
     let (_streams, longest_ms) = longest_write(server, || Streams::subscribe(port, STREAMS, used_services));
     let figure = Figure::new("longest write while 1,000 sidecars get their copies", longest_ms, "ms");
     give(figure.at_most(500.0).noted(format!("all have them after {:.0} s", start.elapsed().as_secs_f64())));
@@ -125,7 +129,8 @@ fn start_together(server: &Agent, give: &mut dyn FnMut(Figure)) {
 
 /// The cost of changes for a server whose sidecars copy what they use, by turns with sidecars that copy everything.
 fn fan_out(effort: Effort, server: &Agent, hosts: usize, give: &mut dyn FnMut(Figure)) {
-    let (processes, port) = (Processes::one(&server.name, server.pid()), server.ports.server);
+    let processes = Processes::one(&server.name, server.pid());
+    let port = server.ports.server;
     let changes = CHANGES_PER_SECOND * effort.choose(2, 10);
     let mut random = SmallRng::seed_from_u64(0);
     let (used, all, note) = in_turn(effort.runs(), |is_partial| {
@@ -158,7 +163,8 @@ fn used_services(host: usize) -> Vec<String> {
 
 /// Changes the ports of random instances at an even pace. Like a sidecar, it keeps its connection.
 fn change(server: SocketAddr, hosts: usize, changes: usize, random: &mut SmallRng) {
-    let (start, mut connection) = (Instant::now(), Connection::new(server));
+    let start = Instant::now();
+    let mut connection = Connection::new(server);
     for number in 1..=changes {
         let due = Duration::from_secs(1) * number as u32 / CHANGES_PER_SECOND as u32;
         thread::sleep(due.saturating_sub(start.elapsed()));
@@ -207,9 +213,11 @@ fn operations(host: usize) -> Value {
     let mut operations =
         vec![json!({"Node": {"Verb": "set", "Node": {"Node": node, "Address": registry::address(host)}}})];
     for number in 0..INSTANCES_OF_HOST {
-        let (service, row) = (service_name(host, number), service_row(host, number, registry::PORT));
+        let service = service_name(host, number);
+        let row = service_row(host, number, registry::PORT);
         operations.push(json!({"Service": {"Verb": "set", "Node": node, "Service": row}}));
-        let (id, name) = (format!("service:{service}"), "answers");
+        let id = format!("service:{service}");
+        let name = "answers";
         let check = json!({"Node": node, "CheckID": id, "Name": name, "Status": "passing", "ServiceID": service});
         operations.push(json!({"Check": {"Verb": "set", "Check": check}}));
     }

@@ -27,7 +27,8 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     registry::fill(&cluster, &services);
     let directory = files(&cluster);
     let unbound = Unbound::start(&directory, &services);
-    let (processes, unbound_process) = (Processes::of(&cluster), Processes::one("unbound", unbound.pid()));
+    let processes = Processes::of(&cluster);
+    let unbound_process = Processes::one("unbound", unbound.pid());
     let port = asked(&cluster).ports.dns;
     for kind in ["A", "SRV"] {
         for has_edns in effort.choose(&[true][..], &[true, false][..]).iter().copied() {

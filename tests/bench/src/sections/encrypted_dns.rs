@@ -58,7 +58,8 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
         let note = format!("{:.0}/s", work.per_second());
         (work, note)
     });
-    let (tls, tcp) = (tls.per_cpu_second(), tcp.per_cpu_second());
+    let tls = tls.per_cpu_second();
+    let tcp = tcp.per_cpu_second();
     let figure = Figure::new("DNS over TLS", tls, "/CPU-s").at_least(0.6 * tcp).noted(format!("{note}; beside TCP"));
     give(Figure { reference: Some(tcp), ..figure });
 

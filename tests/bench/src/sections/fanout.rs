@@ -21,7 +21,8 @@ const SIZES: [(usize, Option<f64>); 2] = [(1000, Some(50.0)), (10_000, None)];
 pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let cluster = Cluster::start_with(3, 2, |agent| agent.argument(LIMITS));
     registry::fill(&cluster, &[("web".into(), 1)]);
-    let (processes, port) = (Processes::of(&cluster), asked(&cluster).ports.http);
+    let processes = Processes::of(&cluster);
+    let port = asked(&cluster).ports.http;
     for (count, budget) in SIZES {
         let mut callers = Callers::connect(port, (0..count).map(|_| "/v1/health/service/web?passing&stale".into()));
         callers.ask_all();

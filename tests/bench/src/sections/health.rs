@@ -28,7 +28,9 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let services: Vec<(String, usize)> = sizes.iter().map(|size| (format!("web{size}"), *size)).collect();
     let cluster = cluster();
     registry::fill(&cluster, &services);
-    let (directory, processes, agent) = (files(&cluster), Processes::of(&cluster), asked(&cluster));
+    let directory = files(&cluster);
+    let processes = Processes::of(&cluster);
+    let agent = asked(&cluster);
     for (mode, parameter, header) in MODES {
         for (service, instances) in &services {
             let path = format!("/v1/health/service/{service}?passing{parameter}");

@@ -22,8 +22,10 @@ const MODES: [(&str, &str, Option<f64>); 3] =
 /// Runs the section.
 pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let cluster = cluster();
-    let (directory, processes) = (files(&cluster), Processes::of(&cluster));
-    let (server, sidecar) = (&cluster.servers[0], asked(&cluster));
+    let directory = files(&cluster);
+    let processes = Processes::of(&cluster);
+    let server = &cluster.servers[0];
+    let sidecar = asked(&cluster);
     let put = sidecar.http().send("PUT", "/v1/kv/bench", &[], &[b'v'; 100]);
     assert!(put.is_ok_and(|answer| answer.status == 200), "the key cannot be written");
     for agent in [server, sidecar] {

@@ -33,7 +33,8 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     thread::sleep(SETTLE);
 
     let leader = cluster.leader();
-    let (port, directory) = (cluster.servers[leader].ports.http, cluster.servers[leader].directory().to_owned());
+    let port = cluster.servers[leader].ports.http;
+    let directory = cluster.servers[leader].directory().to_owned();
     let processes = Processes::of(&cluster);
     let any_key = format!("math.randomseed(os.time())\n{}", ANY_KEY.replace("KEYS", &count.to_string()));
     let few_keys = format!("{}{}", writes::COUNT, writes::PUT);

@@ -213,7 +213,8 @@ fn throughput(
 /// the pair with the median ratio, and the remark about the first.
 fn in_turn(pairs: usize, mut measure: impl FnMut(bool) -> (Work, String)) -> (Work, Work, String) {
     let pairs = (0..pairs).map(|_| {
-        let ((first, note), (second, _)) = (measure(true), measure(false));
+        let (first, note) = measure(true);
+        let (second, _) = measure(false);
         (first, second, note)
     });
     let mut pairs: Vec<_> = pairs.collect();

@@ -19,7 +19,8 @@ const LIMIT: Duration = Duration::from_secs(10);
 /// Runs the section.
 pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let cluster = cluster();
-    let (server, sidecar) = (&cluster.servers[0], asked(&cluster));
+    let server = &cluster.servers[0];
+    let sidecar = asked(&cluster);
     let count = effort.choose(30_u16, 200);
     let (times, drains): (Vec<f64>, Vec<f64>) = (1..=count)
         .map(|number| {

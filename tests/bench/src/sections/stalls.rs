@@ -82,7 +82,8 @@ fn delete(cluster: &mut Cluster, leader: usize) -> f64 {
 /// The longest time between two successful writes, in seconds, from before `event` until writes succeed after it.
 fn longest_stall(sidecar: Client, event: impl FnOnce()) -> f64 {
     let sidecar = sidecar.with_time_out(CALLER_TIMEOUT);
-    let (stop, written) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let stop = AtomicBool::new(false);
+    let written = AtomicUsize::new(0);
     let wait_for_writes = || {
         let goal = written.load(Relaxed) + MARGIN_WRITES;
         wait::until("writes succeed", LIMIT, || wait::ensure(written.load(Relaxed) >= goal, || "too few".into()));

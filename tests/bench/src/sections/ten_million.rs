@@ -51,7 +51,8 @@ fn write_until<T>(server: &Agent, work: impl FnOnce() -> T) -> (Duration, T) {
     let is_done = AtomicBool::new(false);
     thread::scope(|scope| {
         let writing = scope.spawn(|| {
-            let (client, mut longest) = (server.http(), Duration::ZERO);
+            let client = server.http();
+            let mut longest = Duration::ZERO;
             while !is_done.load(Relaxed) {
                 let began = Instant::now();
                 let answer =

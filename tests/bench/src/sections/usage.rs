@@ -49,7 +49,8 @@ fn lookups(effort: Effort, give: &mut dyn FnMut(Figure)) {
     for (what, is_dns) in [("DNS, A, 1 inst.", true), ("health, stale, 1 inst.", false)] {
         let (with, without, _) = in_turn(effort.choose(1, 21), |counts| {
             let sidecar = &sidecars[usize::from(counts)];
-            let (processes, directory) = (Processes::one("sidecar", sidecar.pid()), sidecar.directory());
+            let processes = Processes::one("sidecar", sidecar.pid());
+            let directory = sidecar.directory();
             match is_dns {
                 true => (
                     processes.during(|| dnsperf::answers(sidecar.ports.dns, question, RUN_SECONDS, directory)),
@@ -77,8 +78,8 @@ fn reports() -> Figure {
     let share =
         getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX).saturating_sub(DESCRIPTOR_RESERVE) / DESCRIPTOR_SHARE;
     let connections = usize::try_from(share).unwrap_or(HOSTS).clamp(1, HOSTS);
-    let (processes, reports) =
-        (Processes::one("server", server.pid()), Reports::start(server.ports.server, HOSTS, connections, SERVICES));
+    let processes = Processes::one("server", server.pid());
+    let reports = Reports::start(server.ports.server, HOSTS, connections, SERVICES);
     wait::until("every host has reported", 3 * START, || {
         wait::ensure(reports.hosts() == HOSTS, || format!("{} have", reports.hosts()))
     });

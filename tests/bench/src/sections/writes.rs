@@ -56,7 +56,9 @@ const LOADS: [(&str, &str, usize, Option<f64>); 7] = [
 /// Runs the section.
 pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let cluster = Cluster::start_with(3, 2, |agent| agent.argument(LIMITS));
-    let (directory, processes, port) = (files(&cluster), Processes::of(&cluster), asked(&cluster).ports.http);
+    let directory = files(&cluster);
+    let processes = Processes::of(&cluster);
+    let port = asked(&cluster).ports.http;
     for (what, lines, callers, budget) in LOADS {
         let script = format!("{COUNT}{lines}");
         let requests = Requests { path: "/", header: "", script: &script, callers };
