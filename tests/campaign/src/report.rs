@@ -27,11 +27,14 @@ pub fn run_all(
     schedules: impl Iterator<Item = (String, Schedule)> + Send,
     shrink_time: Duration,
 ) -> Result<bool, String> {
-    let (start, runs, broken) = (Instant::now(), AtomicUsize::new(0), AtomicUsize::new(0));
+    let start = Instant::now();
+    let runs = AtomicUsize::new(0);
+    let broken = AtomicUsize::new(0);
     println!("running {} at a time; the logs are in {}", runner.jobs, runner.output.display());
     let (failures, failed) = std::sync::mpsc::channel();
     runner.in_parallel(schedules, |(name, schedule)| {
-        let (start, directory) = (Instant::now(), runner.output.join(&name));
+        let start = Instant::now();
+        let directory = runner.output.join(&name);
         let verdict = runner.run(&schedule, &directory);
         let skipped = verdict.as_ref().map_or(0, |verdict| verdict.skipped);
         let name =
@@ -50,7 +53,8 @@ pub fn run_all(
             }
         }
     });
-    let (failed, broken): (Vec<_>, _) = (failed.try_iter().collect(), broken.into_inner());
+    let failed: Vec<_> = failed.try_iter().collect();
+    let broken = broken.into_inner();
     println!("{} runs in {} s: {} failed, {broken} broken", runs.into_inner(), start.elapsed().as_secs(), failed.len());
     for (mut schedule, verdict, directory) in failed.iter().filter(|_| !shrink_time.is_zero()).cloned() {
         schedule.steps.truncate(verdict.steps);
@@ -73,14 +77,17 @@ pub fn run_all(
 fn replay_command(programs: &Programs, file: &Path) -> String {
     let own = env::current_exe().unwrap_or_else(|_| "campaign".into());
     let previous = programs.previous.as_ref().map(|program| format!(" --previous {}", program.display()));
-    let (own, file, tested) = (own.display(), file.display(), programs.tested.display());
+    let own = own.display();
+    let file = file.display();
+    let tested = programs.tested.display();
     format!("{own} replay {file} --program {tested}{}", previous.unwrap_or_default())
 }
 
 fn describe(verdict: &Verdict, directory: &Path) -> String {
     let mut text = String::new();
     for violation in &verdict.violations {
-        let (oracle, detail) = (violation.oracle, violation.detail.replace('\n', "\n    "));
+        let oracle = violation.oracle;
+        let detail = violation.detail.replace('\n', "\n    ");
         text += &format!("  {}: \"{}\"\n    {detail}\n", name(&oracle), oracle.sentence());
     }
     text + &format!(
@@ -94,7 +101,8 @@ fn describe(verdict: &Verdict, directory: &Path) -> String {
 fn smallest(runner: &Runner, schedule: Schedule, oracle: Oracle, directory: &Path, deadline: Instant) -> Schedule {
     let logs = directory.join("smallest");
     let first_failing = |batch: &[Schedule]| {
-        let (first, trial) = (AtomicUsize::new(usize::MAX), |at: usize| directory.join(format!("trial-{at}")));
+        let first = AtomicUsize::new(usize::MAX);
+        let trial = |at: usize| directory.join(format!("trial-{at}"));
         runner.in_parallel(batch.iter().enumerate(), |(at, schedule)| {
             let verdict = runner.run(schedule, &trial(at)).unwrap_or_default();
             if verdict.violations.iter().any(|violation| violation.oracle == oracle) {
@@ -106,7 +114,9 @@ fn smallest(runner: &Runner, schedule: Schedule, oracle: Oracle, directory: &Pat
         if let Some(at) = first {
             let _ = std::fs::remove_dir_all(&logs);
             let _ = std::fs::rename(trial(at), &logs);
-            let (steps, features, clients) = (batch[at].steps.len(), batch[at].features.len(), batch[at].clients.len());
+            let steps = batch[at].steps.len();
+            let features = batch[at].features.len();
+            let clients = batch[at].clients.len();
             println!("  still fails with {steps} steps, {features} features and {clients} clients: {}", logs.display());
         }
         (0..batch.len()).for_each(|at| drop(std::fs::remove_dir_all(trial(at))));

@@ -91,7 +91,8 @@ impl Run {
         violations.extend(resources::judge(installation, now() - self.start));
         log(format_args!("  judged {summary}"));
         installation.timeline().forget();
-        (installation.calm_since, self.verdict.summary) = (now(), summary);
+        installation.calm_since = now();
+        self.verdict.summary = summary;
         if !unconverged.is_empty() {
             return Err([unconverged, violations].concat());
         }

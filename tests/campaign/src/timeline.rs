@@ -170,7 +170,8 @@ impl Timeline {
         self.rollbacks.clear();
         self.healthy.clear();
         for member in &mut self.members {
-            (member.is_retired, member.is_established) = (member.address.is_none(), true);
+            member.is_retired = member.address.is_none();
+            member.is_established = true;
         }
         let is_retired = |agent: usize| self.members[agent].is_retired;
         self.troubles.retain(|(trouble, span)| span.to == Time::MAX && !trouble.agent().is_some_and(is_retired));

@@ -98,7 +98,8 @@ pub fn restore(installation: &mut Installation, datacenter: usize) -> Performed 
 }
 
 pub fn rebuild(installation: &mut Installation, datacenter: usize) -> Performed {
-    let (servers, saved) = (installation.servers(datacenter), installation.backups[&datacenter].1);
+    let servers = installation.servers(datacenter);
+    let saved = installation.backups[&datacenter].1;
     heal(installation, |at| servers.contains(&at))?;
     installation.images.remove(&datacenter);
     // A host that has missed a new CA could not learn it from the rebuilt servers (`hosts.md`).
@@ -160,7 +161,8 @@ pub fn delete_tree(installation: &mut Installation, datacenter: usize) -> Perfor
         installation.put(datacenter, "/v1/txn", &(0..keys).map(set).collect::<Value>())?;
     }
     let server = installation.operator(datacenter).with_time_out(LIMIT);
-    let (deleted, left) = (server.send("DELETE", "/v1/kv/tree/?recurse", &[], b"")?, server.get("/v1/kv/tree/?keys")?);
+    let deleted = server.send("DELETE", "/v1/kv/tree/?recurse", &[], b"")?;
+    let left = server.get("/v1/kv/tree/?keys")?;
     if deleted.status != 200 {
         return Err(Oracle::Availability.violated(format!("a large deletion: {} {}", deleted.status, deleted.text())));
     }

@@ -40,7 +40,8 @@ pub fn isolate(installation: &Installation, step: Step) -> Performed {
 }
 
 pub fn cut_from_servers(installation: &Installation, step: Step) -> Performed {
-    let (target, servers) = ([one_target(installation, step)], installation.servers(step.datacenter));
+    let target = [one_target(installation, step)];
+    let servers = installation.servers(step.datacenter);
     if step.action == Action::CutFromServers {
         return separate(installation, &target, &servers);
     }
@@ -87,7 +88,8 @@ pub fn cut_datacenter(installation: &Installation, step: Step) -> Performed {
 }
 
 pub fn lose_packets(installation: &Installation, step: Step) -> Performed {
-    let (target, start) = (one_target(installation, step), now());
+    let target = one_target(installation, step);
+    let start = now();
     installation.network.lose(installation.nodes[target].place, BURST, 2 * BURST, Instant::now() + step.pause);
     installation.timeline().record(Trouble::Lossy(target), start);
     Ok(Outcome::Done)

@@ -79,7 +79,8 @@ pub fn jump_clock(installation: &mut Installation, step: Step) -> Performed {
 
 pub fn set_clock(node: &Node, offset: &str) -> Result<(), String> {
     // The agent must never read an empty file.
-    let (next, file) = (node.directory.join("clock.next"), node.directory.join("clock"));
+    let next = node.directory.join("clock.next");
+    let file = node.directory.join("clock");
     node::write(&next, offset)?;
     std::fs::rename(&next, &file).map_err(|error| format!("{}: {error}", file.display()))
 }

@@ -72,7 +72,8 @@ pub fn rotate_gossip_key(installation: &mut Installation) -> Performed {
     } else {
         gather(installation)?;
     }
-    let (old, new) = (installation.gossip_key.clone(), BASE64_STANDARD.encode(rand::random::<[u8; 32]>()));
+    let old = installation.gossip_key.clone();
+    let new = BASE64_STANDARD.encode(rand::random::<[u8; 32]>());
     let server = installation.operator(0);
     // A member may return between two steps.
     installation.retry(|_| {

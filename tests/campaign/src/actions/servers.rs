@@ -140,7 +140,8 @@ pub fn stranger(installation: &mut Installation, datacenter: usize) -> Result<&m
     stranger.bootstrap_expect = Some(1);
     let mut settings = installation.settings(&stranger);
     settings["primary_datacenter"] = settings["datacenter"].clone();
-    (settings["retry_join"], settings["retry_join_wan"]) = (json!([]), json!([]));
+    settings["retry_join"] = json!([]);
+    settings["retry_join_wan"] = json!([]);
     if let Some(acl) = settings.get_mut("acl") {
         *acl = json!({"enabled": true, "tokens": {"initial_management": crate::installation::tokens::MANAGEMENT}});
     }

@@ -121,7 +121,8 @@ impl Demands {
             failed.retain(|(_, failure)| !failure.ends_with("500 rpc error: this node is stopping"));
         }
         let violation = failed.first().map(|(first, failure)| {
-            let (name, count) = (&timeline.members[first.agent].name, failed.len());
+            let name = &timeline.members[first.agent].name;
+            let count = failed.len();
             Oracle::Availability.violated(format!("{name} at {}: {failure} (the first of {count})", first.span))
         });
         (format!("{all} requests, {} with a majority (longest {longest:.2?})", demands.len()), violation)

@@ -74,15 +74,16 @@ impl Drains {
 
     fn change_instance(caller: &mut Caller) {
         let id = format!("s{}", caller.agent + caller.random.random_range(0..2));
-        let (prefer, when_unhealthy) =
-            (["", "node"].choose(&mut caller.random), ["", "all"].choose(&mut caller.random));
+        let prefer = ["", "node"].choose(&mut caller.random);
+        let when_unhealthy = ["", "all"].choose(&mut caller.random);
         let (path, body) = match caller.random.random_range(0..5) {
             0 => (format!("service/deregister/{id}"), String::new()),
             1 => (format!("check/pass/service:{id}"), String::new()),
             2 => (format!("check/fail/service:{id}"), String::new()),
             _ => {
                 let meta = json!({"lookup-prefer": prefer, "lookup-when-unhealthy": when_unhealthy});
-                let (port, check) = (1000 + caller.unique() % 60_000, json!({"TTL": TTL, "Status": "passing"}));
+                let port = 1000 + caller.unique() % 60_000;
+                let check = json!({"TTL": TTL, "Status": "passing"});
                 (
                     "service/register".into(),
                     json!({"ID": id, "Name": "steered", "Port": port, "Meta": meta, "Check": check}).to_string(),
@@ -104,8 +105,8 @@ fn compare(agent: &Node, drains: &BTreeMap<String, Drain>) -> Result<(), String>
     }
     for row in rows(&why["Instances"]) {
         let drain = drains.get(row["ID"].as_str().unwrap_or_default()).copied().unwrap_or_default();
-        let (has, is_served) =
-            (|kind: &str| rows(&row["Reasons"]).any(|reason| reason["Kind"] == kind), row["Served"] == true);
+        let has = |kind: &str| rows(&row["Reasons"]).any(|reason| reason["Kind"] == kind);
+        let is_served = row["Served"] == true;
         let holds = match drain {
             Drain::None => !has("drain") && !has("weight"),
             Drain::Removed => has("drain") && !is_served,

@@ -45,7 +45,8 @@ fn read(agent: &Node, path: &str) -> Result<Value, Violation> {
 impl Workload for History {
     fn write(&self, caller: &mut Caller) {
         let mut key = || format!("versions/{}", caller.random.random_range(0..KEYS));
-        let (deleted, written) = (key(), key());
+        let deleted = key();
+        let written = key();
         let body = json!([
             {"KV": {"Verb": "delete", "Key": deleted}},
             {"KV": {"Verb": "set", "Key": written, "Value": BASE64_STANDARD.encode(caller.unique().to_string())}},
@@ -63,7 +64,8 @@ impl Workload for History {
             for path in ["events?stale", "keys/?recurse&stale&limit=20"] {
                 for agent in agents_of(installation, datacenter) {
                     let leader = leader(installation, datacenter)?;
-                    let (found, expected) = (read(agent, path)?, read(leader, path)?);
+                    let found = read(agent, path)?;
+                    let expected = read(leader, path)?;
                     if let Some(field) =
                         ["Entries", "CompleteSince"].iter().find(|field| found[field] != expected[field])
                     {

@@ -57,7 +57,8 @@ impl Keys {
         let nanoseconds = |time: Time| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         let invoked = nanoseconds(reply.span.from);
         let returned = if outcome == Outcome::Unknown { u64::MAX } else { nanoseconds(reply.span.to) };
-        let (client, agent) = (2 * caller.agent + usize::from(action != Action::Get), caller.agent);
+        let client = 2 * caller.agent + usize::from(action != Action::Get);
+        let agent = caller.agent;
         locked(&self.operations).push(Operation {
             client,
             agent,
@@ -74,7 +75,8 @@ impl Keys {
 
 impl Workload for Keys {
     fn read(&self, caller: &mut Caller) {
-        let (key, (mode, is_stale)) = (self.choose_key(caller), *MODES.choose(&mut caller.random).unwrap_or(&MODES[0]));
+        let key = self.choose_key(caller);
+        let (mode, is_stale) = *MODES.choose(&mut caller.random).unwrap_or(&MODES[0]);
         let path = format!("/v1/kv/linear/{key}?{mode}");
         let reply = if is_stale {
             caller.send(Some(tokens::WRITER), "GET", &path, "")
@@ -85,7 +87,8 @@ impl Workload for Keys {
     }
 
     fn write(&self, caller: &mut Caller) {
-        let (key, value) = (self.choose_key(caller), caller.unique());
+        let key = self.choose_key(caller);
+        let value = caller.unique();
         let seen = locked(&self.seen).get(&(caller.agent, key)).copied();
         let (action, method, query) = match (caller.random.random_range(0..10), seen) {
             (0, _) => (Action::Delete, "DELETE", String::new()),

@@ -41,7 +41,8 @@ impl Workload for Locks {
         let acquired = caller.demand("PUT", &format!("/v1/kv/locks/{number}?acquire={session}"), "", &[200]);
         if acquired.json() == Some(true.into()) {
             thread::sleep(HOLD);
-            let (attempt, certain) = (Span::since(created.span.from), Span::since(acquired.span.to));
+            let attempt = Span::since(created.span.from);
+            let certain = Span::since(acquired.span.to);
             locked(&self.held).push(Hold { lock: (caller.datacenter, number), agent: caller.agent, attempt, certain });
         }
         caller.demand("PUT", &format!("/v1/session/destroy/{session}"), "", &[200]);

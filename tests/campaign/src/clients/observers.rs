@@ -63,7 +63,9 @@ impl Observers {
 impl Workload for Observers {
     fn attach(&self, shared: &Arc<Shared>, agent: usize) {
         for subject in SUBJECTS {
-            let (shared, seen, interface) = (shared.clone(), self.seen.clone(), self.interface);
+            let shared = shared.clone();
+            let seen = self.seen.clone();
+            let interface = self.interface;
             thread::spawn(move || {
                 let update = |ports| locked(&seen).entry((agent, subject)).or_default().0 = ports;
                 loop {
@@ -87,7 +89,8 @@ impl Workload for Observers {
             let leader = leader(installation, node.datacenter)?.http().showing(Some(token));
             let expected = ports(&leader.json(&format!("/v1/health/service/{service}?passing"))?);
             if found != expected {
-                let (interface, name) = (self.interface, &node.name);
+                let interface = self.interface;
+                let name = &node.name;
                 let observer =
                     format!("the {interface:?} observer of {service} at {name} (last disconnected by {ended:?})");
                 return Err(

@@ -90,7 +90,8 @@ impl Workload for Registrations {
 
     fn converged(&self, installation: &Installation) -> Result<(), Violation> {
         for at in installation.select(|_| true) {
-            let (node, in_catalog) = (&installation.nodes[at], in_catalog(installation, at)?);
+            let node = &installation.nodes[at];
+            let in_catalog = in_catalog(installation, at)?;
             let own = node.http().json("/v1/agent/services")?;
             let own = own.as_object().into_iter().flatten().filter(|(_, service)| service["Service"] == "app");
             let own: Vec<_> = own.map(|(id, service)| (id, service["Port"].as_u64())).collect();
@@ -115,9 +116,11 @@ impl Workload for Registrations {
                 return Err(Oracle::Agreement.violated(format!("at {span}, {wrong}")));
             }
         }
-        let (mut all, mut judged) = (locked(&self.known), 0);
+        let mut all = locked(&self.known);
+        let mut judged = 0;
         for at in installation.select(|_| true) {
-            let (node, in_catalog) = (&installation.nodes[at], in_catalog(installation, at)?);
+            let node = &installation.nodes[at];
+            let in_catalog = in_catalog(installation, at)?;
             let may_be_lost = may_be_lost(installation, timeline, at);
             for ((_, id), known) in all.iter_mut().filter(|((agent, _), _)| *agent == at) {
                 let (port, status) = in_catalog.get(id).cloned().unwrap_or_default();

@@ -106,7 +106,9 @@ mod tests {
     #[test]
     fn each_kind_of_damage_is_named() {
         let row = |created: u64, modified: u64| json!({"CreateIndex": created, "ModifyIndex": modified});
-        let (once, twice, later) = (row(5, 5), row(5, 6), row(6, 6));
+        let once = row(5, 5);
+        let twice = row(5, 6);
+        let later = row(6, 6);
         for (expected, rows, wrong) in [
             (Expected::Present, [Some(&once), Some(&once)], None),
             (Expected::Either, [None, None], None),

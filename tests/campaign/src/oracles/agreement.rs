@@ -96,8 +96,8 @@ pub fn write_at(agent: &Node) -> Result<(), Violation> {
 }
 
 pub fn reads(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
-    let (agents, leader) =
-        (nodes(installation, |node| node.datacenter == datacenter), leader(installation, datacenter)?);
+    let agents = nodes(installation, |node| node.datacenter == datacenter);
+    let leader = leader(installation, datacenter)?;
     if ask(leader, Some(MANAGEMENT), FOREIGN_KEY)?.status == 200 {
         return Err(Oracle::Durability.violated(format!("{} has a key of another cluster", leader.name)));
     }
@@ -117,8 +117,8 @@ pub fn reads(installation: &Installation, datacenter: usize) -> Result<(), Viola
 
 /// The agents of other datacenters see this one as its leader does, and accept the tokens that the primary one accepts.
 pub fn remote_reads(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
-    let (others, leader) =
-        (nodes(installation, |node| node.datacenter != datacenter), leader(installation, datacenter)?);
+    let others = nodes(installation, |node| node.datacenter != datacenter);
+    let leader = leader(installation, datacenter)?;
     if others.is_empty() {
         return Ok(());
     }

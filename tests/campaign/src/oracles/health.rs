@@ -29,7 +29,8 @@ fn ensure(holds: bool, node: &Node, wrong: impl FnOnce() -> String) -> Result<()
 
 /// All servers are healthy voters, and each has what the leader had when this check began.
 pub fn servers(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
-    let (leader, servers) = (leader(installation, datacenter)?, installation.servers(datacenter));
+    let leader = leader(installation, datacenter)?;
+    let servers = installation.servers(datacenter);
     let written = crate::timeline::now().as_micros().to_string();
     let key = "/v1/kv/probe";
     leader.http().put(key, &written.as_str().into()).map_err(|error| Oracle::Availability.violated(error))?;
@@ -113,7 +114,8 @@ pub fn members(installation: &Installation, datacenter: usize) -> Result<(), Vio
         format!("leads agents of the clusters {clusters:?}")
     })?;
     // A host with an empty data directory has a new ID.
-    let (members, nodes) = (report(leader, "/v1/agent/members")?, report(leader, "/v1/catalog/nodes")?);
+    let members = report(leader, "/v1/agent/members")?;
+    let nodes = report(leader, "/v1/catalog/nodes")?;
     let registered = texts(&nodes, "/ID");
     for member in members.as_array().into_iter().flatten().filter(|member| member["Status"] == ALIVE) {
         let is_registered = registered.iter().any(|id| member["Tags"]["id"] == **id);
