@@ -85,11 +85,14 @@ fn state() -> State {
 }
 
 async fn start(reader: Reader, tasks: &Tasks) -> SocketAddr {
-    let (mut fixture, authority) = (Fixture::default(), Arc::new(Authority::open(reader.clone())));
+    let mut fixture = Fixture::default();
+    let authority = Arc::new(Authority::open(reader.clone()));
     let http = &mut fixture.http;
     http.access.blocked =
         ["/v1/agent/join", "/v1/agent/service/register", "/v1/agent/check/register"].map(String::from).into();
-    (http.limits.connections_per_client, http.page.is_on, http.page_files) = (usize::MAX, true, lictor_ui::FILES);
+    http.limits.connections_per_client = usize::MAX;
+    http.page.is_on = true;
+    http.page_files = lictor_ui::FILES;
     http.identity.node_name = "n".into();
     fixture.start(reader, Arc::new(Servers), authority, tasks).await.address
 }
@@ -100,7 +103,8 @@ pub fn run(data: &[u8]) {
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     // The server may close the connection before it has read everything.
     let _ = stream.write_all(data).and_then(|()| stream.write_all(LAST));
-    let (mut answer, mut buffer) = (Vec::new(), [0; 16 << 10]);
+    let mut answer = Vec::new();
+    let mut buffer = [0; 16 << 10];
     while let Ok(length @ 1..) = stream.read(&mut buffer) {
         answer.extend_from_slice(&buffer[..length]);
         assert!(answer.len() < ANSWER_BYTES, "an answer without an end");

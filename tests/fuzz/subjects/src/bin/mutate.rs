@@ -48,7 +48,9 @@ fn main() -> ExitCode {
         drop(fs::write(format!("mutate-{name}.input"), &*input));
         std::process::exit(1);
     }));
-    let (began, limit, mut random) = (Instant::now(), Duration::from_secs(seconds), StdRng::seed_from_u64(seed));
+    let began = Instant::now();
+    let limit = Duration::from_secs(seconds);
+    let mut random = StdRng::seed_from_u64(seed);
     let mut tried = 0_u64;
     while began.elapsed() < limit {
         let input = changed(&corpus, &mut random);
