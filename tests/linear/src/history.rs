@@ -170,7 +170,8 @@ mod tests {
     use super::*;
 
     fn read(value: Value, index: u64, invoked: u64, returned: u64) -> Operation {
-        let (action, outcome) = (Action::Get, Outcome::Read(Some(value)));
+        let action = Action::Get;
+        let outcome = Outcome::Read(Some(value));
         let is_stale = false;
         Operation { client: 0, agent: 0, key: 0, action, is_stale, outcome, invoked, returned, index: Some(index) }
     }
