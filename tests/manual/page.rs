@@ -307,7 +307,8 @@ fn in_debian(debian: &Debian) -> RunResult {
 /// Splits a `console` block into the commands after its prompts and the
 /// expected output. A backslash continues a command in the next line.
 fn console(text: &str) -> (String, String) {
-    let (mut commands, mut printed) = (String::new(), String::new());
+    let mut commands = String::new();
+    let mut printed = String::new();
     for line in text.lines() {
         let typed = line.strip_prefix("$ ").or_else(|| line.strip_prefix("# "));
         let goes_on = commands.ends_with("\\\n");

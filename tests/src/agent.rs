@@ -103,8 +103,13 @@ impl Agent {
         let mut arguments =
             vec!["agent".into(), format!("-node={name}"), "-bind=127.0.0.1".into(), "-log-level=info".into()];
         arguments.extend(ports.flags());
-        let (environment, address, namespace, descriptors) = (Vec::new(), Ipv4Addr::LOCALHOST, None, None);
-        let (name, binary, token) = (name.into(), "lictor", None);
+        let environment = Vec::new();
+        let address = Ipv4Addr::LOCALHOST;
+        let namespace = None;
+        let descriptors = None;
+        let name = name.into();
+        let binary = "lictor";
+        let token = None;
         Self {
             name,
             ports,
@@ -143,7 +148,8 @@ impl Agent {
     pub fn on(mut self, host: &Host) -> Self {
         let loopback = format!("-bind={}", self.address);
         self.arguments.retain(|argument| *argument != loopback);
-        (self.address, self.namespace) = (host.address, Some(host.namespace.clone()));
+        self.address = host.address;
+        self.namespace = Some(host.namespace.clone());
         self.argument(format!("-bind={}", host.address)).argument(format!("-client={}", host.address))
     }
 
@@ -352,7 +358,8 @@ impl Agent {
     /// This takes too long, or the agent has exited.
     pub fn wait_for_http(&mut self) {
         let client = self.http();
-        let (name, process) = (&self.name, self.process.as_mut());
+        let name = &self.name;
+        let process = self.process.as_mut();
         let Some(process) = process else { panic!("{name} is not running") };
         wait::until(&format!("{name} answers and knows a leader"), START_LIMIT, || {
             if let Some(status) = process.exit_status() {

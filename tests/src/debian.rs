@@ -148,7 +148,8 @@ fn inside(init: u32, script: &str) -> Command {
 pub fn install() -> Result<(), String> {
     let Some(debootstrap) = installed::path("debootstrap").filter(|_| geteuid().is_root()) else { return Ok(()) };
     let target = binary::target();
-    let (made, unfinished) = (target.join(FILES), target.join(format!("{FILES}.unfinished")));
+    let made = target.join(FILES);
+    let unfinished = target.join(format!("{FILES}.unfinished"));
     let _lock = binary::lock(&made)?;
     if made.is_dir() {
         return Ok(());

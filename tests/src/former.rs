@@ -60,7 +60,8 @@ pub fn build() -> Result<PathBuf, String> {
         eprintln!("Building the previous release, once. This takes minutes.");
         // Left over from an interrupted build.
         let _ = fs::remove_dir_all(&directory);
-        let (source, output) = (directory.join("source"), directory.join("output"));
+        let source = directory.join("source");
+        let output = directory.join("output");
         extract(&source)?;
         compile(&source, &output)?;
         let finished = fs::remove_dir_all(&source).and_then(|()| fs::rename(output.join("debug/lictor"), &program));

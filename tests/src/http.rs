@@ -121,7 +121,8 @@ impl Client {
         let mut answer = Vec::new();
         stream.read_to_end(&mut answer)?;
         parse(&answer, method != "HEAD").ok_or_else(|| {
-            let (length, start) = (answer.len(), String::from_utf8_lossy(&answer[..answer.len().min(SHOWN_BYTES)]));
+            let length = answer.len();
+            let start = String::from_utf8_lossy(&answer[..answer.len().min(SHOWN_BYTES)]);
             io::Error::other(format!("not HTTP, or not whole: {length} bytes, from {start:?}"))
         })
     }

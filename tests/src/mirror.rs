@@ -158,7 +158,8 @@ impl Mirrored {
     /// The differences, or a failed request.
     pub fn are_equal(&self) -> Result<(), String> {
         let [consul, lictor] = self.clients();
-        let (consul, lictor) = (content(&consul)?, content(&lictor)?);
+        let consul = content(&consul)?;
+        let lictor = content(&lictor)?;
         wait::ensure(consul == lictor, || difference(&consul, &lictor))
     }
 }

@@ -210,7 +210,8 @@ impl Network {
     /// # Panics
     /// The rule cannot be added.
     pub fn block(&self, from: usize, to: usize, port: Option<u16>, packets: Packets) {
-        let (from, to) = (&self.hosts[from], &self.hosts[to]);
+        let from = &self.hosts[from];
+        let to = &self.hosts[to];
         let port = port.map(|port| format!("ipproto tcp dport {port}")).unwrap_or_default();
         let action = match packets {
             Packets::Dropped => "type blackhole".to_owned(),
@@ -283,9 +284,11 @@ fn words(rule: &[String]) -> Vec<&str> {
 
 /// Creates a host and its twin.
 fn make(number: u8) -> Host {
-    let (name, interface) = (format!("host-{number}"), format!("to-{number}"));
+    let name = format!("host-{number}");
+    let interface = format!("to-{number}");
     let address = attach(HOSTS, number, &name, &interface);
-    let (twin, twin_table) = (format!("twin-{number}"), (FIRST_TWIN_TABLE + u32::from(number)).to_string());
+    let twin = format!("twin-{number}");
+    let twin_table = (FIRST_TWIN_TABLE + u32::from(number)).to_string();
     let gateway = attach(TWINS, number, &twin, &format!("to-{twin}"));
     ip(&["-n", &twin, "address", "add", &format!("{address}/32"), "dev", "lo"]);
     ip(&["route", "add", "default", "via", &gateway.to_string(), "table", &twin_table]);
@@ -302,7 +305,8 @@ fn attach(prefix: [u8; 2], number: u8, name: &str, interface: &str) -> Ipv4Addr 
 
 /// Assigns addresses to both ends of a host's line and adds the host's default route. Returns the host's address.
 fn set_up([first, second]: [u8; 2], number: u8, name: &str, interface: &str) -> Ipv4Addr {
-    let (router, address) = (Ipv4Addr::new(first, second, number, 1), Ipv4Addr::new(first, second, number, 2));
+    let router = Ipv4Addr::new(first, second, number, 1);
+    let address = Ipv4Addr::new(first, second, number, 2);
     ip(&["address", "add", &format!("{router}/30"), "dev", interface]);
     ip(&["link", "set", interface, "up"]);
     let inside = |arguments: &[&str]| ip(&[&["-n", name], arguments].concat());
@@ -315,14 +319,17 @@ fn set_up([first, second]: [u8; 2], number: u8, name: &str, interface: &str) -> 
 /// Puts a slow line between a host and the router: both get new
 /// interfaces, and a program forwards the frames between them.
 fn slow_line(number: u8, line: Line) -> ImpairedLink {
-    let (host, interface) = (format!("host-{number}"), format!("to-{number}"));
-    let (near, far) = (format!("near-{number}"), format!("far-{number}"));
+    let host = format!("host-{number}");
+    let interface = format!("to-{number}");
+    let near = format!("near-{number}");
+    let far = format!("far-{number}");
     ip(&["link", "del", &interface]);
     ip(&["link", "add", &interface, "type", "veth", "peer", "name", &near]);
     ip(&["link", "add", &far, "type", "veth", "peer", "name", "eth0", "netns", &host]);
     [&near, &far].iter().for_each(|end| ip(&["link", "set", end, "up"]));
     set_up(HOSTS, number, &host, &interface);
-    let (delay, loss) = (line.delay.as_secs_f64().to_string(), line.loss.to_string());
+    let delay = line.delay.as_secs_f64().to_string();
+    let loss = line.loss.to_string();
     let mut python = Command::new("python3");
     python.args(["-c", include_str!("slow_link.py"), &near, &far, &delay, &loss]);
     let child = python.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();

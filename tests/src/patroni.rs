@@ -121,7 +121,8 @@ impl<'a> Member<'a> {
     #[must_use]
     pub fn new(programs: &'a Programs, name: &'static str, agent: &Agent) -> Self {
         let directory = programs.directory.path().join(name);
-        let (port, rest) = (ports::free(), ports::free());
+        let port = ports::free();
+        let rest = ports::free();
         let filled = [
             ("REST_PORT", rest.to_string()),
             ("PORT", port.to_string()),

@@ -101,7 +101,8 @@ impl Upstream {
             let sent = match name.split('.').next() {
                 Some("dead") => Ok(()),
                 Some("slow") => {
-                    let (socket, reply) = (socket.try_clone(), reply(&question, Transport::Udp));
+                    let socket = socket.try_clone();
+                    let reply = reply(&question, Transport::Udp);
                     thread::spawn(move || {
                         thread::sleep(SLOW);
                         socket.map(|socket| socket.send_to(&reply, client))

@@ -35,8 +35,10 @@ impl Web {
     #[must_use]
     pub fn start(body: &str) -> Self {
         let (port, listener, _) = ports::bound();
-        let (health, ended) = (Arc::new(AtomicU16::new(200)), Arc::new(AtomicBool::new(false)));
-        let (answer, last) = (Arc::clone(&health), Arc::clone(&ended));
+        let health = Arc::new(AtomicU16::new(200));
+        let ended = Arc::new(AtomicBool::new(false));
+        let answer = Arc::clone(&health);
+        let last = Arc::clone(&ended);
         let body = Arc::new(Mutex::new(body.to_owned()));
         let sent = Arc::clone(&body);
         thread::spawn(move || {
@@ -73,7 +75,8 @@ impl Drop for Web {
 
 fn reply(mut stream: TcpStream, health: u16, body: &str) -> std::io::Result<()> {
     stream.set_read_timeout(Some(REQUEST_LIMIT))?;
-    let (mut request, mut part) = (Vec::new(), [0; 1024]);
+    let mut request = Vec::new();
+    let mut part = [0; 1024];
     while !request.windows(4).any(|window| window == b"\r\n\r\n") && request.len() < 16 * part.len() {
         match stream.read(&mut part)? {
             0 => return Ok(()),

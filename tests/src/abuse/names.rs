@@ -17,7 +17,8 @@ const LOST: Duration = Duration::from_millis(500);
 /// Queries this many names over DNS, and again over HTTP.
 pub(super) fn ask(agent: &Agent, names: u32, say: &dyn Fn(String)) -> Vec<String> {
     let mut wrong = Vec::new();
-    let (dns, http) = (agent.address(agent.ports.dns), agent.address(agent.ports.http));
+    let dns = agent.address(agent.ports.dns);
+    let http = agent.address(agent.ports.http);
     let mut judge = |what: &str, ask: &dyn Fn() -> io::Result<u32>| {
         let began = Instant::now();
         match ask() {
@@ -36,7 +37,8 @@ fn by_dns(target: SocketAddr, names: u32) -> io::Result<u32> {
     let socket = UdpSocket::bind((Ipv4Addr::new(127, 0, 9, 100), 0))?;
     socket.connect(target)?;
     socket.set_read_timeout(Some(LOST))?;
-    let (mut answered, mut buffer) = (0, [0; 1024]);
+    let mut answered = 0;
+    let mut buffer = [0; 1024];
     for first in (0..names).step_by(WINDOW as usize) {
         for number in first..(first + WINDOW).min(names) {
             let label = format!("name-{number:08x}");

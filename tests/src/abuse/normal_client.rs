@@ -32,7 +32,9 @@ pub(super) struct Answers {
 impl NormalClient {
     pub fn start(agent: &Agent) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let (http, dns, ended) = (agent.http(), agent.dns(), stop.clone());
+        let http = agent.http();
+        let dns = agent.dns();
+        let ended = stop.clone();
         let thread = thread::spawn(move || {
             let mut answers = Answers::default();
             while !ended.load(Ordering::Relaxed) {
@@ -87,7 +89,9 @@ fn at(times: &[Duration], percent: usize) -> Duration {
 impl fmt::Display for Answers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (what, times) in [("HTTP", &self.http), ("DNS", &self.dns)] {
-            let (half, most, all) = (at(times, 50), at(times, 99), at(times, 100));
+            let half = at(times, 50);
+            let most = at(times, 99);
+            let all = at(times, 100);
             write!(f, "{what} {} answers, p50 {half:.1?}, p99 {most:.1?}, max {all:.1?}; ", times.len())?;
         }
         write!(f, "{} failures", self.failures.len())

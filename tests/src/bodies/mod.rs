@@ -75,7 +75,8 @@ pub fn requests() -> Vec<Request> {
 #[must_use]
 pub fn ask(program: Option<&Path>) -> (Answers, String) {
     let waiting = Mutex::new(requests());
-    let (answers, version) = (Mutex::new(Answers::new()), Mutex::new(String::new()));
+    let answers = Mutex::new(Answers::new());
+    let version = Mutex::new(String::new());
     let work = || {
         // One agent of each kind serves all requests of this thread, because every request restores the agent's state.
         let mut agents: [Option<Agent>; 2] = [None, None];

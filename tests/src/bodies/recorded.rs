@@ -64,7 +64,8 @@ impl Recorded {
             }
             rows
         };
-        let (wanted, given) = (rows(&self.answers), rows(answers));
+        let wanted = rows(&self.answers);
+        let given = rows(answers);
         let names = |rows: &[(String, String, Value)]| -> Vec<String> {
             rows.iter().map(|(scenario, request, _)| format!("{scenario}: {request}")).collect()
         };

@@ -86,7 +86,8 @@ impl Comparison {
             return false;
         }
         UUID.find_iter(wanted).zip(UUID.find_iter(got)).all(|(wanted, got)| {
-            let (wanted, got) = (wanted.as_str(), got.as_str());
+            let wanted = wanted.as_str();
+            let got = got.as_str();
             self.here.entry(wanted.into()).or_insert_with(|| got.into()) == got
                 && self.there.entry(got.into()).or_insert_with(|| wanted.into()) == wanted
         })

@@ -97,7 +97,8 @@ mod tests {
     #[test]
     fn masks() {
         let mut mask = Mask::new([("server", 8300), ("serf_lan", 8301)]);
-        let (first, second) = ("aaaaaaaa-0000-0000-0000-000000000000", "bbbbbbbb-0000-0000-0000-000000000000");
+        let first = "aaaaaaaa-0000-0000-0000-000000000000";
+        let second = "bbbbbbbb-0000-0000-0000-000000000000";
         assert_eq!(mask.text(&format!("{second} {first}")), "<uuid-1> <uuid-2>");
         for (value, expected) in [
             (json!({"ID": first, "Other": format!("x{second}")}), json!({"ID": "<uuid-2>", "Other": "x<uuid-1>"})),

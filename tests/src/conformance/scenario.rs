@@ -21,7 +21,8 @@ pub struct Step {
 /// `@config` is not JSON.
 #[must_use]
 pub fn parse(text: &str) -> (Value, Vec<Step>) {
-    let (mut config, mut steps) = (json!({}), Vec::new());
+    let mut config = json!({});
+    let mut steps = Vec::new();
     let lines: Vec<&str> = text.lines().collect();
     for block in lines.split(|line| line.trim().is_empty()) {
         let mut lines = block.iter().copied().skip_while(|line| line.starts_with('#')).peekable();

@@ -50,7 +50,9 @@ impl Connection {
 
 fn receive(stream: &mut impl BufRead) -> io::Result<(u16, Vec<u8>)> {
     let malformed = |line: &str| io::Error::other(format!("unexpected response: {line:?}"));
-    let (mut line, mut status, mut length) = (String::new(), None, None);
+    let mut line = String::new();
+    let mut status = None;
+    let mut length = None;
     loop {
         line.clear();
         if stream.read_line(&mut line)? == 0 {

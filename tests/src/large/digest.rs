@@ -42,7 +42,8 @@ fn read(archive: impl Read) -> io::Result<Digest> {
         if file.path_bytes() != STATE.as_bytes() {
             continue;
         }
-        let (mut hash, mut piece) = (DefaultHasher::new(), vec![0; 64 << 10]);
+        let mut hash = DefaultHasher::new();
+        let mut piece = vec![0; 64 << 10];
         while let length @ 1.. = file.read(&mut piece)? {
             hash.write(&piece[..length]);
         }

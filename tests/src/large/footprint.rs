@@ -77,7 +77,8 @@ impl Watch {
     pub fn start<'a>(servers: impl IntoIterator<Item = &'a Agent>) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let start = |server: &Agent| {
-            let (stop, state) = (stop.clone(), server.data_directory().join("raft").join(STATE));
+            let stop = stop.clone();
+            let state = server.data_directory().join("raft").join(STATE);
             thread::spawn(move || watch(&state, &stop))
         };
         let watchers = servers.into_iter().map(start).collect();
@@ -97,10 +98,12 @@ impl Watch {
 }
 
 fn watch(state: &Path, stop: &AtomicBool) -> Vec<Span> {
-    let (mut spans, mut last): (Vec<Span>, _) = (Vec::new(), written(state));
+    let mut spans: Vec<Span> = Vec::new();
+    let mut last = written(state);
     while !stop.load(Ordering::Relaxed) {
         thread::sleep(LOOK_EVERY);
-        let (now, found) = (Instant::now(), written(state));
+        let now = Instant::now();
+        let found = written(state);
         if found == last {
             continue;
         }

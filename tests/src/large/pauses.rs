@@ -35,7 +35,8 @@ impl Pauses {
     }
 
     fn of(written: &[Written], counts: impl Fn(Instant, Instant) -> bool) -> Self {
-        let (mut longest, mut times) = (Duration::ZERO, Vec::new());
+        let mut longest = Duration::ZERO;
+        let mut times = Vec::new();
         for writer in written {
             let mut before = None;
             for &(sent, answered) in &writer.acknowledged {

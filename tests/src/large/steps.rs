@@ -128,7 +128,8 @@ impl Run<'_> {
         let leader = self.cluster.leader();
         // The aftermath of the last commit.
         thread::sleep(AFTERMATH);
-        let (written, builds) = (load.end(), watch.end());
+        let written = load.end();
+        let builds = watch.end();
         let times = |server: &Vec<Span>| server.iter().map(|(from, to)| *to - *from).max().unwrap_or_default();
         self.say("commits of the state: the longest", format!("{:.2?}", builds.iter().map(times).collect::<Vec<_>>()));
         let widened = |spans: &[Span]| spans.iter().map(|&(from, to)| (from, to + AFTERMATH)).collect::<Vec<_>>();

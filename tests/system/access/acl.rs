@@ -204,7 +204,9 @@ async fn learns_nothing_by_grpc(agent: &Agent) {
 #[test]
 fn revoked_token_is_rejected() {
     let cluster = cluster(2, |agent| agent.argument(format!("-hcl=acl {{ tokens {{ dns = \"{LOOKUPS}\" }} }}")));
-    let (server, sidecar, other) = (&cluster.servers[0], &cluster.sidecars[0], &cluster.sidecars[1]);
+    let server = &cluster.servers[0];
+    let sidecar = &cluster.sidecars[0];
+    let other = &cluster.sidecars[1];
     register_web(sidecar);
     let seen = |agent: &Agent| agent.dns().ports("web.service.consul");
     for agent in cluster.agents() {
@@ -296,7 +298,8 @@ fn a_sidecar_decides_without_servers_and_goes_on_after_a_restart() {
         }
     }
     cluster.kill_servers();
-    let (keeps, denies) = (&cluster.sidecars[0], &cluster.sidecars[1]);
+    let keeps = &cluster.sidecars[0];
+    let denies = &cluster.sidecars[1];
     wait::until("the copy is too old for one of them", LIMIT, || {
         let (code, text) = status(denies, "/v1/catalog/service/web?stale", Some(LOOKUPS))?;
         wait::ensure((code, text.as_str()) == (200, "[]"), || format!("{code} {text}"))

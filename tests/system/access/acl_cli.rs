@@ -106,7 +106,8 @@ fn from_the_first_token_to_the_last() {
     let policy_id = labelled(&policy, "ID:").to_owned();
 
     let token = operator.json(&["acl", "token", "create", "-policy-id", &policy_id[..18], "-description=one"]);
-    let (accessor, secret) = (text(&token, "AccessorID"), text(&token, "SecretID"));
+    let accessor = text(&token, "AccessorID");
+    let secret = text(&token, "SecretID");
     assert_eq!(token["Policies"], serde_json::json!([{"ID": policy_id, "Name": "app"}]));
     let app = Caller::with_secret(&agent, secret);
     assert_eq!(app.printed(&["kv", "put", "app/a", "1"]), "Success! Data written to: app/a\n");
@@ -136,7 +137,8 @@ fn tokens_come_from_files(agent: &Agent, secret: &str) {
     let file = agent.directory().join("token");
     fs::write(&file, format!("{secret}\n")).unwrap();
     let file = file.to_str().unwrap();
-    let (nobody, get) = (Caller::nobody(agent), ["kv", "get", "app/a"]);
+    let nobody = Caller::nobody(agent);
+    let get = ["kv", "get", "app/a"];
     assert_eq!(nobody.printed(&["kv", "get", "-token-file", file, "app/a"]), "1\n");
     for (variables, allowed) in [
         (&[("CONSUL_HTTP_TOKEN_FILE", file)][..], true),
@@ -151,7 +153,8 @@ fn tokens_come_from_files(agent: &Agent, secret: &str) {
 
 fn clones_are_tokens_of_their_own(operator: &Caller<'_>, accessor: &str) {
     let clone = operator.json(&["acl", "token", "clone", "-accessor-id", accessor, "-description=two"]);
-    let (its_accessor, its_secret) = (text(&clone, "AccessorID"), text(&clone, "SecretID"));
+    let its_accessor = text(&clone, "AccessorID");
+    let its_secret = text(&clone, "SecretID");
     assert!(its_accessor != accessor && clone["Description"] == "two", "{clone}");
     let user = Caller::with_secret(operator.agent, its_secret);
     user.printed(&["kv", "put", "app/b", "2"]);

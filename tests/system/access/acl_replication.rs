@@ -71,7 +71,8 @@ fn restore(agent: &Agent, archive: &[u8]) {
 
 /// Checks that the agent has its own copy of a token. Otherwise it asks the primary datacenter.
 fn has_copy(agent: &Agent, secret: &'static str) -> Result<(), String> {
-    let (accessor, tokens) = (own(agent, secret)?["AccessorID"].take(), agent.http().json("/v1/acl/tokens")?);
+    let accessor = own(agent, secret)?["AccessorID"].take();
+    let tokens = agent.http().json("/v1/acl/tokens")?;
     let is_listed = tokens.as_array().unwrap().iter().any(|token| token["AccessorID"] == accessor);
     wait::ensure(is_listed, || format!("no copy of {secret}"))
 }
@@ -208,7 +209,8 @@ fn policies_that_exchange_their_names_are_found_by_them() {
     }
     two.start();
     wait::until("both have their new names", LIMIT, || {
-        let (a, b) = (two.http().json("/v1/acl/policy/name/a")?, two.http().json("/v1/acl/policy/name/b")?);
+        let a = two.http().json("/v1/acl/policy/name/a")?;
+        let b = two.http().json("/v1/acl/policy/name/b")?;
         wait::ensure(a["ID"] == second && b["ID"] == first, || format!("{a} {b}"))
     });
 }

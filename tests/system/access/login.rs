@@ -57,7 +57,8 @@ fn own_token(agent: &Agent, secret: &str) -> u16 {
 #[test]
 fn a_jwt_gives_a_token_that_ends_with_a_logout_or_its_method() {
     let cluster = Cluster::start_with(1, 1, with_access_control);
-    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    let server = &cluster.servers[0];
+    let sidecar = &cluster.sidecars[0];
     let issuer = key();
     let config = json!({
         "JWTValidationPubKeys": [pem(&issuer)], "JWTSupportedAlgs": ["EdDSA"],
@@ -115,8 +116,10 @@ fn a_jwt_gives_a_token_that_ends_with_a_logout_or_its_method() {
 #[test]
 fn an_issuer_may_replace_its_keys_and_fail() {
     let cluster = Cluster::start_with(1, 1, with_access_control);
-    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
-    let (first, second) = (key(), key());
+    let server = &cluster.servers[0];
+    let sidecar = &cluster.sidecars[0];
+    let first = key();
+    let second = key();
     let issuer = Web::start(&key_set(&[("first", &first)]));
     let config = json!({
         "JWKSURL": format!("http://127.0.0.1:{}/health", issuer.port), "ClaimMappings": {"sub": "name"},

@@ -48,7 +48,8 @@ fn data_directory_is_readable_by_its_owner_only() {
     assert!(sidecar.terminate().success() && server.terminate().success());
 
     let mut found = Vec::new();
-    let (data, other) = (server.data_directory(), sidecar.data_directory());
+    let data = server.data_directory();
+    let other = sidecar.data_directory();
     for (directory, least) in [(&data, 5), (&other, 2)] {
         let mode = fs::metadata(directory).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode, 0o700, "{}", directory.display());

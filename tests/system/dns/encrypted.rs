@@ -17,7 +17,8 @@ fn kdig_and_curl_get_answers_over_tls_and_https() {
         run(child::command(binary::path("lictor")).arg("tls").args(arguments.split(' ')));
     }
     let file = |name: &str| agent.directory().join(name);
-    let (ca, [tls, https]) = (file("consul-agent-ca.pem"), [ports::free(), ports::free()]);
+    let ca = file("consul-agent-ca.pem");
+    let [tls, https] = [ports::free(), ports::free()];
     let dns = json!({"cert_file": file("dc1-client-consul-0.pem"), "key_file": file("dc1-client-consul-0-key.pem")});
     let settings = json!({"tls": {"dns": dns}, "ports": {"dns_tls": tls, "dns_https": https}});
     agent.write_file("dns.json", &settings.to_string());

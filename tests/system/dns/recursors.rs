@@ -160,7 +160,8 @@ fn failed_recursor_is_skipped() {
     let upstream = Upstream::start();
     let (_socket, dead) = silent();
     let agent = agent(&[dead, upstream.address]);
-    let (dns, start) = (agent.dns(), Instant::now());
+    let dns = agent.dns();
+    let start = Instant::now();
     let waiting = thread::spawn(move || dns.ask(Udp, "dead.example.test", RecordType::A).unwrap());
     let dns = agent.dns();
     let followed = thread::spawn(move || dns.ask(Udp, "www.example.test", RecordType::A).unwrap());
@@ -272,7 +273,8 @@ fn concurrent_queries_share_one_connection() {
 
 #[test]
 fn a_domain_has_its_own_recursors() {
-    let (public, private) = (Upstream::start(), Upstream::start());
+    let public = Upstream::start();
+    let private = Upstream::start();
     let only_private = format!("www.example.test={}", private.address);
     let both = agent(&[public.address.to_string(), only_private.clone()]);
     for (name, times) in [("www.example.test.", [0, 1]), ("alias.example.test.", [1, 0])] {

@@ -86,7 +86,8 @@ fn without_any_descriptor_it_waits_without_spinning() {
         .iter()
         .flat_map(|port| (0..5).map(|_| connect_from(Ipv4Addr::new(127, 0, 11, 1), agent.address(*port)).unwrap()))
         .collect();
-    let (began, before) = (Instant::now(), processor_seconds(&agent));
+    let began = Instant::now();
+    let before = processor_seconds(&agent);
     wait::hold("DNS is answered", Duration::from_secs(3), || agent.dns().ports("web.service.consul").map(drop));
     let busy = (processor_seconds(&agent) - before) / began.elapsed().as_secs_f64();
     assert!(busy < 0.5, "it is busy with nothing: {busy:.2} processors");

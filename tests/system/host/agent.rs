@@ -71,7 +71,8 @@ fn a_reload_with_a_bad_file_changes_nothing_and_says_so() {
 #[test]
 fn damage_to_the_catalog_is_repaired() {
     let cluster = Cluster::start(1, 1);
-    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    let server = &cluster.servers[0];
+    let sidecar = &cluster.sidecars[0];
     let service = json!({"ID": "web-1", "Name": "web", "Port": 80, "Check": {"TTL": "1h", "Status": "passing"}});
     sidecar.http().put("/v1/agent/service/register", &service).unwrap();
     wait_for_passing(server, "web", &["web-1"]);

@@ -50,7 +50,8 @@ fn files_of_a_host(agent: &Agent, server: &Agent, web: &Web) {
         "retry_join": [joined], "retry_interval": "1s", "data_dir": agent.data_directory(), "domain": "internal",
         "leave_on_terminate": true, "enable_local_script_checks": true, "node_meta": {"rack": "r3"}});
     agent.write_file("agent.json", &settings.to_string());
-    let (port, health) = (web.port, format!("http://127.0.0.1:{}/health", web.port));
+    let port = web.port;
+    let health = format!("http://127.0.0.1:{}/health", web.port);
     agent.write_file(
         "web.hcl",
         &format!(

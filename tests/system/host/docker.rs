@@ -55,7 +55,8 @@ impl Drop for Docker {
 fn wait_for(agent: &Agent, check: &str, status: &str, words: &[&str]) -> String {
     wait::until(&format!("{check} is {status} and says {words:?}"), CHECK_LIMIT, || {
         let checks = agent.http().json("/v1/agent/checks")?;
-        let (found, output) = (&checks[check]["Status"], checks[check]["Output"].as_str().unwrap_or_default());
+        let found = &checks[check]["Status"];
+        let output = checks[check]["Output"].as_str().unwrap_or_default();
         let as_wanted = found == status && words.iter().all(|word| output.contains(word));
         wait::ensure(as_wanted, || format!("{found}: {}", output.chars().take(300).collect::<String>()))?;
         Ok::<_, String>(output.to_owned())

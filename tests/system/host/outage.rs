@@ -139,7 +139,8 @@ fn survive(mode: &str, questions: u32) {
     cluster.kill_servers();
     let host = &cluster.sidecars[0];
     wait::until("the loss is noticed", LIMIT, || db_by_http(host.http()));
-    let (dns, http) = (host.dns(), host.http());
+    let dns = host.dns();
+    let http = host.http();
     let errors: Vec<String> = thread::scope(|scope| {
         let askers: Vec<_> = (0..ASKERS)
             .flat_map(|_| {

@@ -89,7 +89,8 @@ fn create_query(server: &Agent, name: &str, service: &Value) {
 fn fill(server: &Agent) {
     for number in 1..=6 {
         let node = format!("host-{number}");
-        let (rack, tag) = (format!("r{}", number % 2), format!("v{}", number % 3));
+        let rack = format!("r{}", number % 2);
+        let tag = format!("v{}", number % 3);
         let status = if number == 4 { "critical" } else { "passing" };
         for (service, port) in [("web", 80), ("api", 81)] {
             register(
@@ -123,7 +124,8 @@ fn fill(server: &Agent) {
 fn compare<A: Debug + PartialEq>(what: &str, ask: impl Fn(&Agent) -> Result<A, String>, agents: [&Agent; 2]) {
     wait::until(what, LIMIT, || {
         let [server, sidecar] = agents.map(&ask);
-        let (server, sidecar) = (server?, sidecar?);
+        let server = server?;
+        let sidecar = sidecar?;
         wait::ensure(server == sidecar, || format!("{what}\n server: {server:?}\nsidecar: {sidecar:?}"))
     });
 }
@@ -144,7 +146,8 @@ fn dns_answer(agent: &Agent, name: &str, kind: RecordType) -> Result<(String, Ve
 #[test]
 fn answers_are_those_of_a_server() {
     let mut cluster = Cluster::start_with(1, 1, |agent| agent.argument(USED_MODE));
-    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    let server = &cluster.servers[0];
+    let sidecar = &cluster.sidecars[0];
     fill(server);
     // A server answers the first question about a service, and the copy the later ones.
     for _ in 0..2 {
@@ -201,7 +204,8 @@ fn answers_are_those_of_a_server() {
 #[test]
 fn nearest_instances_come_first() {
     let mut cluster = Cluster::start_with(1, 1, |agent| agent.argument(USED_MODE));
-    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    let server = &cluster.servers[0];
+    let sidecar = &cluster.sidecars[0];
     fill(server);
     for number in 1..=6 {
         let coordinate = json!({"Vec": [0, 0, 0, 0, 0, 0, 0, number * number], "Error": 1, "Height": 0.001});
@@ -252,7 +256,8 @@ fn searches_without_servers() {
     let upstream = Upstream::start();
     let recursor = format!("-recursor={}", upstream.address);
     let mut cluster = Cluster::start_with(1, 1, |agent| agent.argument(USED_MODE).argument(&recursor));
-    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    let server = &cluster.servers[0];
+    let sidecar = &cluster.sidecars[0];
     fill(server);
     // A query that a server executes also makes a copy of its service.
     assert_eq!(sidecar.http().json("/v1/query/nearby/execute").unwrap()["Nodes"].as_array().unwrap().len(), 5);

@@ -133,7 +133,8 @@ fn a_sidecar_that_is_told_to_end_leaves() {
 #[test]
 fn a_sidecar_can_leave_directly_after_it_has_joined() {
     let cluster = Cluster::start(1, 0);
-    let (server, mut sidecar) = (&cluster.servers[0], Agent::sidecar("hasty"));
+    let server = &cluster.servers[0];
+    let mut sidecar = Agent::sidecar("hasty");
     sidecar.start();
     wait::until("it listens", Duration::from_secs(30), || sidecar.http().get("/v1/status/leader"));
     let join = format!("/v1/agent/join/{}", server.address(server.ports.serf_lan));

@@ -30,7 +30,8 @@ fn register(agent: &Agent, name: &str, port: u16) {
 #[test]
 fn handlers_run_at_each_change_and_a_reload_starts_and_stops_them() {
     let agent = Agent::dev("node-a").with_config_directory();
-    let (first, second) = (agent.directory().join("first"), agent.directory().join("second"));
+    let first = agent.directory().join("first");
+    let second = agent.directory().join("second");
     agent.write_file("watches.json", &json!({"watches": [ports_of("one", &first)]}).to_string());
     let agent = agent.started();
     register(&agent, "one", 1001);

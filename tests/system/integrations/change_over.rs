@@ -20,7 +20,8 @@ const ORDER_EVERY: Duration = Duration::from_millis(100);
 
 /// Sends orders to both servers until `stop` is set. Returns the accepted ones.
 fn order(databases: [Database<'_>; 2], stop: &AtomicBool) -> BTreeSet<String> {
-    let (mut accepted, mut primary) = (BTreeSet::new(), None);
+    let mut accepted = BTreeSet::new();
+    let mut primary = None;
     for number in 0.. {
         if stop.load(Relaxed) {
             break;
@@ -63,7 +64,8 @@ fn patroni_never_has_two_primaries() {
     second.wait_for_orders("");
     mirrored.mirror(&["-both"]);
 
-    let (stop, locks) = (AtomicBool::new(false), format!("service/{SCOPE}/"));
+    let stop = AtomicBool::new(false);
+    let locks = format!("service/{SCOPE}/");
     let databases = [first.database(), second.database()];
     let accepted = thread::scope(|scope| {
         let running = Stop(&stop);

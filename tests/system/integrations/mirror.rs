@@ -90,7 +90,8 @@ fn a_minute_of_changes_on_both_sides_while_the_mirror_is_killed() {
 fn change_both_sides_and_kill_the_mirror(seconds: u64) {
     let mut mirrored = Mirrored::start();
     mirrored.mirror(&["-both"]);
-    let (stop, clients) = (AtomicBool::new(false), mirrored.clients());
+    let stop = AtomicBool::new(false);
+    let clients = mirrored.clients();
     let written: u32 = thread::scope(|scope| {
         let running = Stop(&stop);
         let writers = ["consul", "lictor"].iter().zip(&clients).flat_map(|side| WRITERS.map(|writer| (side, writer)));
@@ -242,8 +243,10 @@ fn a_lock_never_has_two_holders() {
     wait_until_held(&lictor, "job/.lock");
     first.release();
 
-    let (stop, holder) = (AtomicBool::new(false), Mutex::new(None));
-    let (in_consul, in_lictor) = (AtomicU32::new(0), AtomicU32::new(0));
+    let stop = AtomicBool::new(false);
+    let holder = Mutex::new(None);
+    let in_consul = AtomicU32::new(0);
+    let in_lictor = AtomicU32::new(0);
     let wait_for_turns = |what, held: &AtomicU32| {
         let enough = held.load(Relaxed) + 5;
         wait::until(what, LIMIT, || wait::ensure(held.load(Relaxed) >= enough, || format!("{held:?} times")));

@@ -207,7 +207,8 @@ fn return_to_disk(server: &mut Agent, is_recovery: bool) {
 
 /// Writes until the registry's index is higher than `limit`, and returns the index.
 fn raise_index(server: &Agent, limit: u64) -> u64 {
-    let (client, mut index) = (server.http(), 0);
+    let client = server.http();
+    let mut index = 0;
     while index <= limit {
         wait::until("a write", LIMIT, || client.put("/v1/kv/filler", &json!([limit, index])));
         index = client.json("/v1/kv/filler").unwrap()[0]["ModifyIndex"].as_u64().unwrap();

@@ -31,7 +31,8 @@ struct Vault {
 
 impl Vault {
     fn start(program: &Path, name: &str, host: &Agent) -> Self {
-        let (http, cluster) = (ports::free(), ports::free());
+        let http = ports::free();
+        let cluster = ports::free();
         let configuration = json!({
             "storage": {"consul": {"address": host.address(host.ports.http).to_string()}},
             "listener": {"tcp": {
@@ -86,7 +87,8 @@ fn vault_never_has_two_active_servers() {
     let mut hosts = [mirrored.host("host-1"), mirrored.host("host-2")];
     let mut first = Vault::start(&program, "vault-1", &hosts[0]);
     let keys = first.send("PUT", "/v1/sys/init", "", &json!({"secret_shares": 1, "secret_threshold": 1}));
-    let (key, token) = (json!({"key": keys["keys"][0]}), keys["root_token"].as_str().unwrap());
+    let key = json!({"key": keys["keys"][0]});
+    let token = keys["root_token"].as_str().unwrap();
     first.send("PUT", "/v1/sys/unseal", "", &key);
     first.wait_for_health(ACTIVE);
     first.send("PUT", "/v1/sys/mounts/secret", token, &json!({"type": "kv"}));

@@ -87,7 +87,8 @@ fn victoria_metrics_follows_the_services_of_a_sidecar() {
     wait::until("the samples of a target have the labels from the registry", FOLLOW_LIMIT, || {
         let found = metrics.http.json("/api/v1/query?query=answers_total%7Binstance=%22web-2%22%7D")?;
         let row = &found["data"]["result"][0];
-        let (node, version) = (&row["metric"]["node"], &row["metric"]["version"]);
+        let node = &row["metric"]["node"];
+        let version = &row["metric"]["version"];
         let is_whole = row["value"][1] == "2" && node == "sidecar-2" && version == "2.1";
         wait::ensure(is_whole, || found.to_string())
     });

@@ -12,6 +12,8 @@ fn fields_are_taken_and_refused_as_recorded() {
     let recorded = Recorded::load();
     let found = recorded.compared(&answers);
     let problems = Accepted::load().problems(&found, &|scenario| scenario.starts_with("bodies/"));
-    let (wrong, asked, consul) = (problems.len(), found.len(), recorded.consul);
+    let wrong = problems.len();
+    let asked = found.len();
+    let consul = recorded.consul;
     assert!(problems.is_empty(), "{wrong} of {asked} differ from Consul {consul}:\n{}", problems.join("\n"));
 }

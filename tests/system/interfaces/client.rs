@@ -29,7 +29,8 @@ fn a_client_survives_the_loss_of_the_leader_and_of_sidecars() {
     client.wait_for_hosts(&instances, &[true, true]);
 
     // Killing the leader removes no host, and calls continue until a new leader is elected.
-    let (leader, before) = (cluster.leader(), client.changes());
+    let leader = cluster.leader();
+    let before = client.changes();
     cluster.servers[leader].kill();
     let _new_leader = cluster.leader();
     client.wait_for_calls(50);

@@ -19,7 +19,8 @@ fn recorded_conversations() {
     let all = scenarios();
     let chosen = env::var(CHOSEN).unwrap_or_else(|_| all.join(","));
     let waiting = Mutex::new(chosen.split(',').map(str::to_owned).collect::<Vec<_>>());
-    let (found, unfinished) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
+    let found = Mutex::new(Vec::new());
+    let unfinished = Mutex::new(Vec::new());
     let play = || {
         while let Some(name) = { waiting.lock().unwrap().pop() } {
             let start = Instant::now();
@@ -34,7 +35,8 @@ fn recorded_conversations() {
         }
     };
     thread::scope(|scope| (0..AT_ONCE).for_each(|_| drop(scope.spawn(play))));
-    let (found, unfinished) = (found.into_inner().unwrap(), unfinished.into_inner().unwrap());
+    let found = found.into_inner().unwrap();
+    let unfinished = unfinished.into_inner().unwrap();
     assert!(unfinished.is_empty(), "not played to the end, see above: {unfinished:?}");
     assert!(!found.is_empty(), "nothing was compared");
     let mut problems = accepted.problems(&found, &|scenario| chosen.split(',').any(|name| name == scenario));

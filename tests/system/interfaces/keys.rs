@@ -203,7 +203,8 @@ impl<'a> LockClient<'a> {
                 assert!(held.is_none() && !is_certain, "{held:?} lost the lock while its session lived: {row}");
                 return false;
             }
-            let (lock_index, index) = (row["LockIndex"].as_u64().unwrap(), row["ModifyIndex"].as_u64().unwrap());
+            let lock_index = row["LockIndex"].as_u64().unwrap();
+            let index = row["ModifyIndex"].as_u64().unwrap();
             let held = held.get_or_insert(Held { contender: self.number, lock_index, first: index, last: index });
             assert_eq!(held.lock_index, lock_index, "a lock was acquired again while it was held: {row}");
             held.last = index;
@@ -274,7 +275,8 @@ fn a_lock_is_free_in_time_when_its_holder_and_the_leader_are_gone() {
         }
         wait::ensure(acquired == true, || "held, or held back".to_owned())
     });
-    let (taken, expired) = (renewed.elapsed(), expired.expect("no session holds the lock during the delay"));
+    let taken = renewed.elapsed();
+    let expired = expired.expect("no session holds the lock during the delay");
     eprintln!("a lock whose holder and leader were gone was taken by another {taken:?} after the last renewal");
     assert!(taken >= TTL + LOCK_DELAY, "too early");
     assert!(killed.elapsed() <= 2 * TTL + LOCK_DELAY, "too late");

@@ -76,7 +76,8 @@ fn grant(agent: &Agent) -> Value {
     let rules = r#"key "a" { policy = "read" }"#;
     let policy = make("/v1/acl/policy", "ID", json!({"Name": "policy", "Rules": rules, "Datacenters": ["dc1"]}));
     let links = json!([{"Name": "policy"}]);
-    let (services, nodes) = (json!([{"ServiceName": "web"}]), json!([{"NodeName": "n", "Datacenter": "dc1"}]));
+    let services = json!([{"ServiceName": "web"}]);
+    let nodes = json!([{"NodeName": "n", "Datacenter": "dc1"}]);
     let role = json!({"Name": "role", "Policies": links, "ServiceIdentities": services, "NodeIdentities": nodes});
     let role = make("/v1/acl/role", "ID", role);
     let token = json!({"Description": "t", "Roles": [{"ID": role}], "Policies": links, "ExpirationTTL": "1h"});

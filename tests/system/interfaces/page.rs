@@ -45,7 +45,8 @@ fn look_at(part: &str, path: &str, configure: impl Fn(Agent) -> Agent) {
     let cluster = Cluster::start_with(1, 1, |agent| {
         configure(agent).argument("-ui").argument(format!("-ui-content-path={path}"))
     });
-    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    let server = &cluster.servers[0];
+    let sidecar = &cluster.sidecars[0];
     run(part, server, sidecar, &[("LICTOR_PAGE_PATH", path.to_owned())]);
 }
 
@@ -124,7 +125,8 @@ fn another_leader_is_shown_at_once() {
     let cluster = Cluster::start_with(3, 1, |agent| agent.argument("-ui"));
     let row = |server: &Agent| json!({"name": server.name, "address": server.address(server.ports.server), "process": server.pid()});
     let servers: Vec<_> = cluster.servers.iter().map(row).collect();
-    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    let server = &cluster.servers[0];
+    let sidecar = &cluster.sidecars[0];
     let more = [("LICTOR_SERVERS", json!(servers).to_string()), ("LICTOR_PROCESS", sidecar.pid().to_string())];
     run("leader", server, sidecar, &more);
 }

@@ -24,7 +24,8 @@ fn the_python_example_prints_what_comes_goes_and_fails() {
     let packages = python::packages("examples/watch-python");
     let mut cluster = Cluster::start(1, 2);
     // The example uses one sidecar, the slim one, and the services change at the other.
-    let (watched, asked) = (&cluster.sidecars[0], &cluster.sidecars[1]);
+    let watched = &cluster.sidecars[0];
+    let asked = &cluster.sidecars[1];
     let mut command = child::command("python3");
     command.arg(example().join("watch.py")).arg("hello").arg(format!("--agent=127.0.0.1:{}", asked.ports.grpc));
     command.env("PYTHONPATH", packages).env("PYTHONDONTWRITEBYTECODE", "1");

@@ -81,7 +81,8 @@ fn links(path: &Path) -> Vec<(PathBuf, Option<String>)> {
 #[tier(quick)]
 #[test]
 fn links_lead_somewhere_and_no_page_is_missing() {
-    let (book, mut wrong) = (book(), Vec::new());
+    let book = book();
+    let mut wrong = Vec::new();
     let summary = book.join("SUMMARY.md");
     let pages = files(&book, "md");
     for page in &pages {
@@ -102,7 +103,10 @@ fn links_lead_somewhere_and_no_page_is_missing() {
 
 /// The last string literal among the arguments of a macro.
 fn last_text(arguments: &str) -> Option<&str> {
-    let (mut depth, mut begin, mut found, mut is_escaped) = (1, None, None, false);
+    let mut depth = 1;
+    let mut begin = None;
+    let mut found = None;
+    let mut is_escaped = false;
     for (at, character) in arguments.char_indices() {
         match (begin, character) {
             _ if is_escaped => is_escaped = false,

@@ -84,7 +84,8 @@ fn shown(text: &str) -> BTreeMap<String, Shown> {
 #[tier(quick)]
 #[test]
 fn the_page_has_a_row_for_each_name_and_for_no_other() {
-    let (rows, names) = (rows(), names());
+    let rows = rows();
+    let names = names();
     let described: BTreeSet<&str> = rows.keys().copied().collect();
     let missing: Vec<_> = names.difference(&described).collect();
     let unknown: Vec<_> = described.difference(&names).collect();

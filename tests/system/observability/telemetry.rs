@@ -32,7 +32,9 @@ const DASHBOARD: [&str; 10] = [
 /// Receives lines until all of them have been seen. Each is the start of a line.
 fn receive(socket: &UdpSocket, expected: &[&str]) {
     socket.set_read_timeout(Some(LIMIT)).unwrap();
-    let (mut missing, mut seen, mut buffer) = (BTreeSet::from_iter(expected), BTreeSet::new(), [0; 65536]);
+    let mut missing = BTreeSet::from_iter(expected);
+    let mut seen = BTreeSet::new();
+    let mut buffer = [0; 65536];
     while !missing.is_empty() {
         let received = socket.recv(&mut buffer);
         let length = received.unwrap_or_else(|error| panic!("{error}: no {missing:?} in {seen:#?}"));
@@ -46,7 +48,8 @@ fn receive(socket: &UdpSocket, expected: &[&str]) {
 
 #[test]
 fn metrics_reach_every_sink_and_dashboard() {
-    let (statsd, dogstatsd) = (UdpSocket::bind("127.0.0.1:0").unwrap(), UdpSocket::bind("127.0.0.1:0").unwrap());
+    let statsd = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let dogstatsd = UdpSocket::bind("127.0.0.1:0").unwrap();
     let statsite = TcpListener::bind("127.0.0.1:0").unwrap();
     let agent = Agent::dev("telemetry").with_config_directory();
     let telemetry = json!({"telemetry": {

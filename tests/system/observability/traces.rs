@@ -95,7 +95,8 @@ struct Collector {
 
 impl Collector {
     fn start(port: u16) -> Self {
-        let (runtime, kept) = (Runtime::new().unwrap(), Kept::default());
+        let runtime = Runtime::new().unwrap();
+        let kept = Kept::default();
         let listener = runtime.block_on(TcpListener::bind(("127.0.0.1", port))).unwrap();
         let port = listener.local_addr().unwrap().port();
         let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);

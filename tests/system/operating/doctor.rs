@@ -81,8 +81,10 @@ fn a_server_that_never_had_a_leader_says_so() {
 
 #[test]
 fn recursors_that_ask_each_other_form_a_loop() {
-    let (one, other) = (Agent::dev("one"), Agent::dev("other"));
-    let (one_dns, other_dns) = (one.address(one.ports.dns), other.address(other.ports.dns));
+    let one = Agent::dev("one");
+    let other = Agent::dev("other");
+    let one_dns = one.address(one.ports.dns);
+    let other_dns = other.address(other.ports.dns);
     let one = one.argument(format!("-recursor={other_dns}")).started();
     let mut other = other.argument(format!("-recursor={one_dns}")).started();
     drop(one.dns().addresses("example.test"));
@@ -99,7 +101,8 @@ fn faults_of_a_host_are_found() {
     let everywhere = r#"-hcl=serf_lan = "0.0.0.0" acl { enabled = true } backup { interval = "1s" retain = 1 }"#;
     let flags = ["-client=0.0.0.0", "-bind=0.0.0.0", "-advertise=127.0.0.1", everywhere];
     let server = flags.into_iter().fold(Agent::server("open", 1).with_dns_port(53), Agent::argument);
-    let (data, resolver) = (server.data_directory(), server.directory().join("resolv.conf"));
+    let data = server.data_directory();
+    let resolver = server.directory().join("resolv.conf");
     fs::create_dir_all(&data).unwrap();
     fs::write(&resolver, "nameserver 127.0.0.1\n").unwrap();
     assert!(

@@ -13,8 +13,8 @@ fn a_drain_holds_until_it_ends() {
     let web = |port: u16| json!({"Name": "web", "Port": port, "Weights": {"Passing": 9, "Warning": 1}});
     put(&host, "/v1/agent/service/register", &web(1));
     put(&other, "/v1/agent/service/register", &web(2));
-    let (writer, reader) =
-        (token(&server, "writer", r#"service "web" { policy = "write" }"#), token(&server, "reader", READS_CATALOG));
+    let writer = token(&server, "writer", r#"service "web" { policy = "write" }"#);
+    let reader = token(&server, "reader", READS_CATALOG);
     let drain = "drain -service=web -node=host -reason=kernel";
     wait_for_output(&other, writer, drain, &["web", "host", "no traffic", "(in 30m)", "kernel", "token "]);
     // The agent that has acknowledged it already answers without the instance.

@@ -62,7 +62,8 @@ fn each_token_and_interface_is_counted_where_it_arrives() {
 fn a_new_leader_knows_earlier_lookups() {
     let mut cluster = Cluster::start(3, 2);
     let leader = cluster.leader();
-    let (follower, slim) = (&cluster.servers[(leader + 1) % 3], &cluster.sidecars[1]);
+    let follower = &cluster.servers[(leader + 1) % 3];
+    let slim = &cluster.sidecars[1];
     register(slim, "external", "db");
     wait_for_ports(slim, "db", &[80]);
     follower.http().get("/v1/catalog/service/db").unwrap();

@@ -57,7 +57,8 @@ fn fill(server: &Agent, host: &Agent) {
     instance(server, "a", json!({"Service": "no-address", "Address": "a..b"}), json!([]));
     instance(server, "a", json!({"Service": "typo", "Meta": {"lookup-prefer": "rack"}}), json!([]));
     instance(server, "a", json!({"Service": "zoned", "Meta": {"lookup-prefer": "zone"}}), json!([]));
-    let (near, resort) = (json!({"lookup-prefer": "node"}), json!({"lookup-when-unhealthy": "all"}));
+    let near = json!({"lookup-prefer": "node"});
+    let resort = json!({"lookup-when-unhealthy": "all"});
     instance(server, "a", json!({"Service": "near", "Meta": near}), json!([]));
     instance(server, "b", json!({"Service": "resort", "Meta": resort}), check("c", "resort", "critical"));
     put(host, "/v1/agent/service/register", &json!({"Name": "near", "Port": 81, "Meta": near}));

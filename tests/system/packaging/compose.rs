@@ -34,7 +34,8 @@ impl Project {
         }
         containers::image_context(directory, &["lictor", "hello", "hello-client"]);
         let file = project.root.join("examples/multi-dc/Dockerfile");
-        let (file, directory) = (file.to_string_lossy(), directory.to_string_lossy());
+        let file = file.to_string_lossy();
+        let directory = directory.to_string_lossy();
         let image = project.image.as_str();
         let tried = [
             &["build", "-q", "-t", image, "-f", &file, &directory][..],

@@ -160,7 +160,8 @@ fn aws_lc_is_nowhere() {
 /// Whether a licence expression (SPDX; a slash is the old form of OR) permits a choice of only allowed licences.
 fn is_allowed(expression: &str, allowed: &BTreeSet<&str>) -> bool {
     let mut depth = 0_i32;
-    let (mut parts, mut part) = (vec![Vec::new()], Vec::new());
+    let mut parts = vec![Vec::new()];
+    let mut part = Vec::new();
     let spaced = expression.replace('/', " OR ").replace('(', " ( ").replace(')', " ) ");
     // The alternatives at the outermost level, each a list of terms that must all be allowed.
     for word in spaced.split_whitespace() {
@@ -212,7 +213,8 @@ fn licences_and_sources_are_those_of_deny_toml() {
     let packages = metadata["packages"].as_array().unwrap();
     assert!(packages.len() > 100, "{}", packages.len());
     for package in packages {
-        let (name, licence) = (&package["name"], package["license"].as_str().unwrap_or_default());
+        let name = &package["name"];
+        let licence = package["license"].as_str().unwrap_or_default();
         assert!(is_allowed(licence, &allowed), "{name}: its licence {licence:?} is not in deny.toml");
         let source = package["source"].as_str();
         let is_known = source.is_none_or(|source| source == "registry+https://github.com/rust-lang/crates.io-index");

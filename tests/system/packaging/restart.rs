@@ -39,7 +39,8 @@ struct Host {
 fn restarts_are_invisible_and_a_stop_leaves() {
     let Some(debian) = Debian::started_in_this_network(&binary::directory()) else { return };
     let cluster = Cluster::start(1, 1);
-    let (mut host, watcher) = (Host::install(debian, &cluster.servers[0]), &cluster.sidecars[0]);
+    let mut host = Host::install(debian, &cluster.servers[0]);
+    let watcher = &cluster.sidecars[0];
     wait::until("both instances pass", LIMIT, || has_instances(&watcher.http(), INSTANCES.len()));
     let index = || watcher.http().get(HEALTH).unwrap().header("x-consul-index").unwrap().to_owned();
     let before = index();
@@ -103,7 +104,8 @@ impl Host {
 
     /// Every tenth query is accompanied by one over TCP and by an HTTP request. No client waits for another, or asks twice.
     fn restart_under_load(&self) {
-        let (by_dns, by_http) = (dns::Client::new(self.ports.dns), http::Client::new(self.ports.http));
+        let by_dns = dns::Client::new(self.ports.dns);
+        let by_http = http::Client::new(self.ports.http);
         let resolves = |client: dns::Client| {
             let ports = client.ports(NAME)?;
             wait::ensure(ports == INSTANCES, || format!("{client:?}: {ports:?}"))
@@ -137,8 +139,10 @@ impl Host {
 
     /// Moves HTTP and DNS to the ports of a socket unit. The agent still opens the port of gRPC.
     fn add_socket_unit(&mut self) {
-        let (http, dns) = (ports::free(), ports::free());
-        (self.ports.http, self.ports.dns) = (http, dns);
+        let http = ports::free();
+        let dns = ports::free();
+        self.ports.http = http;
+        self.ports.dns = dns;
         self.write_ports();
         let unit = format!(
             "[Socket]\nListenStream=127.0.0.1:{http}\nListenStream=127.0.0.1:{dns}\nListenDatagram=127.0.0.1:{dns}"

@@ -78,7 +78,9 @@ fn start_s3(weed: &Path, home: &Path) -> (Process, u16, u16) {
     let identities = [("lictor", "Admin"), ("writer", "Write"), ("reader", "Read")].map(identity);
     let identities = json!({"identities": identities});
     fs::write(home.join("s3.json"), identities.to_string()).unwrap();
-    let (s3, files, mut command) = (ports::free(), ports::free(), child::command(weed));
+    let s3 = ports::free();
+    let files = ports::free();
+    let mut command = child::command(weed);
     command.current_dir(home).args([
         "server",
         "-ip=127.0.0.1",
@@ -135,7 +137,8 @@ fn a_bucket_gets_backups_in_parts_and_only_with_the_right_key() {
     server.http().put("/v1/kv/saved", &json!("in a bucket")).unwrap();
     wait_for_new_backup(&server);
     server.kill();
-    let (files, folder) = (http::Client::new(files), "/buckets/safe/a%20folder/");
+    let files = http::Client::new(files);
+    let folder = "/buckets/safe/a%20folder/";
     let listed = files.send("GET", folder, &[("Accept", "application/json")], b"").unwrap();
     let listed: serde_json::Value = serde_json::from_slice(&listed.body).unwrap();
     let paths = lictor_tests::agent::texts(&listed["Entries"], "/FullPath");

@@ -244,8 +244,10 @@ impl LookupClient {
     }
 
     fn verify(&self) {
-        let (slowest, failures) = (self.slowest.lock().unwrap(), self.failures.lock().unwrap());
-        let ([dns, stale, default], rounds) = (*slowest, self.count());
+        let slowest = self.slowest.lock().unwrap();
+        let failures = self.failures.lock().unwrap();
+        let [dns, stale, default] = *slowest;
+        let rounds = self.count();
         eprintln!("{}: {rounds} rounds; the slowest: DNS {dns:?}, stale {stale:?}, default {default:?}", self.name);
         assert!(failures.is_empty(), "{}: {} failed, first {}", self.name, failures.len(), failures[0]);
     }

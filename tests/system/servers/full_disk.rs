@@ -30,7 +30,8 @@ fn mount(directory: &Path) {
 /// Writes values until `done`, and returns the acknowledged keys.
 fn fill(agent: &Agent, prefix: &str, mut done: impl FnMut(bool) -> bool) -> Vec<String> {
     let http = agent.http().with_time_out(Duration::from_secs(5));
-    let (mut acknowledged, begun) = (Vec::new(), Instant::now());
+    let mut acknowledged = Vec::new();
+    let begun = Instant::now();
     for number in 0.. {
         let key = format!("{prefix}/{number}");
         let value = format!("{key}:").repeat(VALUE_BYTES / key.len());

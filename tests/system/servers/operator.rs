@@ -67,7 +67,8 @@ fn the_leadership_goes_where_the_operator_wants_it() {
 fn a_dead_server_can_be_removed_and_no_command_costs_the_quorum() {
     let mut cluster = Cluster::start(3, 1);
     let leader = cluster.leader();
-    let (dead, alive) = ((leader + 1) % 3, (leader + 2) % 3);
+    let dead = (leader + 1) % 3;
+    let alive = (leader + 2) % 3;
     let dead_name = cluster.servers[dead].name.clone();
     let alive_id = id_of(&cluster.sidecars[0], &cluster.servers[alive].name);
     let leader_id = id_of(&cluster.sidecars[0], &cluster.servers[leader].name);

@@ -22,7 +22,8 @@ fn with_access_control(agent: Agent) -> Agent {
 /// Runs `lictor snapshot`, which must succeed with one line of output. Returns its standard error.
 fn snapshot(agent: &Agent, arguments: &[&str]) -> String {
     let output = agent.command(&[&["snapshot"], arguments, &[&format!("-token={MANAGEMENT}")]].concat());
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && out.lines().count() == 1, "{out}{err}");
     err.into_owned()
 }
@@ -56,12 +57,14 @@ fn assert_logged(agent: &Agent, parts: &[&str]) {
 #[test]
 fn a_snapshot_of_another_datacenter_gives_a_warning_and_can_be_undone() {
     let cluster = Cluster::start(1, 1);
-    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    let server = &cluster.servers[0];
+    let sidecar = &cluster.sidecars[0];
     let wan = format!("-retry-join-wan=127.0.0.1:{}", server.ports.serf_wan);
     let other = ready(Agent::server("other", 1).argument("-datacenter=dc2").argument(wan));
     wait::until("there is a way across", LIMIT, || other.http().put("/v1/kv/owner?dc=dc1", &json!("ours")));
     for (number, format, agent) in [(1, "lictor", sidecar), (3, "consul", &other)] {
-        let (file, previous) = (save(&other, format).0, kept(server, number));
+        let file = save(&other, format).0;
+        let previous = kept(server, number);
         let err = snapshot(agent, &["restore", "-datacenter=dc1", &file]);
         let location = format!("{previous} on the server {}", server.name);
         assert_has(&err, &["Warning: ", r#""dc2", but this is "dc1""#, &format!("restore {location}")]);
@@ -87,7 +90,8 @@ fn a_snapshot_of_another_datacenter_gives_a_warning_and_can_be_undone() {
 
 #[test]
 fn a_snapshot_that_removes_all_tokens_gives_a_warning() {
-    let (open, server) = (ready(Agent::dev("open")), ready(with_access_control(Agent::server("server", 1))));
+    let open = ready(Agent::dev("open"));
+    let server = ready(with_access_control(Agent::server("server", 1)));
     let err = snapshot(&server, &["restore", &save(&server, "lictor").0]);
     assert!(!err.contains("Warning"), "{err}");
     let err = snapshot(&server, &["restore", &save(&open, "lictor").0]);

@@ -180,7 +180,8 @@ fn rpc_with_requests_for_certificates() {
 fn gossip_with_unfinished_frames() {
     let mut cluster = Cluster::init(1, 1);
     let frame = Bytes::from([&(16_u32 << 20).to_be_bytes()[..], &vec![0; 16_000_000]].concat());
-    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    let server = &cluster.servers[0];
+    let sidecar = &cluster.sidecars[0];
     let pools = [(sidecar, vec![sidecar.ports.serf_lan]), (server, vec![server.ports.serf_lan, server.ports.serf_wan])];
     let _greedy = pools.map(|(agent, ports)| {
         withstands(&cluster, agent, "gossip_connections", |client| {

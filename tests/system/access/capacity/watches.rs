@@ -65,7 +65,8 @@ fn five_thousand_filtered_watches_fit_also_for_another_datacenter() {
 fn waiting_for_another_datacenter_stops_neither_reads_nor_revocations() {
     let first = Cluster::init(1, 0);
     let second = first.add_datacenter("dc2", 1, 0);
-    let (primary, server) = (&first.servers[0], &second.servers[0]);
+    let primary = &first.servers[0];
+    let server = &second.servers[0];
     let before = [primary, server].map(|agent| agent.memory().resident);
 
     let mut greedy = Client::new(&second);

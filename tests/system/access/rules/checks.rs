@@ -51,8 +51,8 @@ fn an_alias_sees_what_its_registration_may_also_after_a_restart() {
 #[test]
 fn the_health_of_a_service_outlives_the_token_of_its_registration() {
     let server = server();
-    let (web, sidecar) =
-        (token(&server, "web", r#"service "web" { policy = "write" }"#), sidecar("host", &server).started());
+    let web = token(&server, "web", r#"service "web" { policy = "write" }"#);
+    let sidecar = sidecar("host", &server).started();
     let alias = json!({"ID": "alias", "Name": "web", "Check": {"AliasService": "web"}});
     for service in [json!({"Name": "web", "Check": {"TTL": "1h"}}), alias] {
         sidecar.http().showing(Some(web)).put("/v1/agent/service/register", &service).unwrap();
@@ -74,14 +74,16 @@ fn plant(server: &Agent, token: &str, id: &str, runs: CheckDefinition) {
     let check = Check { id: id.into(), service_id: "web".into(), runs, origin: Origin::Agent, ..Check::default() };
     let node = Node { name: "host".into(), address: "127.0.0.1".into(), ..Node::default() };
     let command = Registration { node, skip_node_update: true, service: Some(service), checks: vec![check] };
-    let (address, command) = (server.address(server.ports.server).to_string(), Command::Register(Box::new(command)));
+    let address = server.address(server.ports.server).to_string();
+    let command = Command::Register(Box::new(command));
     let write = async { RpcClient::new().write(&address, &command, &Credential::new(token)).await };
     assert!(tokio::runtime::Runtime::new().unwrap().block_on(write).unwrap().outcome.is_done());
 }
 
 #[test]
 fn a_restarted_agent_runs_only_what_was_registered_with_it() {
-    let (server, target) = (server(), Web::start("reached"));
+    let server = server();
+    let target = Web::start("reached");
     let web = token(&server, "web", r#"service "web" { policy = "write" }"#);
     let mut sidecar = sidecar("host", &server).argument("-enable-script-checks").started();
     let url = format!("http://127.0.0.1:{}/health", target.port);

@@ -17,7 +17,8 @@ fn secondary(primary: &Agent) -> Agent {
 #[test]
 fn global_tokens_work_without_replication_and_can_be_revoked() {
     let mut primary = server();
-    let (kept, revoked) = (token(&primary, "kept", READS), token(&primary, "revoked", READS));
+    let kept = token(&primary, "kept", READS);
+    let revoked = token(&primary, "revoked", READS);
     let local = create_token(&primary, &json!({"Policies": [{"Name": "kept"}], "Local": true}));
     put(&primary, "/v1/acl/policy", &json!({"Name": "here", "Rules": READS, "Datacenters": ["dc1"]}));
     let elsewhere = create_token(&primary, &json!({"Policies": [{"Name": "here"}]}));

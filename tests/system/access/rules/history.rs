@@ -7,7 +7,8 @@ const KEYS: usize = 5120;
 
 /// The output of a command that succeeds.
 fn run(agent: &Agent, token: &str, command: &str) -> String {
-    let (token, mut words) = (format!("-token={token}"), command.split(' ').collect::<Vec<_>>());
+    let token = format!("-token={token}");
+    let mut words = command.split(' ').collect::<Vec<_>>();
     words.push(&token);
     let output = agent.command(&words);
     assert!(output.status.success(), "{command}: {output:?}");
@@ -39,7 +40,8 @@ fn a_deleted_tree_comes_back_and_its_history_names_the_token() {
         let mut page: Value = serde_json::from_str(&run(&sidecar, token, "kv history -format=json app/7")).unwrap();
         page["Entries"][0].take()
     };
-    let (deletion, for_reader) = (last(MANAGEMENT), last(reader));
+    let deletion = last(MANAGEMENT);
+    let for_reader = last(reader);
     let accessor = &sidecar.http().showing(Some(writer)).json("/v1/acl/token/self").unwrap()["AccessorID"];
     let author = json!({
         "Cause": "request", "AccessorID": accessor, "Description": "deploy script", "Node": "host", "Address": "127.0.0.1",

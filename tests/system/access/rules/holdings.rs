@@ -146,7 +146,8 @@ impl Seen {
 /// Writes a row of every table, with a secret wherever one can be. `round` is part of the names.
 fn fill(server: &Agent, other: &Agent, round: &str) {
     let secret = format!("{SECRET}-0000-4000-8000-00000000000{round}");
-    let (name, policy) = (format!("n{round}"), json!([{"Name": "global-management"}]));
+    let name = format!("n{round}");
+    let policy = json!([{"Name": "global-management"}]);
     put(server, "/v1/acl/token", &json!({"SecretID": secret, "Policies": policy}));
     put(server, "/v1/acl/role", &json!({"Name": name, "Policies": policy}));
     let config = json!({"Host": "http://127.0.0.1:1", "ServiceAccountJWT": format!("e30.e30.{SECRET}")});
@@ -172,7 +173,8 @@ fn register_check(agent: &Agent, id: &str, secret: &str) {
 
 /// Opens both kinds of streams as `host`, and reads them until they have what `change` has written.
 async fn follow(server: &Agent, change: impl FnOnce() -> u64) -> Seen {
-    let (address, mut seen) = (server.address(server.ports.server).to_string(), Seen::default());
+    let address = server.address(server.ports.server).to_string();
+    let mut seen = Seen::default();
     let client = RpcClient::new().of_node("host".into(), || Credential::new(MANAGEMENT));
     let begin = WatchRequest {
         node: "host".into(),
@@ -186,7 +188,8 @@ async fn follow(server: &Agent, change: impl FnOnce() -> u64) -> Seen {
     let mut parts =
         client.subscribe(&address, tokio_stream::once(first).chain(tokio_stream::pending())).await.unwrap().unwrap();
     let mut whole = client.watch(&address, begin).await.unwrap();
-    let (mut change, mut last) = (Some(change), u64::MAX);
+    let mut change = Some(change);
+    let mut last = u64::MAX;
     let mut reached = 0;
     while reached < last {
         let event = whole.message().await.unwrap().unwrap();

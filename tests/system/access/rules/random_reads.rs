@@ -68,7 +68,8 @@ impl World {
     fn change_policy(&mut self, number: usize) {
         let mut rules = String::new();
         for (kind, prefix) in [("key", "app/"), ("service", ""), ("node", ""), ("session", ""), ("query", "")] {
-            let (name, level) = (self.pick(&["", "a", "b"]), self.pick(&["read", "read", "write", "deny"]));
+            let name = self.pick(&["", "a", "b"]);
+            let level = self.pick(&["read", "read", "write", "deny"]);
             rules += &format!(r#"{kind}_prefix "{prefix}{name}" {{ policy = "{level}" }} "#);
         }
         rules += self.pick(&["", "", r#"acl = "read""#]);
@@ -85,7 +86,9 @@ impl World {
 
     fn write(&mut self) {
         self.writes += 1;
-        let (node, name, status) = (self.pick(&NAMES), self.pick(&NAMES), self.pick(&["passing", "critical"]));
+        let node = self.pick(&NAMES);
+        let name = self.pick(&NAMES);
+        let status = self.pick(&["passing", "critical"]);
         let check = json!({"Name": name, "ServiceID": name, "Status": status});
         let service = json!({"Service": name, "Port": self.writes});
         put(
@@ -105,10 +108,8 @@ impl World {
     fn read(&mut self) {
         let reads = if self.random.random() { &KEY_READS[..] } else { &OTHER_READS[..] };
         let path = self.pick(reads).replace("{}", self.pick(&NAMES));
-        let (path, agent) = (
-            format!("{path}&{}", self.pick(&["stale", "stale", "stale", "cached", "consistent", "pretty"])),
-            self.pick(&[0, 0, 1, 1, 2]),
-        );
+        let path = format!("{path}&{}", self.pick(&["stale", "stale", "stale", "cached", "consistent", "pretty"]));
+        let agent = self.pick(&[0, 0, 1, 1, 2]);
         for _ in 0..3 {
             let token = self.callers.choose(&mut self.random).unwrap().0;
             (0..4).for_each(|_| self.compare(agent, token, &path));

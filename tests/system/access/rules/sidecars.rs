@@ -53,8 +53,8 @@ fn a_sidecar_without_a_token_lets_the_servers_answer_until_it_gets_one() {
     assert_eq!(sidecar.dns().ports("payments.service.consul").unwrap(), [80]);
     put(&sidecar, "/v1/kv/a", &json!(1));
     answers(&sidecar, Some(MANAGEMENT), "/v1/kv/a?raw", (200, "1")).unwrap();
-    let (set, get) =
-        (json!([{"KV": {"Verb": "set", "Key": "b", "Value": "Mg=="}}]), json!([{"KV": {"Verb": "get", "Key": "b"}}]));
+    let set = json!([{"KV": {"Verb": "set", "Key": "b", "Value": "Mg=="}}]);
+    let get = json!([{"KV": {"Verb": "get", "Key": "b"}}]);
     assert_eq!(
         sidecar.http().showing(Some(reader)).send("PUT", "/v1/txn", &[], set.to_string().as_bytes()).unwrap().status,
         409
@@ -79,7 +79,8 @@ fn a_token_is_not_called_unknown_by_a_sidecar_that_cannot_know() {
     // The sidecar has not read the new token when the request arrives.
     for _ in 0..10 {
         sidecar.freeze();
-        let (secret, client) = (node_token(&server, "other"), sidecar.http());
+        let secret = node_token(&server, "other");
+        let client = sidecar.http();
         let request = std::thread::spawn(move || client.showing(Some(secret)).get(PAYMENTS).unwrap().status);
         sidecar.signal(Signal::CONT);
         assert_eq!(request.join().unwrap(), 200);

@@ -31,7 +31,8 @@ pub(super) fn server(authority: &Authority, settings: &Value) -> Agent {
 /// A sidecar without a certificate of its own, with gRPC over TLS on the returned port.
 pub(super) fn sidecar(name: &str, server: &Agent, settings: &Value) -> (Agent, u16) {
     let make = if name.ends_with('2') { Agent::slim_sidecar } else { Agent::sidecar };
-    let (sidecar, grpc) = (make(name).with_config_directory(), ports::free());
+    let sidecar = make(name).with_config_directory();
+    let grpc = ports::free();
     let sidecar = sidecar.with_server_port(server.ports.server);
     sidecar.write_file("ports.json", &json!({"ports": {"grpc_tls": grpc}}).to_string());
     sidecar.write_file("settings.json", &settings.to_string());
@@ -66,15 +67,19 @@ fn servers_renew_the_certificates_of_sidecars_under_load() {
     });
     sidecars.iter().for_each(|(sidecar, _)| wait_until_passing(&server, &sidecar.name));
 
-    let (caller, ca) = (Caller::new(), authority.path("issuer.pem"));
+    let caller = Caller::new();
+    let ca = authority.path("issuer.pem");
     issuer(&sidecars[0].0, &ca);
     let shown = |grpc| caller.connect(grpc, &ca, None, "host-a.example").unwrap().certificate;
     let before = sidecars.each_ref().map(|(_, grpc)| shown(*grpc));
-    let (done, writes) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let done = AtomicBool::new(false);
+    let writes = AtomicUsize::new(0);
     thread::scope(|scope| {
         let _stop = Stop(&done);
         for (sidecar, _) in &sidecars {
-            let (done, writes, client) = (&done, &writes, sidecar.http());
+            let done = &done;
+            let writes = &writes;
+            let client = sidecar.http();
             scope.spawn(move || {
                 while !done.load(Relaxed) {
                     let answer = client.send("PUT", "/v1/kv/traffic", &[], b"x").unwrap();

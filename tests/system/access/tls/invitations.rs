@@ -24,7 +24,8 @@ struct Server {
 impl Server {
     fn start() -> Self {
         let agent = Agent::server("server-1", 1);
-        let (written, moved) = (agent.directory().join("it's new"), agent.directory().join("moved"));
+        let written = agent.directory().join("it's new");
+        let moved = agent.directory().join("moved");
         assert!(init(&written).status.success());
         let environment = fs::read_to_string(written.join("admin.env")).unwrap();
         let again = init(&written);
@@ -79,7 +80,8 @@ fn is_refused(name: &str, invitation: &str, reason: &str) {
     let mut host = invited(name, invitation);
     host.start();
     assert!(host.ends_within(LIMIT), "{}", host.log());
-    let (log, status) = (host.log(), host.wait_for_end());
+    let log = host.log();
+    let status = host.wait_for_end();
     assert!(status.code() == Some(1) && log.contains(reason) && !log.contains(&invitation[8..60]), "{log}");
     assert!(!host.data_directory().join("enrollment.json").exists());
 }
@@ -93,8 +95,10 @@ fn wait_for_dns(agent: &Agent, node: &str) {
 
 #[test]
 fn only_a_valid_invitation_admits_a_host() {
-    let (server, other) = (Server::start(), Server::start());
-    let ((id, open), (_, brief)) = (server.invite(""), server.invite("-ttl=1s"));
+    let server = Server::start();
+    let other = Server::start();
+    let (id, open) = server.invite("");
+    let (_, brief) = server.invite("-ttl=1s");
     let hosts = ["host-1", "host-2"].map(|name| invited(name, &open).started_unsettled());
     for host in &hosts {
         wait_until_passing(&server.agent, &host.name);
@@ -194,8 +198,8 @@ fn a_host_finds_the_servers_that_have_replaced_those_of_its_invitation() {
     });
     first.run("leave").unwrap();
     first.agent.wait_for_end();
-    let (file, expected) =
-        (host.data_directory().join("enrollment.json"), second.address(second.ports.serf_lan).to_string());
+    let file = host.data_directory().join("enrollment.json");
+    let expected = second.address(second.ports.serf_lan).to_string();
     wait::until("the host has recorded the new server", LIMIT, || {
         let stored: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
         let targets = &stored["settings"]["retry_join"];

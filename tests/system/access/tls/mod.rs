@@ -101,8 +101,10 @@ fn put(agent: &Agent, key: &str) -> Result<(), String> {
 #[tier(programs)]
 #[test]
 fn cluster_with_tls_rejects_foreign_certificates() {
-    let (authority, stranger) = (Authority::new(), Authority::new());
-    let (servers, sidecars) = (authority.issue(&["-server"]), authority.issue(&["-client"]));
+    let authority = Authority::new();
+    let stranger = Authority::new();
+    let servers = authority.issue(&["-server"]);
+    let sidecars = authority.issue(&["-client"]);
     let secured = secured(&authority, &servers, &sidecars);
     let cluster = &secured.cluster;
     for sidecar in &cluster.sidecars {
@@ -233,18 +235,21 @@ fn a_false_server(secured: &Secured, authority: &Authority, sidecars: &Pair) {
 #[test]
 fn certificates_are_renewed_under_load() {
     let authority = Authority::new();
-    let (servers, sidecars) = (authority.issue(&["-server"]), authority.issue(&["-client"]));
+    let servers = authority.issue(&["-server"]);
+    let sidecars = authority.issue(&["-client"]);
     let mut secured = secured(&authority, &servers, &sidecars);
     let caller = Caller::new();
     let ports: Vec<u16> = secured.cluster.servers.iter().map(|server| server.ports.server).collect();
     let connect = |port, own: &Pair| caller.connect(port, &authority.ca(), Some(own), SERVER).unwrap();
     let before = connect(ports[0], &servers);
-    let (done, writes) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let done = AtomicBool::new(false);
+    let writes = AtomicUsize::new(0);
     let clients = [secured.cluster.sidecars[0].http(), secured.cluster.servers[1].http()];
     thread::scope(|scope| {
         let _stop = Stop(&done);
         for client in clients {
-            let (done, writes) = (&done, &writes);
+            let done = &done;
+            let writes = &writes;
             scope.spawn(move || {
                 while !done.load(Relaxed) {
                     let answer = client.send("PUT", "/v1/kv/traffic", &[], b"x").unwrap();
@@ -313,7 +318,8 @@ fn datacenters_ask_each_other_and_each_its_own_servers_alone() {
         }
     };
     let issue = |datacenter: &str| authority.issue(&["-server", &format!("-dc={datacenter}")]);
-    let (first, second) = (issue("dc1"), issue("dc2"));
+    let first = issue("dc1");
+    let second = issue("dc2");
     let near = start("a", "dc1", &first, None);
     let join = Some(near.ports.serf_wan);
     let remote = start("b", "dc2", &second, join);
@@ -339,8 +345,10 @@ fn datacenters_ask_each_other_and_each_its_own_servers_alone() {
 #[test]
 fn settings_that_cannot_be_used_end_an_agent_with_one_line() {
     let authority = Authority::new();
-    let (first, second) = (authority.issue(&["-server"]), authority.issue(&["-server"]));
-    let (certificate, key) = (&first.certificate, &first.key);
+    let first = authority.issue(&["-server"]);
+    let second = authority.issue(&["-server"]);
+    let certificate = &first.certificate;
+    let key = &first.key;
     for (tls, expected) in [
         (json!({"verify_incoming": true}), vec!["verify_incoming: ", "ca_file"]),
         (

@@ -62,7 +62,8 @@ fn agent_tokens(server: &Agent) -> Vec<Value> {
 
 #[test]
 fn a_host_without_its_token_gets_neither_certificates_nor_changes() {
-    let (authority, issuer) = (Authority::new(), key());
+    let authority = Authority::new();
+    let issuer = key();
     let settings = json!({"acl": access_control(), "auto_config": accepts_introductions(&issuer)});
     let server = server(&authority, &settings);
     introduced(&server, &authority, &issuer).terminate();
@@ -93,28 +94,34 @@ fn a_host_without_its_token_gets_neither_certificates_nor_changes() {
 
 #[test]
 fn a_host_that_has_missed_a_new_ca_returns_with_its_token() {
-    let (authority, issuer) = (Authority::new(), key());
+    let authority = Authority::new();
+    let issuer = key();
     let settings = json!({"acl": access_control(), "auto_config": accepts_introductions(&issuer)});
     let mut server = server(&authority, &settings);
     let mut host = introduced(&server, &authority, &issuer);
     host.kill();
     assert_eq!(server.http().send("POST", "/v1/operator/rotate-secret", &[], b"").unwrap().status, 200);
     server.kill();
-    let (_server, mut host) = (server.started(), host.started());
+    let _server = server.started();
+    let mut host = host.started();
     host.signal(Signal::HUP);
     wait::until("it writes", LIMIT, || host.http().put("/v1/kv/a", &json!(1)));
 }
 
 #[test]
 fn sidecars_move_to_a_new_ca_without_a_failed_write() {
-    let (authority, issuer) = (Authority::new(), key());
+    let authority = Authority::new();
+    let issuer = key();
     // Without access control and without its introduction, the sidecar has nothing to show but its certificate.
     let mut server = server(&authority, &json!({"auto_config": accepts_introductions(&issuer)}));
     let host = introduced(&server, &authority, &issuer);
-    let (before, done) = (issued(&host, "authority"), AtomicBool::new(false));
+    let before = issued(&host, "authority");
+    let done = AtomicBool::new(false);
     let write = |client: &lictor_tests::http::Client| client.put("/v1/kv/traffic", &json!(1));
     thread::scope(|scope| {
-        let (_stop, done, client) = (Stop(&done), &done, host.http());
+        let _stop = Stop(&done);
+        let done = &done;
+        let client = host.http();
         scope.spawn(move || {
             while !done.load(Relaxed) {
                 write(&client).unwrap();
@@ -151,8 +158,8 @@ fn a_former_secret_of_the_servers_writes_nothing() {
     server.write_file("acl.json", &json!({"acl": access_control()}).to_string());
     let mut server = server.started();
     wait::until("the management token works", LIMIT, || server.http().json("/v1/acl/token/self"));
-    let (secret, address) =
-        (Credential::new(&secret_on_disk(&server)), server.address(server.ports.server).to_string());
+    let secret = Credential::new(&secret_on_disk(&server));
+    let address = server.address(server.ports.server).to_string();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let command = Command::UpdateCoordinates(Vec::new());
     let write = || runtime.block_on(async { RpcClient::new().write(&address, &command, &secret).await });

@@ -68,7 +68,8 @@ fn labelled_containers_are_in_dns_while_they_are_healthy() {
     let command = |arguments: &[&str]| succeeded(docker().args(arguments));
     let settings = format!("-hcl=docker {{ enabled = true required_labels = [{:?}] }}", project.name);
     let agent = Agent::dev("host").argument(settings).started();
-    let (node, none) = (agent.address(0).ip(), &[""; 0]);
+    let node = agent.address(0).ip();
+    let none = &[""; 0];
 
     let labels = "-l lictor.service=web -l lictor.check.http=/ -l lictor.check.interval=100ms";
     let web = project.run(&format!("--network={} -p=127.0.0.1::80 {labels}", project.name), "serve");

@@ -197,7 +197,8 @@ fn a_service_ends_with_the_container_whose_network_it_uses() {
 
 #[test]
 fn an_unknown_token_registers_nothing_without_servers() {
-    let (engine, mut server) = (MockEngine::start(), crate::access::rules::server());
+    let engine = MockEngine::start();
+    let mut server = crate::access::rules::server();
     let stanza = engine.stanza(&format!("token = {CONTAINERS:?}"));
     let host = crate::access::rules::sidecar("host", &server).argument(format!("-hcl={stanza}")).started();
     host.wait_for_log("following the container engine", LIMIT);
@@ -213,7 +214,8 @@ fn an_unknown_token_registers_nothing_without_servers() {
 
 #[test]
 fn containers_are_followed_after_a_restart_without_servers() {
-    let (engine, mut server) = (MockEngine::start(), Agent::server("server", 1).started());
+    let engine = MockEngine::start();
+    let mut server = Agent::server("server", 1).started();
     engine.run("before", &labels("web", "before"));
     let stanza = format!("-hcl={}", engine.stanza(""));
     let mut host = Agent::sidecar("host").joining([&server.ports]).argument(stanza).started();

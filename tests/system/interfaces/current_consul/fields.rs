@@ -85,7 +85,8 @@ fn known_fields_come_back_and_unknown_ones_are_refused() {
     let rows: Vec<Row> = serde_json::from_str(include_str!("fields.json")).unwrap();
     let agent = secured("1.21");
     check_completeness(&rows, &agent.http().json("/v1/openapi.json").unwrap());
-    let (mut id, mut wrong) = (String::new(), Vec::new());
+    let mut id = String::new();
+    let mut wrong = Vec::new();
     for row in &rows {
         let (method, path) = row.endpoint.split_once(' ').unwrap();
         let path = path.split_once('{').map_or(path.to_owned(), |(stem, _)| format!("{stem}{}", row.parameter));

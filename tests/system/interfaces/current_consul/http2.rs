@@ -16,8 +16,9 @@ fn with_https(port: u16, settings: &str) -> (Agent, String) {
         succeeded(child::command(binary::path("lictor")).args(words).current_dir(agent.directory()));
     }
     let file = |name: &str| agent.directory().join(name).display().to_string();
-    let (certificate, key, ca) =
-        (file("dc1-server-consul-0.pem"), file("dc1-server-consul-0-key.pem"), file("consul-agent-ca.pem"));
+    let certificate = file("dc1-server-consul-0.pem");
+    let key = file("dc1-server-consul-0-key.pem");
+    let ca = file("consul-agent-ca.pem");
     let tls = format!(r#"tls {{ https {{ cert_file = "{certificate}" key_file = "{key}" }} }}"#);
     (agent.argument(format!("-hcl=ports {{ https = {port} }} {tls} {settings}")).started(), ca)
 }
@@ -28,7 +29,8 @@ fn both_protocols_carry_large_bodies_and_tell_a_client_over_the_limit() {
     let Some(curl) = installed::find("curl", "curl") else { return };
     let port = ports::free();
     let (agent, ca) = with_https(port, "limits { http_max_conns_per_client = 8 }");
-    let (file, value) = (agent.directory().join("value"), "x".repeat(400_000));
+    let file = agent.directory().join("value");
+    let value = "x".repeat(400_000);
     fs::write(&file, &value).unwrap();
     let ask = |protocol: &str, more: &[&str]| {
         let mut command = child::command(&curl);
@@ -84,7 +86,8 @@ fn prometheus_watches_a_thousand_services_with_a_few_connections() {
         metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<usize>().ok()).unwrap()
     };
     wait::until("all services are watched", Duration::from_secs(60), || {
-        let (watches, connections) = (metric("lictor_http_blocked_readers"), metric("lictor_http_connections"));
+        let watches = metric("lictor_http_blocked_readers");
+        let connections = metric("lictor_http_connections");
         wait::ensure(watches >= SERVICES && connections <= 10, || {
             format!("{watches} watches, {connections} connections")
         })
@@ -97,7 +100,8 @@ fn prometheus(program: &Path, directory: &Path, https: u16, ca: &str) -> (Proces
     let discovery = json!({"server": format!("127.0.0.1:{https}"), "scheme": "https", "tls_config": {"ca_file": ca}, "refresh_interval": "1s"});
     let drop_all = json!({"action": "drop", "source_labels": ["__address__"], "regex": ".*"});
     let job = json!({"job_name": "all", "consul_sd_configs": [discovery], "relabel_configs": [drop_all]});
-    let (file, port) = (directory.join("prometheus.yml"), ports::free());
+    let file = directory.join("prometheus.yml");
+    let port = ports::free();
     fs::write(&file, json!({"scrape_configs": [job]}).to_string()).unwrap();
     let mut command = child::command(program);
     command.arg(format!("--config.file={}", file.display())).arg(format!("--web.listen-address=127.0.0.1:{port}"));

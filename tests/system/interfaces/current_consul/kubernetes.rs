@@ -18,7 +18,8 @@ fn with_token<T>(message: T, token: &str) -> Request<T> {
 
 #[tokio::test]
 async fn a_controller_logs_in_and_watches_the_servers_until_it_logs_out() {
-    let (agent, issuer) = (secured("1.21"), Issuer::of("ES256"));
+    let agent = secured("1.21");
+    let issuer = Issuer::of("ES256");
     let config = json!({"JWTValidationPubKeys": [issuer.pem()], "JWTSupportedAlgs": ["ES256"], "JWKSUseSNI": true});
     let method = json!({"Name": "pods", "Type": "jwt", "Config": config});
     let rule = json!({"AuthMethod": "pods", "BindType": "service", "BindName": "sync"});
@@ -26,8 +27,8 @@ async fn a_controller_logs_in_and_watches_the_servers_until_it_logs_out() {
         agent.http().require("PUT", path, body.to_string().as_bytes()).unwrap();
     }
     let channel = Channel::from_shared(format!("http://{}", agent.address(agent.ports.grpc))).unwrap().connect_lazy();
-    let (mut acl, mut features) =
-        (AclServiceClient::new(channel.clone()), DataplaneServiceClient::new(channel.clone()));
+    let mut acl = AclServiceClient::new(channel.clone());
+    let mut features = DataplaneServiceClient::new(channel.clone());
     let login = |bearer_token| LoginRequest { auth_method: "pods".into(), bearer_token, ..LoginRequest::default() };
     assert_eq!(acl.login(login("forged".into())).await.unwrap_err().code(), Code::PermissionDenied);
     assert_eq!(

@@ -32,7 +32,9 @@ fn ports_and_localities_reach_every_agent_and_survive_both_kinds_of_snapshot() {
         "sidecar-1" => agent.argument(r#"-hcl=locality { region = "r" zone = "z" } catalog_copy { mode = "used" }"#),
         _ => agent,
     });
-    let (server, host, other) = (&cluster.servers[0], &cluster.sidecars[0], &cluster.sidecars[1]);
+    let server = &cluster.servers[0];
+    let host = &cluster.sidecars[0];
+    let other = &cluster.sidecars[1];
     let register = |admin: u16| {
         let ports =
             json!([{"Name": "admin", "Port": admin, "Default": false}, {"Name": "http", "Port": 80, "Default": true}]);

@@ -45,7 +45,8 @@ struct World {
 impl World {
     fn start(directory: &Path) -> Self {
         let [certificate, key] = certificate(directory);
-        let (https, nobody) = (ports::free(), ports::free());
+        let https = ports::free();
+        let nobody = ports::free();
         let known = |agent: Agent| agent.argument(format!("-encrypt={GOSSIP_KEY}"));
         let server = known(Agent::server("server-1", 1)).argument("-hcl=discovery_protection { threshold = 0.5 }");
         let join = server.ports;
@@ -85,7 +86,8 @@ impl World {
 
     /// Sends invalid requests to the troubled sidecar, and requests that it cannot serve.
     fn disturb(&self) {
-        let (http, dns) = (self.troubled.http(), self.troubled.dns());
+        let http = self.troubled.http();
+        let dns = self.troubled.dns();
         let long = format!("/v1/catalog/nodes?x={}", "x".repeat(20_000));
         for _ in 0..10 {
             assert_eq!(http.send("PUT", "/v1/txn", &[], b"nonsense").unwrap().status, 400);

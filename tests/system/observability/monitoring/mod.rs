@@ -203,7 +203,8 @@ fn every_alert_has_a_test_and_a_section() {
 #[test]
 fn the_panels_of_the_dashboard_have_places_of_their_own() {
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
-    let (mut ids, mut places) = (BTreeSet::new(), BTreeSet::new());
+    let mut ids = BTreeSet::new();
+    let mut places = BTreeSet::new();
     for panel in dashboard["panels"].as_array().unwrap() {
         let title = &panel["title"];
         assert!(ids.insert(panel["id"].as_u64().unwrap()), "{title}: another panel has its id");

@@ -35,7 +35,8 @@ fn cluster_with_images() -> Cluster {
 fn a_follower_catches_up_and_then_counts() {
     let mut cluster = Cluster::start(3, 0);
     let leader = cluster.leader();
-    let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let follower = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     take_image(&mut cluster.servers[follower]);
     fill(&cluster.servers[leader], "later", 50);
     wait::until("it has followed", LIMIT, || cluster.servers[follower].http().json("/v1/kv/later/049?stale"));
@@ -110,7 +111,8 @@ fn sidecars_load_everything_again_even_if_the_index_has_passed_theirs() {
         std::fs::remove_file(sidecar.data_directory().join("registrations.journal")).unwrap();
     }
     let waiting = running.iter().map(|sidecar| {
-        let (client, path) = (sidecar.http().with_time_out(2 * LIMIT), "/v1/health/service/web?stale");
+        let client = sidecar.http().with_time_out(2 * LIMIT);
+        let path = "/v1/health/service/web?stale";
         let index: u64 = client.get(path).unwrap().header("x-consul-index").unwrap().parse().unwrap();
         thread::spawn(move || (index, client.get(&format!("{path}&index={index}&wait=10m")).unwrap()))
     });
@@ -134,7 +136,8 @@ fn a_sidecar_that_crashes_afterwards_does_not_bring_back_its_former_registration
     let mut cluster = Cluster::start(1, 0);
     take_image(&mut cluster.servers[0]);
     let mut sidecar = Agent::sidecar("host").joining([&cluster.servers[0].ports]).started();
-    let (http, file) = (sidecar.http(), sidecar.data_directory().join("last-good.state"));
+    let http = sidecar.http();
+    let file = sidecar.data_directory().join("last-good.state");
     let register = |name: &str| http.put("/v1/agent/service/register", &json!({"Name": name})).unwrap();
     register("former");
     // The file is written at most every 30 seconds.

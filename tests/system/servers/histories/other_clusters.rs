@@ -40,7 +40,8 @@ const SERVERS: [&str; 3] = ["server-1", "server-2", "server-3"];
 
 #[test]
 fn a_join_of_two_clusters_fails_and_both_keep_their_data() {
-    let (production, mut test) = (Cluster::start(3, 0), test_server());
+    let production = Cluster::start(3, 0);
+    let mut test = test_server();
     fill(&production.servers[0], "production", 5);
     let apart = |test: &Agent| {
         for server in &production.servers {
@@ -95,7 +96,8 @@ fn a_reused_address_does_not_merge_pools() {
 
 #[test]
 fn a_sidecar_changes_its_cluster_only_when_its_own_is_gone() {
-    let (mut own, other) = (Agent::server("own", 1).started(), test_server());
+    let mut own = Agent::server("own", 1).started();
+    let other = test_server();
     register(&own, "own");
     let mut sidecar = Agent::sidecar("sidecar").with_config_directory();
     set_targets(&sidecar, &[&own]);
@@ -134,7 +136,8 @@ fn a_sidecar_changes_its_cluster_only_when_its_own_is_gone() {
 
 #[test]
 fn a_new_sidecar_does_not_connect_two_clusters() {
-    let (one, other) = (Agent::server("one", 1).started(), Agent::server("other", 1).started());
+    let one = Agent::server("one", 1).started();
+    let other = Agent::server("other", 1).started();
     let ids = [cluster_id(&one), cluster_id(&other)];
     let sidecar = Agent::sidecar("sidecar").joining([&one.ports, &other.ports]).started();
     let (joined, refused) = if cluster_id(&sidecar) == ids[0] { (&one, &other) } else { (&other, &one) };
@@ -166,7 +169,8 @@ fn sidecars_follow_servers_that_were_rebuilt_at_the_same_addresses() {
 
 #[test]
 fn a_datacenter_has_one_cluster_in_the_wan_pool() {
-    let (mut first, second) = (Agent::server("first", 1).started(), Agent::server("second", 1).started());
+    let mut first = Agent::server("first", 1).started();
+    let second = Agent::server("second", 1).started();
     let hub = Agent::server("hub", 1).argument("-datacenter=hub").started();
     let join = |agent: &Agent| {
         cluster_id(agent);

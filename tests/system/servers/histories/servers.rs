@@ -85,7 +85,8 @@ fn a_server_keeps_its_data_and_its_id_under_another_name() {
         server.rename("renamed");
         server.start();
         cluster.settle();
-        let (server, names) = (&cluster.servers[0], &["renamed", "server-2", "server-3"][..servers]);
+        let server = &cluster.servers[0];
+        let names = &["renamed", "server-2", "server-3"][..servers];
         wait::until("everything has the new name", LIMIT, || {
             let nodes = texts(&server.http().json("/v1/catalog/nodes")?, "/Node");
             wait::ensure(nodes == names, || format!("{nodes:?}"))?;

@@ -19,7 +19,8 @@ fn a_leader_that_nobody_can_connect_to_hands_over() {
             for other in (0..=SIDECAR_HOST).filter(|&other| other != host) {
                 network.block(other, host, Some(leader.ports.server), packets);
             }
-            let (start, former) = (Instant::now(), leader.address(leader.ports.server).to_string());
+            let start = Instant::now();
+            let former = leader.address(leader.ports.server).to_string();
             for agent in cluster.agents().filter(|agent| agent.name != leader.name) {
                 let what = format!("{packets:?}: {} writes through another leader", agent.name);
                 wait::until(&what, HAND_OVER_LIMIT, || {

@@ -62,7 +62,8 @@ fn admitted(agent: &Agent, method: &str, prefix: &str) -> Vec<String> {
 #[test]
 fn the_excess_is_refused_and_not_applied() {
     let cluster = start("enforcing");
-    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    let server = &cluster.servers[0];
+    let sidecar = &cluster.sidecars[0];
     let mut written = Vec::new();
     for (agent, method) in [(sidecar, "PUT"), (server, "PUT"), (sidecar, "GET")] {
         let since = Instant::now();
@@ -83,7 +84,8 @@ fn the_excess_is_refused_and_not_applied() {
 #[test]
 fn a_reload_changes_the_limits_and_only_enforcing_refuses() {
     let cluster = start("permissive");
-    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    let server = &cluster.servers[0];
+    let sidecar = &cluster.sidecars[0];
     let rows = [
         ("permissive", 1, false),
         ("enforcing", 1, true),
@@ -113,7 +115,8 @@ fn wait_for_status(cluster: &Cluster, agent: &Agent, status: &str) {
 #[test]
 fn check_updates_and_session_renewals_are_never_shed() {
     let cluster = start("disabled");
-    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    let server = &cluster.servers[0];
+    let sidecar = &cluster.sidecars[0];
     let session = sidecar.http().put("/v1/session/create", &json!({"TTL": "10m"})).unwrap();
     let session: Value = serde_json::from_slice(&session.body).unwrap();
     let renewal = format!("/v1/session/renew/{}", session["ID"].as_str().unwrap());
@@ -123,7 +126,8 @@ fn check_updates_and_session_renewals_are_never_shed() {
     }
     reload(server, "enforcing", 1);
 
-    let (stop, shed) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let stop = AtomicBool::new(false);
+    let shed = AtomicUsize::new(0);
     thread::scope(|scope| {
         let _stop = Stop(&stop);
         scope.spawn(|| {

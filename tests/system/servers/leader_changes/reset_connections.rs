@@ -24,7 +24,8 @@ fn run_round(cluster: &mut Cluster, network: &Network) {
     let leader = settled_leader(cluster);
     cluster.servers[leader].http().put("/v1/kv/x", &json!("old")).unwrap();
     let reader = cluster.servers[leader].http().with_time_out(READ_TIMEOUT);
-    let (is_overwritten, stop) = (AtomicBool::new(false), AtomicBool::new(false));
+    let is_overwritten = AtomicBool::new(false);
+    let stop = AtomicBool::new(false);
     let read = || {
         let was_overwritten = is_overwritten.load(SeqCst);
         let is_old = reader.json("/v1/kv/x?raw").is_ok_and(|value| value == "old");

@@ -43,7 +43,8 @@ fn wait_for_status(cluster: &Cluster, expected: &[&str]) {
 fn a_single_server_of_the_former_program_does_not_take_over() {
     let Some(former) = former::find() else { return };
     let cluster = Cluster::start(3, 1);
-    let (sidecar, mut stranger) = (&cluster.sidecars[0], Agent::server("stranger", 1).of_program(&former));
+    let sidecar = &cluster.sidecars[0];
+    let mut stranger = Agent::server("stranger", 1).of_program(&former);
     // Each start is an election, and the higher term would win.
     for _ in 0..4 {
         stranger.kill();
