@@ -349,7 +349,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps meeting a node of another cluster: {{ $labels.protocol }}."
           description: >-
-            A join address leads to the wrong cluster, or a server has the data of another cluster or history. The log
+            A join address leads to the wrong cluster, or a server has the data of another cluster or lineage. The log
             names the node and the remedy.
           runbook: docs/src/monitoring.md#lictorothercluster
 

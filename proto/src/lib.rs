@@ -28,8 +28,8 @@ pub mod trace_spans;
 
 #[cfg(feature = "node")]
 pub use convert::{
-    DecodeError, decode_change, decode_cluster, decode_command, decode_epoch, decode_history, decode_known_record,
-    decode_part, decode_record, encode_change, encode_cluster, encode_command, encode_epoch, encode_history,
+    DecodeError, decode_change, decode_cluster, decode_command, decode_epoch, decode_known_record, decode_lineage,
+    decode_part, decode_record, encode_change, encode_cluster, encode_command, encode_epoch, encode_lineage,
     encode_part, encode_record,
 };
 

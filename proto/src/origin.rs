@@ -7,7 +7,7 @@ use std::{
 };
 
 use lictor_base::cluster::{ClusterId, OwnCluster};
-use lictor_registry::{history::Position, model::Index, view::Reader};
+use lictor_registry::{lineage::Position, model::Index, view::Reader};
 use lictor_telemetry::refusals::{self, Protocol};
 use tonic::{
     Code, Status,
@@ -51,7 +51,7 @@ pub fn position(headers: &HeaderMap) -> Option<Position> {
 #[derive(Clone)]
 pub struct Origin {
     pub cluster: OwnCluster,
-    /// Its view. `None` for the streams that bring the view to a server's history.
+    /// Its view. `None` for the streams that bring the view to a server's lineage.
     pub view: Option<Reader>,
 }
 

@@ -216,7 +216,7 @@ impl Ring {
 
 #[cfg(test)]
 mod tests {
-    use lictor_registry::{history::Position, state::Row};
+    use lictor_registry::{lineage::Position, state::Row};
 
     use super::*;
 

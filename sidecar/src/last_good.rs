@@ -24,7 +24,7 @@ use lictor_proto::{
     frames::{self, Format, FrameError, FrameWriter, Frames},
 };
 use lictor_registry::{
-    history::{EpochId, Position},
+    lineage::{EpochId, Position},
     model::{Index, Key},
     state::{Indexes, Loader, Part, State},
 };

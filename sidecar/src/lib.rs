@@ -16,7 +16,7 @@
 //! directory, `state_saver` also stores that state in a file (`last_good`), from which a sidecar
 //! answers if it starts while no server is reachable. The file can be deleted without losing data.
 //!
-//! **Another history.** Each stream begins with the view's position, which the server compares with its history. If the
+//! **Another lineage.** Each stream begins with the view's position, which the server compares with its lineage. If the
 //! servers were rebuilt or have lost the end of their log, their whole state replaces the view, whatever its index, but
 //! only if no other server continues it. The index that readers see continues to increase (`lictor_registry::view`).
 

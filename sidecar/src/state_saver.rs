@@ -1,7 +1,7 @@
 //! Writes the last good state to disk, infrequently and off the async threads, so that it never delays the stream.
 //!
 //! The file is written when something other than coordinates has changed, but at most every [`SPACING`]. A revoked
-//! permission and another history are written immediately, unless the file was just written. Without changes the file is
+//! permission and another lineage are written immediately, unless the file was just written. Without changes the file is
 //! written every [`REFRESH`], because it contains the time of the last contact with a leader. It is also written at a
 //! clean shutdown. A write error is logged once and the write is retried.
 
@@ -9,7 +9,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use lictor_acl::{Authority, ServerSettings};
 use lictor_base::time::Time;
-use lictor_registry::{history::Position, model::Index, state::State, view::Reader};
+use lictor_registry::{lineage::Position, model::Index, state::State, view::Reader};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -33,7 +33,7 @@ const INVALIDATION_SHARE: u32 = 20;
 const FIRST_LOOK: Duration = Duration::from_secs(2);
 
 /// The Raft IDs of the cluster that the view came from, as reported by the stream. They stand for its
-/// history if the view or the server has no epochs.
+/// lineage if the view or the server has no epochs.
 #[derive(Debug, Default)]
 pub struct ServerIds(Mutex<KnownIds>);
 
@@ -133,7 +133,7 @@ pub struct StateSaver {
 /// What the file has.
 struct Written {
     marks: Vec<Index>,
-    /// Another history may have the same indexes.
+    /// Another lineage may have the same indexes.
     replacements: u64,
     /// Its tokens, policies and roles.
     access: State,
@@ -198,7 +198,7 @@ impl StateSaver {
         Ok(())
     }
 
-    /// Returns when the file may allow something that the servers do not, or is of a former history. A restarted agent would
+    /// Returns when the file may allow something that the servers do not, or is of a former lineage. A restarted agent would
     /// take that for a sign that the servers have lost its registrations, and overwrite them with those in the file.
     async fn invalidation(&self) {
         let changes = self.authority.changes();

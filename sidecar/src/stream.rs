@@ -4,7 +4,7 @@
 //! a stream that worked, the next server is tried immediately, unless `patience` advises a pause. When no server can be followed, the delays
 //! grow, with jitter; a change to the list of servers ends a delay early. A stream resumes from the view's
 //! position. The whole state is requested only after a gap or for an empty view. The sidecar leaves a server that stays
-//! behind its view, or that is silent or knows no leader while another one does. A server with another history is followed only after
+//! behind its view, or that is silent or knows no leader while another one does. A server with another lineage is followed only after
 //! all others have been tried again. If a recovery has excluded it, they must also have been away for five minutes.
 //!
 //! `copy_policy` decides whether the sidecar follows everything, as here, or only some services and nodes
@@ -51,7 +51,7 @@ use crate::{
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 /// A stream that lasted this long has worked: when it ends, the next server is tried without delay.
 const LIVED: Duration = Duration::from_secs(1);
-/// A server without a leader for this long is not in an election. Its sidecars may follow another history's leader.
+/// A server without a leader for this long is not in an election. Its sidecars may follow another lineage's leader.
 const LOST_QUORUM: Duration = Duration::from_secs(10);
 /// How long recovered servers may be away before the sidecar returns to those that the recovery has excluded. It covers a
 /// reboot, and lets an operator choose the excluded servers after all.
@@ -78,8 +78,8 @@ pub(super) enum Ended {
     Behind(Index),
     #[error("the registry's size has changed what this node copies")]
     Switched,
-    #[error("the server has another history, and other servers have not been tried yet")]
-    OtherHistory,
+    #[error("the server has another lineage, and other servers have not been tried yet")]
+    OtherLineage,
     #[error("the server belongs to another cluster")]
     OtherCluster,
     #[error("the server is silent or knows no leader, but others do")]
@@ -129,10 +129,10 @@ pub struct Follow {
     anew: bool,
     /// The servers that are still to be tried in this round.
     round: Vec<SocketAddr>,
-    /// Whether this round has begun because of a server with another history, which waits at its end.
+    /// Whether this round has begun because of a server with another lineage, which waits at its end.
     has_deferred: bool,
-    /// When a server with the view's history was last heard, or else when this task has started.
-    own_history_heard: Instant,
+    /// When a server with the view's lineage was last heard, or else when this task has started.
+    own_lineage_heard: Instant,
     /// The Raft IDs of the cluster that the view came from.
     server_ids: Arc<ServerIds>,
     /// The number of consecutive streams whose servers were behind the view.
@@ -168,7 +168,7 @@ impl Follow {
             anew: false,
             round: Vec::new(),
             has_deferred: false,
-            own_history_heard: Instant::now(),
+            own_lineage_heard: Instant::now(),
             server_ids,
             streams_behind: 0,
         }
@@ -192,7 +192,7 @@ impl Follow {
             }
             self.contact.lose();
             self.settings.announcement.send_replace(None);
-            if matches!(ended, Ended::OtherHistory) {
+            if matches!(ended, Ended::OtherLineage) {
                 if !self.has_deferred {
                     self.begin_round(Some(server));
                     self.has_deferred = true;
@@ -387,9 +387,9 @@ impl Follow {
         }
         if !has_diverged {
             self.has_deferred = false;
-            self.own_history_heard = Instant::now();
-        } else if !self.may_change_history(&heartbeat) {
-            return Err(Ended::OtherHistory);
+            self.own_lineage_heard = Instant::now();
+        } else if !self.may_change_lineage(&heartbeat) {
+            return Err(Ended::OtherLineage);
         }
         heartbeat.access.take().into_iter().for_each(|access| follow_settings(&self.authority, access.into()));
         self.decoder.writer.set_withheld(false);
@@ -408,7 +408,7 @@ impl Follow {
         if wants_everything != self.policy.copies_everything && theirs > Index(0) {
             return Err(Ended::Switched);
         }
-        // The index of another history is not comparable, and its state may take long to arrive.
+        // The index of another lineage is not comparable, and its state may take long to arrive.
         if theirs >= ours || (has_diverged && theirs > Index(0)) {
             self.contact.follow(server.address);
             server.behind_since = None;
@@ -419,10 +419,10 @@ impl Follow {
         if since.elapsed() >= self.settings.behind_limit { Err(Ended::Behind(theirs)) } else { Ok(()) }
     }
 
-    /// Whether to follow the sender of this heartbeat, which has another history.
-    fn may_change_history(&self, heartbeat: &Heartbeat) -> bool {
+    /// Whether to follow the sender of this heartbeat, which has another lineage.
+    fn may_change_lineage(&self, heartbeat: &Heartbeat) -> bool {
         let is_excluded = self.server_ids.has_former(&heartbeat.server_ids);
-        self.has_deferred && self.round.is_empty() && !(is_excluded && self.own_history_heard.elapsed() < EXCLUSION)
+        self.has_deferred && self.round.is_empty() && !(is_excluded && self.own_lineage_heard.elapsed() < EXCLUSION)
     }
 
     /// How the state that follows the first heartbeat of a stream relates to the view.

@@ -3,7 +3,7 @@
 //! A whole state is buffered and replaces the view once it is complete. Changes are applied to a copy of the
 //! state (which costs a few reference counts), which is published once per message. Changes that the view
 //! already has are skipped. A gap is an error, after which the next stream must start with the whole state. The
-//! index of the view never decreases, whatever a server sends, unless the server has another history.
+//! index of the view never decreases, whatever a server sends, unless the server has another lineage.
 
 use lictor_proto::{
     DecodeError, decode_change, decode_known_record,
@@ -62,11 +62,11 @@ pub enum AppliedMessage {
 /// Why the next whole state does not simply follow the view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replacement {
-    /// The server cannot tell whether it has the view's history.
+    /// The server cannot tell whether it has the view's lineage.
     Unverified,
-    /// The server has another history.
+    /// The server has another lineage.
     Diverged,
-    /// The server has another history, and none of the servers that the view came from.
+    /// The server has another lineage, and none of the servers that the view came from.
     NewCluster,
 }
 

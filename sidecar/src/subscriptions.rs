@@ -11,7 +11,7 @@ use lictor_proto::{
     internal::{Indexes, SubscribeEvent, SubscribeRequest, Subscription},
 };
 use lictor_registry::{
-    history::Position,
+    lineage::Position,
     model::Index,
     state::{State, Topic},
     view::Demand,

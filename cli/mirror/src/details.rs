@@ -22,7 +22,7 @@ pub struct Details {
 }
 
 impl Details {
-    /// Forgets all objects. In another history, the same index can stand for other content.
+    /// Forgets all objects. In another lineage, the same index can stand for other content.
     pub fn clear(&self) {
         for side in Side::BOTH {
             self.known[side].lock().clear();

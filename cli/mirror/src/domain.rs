@@ -9,7 +9,7 @@ use super::{
     registry::Registry,
     side::{Pair, Side},
 };
-use crate::memory::{history::Histories, journal::Journal};
+use crate::memory::{journal::Journal, lineage::Lineages};
 
 /// Maximum size of the items in a batch, in bytes. A larger item has its own batch. Consul's limit for a transaction is 512
 /// KiB.
@@ -65,7 +65,7 @@ pub trait Domain: Send + Sync + 'static {
     fn restart(
         &self,
         _registries: &Pair<Registry>,
-        _histories: &Histories,
+        _lineages: &Lineages,
     ) -> impl Future<Output = anyhow::Result<()>> + Send {
         async { Ok(()) }
     }

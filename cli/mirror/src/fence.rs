@@ -173,7 +173,7 @@ impl Fence {
             return Ok(());
         }
         // A snapshot can have the key of an earlier mirror.
-        let is_restored = registry.history().await?.is_some_and(|history| row.modify_index < history.restored.0);
+        let is_restored = registry.lineage().await?.is_some_and(|lineage| row.modify_index < lineage.restored.0);
         if is_restored { Ok(()) } else { Err(Replaced(registry.url()).into()) }
     }
 

@@ -5,7 +5,7 @@
 //! written side is read again, so a pass never sees a state from before its own writes. Between two passes,
 //! blocking queries wait for a change. Their indexes are from before the pass, so no change is missed.
 //!
-//! The histories of the registries are read after the items and after each batch of writes ([`crate::memory::history`]). So the
+//! The lineages of the registries are read after the items and after each batch of writes ([`crate::memory::lineage`]). So the
 //! journal never describes a later state than its positions, and [`crate::memory::review`] can tell whether it still holds.
 
 use std::{collections::HashMap, convert::Infallible, mem, sync::Arc, time::Duration};
@@ -27,8 +27,8 @@ use super::{
     side::{Pair, Side},
 };
 use crate::memory::{
-    history::{self, Histories, Interrupted, Positions},
     journal::Journal,
+    lineage::{self, Interrupted, Lineages, Positions},
     review::Review,
 };
 
@@ -142,10 +142,10 @@ impl<D: Domain> Follower<D> {
     /// Waits for a change, unless the indexes are 0, and copies it.
     async fn follow(&mut self, indexes: &mut Pair<u64>) -> anyhow::Result<()> {
         if self.since.is_none() {
-            let histories = history::read(&self.shared.registries).await?;
+            let lineages = lineage::read(&self.shared.registries).await?;
             self.domain.adapt(&self.shared.registries).await?;
-            self.domain.restart(&self.shared.registries, &histories).await?;
-            self.since = Some(history::positions(&histories));
+            self.domain.restart(&self.shared.registries, &lineages).await?;
+            self.since = Some(lineage::positions(&lineages));
         }
         self.wait(indexes).await?;
         let begun = Instant::now();
@@ -157,7 +157,7 @@ impl<D: Domain> Follower<D> {
         Ok(())
     }
 
-    /// Waits until a side or its history has changed, or a refused item is due.
+    /// Waits until a side or its lineage has changed, or a refused item is due.
     async fn wait(&mut self, indexes: &mut Pair<u64>) -> anyhow::Result<()> {
         let registries = &self.shared.registries;
         let due = self.refused.values().map(|refused| refused.until).chain(self.repeat.take()).min();
@@ -218,14 +218,14 @@ impl<D: Domain> Follower<D> {
             self.read(Side::Lictor, last.lictor, indexes.lictor)
         )?;
         let seen = Pair { consul, lictor };
-        let histories = history::read(&registries).await?;
-        self.check(&histories)?;
-        self.review(&seen, &histories, false).await?;
+        let lineages = lineage::read(&registries).await?;
+        self.check(&lineages)?;
+        self.review(&seen, &lineages, false).await?;
         self.domain.settle(&mut self.journal);
         self.domain.arrange(&registries, &seen).await?;
         let mut plan = self.plan(&seen);
         let deletes = |changes: &Vec<Change<'_>>| changes.iter().any(|change| change.wanted.is_none());
-        if (deletes(&plan.consul) || deletes(&plan.lictor)) && self.review(&seen, &histories, true).await? {
+        if (deletes(&plan.consul) || deletes(&plan.lictor)) && self.review(&seen, &lineages, true).await? {
             plan = self.plan(&seen);
         }
         let is_written = Pair::each(|side| !plan[side].is_empty());
@@ -242,17 +242,17 @@ impl<D: Domain> Follower<D> {
         Ok(copied)
     }
 
-    /// Checks that all requests since the loop's last restart have reached these histories.
-    fn check(&self, histories: &Histories) -> Result<(), Interrupted> {
-        self.since.filter(|since| history::are_uninterrupted(since, histories)).map(drop).ok_or(Interrupted)
+    /// Checks that all requests since the loop's last restart have reached these lineages.
+    fn check(&self, lineages: &Lineages) -> Result<(), Interrupted> {
+        self.since.filter(|since| lineage::are_uninterrupted(since, lineages)).map(drop).ok_or(Interrupted)
     }
 
     /// See [`Review::run`].
-    async fn review(&mut self, seen: &Pair<Items>, histories: &Histories, deletes: bool) -> anyhow::Result<bool> {
+    async fn review(&mut self, seen: &Pair<Items>, lineages: &Lineages, deletes: bool) -> anyhow::Result<bool> {
         let domain = &self.domain;
         let shared = &self.shared;
         let is_start = !self.is_reviewed;
-        let is_new = Review { domain, shared, seen, histories, is_start }.run(&mut self.journal, deletes).await?;
+        let is_new = Review { domain, shared, seen, lineages, is_start }.run(&mut self.journal, deletes).await?;
         self.is_reviewed = true;
         Ok(is_new)
     }
@@ -264,10 +264,10 @@ impl<D: Domain> Follower<D> {
         if origins.positions[side].is_none() {
             return Ok(());
         }
-        let mut histories = Histories::default();
-        histories[side] = self.shared.registries[side].history().await?;
-        self.check(&histories)?;
-        origins.positions[side] = history::positions(&histories)[side].or(origins.positions[side]);
+        let mut lineages = Lineages::default();
+        lineages[side] = self.shared.registries[side].lineage().await?;
+        self.check(&lineages)?;
+        origins.positions[side] = lineage::positions(&lineages)[side].or(origins.positions[side]);
         self.journal.set_origins(origins);
         Ok(())
     }

@@ -23,7 +23,7 @@ use super::{
     side::{Pair, Side},
     subtrees::{self, Indexes},
 };
-use crate::memory::{history::Histories, journal::Journal};
+use crate::memory::{journal::Journal, lineage::Lineages};
 
 /// Parts of Consul's messages for an item that has changed since it was read.
 const CHANGED: [&str; 3] = ["index is stale", "already held", "lock delay"];
@@ -160,7 +160,7 @@ impl Domain for Keys {
         unguarded.map(|(name, _)| Remaining::Lock(name.clone())).collect()
     }
 
-    async fn restart(&self, registries: &Pair<Registry>, _histories: &Histories) -> anyhow::Result<()> {
+    async fn restart(&self, registries: &Pair<Registry>, _lineages: &Lineages) -> anyhow::Result<()> {
         for side in self.targets {
             self.fence.release(&registries[*side]).await?;
         }

@@ -3,7 +3,7 @@
 //! Both registries are used through Consul's HTTP API only. Every kind of object (`domain`, listed in `domains`) has its
 //! own loop (`follow`), which reads both sides, decides for each item (`merge`) with the help of what both sides had
 //! last (`journal`), and writes the differences. `locks` explains why a lock never has two holders, and `catalog` how
-//! hosts change over. `history` and `review` keep a restore of one registry from reaching the other.
+//! hosts change over. `lineage` and `review` keep a restore of one registry from reaching the other.
 
 mod access;
 mod arguments;

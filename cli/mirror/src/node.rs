@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use lictor_api_client::query::Query;
-use lictor_registry::history::Position;
+use lictor_registry::lineage::Position;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -82,10 +82,10 @@ pub async fn register(registry: &Registry) -> anyhow::Result<()> {
     registered.map(drop).with_context(|| format!("{}: cannot register the node {NODE}", registry.side))
 }
 
-/// Checks that the agent's view has the current history of its servers. `name` tells concurrent callers apart.
+/// Checks that the agent's view has the current lineage of its servers. `name` tells concurrent callers apart.
 ///
 /// A sidecar answers `consistent` reads of the catalog and of queries from its view, if that has the servers' index. So
-/// does a view of a history that the servers have lost. But that view cannot have a new write.
+/// does a view of a lineage that the servers have lost. But that view cannot have a new write.
 ///
 /// # Errors
 /// A request fails, or the view is outdated.

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lictor_registry::history::Position;
+use lictor_registry::lineage::Position;
 use lictor_terminal::warning::warn_line;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -52,7 +52,7 @@ pub struct Copied {
     pub refused: Vec<String>,
     /// What depends on Consul although Lictor's registry does not show that.
     pub remaining: Vec<Remaining>,
-    /// The position of Lictor since which its history has had no election and no restore.
+    /// The position of Lictor since which its lineage has had no election and no restore.
     pub since: Option<Position>,
 }
 

@@ -14,7 +14,7 @@ use super::{
     registry::Registry,
     side::Pair,
 };
-use crate::memory::history::Histories;
+use crate::memory::lineage::Lineages;
 
 /// The ending of the name of a query that is bound to a session.
 const OF_SESSION: &str = " (of a session)";
@@ -58,7 +58,7 @@ impl Domain for Queries {
         names.map(|name| Remaining::Query(name.into())).collect()
     }
 
-    async fn restart(&self, registries: &Pair<Registry>, _histories: &Histories) -> anyhow::Result<()> {
+    async fn restart(&self, registries: &Pair<Registry>, _lineages: &Lineages) -> anyhow::Result<()> {
         node::check_view(&registries.lictor, Self::NAME).await
     }
 

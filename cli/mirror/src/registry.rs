@@ -7,7 +7,7 @@ use lictor_api_client::{
     client::{Agent, AgentResponse, ClientError},
     query::Query,
 };
-use lictor_registry::history::History;
+use lictor_registry::lineage::Lineage;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -143,8 +143,8 @@ impl Registry {
         self.decode("/v1/txn", &answer)
     }
 
-    /// Its current history; `None` for Consul and for Lictor 0.1.0.
-    pub async fn history(&self) -> anyhow::Result<Option<History>> {
+    /// Its current lineage; `None` for Consul and for Lictor 0.1.0.
+    pub async fn lineage(&self) -> anyhow::Result<Option<Lineage>> {
         self.read(Query::new("/v1/status/cluster")).await
     }
 

@@ -23,7 +23,7 @@ use super::{
     registry::Registry,
     side::{Pair, Side},
 };
-use crate::memory::{directory::Directory, history};
+use crate::memory::{directory::Directory, lineage};
 
 /// How often the state is compared with the reported one.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -93,7 +93,7 @@ pub async fn run(flags: MirrorFlags) -> anyhow::Result<ExitCode> {
             Ok(never) => match never {},
         },
         replaced = report(&registries, &fence, &state) => return Err(replaced.into()),
-        never = history::watch(&registries, &interruptions) => match never {},
+        never = lineage::watch(&registries, &interruptions) => match never {},
         _ = ends.recv() => {}
         _ = terminated.recv() => {}
     }

@@ -13,7 +13,7 @@ pub fn of(record: &Record) -> Cow<'static, str> {
         Record::ServiceIndex(..)
         | Record::Indexes(_)
         | Record::CoordinationIndexes(_)
-        | Record::History(_)
+        | Record::Lineage(_)
         | Record::Level(_) => "Index",
         Record::Coordinate(_) => "CoordinateBatchUpdate",
         Record::Autopilot(_) => "Autopilot",

@@ -109,7 +109,7 @@ impl Client {
         Self { own: Some((node, Arc::new(shown))), ..self }
     }
 
-    /// Sets the node's cluster and view. Servers of another cluster or history then refuse its requests.
+    /// Sets the node's cluster and view. Servers of another cluster or lineage then refuse its requests.
     #[must_use]
     pub fn with_origin(self, origin: Origin) -> Self {
         Self { origin: Some(origin), ..self }
@@ -121,7 +121,7 @@ impl Client {
         Self { backoff: Some(backoff), ..self }
     }
 
-    /// Sends no position, so that servers with another history answer, too.
+    /// Sends no position, so that servers with another lineage answer, too.
     #[must_use]
     pub fn without_position(self) -> Self {
         Self { origin: self.origin.map(|origin| Origin { view: None, ..origin }), ..self }

@@ -84,10 +84,10 @@ impl TryFrom<internal::Row> for Row {
 
 impl From<&Record> for internal::Record {
     fn from(record: &Record) -> Self {
-        let mut history = None;
+        let mut lineage = None;
         let record = match record {
-            Record::History(content) => {
-                history = Some(content.into());
+            Record::Lineage(content) => {
+                lineage = Some(content.into());
                 record::Record::ServiceIndex(internal::ServiceIndex::default())
             }
             Record::Node(node, index) => {
@@ -136,7 +136,7 @@ impl From<&Record> for internal::Record {
                 end_ms: end.0,
             }),
         };
-        Self { record: Some(record), history }
+        Self { record: Some(record), history: lineage }
     }
 }
 
@@ -144,8 +144,8 @@ impl TryFrom<internal::Record> for Record {
     type Error = DecodeError;
 
     fn try_from(record: internal::Record) -> Result<Self, DecodeError> {
-        if let Some(history) = record.history {
-            return Ok(Self::History(history.try_into()?));
+        if let Some(lineage) = record.history {
+            return Ok(Self::Lineage(lineage.try_into()?));
         }
         Ok(match required(record.record, "Record.record")? {
             record::Record::Node(record) => {

@@ -4,7 +4,7 @@
 //! field. No input causes a panic. `model` contains the rows, `command` the commands, `coordination` and
 //! `transaction` those for keys and sessions, `query` prepared queries, `access` tokens and policies,
 //! `fetch` forwarded HTTP requests, `change` the data for watchers and snapshots, `restore` the parts of
-//! a restore, `history` positions, `timeline` past changes, `drain` drains, `copy` the parts of partial copies, `servers` the leader's report on the servers, and `public` the messages
+//! a restore, `lineage` positions, `timeline` past changes, `drain` drains, `copy` the parts of partial copies, `servers` the leader's report on the servers, and `public` the messages
 //! for applications.
 
 mod access;
@@ -15,8 +15,8 @@ mod coordination;
 mod copy;
 mod drain;
 mod fetch;
-mod history;
 mod level;
+mod lineage;
 mod model;
 mod public;
 mod query;
@@ -30,15 +30,15 @@ mod transaction;
 use bytes::Bytes;
 use lictor_registry::{
     command::Command,
-    history::History,
     level::ClusterLevel,
+    lineage::Lineage,
     state::{Change, Record},
 };
 use prost::Message;
 
 pub use self::{
     copy::{decode_part, encode_part},
-    history::{decode_cluster, decode_epoch, encode_cluster, encode_epoch},
+    lineage::{decode_cluster, decode_epoch, encode_cluster, encode_epoch},
 };
 use crate::internal;
 
@@ -127,14 +127,14 @@ pub fn decode_known_record(bytes: &[u8]) -> Result<Option<Record>, DecodeError> 
     (record.record.is_some() || record.history.is_some()).then(|| record.try_into()).transpose()
 }
 
-/// Encodes a history for Raft's messages.
+/// Encodes a lineage for Raft's messages.
 #[must_use]
-pub fn encode_history(history: &History) -> Vec<u8> {
-    internal::History::from(history).encode_to_vec()
+pub fn encode_lineage(lineage: &Lineage) -> Vec<u8> {
+    internal::History::from(lineage).encode_to_vec()
 }
 
-/// Decodes a history from [`encode_history`].
-pub fn decode_history(bytes: &[u8]) -> Result<History, DecodeError> {
+/// Decodes a lineage from [`encode_lineage`].
+pub fn decode_lineage(bytes: &[u8]) -> Result<Lineage, DecodeError> {
     decode::<internal::History>("History", bytes)?.try_into()
 }
 

@@ -1654,7 +1654,7 @@ pub struct Position {
     #[prost(uint64, tag = "2")]
     pub index: u64,
 }
-/// How a state came about.
+/// The lineage of a state. It keeps its released name in levels.txt.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct History {
     /// 16 bytes. Empty if the cluster has no ID yet.
@@ -2570,7 +2570,7 @@ pub struct WatchRequest {
     /// The version of this protocol. A server rejects versions that it does not support.
     #[prost(uint32, tag = "4")]
     pub protocol_version: u32,
-    /// The Raft IDs of the cluster that the state came from, as last received. They stand for the history where one side has
+    /// The Raft IDs of the cluster that the state came from, as last received. They stand for the lineage where one side has
     /// no epochs: if none of them belong to the server's cluster, the watcher receives the whole state.
     #[prost(fixed64, repeated, tag = "5")]
     pub server_ids: ::prost::alloc::vec::Vec<u64>,
@@ -2836,7 +2836,7 @@ impl Consistency {
         }
     }
 }
-/// The result of comparing a watcher's position with the server's history.
+/// The result of comparing a watcher's position with the server's lineage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Resumption {
@@ -2846,7 +2846,7 @@ pub enum Resumption {
     Continued = 1,
     /// The server cannot tell, and sends everything.
     Unverified = 2,
-    /// The watcher's state belongs to another history. The server sends everything, whatever its index.
+    /// The watcher's state belongs to another lineage. The server sends everything, whatever its index.
     Diverged = 3,
 }
 impl Resumption {

@@ -9,7 +9,7 @@
 //!   and nodes, made of `encoded_parts`. `resumption` decides where they begin. `watchers` tracks which nodes hold one, and `pacer` spaces new ones.
 //! - [`listen`] opens the port for this service and Raft's, and [`serve`] serves it; `direct` separates Raft's
 //!   connections. With TLS, `peer_authorization` restricts which methods a connection may call, and `memory` how much it may hold. `access` checks
-//!   permissions, and `same_history` the caller's cluster. `renaming` moves the rows of a renamed host before its stream begins.
+//!   permissions, and `same_lineage` the caller's cluster. `renaming` moves the rows of a renamed host before its stream begins.
 
 mod access;
 mod direct;
@@ -24,7 +24,7 @@ mod peer_authorization;
 mod renaming;
 mod requests;
 mod resumption;
-mod same_history;
+mod same_lineage;
 mod subscribe;
 mod watch;
 mod watchers;
@@ -73,7 +73,7 @@ use uuid::Uuid;
 
 pub use self::{
     direct::DirectRaft, fetch::FetchStream, memory::CallMemory, operator::ArchiveStream,
-    peer_authorization::PeerAuthorization, same_history::SameHistory, subscribe::SubscribeStream, watch::HEARTBEAT,
+    peer_authorization::PeerAuthorization, same_lineage::SameLineage, subscribe::SubscribeStream, watch::HEARTBEAT,
     watch::WatchStream, watchers::Watchers,
 };
 use self::{direct::Dispatcher, pacer::Pacer, watchers::WatcherEntry};
@@ -184,10 +184,10 @@ impl RegistryService {
 
     /// The service for a tonic server.
     #[must_use]
-    pub fn into_server(self) -> SameHistory<RegistryServer<Self>> {
+    pub fn into_server(self) -> SameLineage<RegistryServer<Self>> {
         let inner = self.inner.clone();
         let server = RegistryServer::new(self).max_decoding_message_size(MAX_MESSAGE_BYTES);
-        SameHistory { service: server.max_encoding_message_size(MAX_MESSAGE_BYTES), inner }
+        SameLineage { service: server.max_encoding_message_size(MAX_MESSAGE_BYTES), inner }
     }
 }
 

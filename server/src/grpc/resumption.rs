@@ -1,14 +1,14 @@
 //! Decides whether a stream may continue from the state that its watcher has.
 //!
-//! A server that lags cannot tell a position in its future from one in another history. It first catches up with its
-//! leader, which has everything that a watcher of the same history can have seen. Without a leader it refuses the stream, so
+//! A server that lags cannot tell a position in its future from one in another lineage. It first catches up with its
+//! leader, which has everything that a watcher of the same lineage can have seen. Without a leader it refuses the stream, so
 //! a server that the cluster has left behind never replaces a watcher's state.
 
 use std::time::Duration;
 
 use lictor_proto::internal::{Resumption, WatchRequest};
 use lictor_registry::{
-    history::{Continuity, Position},
+    lineage::{Continuity, Position},
     model::Index,
 };
 use tokio::time::timeout;
@@ -35,7 +35,7 @@ impl Beginning {
 }
 
 impl Inner {
-    /// Compares the watcher's position with this server's history.
+    /// Compares the watcher's position with this server's lineage.
     pub(super) async fn begin(&self, request: &WatchRequest) -> Result<Beginning, Status> {
         let index = Index(request.position.map_or(request.resume_index, |position| position.index));
         let resumption = match self.resumption(request, index) {
@@ -52,20 +52,20 @@ impl Inner {
         Ok(Beginning { resumption, floor: if resumption == Resumption::Diverged { Index(0) } else { index } })
     }
 
-    /// `None` if the position is not in this server's history so far.
+    /// `None` if the position is not in this server's lineage so far.
     fn resumption(&self, request: &WatchRequest, index: Index) -> Option<Resumption> {
         if index == Index(0) {
             return Some(Resumption::Continued);
         }
-        let history = self.reader.load().history();
+        let lineage = self.reader.load().lineage();
         let ours = self.executor.consensus.server_ids();
         let has_common_server = ours.iter().any(|id| request.server_ids.contains(id));
-        // Without epochs on one side, the servers stand for the history, and the stream waits until it has the index.
-        let Some(position) = request.position.filter(|_| !history.epochs.is_empty()) else {
+        // Without epochs on one side, the servers stand for the lineage, and the stream waits until it has the index.
+        let Some(position) = request.position.filter(|_| !lineage.epochs.is_empty()) else {
             let resumption = if has_common_server { Resumption::Continued } else { Resumption::Diverged };
             return (!ours.is_empty()).then_some(resumption);
         };
-        match history.continuity(Position::from(position)) {
+        match lineage.continuity(Position::from(position)) {
             // After a restore, the indexes of all topics have grown, and the ring has no earlier changes.
             Continuity::Continues | Continuity::Restored => Some(Resumption::Continued),
             Continuity::Unknown => has_common_server.then_some(Resumption::Unverified),

@@ -5,7 +5,7 @@
 //! one. So a subscriber that does not read costs nothing but its last state, and later gets all changes at once.
 //!
 //! A subscriber that returns names the indexes of its copies, and gets only the changed topics. If its copies are of
-//! another history, it gets everything (`resumption`).
+//! another lineage, it gets everything (`resumption`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},

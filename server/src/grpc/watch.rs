@@ -9,7 +9,7 @@
 //! been evicted when it reads again, it receives the whole state. A stream that accepts nothing for [`STALL_LIMIT`]
 //! ends. Heartbeats are sent every [`HEARTBEAT`], also between other messages, so a silent stream is a dead one.
 //!
-//! A stream never sends older data than the watcher has, unless that belongs to another history (`resumption`).
+//! A stream never sends older data than the watcher has, unless that belongs to another lineage (`resumption`).
 
 use std::{
     pin::Pin,

@@ -1,4 +1,4 @@
-//! Decides whether a Raft message comes from a server with the same cluster and history. openraft assumes that, and would
+//! Decides whether a Raft message comes from a server with the same cluster and lineage. openraft assumes that, and would
 //! overwrite one log with the other.
 //!
 //! Every request ends with a [`Sender`]. The receiver refuses it in these cases:
@@ -23,7 +23,7 @@ use std::{
 
 use lictor_base::cluster::{ClusterId, OtherCluster, OwnCluster};
 use lictor_registry::{
-    history::{History, Position},
+    lineage::{Lineage, Position},
     view::Reader,
 };
 use parking_lot::Mutex;
@@ -44,7 +44,7 @@ pub(super) enum AdmissionError {
     )]
     Stranger(String),
     #[error(
-        "the logs of the servers have diverged: the one at {address} has reached {position} in another history, because \
+        "the logs of the servers have diverged: the one at {address} has reached {position} in another lineage, because \
          servers were recovered by peers.json or restored from older disks; save what you need of the server that the \
          majority does not follow (snapshot save -stale), and move its data directory aside"
     )]
@@ -56,7 +56,7 @@ pub(super) enum AdmissionError {
     Excluded(String),
 }
 
-/// The cluster and the history of this server.
+/// The cluster and the lineage of this server.
 pub(super) struct Admission {
     id: u64,
     address: String,
@@ -94,8 +94,8 @@ impl Admission {
 
     /// Describes this server.
     pub fn sender(&self) -> Sender {
-        let history = History { cluster: self.cluster.get(), ..self.reader.load().history() };
-        Sender { address: self.address.clone(), committed: self.committed().map(Into::into), history }
+        let lineage = Lineage { cluster: self.cluster.get(), ..self.reader.load().lineage() };
+        Sender { address: self.address.clone(), committed: self.committed().map(Into::into), lineage }
     }
 
     /// The last entry of this server's log that it knows to be committed.
@@ -111,7 +111,7 @@ impl Admission {
         mut entries: impl Iterator<Item = LogId>,
     ) -> Result<(), AdmissionError> {
         let id = vote.leader_id.node_id;
-        let theirs = sender.and_then(|sender| sender.history.cluster);
+        let theirs = sender.and_then(|sender| sender.lineage.cluster);
         self.cluster.check(theirs)?;
         let (own_vote, committed) = self.log.vote_and_committed();
         let is_member = members.get_node(&id).is_some();
@@ -124,11 +124,11 @@ impl Admission {
         }
         // A deposed leader may have uncommitted entries of any kind. openraft refuses it.
         let committed = committed.filter(|_| own_vote.is_none_or(|own| vote.leader_id >= own.leader_id));
-        let history = self.reader.load().history();
-        if sender.is_some_and(|sender| sender.history.diverges_from(&history))
+        let lineage = self.reader.load().lineage();
+        if sender.is_some_and(|sender| sender.lineage.diverges_from(&lineage))
             || committed.is_some_and(|committed| entries.any(|entry| contradicts(entry, committed)))
         {
-            return Err(AdmissionError::Diverged { address: self.address.clone(), position: history.position() });
+            return Err(AdmissionError::Diverged { address: self.address.clone(), position: lineage.position() });
         }
         if self.recovered.as_ref().is_some_and(|recovered| recovered.excludes(id, members)) {
             return Err(AdmissionError::Excluded(self.address.clone()));

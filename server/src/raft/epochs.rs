@@ -1,11 +1,11 @@
-//! Derives the epochs of the registry's history from the log (see `lictor_registry::history`).
+//! Derives the epochs of the registry's lineage from the log (see `lictor_registry::lineage`).
 //!
 //! Every server must derive the same epochs, also one that knows no earlier ones because release 0.1.0 has stored its
 //! state. So the epoch of a leader's first command depends on that entry alone. The epoch of an election has nothing
 //! unique in its entry, and depends on the epoch before it; a server that does not know that one skips it.
 
 use lictor_registry::{
-    history::{Epoch, EpochCause, EpochId},
+    lineage::{Epoch, EpochCause, EpochId},
     state::State,
 };
 use openraft::EntryPayload;
@@ -21,7 +21,7 @@ pub(super) struct Epochs {
 impl Epochs {
     /// Continues after this state.
     pub fn after(state: &State) -> Self {
-        let latest = state.history().epochs.last().map(|epoch| epoch.cause);
+        let latest = state.lineage().epochs.last().map(|epoch| epoch.cause);
         Self { awaits_command: latest.is_some_and(|cause| cause != EpochCause::Command) }
     }
 

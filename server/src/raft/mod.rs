@@ -14,11 +14,11 @@
 //! | `log` | the durable log: segments of frames, group commit from one writer thread, reads from an in-memory tail |
 //! | `command_metrics` | Consul's metrics for the durations of commands |
 //! | `machine` | applies committed entries to the state, one view swap for each batch |
-//! | `epochs` | derives the epochs of the registry's history from the log |
+//! | `epochs` | derives the epochs of the registry's lineage from the log |
 //! | `store` | the state on disk, which follows the state machine |
 //! | `snapshot` | the state as it is sent to another server |
 //! | `network` | client and server side of Raft's RPCs, on the port that sidecars use, too |
-//! | `admission` | refuses servers of another cluster or history, and candidates that lack committed entries |
+//! | `admission` | refuses servers of another cluster or lineage, and candidates that lack committed entries |
 //! | `levels` | the cluster levels that this server and its peers support |
 //! | `data_dir` | identity, format and lock of the data directory |
 //! | `migration` | moves the data of the former format over |

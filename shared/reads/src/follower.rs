@@ -37,7 +37,7 @@ pub struct Followed {
     pub body: Bytes,
     /// The index of the data.
     pub index: u64,
-    /// Whether the index is lower than the last one: the server lags, or has another history.
+    /// Whether the index is lower than the last one: the server lags, or has another lineage.
     pub is_older: bool,
 }
 
@@ -95,7 +95,7 @@ impl Follower {
     }
 
     /// Returns the data after its next change, or unchanged after [`Pace::wait`]. Use it also if its index is the same: the
-    /// servers may have another history now. Cancel-safe.
+    /// servers may have another lineage now. Cancel-safe.
     ///
     /// # Errors
     /// [`FollowError`]. The next call pauses longer, and forgets the position, which may mean nothing to the servers that return.

@@ -9,7 +9,7 @@ use crate::{
     details::Details,
     domain::{Batch, Domain, Outcome},
     item::{Item, Items, index_of},
-    memory::history::Histories,
+    memory::lineage::Lineages,
     objects::Endpoint,
     registry::Registry,
     side::Pair,
@@ -45,7 +45,7 @@ impl Domain for Policies {
         Ok(rows.iter().map(|row| (text(row, "Name").to_owned(), item(row))).collect())
     }
 
-    async fn restart(&self, _registries: &Pair<Registry>, _histories: &Histories) -> anyhow::Result<()> {
+    async fn restart(&self, _registries: &Pair<Registry>, _lineages: &Lineages) -> anyhow::Result<()> {
         self.details.clear();
         Ok(())
     }

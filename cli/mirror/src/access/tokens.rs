@@ -17,7 +17,7 @@ use crate::{
     details::Details,
     domain::{Batch, Domain, Equivalence, Outcome, Rules},
     item::{Item, Items, index_of},
-    memory::history::Histories,
+    memory::lineage::Lineages,
     merge::Rule,
     objects::{Endpoint, HIDDEN},
     registry::Registry,
@@ -69,7 +69,7 @@ impl Domain for Tokens {
         Box::new(move |name| has_other_accessor(&accessors, seen, name))
     }
 
-    async fn restart(&self, _registries: &Pair<Registry>, _histories: &Histories) -> anyhow::Result<()> {
+    async fn restart(&self, _registries: &Pair<Registry>, _lineages: &Lineages) -> anyhow::Result<()> {
         self.details.clear();
         self.duplicates().clear();
         Ok(())

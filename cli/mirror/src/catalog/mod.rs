@@ -25,7 +25,7 @@ use super::{
     registry::Registry,
     side::{Pair, Side},
 };
-use crate::memory::history::{self, Histories};
+use crate::memory::lineage::{self, Lineages};
 
 /// The check by which a registry shows whether a node's agent is alive.
 const MEMBER_CHECK: &str = "serfHealth";
@@ -131,8 +131,8 @@ impl Domain for Catalog {
         alive.filter(|node| !is_copied(node)).map(|node| Remaining::Host(register::unescaped(node))).collect()
     }
 
-    async fn restart(&self, registries: &Pair<Registry>, histories: &Histories) -> anyhow::Result<()> {
-        self.unconfirmed().below = histories.lictor.as_ref().map_or(0, history::last_interruption);
+    async fn restart(&self, registries: &Pair<Registry>, lineages: &Lineages) -> anyhow::Result<()> {
+        self.unconfirmed().below = lineages.lictor.as_ref().map_or(0, lineage::last_interruption);
         node::check_view(&registries.lictor, Self::NAME).await
     }
 

@@ -16,7 +16,7 @@ use anyhow::{Context, bail};
 use lictor_base::durable_files;
 use serde::{Deserialize, Serialize};
 
-use super::history::Positions;
+use super::lineage::Positions;
 use crate::{merge::Memory, side::Pair};
 
 /// Superfluous lines after which the file is rewritten, unless there are more items.
@@ -212,7 +212,7 @@ impl Journal {
 #[cfg(test)]
 mod tests {
     use lictor_registry::{
-        history::{EpochId, Position},
+        lineage::{EpochId, Position},
         model::Index,
     };
 

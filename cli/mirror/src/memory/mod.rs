@@ -2,6 +2,6 @@
 
 pub mod digest;
 pub mod directory;
-pub mod history;
 pub mod journal;
+pub mod lineage;
 pub mod review;

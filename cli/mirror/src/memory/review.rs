@@ -1,17 +1,17 @@
 //! Decides whether the journal still describes both registries, and begins a new one if it does not.
 //!
 //! A registry that has gone back to an earlier state looks as if clients had deleted and changed its items. The mirror
-//! recognizes this by the registry's history, which must continue the journal's position. A registry without a history
+//! recognizes this by the registry's lineage, which must continue the journal's position. A registry without a lineage
 //! is recognized only if it was recreated, because it then has other servers.
 //!
 //! The new journal has no common content, so nothing is deleted on the other side. It marks what the registry has kept
 //! from its earlier state as [`Outdated`], so that this is not copied to the other side either.
 
-use lictor_registry::history::{Continuity, History};
+use lictor_registry::lineage::{Continuity, Lineage};
 
 use super::{
-    history::{self, Histories},
     journal::{Journal, Memories, Origins, Servers},
+    lineage::{self, Lineages},
 };
 use crate::{
     domain::{Domain, Standing},
@@ -29,8 +29,8 @@ pub struct Review<'a, D> {
     pub shared: &'a Shared,
     /// All items of both sides.
     pub seen: &'a Pair<Items>,
-    /// The histories that the items belong to.
-    pub histories: &'a Histories,
+    /// The lineages that the items belong to.
+    pub lineages: &'a Lineages,
     /// Whether this is the first review since the mirror was started.
     pub is_start: bool,
 }
@@ -40,7 +40,7 @@ pub struct Review<'a, D> {
 enum Relation {
     /// It is the same, as far as the mirror can know.
     Same,
-    /// Its history does not continue the journal's position.
+    /// Its lineage does not continue the journal's position.
     Discontinued(Continuity),
     /// It has other servers.
     Recreated,
@@ -60,9 +60,9 @@ impl<D: Domain> Review<'_, D> {
         let continuity = Pair::each(|side| {
             // A new journal describes nothing that a restore could have changed.
             let position = known.positions[side];
-            history::continuity(position, self.histories[side].as_ref()?).filter(|_| position.is_some() || !is_first)
+            lineage::continuity(position, self.lineages[side].as_ref()?).filter(|_| position.is_some() || !is_first)
         });
-        let current = history::positions(self.histories);
+        let current = lineage::positions(self.lineages);
         let is_doubtful = |side| continuity[side].map_or(current[side].is_some(), |it| it != Continuity::Continues);
         let mut servers = known.servers.clone();
         if is_first || deletes || Side::BOTH.into_iter().any(is_doubtful) {
@@ -78,8 +78,8 @@ impl<D: Domain> Review<'_, D> {
             Some(continuity) => Relation::Discontinued(continuity),
             None => Relation::Same,
         });
-        // During an upgrade, only some agents report the history.
-        let keeps_position = |side| self.histories[side].is_none() && relations[side] == Relation::Same;
+        // During an upgrade, only some agents report the lineage.
+        let keeps_position = |side| self.lineages[side].is_none() && relations[side] == Relation::Same;
         let positions = Pair::each(|side| if keeps_position(side) { known.positions[side] } else { current[side] });
         let origins = Origins { servers, positions };
         if !is_first && relations == Pair::each(|_| Relation::Same) {
@@ -101,11 +101,11 @@ impl<D: Domain> Review<'_, D> {
             let agreed = self.seen.lictor.iter().map(|(name, item)| (name.clone(), Memory::Agreed(Some(item.digest))));
             memories.extend(agreed);
         }
-        let restored = self.histories.lictor.as_ref().map_or(0, |history| history.restored.0);
+        let restored = self.lineages.lictor.as_ref().map_or(0, |lineage| lineage.restored.0);
         // Only one side is marked. A recreated registry has nothing newer than the other one.
         let gone_back = [Side::Lictor, Side::Consul].into_iter().find_map(|side| {
-            let history = self.histories[side].as_ref().filter(|_| relations[side.other()] != Relation::Recreated)?;
-            Some((side, relations[side].current_from(history)?))
+            let lineage = self.lineages[side].as_ref().filter(|_| relations[side.other()] != Relation::Recreated)?;
+            Some((side, relations[side].current_from(lineage)?))
         });
         let gone_back = gone_back.or((is_restored && restored > 0).then_some((Side::Lictor, restored)));
         let Some((side, current_from)) = gone_back else { return memories };
@@ -131,7 +131,7 @@ impl<D: Domain> Review<'_, D> {
     }
 
     fn announce(&self, side: Side, relation: Relation, servers: &Servers) {
-        let history = self.histories[side].as_ref();
+        let lineage = self.lineages[side].as_ref();
         let event = match relation {
             Relation::Same => return,
             Relation::Recreated => "is another registry than before",
@@ -145,18 +145,18 @@ impl<D: Domain> Review<'_, D> {
         } else {
             format!("nothing is deleted in {other}")
         };
-        let index = history.map_or(0, history::last_interruption);
+        let index = lineage.map_or(0, lineage::last_interruption);
         self.shared.progress.announce(side, (servers.clone(), index), &format!("{side} {event}: {effect}"));
     }
 }
 
 impl Relation {
     /// The index from which the registry's rows are certainly new writes; `None` if it has not gone back.
-    fn current_from(self, history: &History) -> Option<u64> {
+    fn current_from(self, lineage: &Lineage) -> Option<u64> {
         match self {
             Self::Same => None,
-            Self::Recreated | Self::Discontinued(Continuity::Restored) => Some(history.restored.0),
-            Self::Discontinued(_) => Some(history::last_interruption(history)),
+            Self::Recreated | Self::Discontinued(Continuity::Restored) => Some(lineage.restored.0),
+            Self::Discontinued(_) => Some(lineage::last_interruption(lineage)),
         }
     }
 }

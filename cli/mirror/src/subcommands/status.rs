@@ -16,7 +16,7 @@ use crate::{
     fence::Fence,
     item::Lock,
     keys::Keys,
-    memory::history,
+    memory::lineage,
     node::{self, Comparison, Remaining, State},
     registry::Registry,
     run::REPORT_EVERY,
@@ -88,15 +88,15 @@ pub async fn run(flags: StatusFlags, out: &mut impl io::Write) -> anyhow::Result
 }
 
 async fn read(registry: &Registry) -> anyhow::Result<Status> {
-    // The order matters. The mirror reports a host or a lock until the registry shows it, and the history reveals a restore
+    // The order matters. The mirror reports a host or a lock until the registry shows it, and the lineage reveals a restore
     // between the reads.
     let state = node::state(registry).await?.unwrap_or_default();
     let mut hosts = catalog::mirrored_members(registry).await?;
     let mut locks = locks(registry).await?;
-    let history = registry.history().await?;
+    let lineage = registry.lineage().await?;
     let compared = match &state.comparison {
         Comparison::Unknown => false,
-        Comparison::Since(all) => all.iter().all(|since| history::is_uninterrupted(Some(*since), history.as_ref())),
+        Comparison::Since(all) => all.iter().all(|since| lineage::is_uninterrupted(Some(*since), lineage.as_ref())),
     };
     let problems = problems(&state, compared);
     let mut queries = Vec::new();

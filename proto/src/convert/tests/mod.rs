@@ -12,8 +12,8 @@ use lictor_registry::{
         CatalogRow, Deregistration, KeyCommand, KeyEntry, Operation, OperationError, OperationResult, Outcome,
         QueryCommand, Refusal, Registration, RestoreCommand, SessionCommand, Written,
     },
-    history::{Epoch, EpochCause, EpochId, Position},
     level::{ClusterLevel, LevelRise},
+    lineage::{Epoch, EpochCause, EpochId, Position},
     model::{
         Autopilot, Behavior, Check, CheckDefinition, CheckId, ConsulRecord, Failover, FailoverTarget, Index, KeyValue,
         Locality, Mesh, MeshFields, NamedPort, Node, NodeCoordinate, Origin, PreparedQuery, SentEmpty, Service,
@@ -492,17 +492,17 @@ fn record() -> BoxedStrategy<Record> {
         (id(), any::<u64>()).prop_map(|(id, time)| Record::Restoring(id, Time(time))),
         vec(coordination_record(), 0..4).prop_map(|records| Record::Staged(records.into())),
         indexes,
-        history().prop_map(Record::History),
+        lineage().prop_map(Record::Lineage),
         prop_oneof![timeline::record(), drain::record()],
     ]
     .boxed()
 }
 
-fn history() -> BoxedStrategy<History> {
+fn lineage() -> BoxedStrategy<Lineage> {
     let cause = prop_oneof![Just(EpochCause::Command), Just(EpochCause::Election), Just(EpochCause::Recovery)];
     let epoch = (index(), cause).prop_map(|(start, cause)| Epoch { id: EpochId::derive(&[start.0]), start, cause });
     (option::of(id()), index(), index(), vec(epoch, 0..4))
-        .prop_map(|(id, index, restored, epochs)| History {
+        .prop_map(|(id, index, restored, epochs)| Lineage {
             cluster: id.map(ClusterId),
             index,
             restored,

@@ -1,10 +1,10 @@
-//! Which version of each row has been copied. A `ModifyIndex` identifies a version only within one history.
+//! Which version of each row has been copied. A `ModifyIndex` identifies a version only within one lineage.
 
 use std::collections::BTreeMap;
 
 use lictor_base::cluster::ClusterId;
 use lictor_registry::{
-    history::{Continuity, History, Position},
+    lineage::{Continuity, Lineage, Position},
     model::Index,
 };
 
@@ -13,7 +13,7 @@ use super::rows::RowId;
 /// The `ModifyIndex` in the primary datacenter of each copied row.
 #[derive(Default)]
 pub struct Memory {
-    /// A state of the primary that contains all remembered versions. `None` if its version does not tell its history.
+    /// A state of the primary that contains all remembered versions. `None` if its version does not tell its lineage.
     position: Option<Position>,
     /// The cluster of that state.
     cluster: Option<ClusterId>,
@@ -25,21 +25,21 @@ pub struct Memory {
 impl Memory {
     /// Moves to the primary's current state. Forgets everything unless that continues the former one, and the local rows
     /// are still those that were copied.
-    pub fn advance(&mut self, primary: Option<&History>, restored_here: Index) {
-        let continuity = primary.zip(self.position).map(|(history, position)| history.continuity(position));
+    pub fn advance(&mut self, primary: Option<&Lineage>, restored_here: Index) {
+        let continuity = primary.zip(self.position).map(|(lineage, position)| lineage.continuity(position));
         if let Some(cause @ (Continuity::Restored | Continuity::Diverged | Continuity::Ahead)) = continuity {
             tracing::info!(?cause, "the primary datacenter has another state; comparing all ACL rows");
         }
         if continuity != Some(Continuity::Continues) || restored_here != self.restored_here {
             self.copied.clear();
         }
-        self.position = primary.map(History::position);
+        self.position = primary.map(Lineage::position);
         self.restored_here = restored_here;
-        self.cluster = primary.and_then(|history| history.cluster);
+        self.cluster = primary.and_then(|lineage| lineage.cluster);
     }
 
     /// Whether the rows were copied from another cluster than this one.
-    pub fn is_of_other_cluster(&self, primary: &History) -> bool {
+    pub fn is_of_other_cluster(&self, primary: &Lineage) -> bool {
         self.cluster.is_some() && self.cluster != primary.cluster
     }
 
@@ -66,7 +66,7 @@ impl Memory {
 
 #[cfg(test)]
 mod tests {
-    use lictor_registry::history::{Epoch, EpochCause, EpochId};
+    use lictor_registry::lineage::{Epoch, EpochCause, EpochId};
     use uuid::Uuid;
 
     use super::*;
@@ -74,30 +74,30 @@ mod tests {
     const ROW: RowId = RowId::Policy(Uuid::nil());
 
     /// Epochs by their seeds and starts.
-    fn history(epochs: &[(u64, u64)], index: u64, restored: u64) -> History {
+    fn lineage(epochs: &[(u64, u64)], index: u64, restored: u64) -> Lineage {
         let epoch = |(seed, start): &(u64, u64)| Epoch {
             id: EpochId::derive(&[*seed]),
             start: Index(*start),
             cause: EpochCause::Command,
         };
         let epochs = epochs.iter().map(epoch).collect();
-        History { cluster: None, index: Index(index), restored: Index(restored), epochs }
+        Lineage { cluster: None, index: Index(index), restored: Index(restored), epochs }
     }
 
     #[test]
-    fn versions_count_only_while_both_histories_continue() {
+    fn versions_count_only_while_both_lineages_continue() {
         for (what, later, restored_here, expected) in [
-            ("more writes", Some(history(&[(1, 1)], 30, 0)), 0, true),
-            ("another leader", Some(history(&[(1, 1), (2, 25)], 30, 0)), 0, true),
-            ("a restore there", Some(history(&[(1, 1)], 30, 25)), 0, false),
-            ("a restore here", Some(history(&[(1, 1)], 30, 0)), 7, false),
-            ("lost entries", Some(history(&[(1, 1), (2, 15)], 30, 0)), 0, false),
-            ("a younger cluster", Some(history(&[(3, 1)], 12, 0)), 0, false),
-            ("no epochs", Some(history(&[], 30, 0)), 0, false),
+            ("more writes", Some(lineage(&[(1, 1)], 30, 0)), 0, true),
+            ("another leader", Some(lineage(&[(1, 1), (2, 25)], 30, 0)), 0, true),
+            ("a restore there", Some(lineage(&[(1, 1)], 30, 25)), 0, false),
+            ("a restore here", Some(lineage(&[(1, 1)], 30, 0)), 7, false),
+            ("lost entries", Some(lineage(&[(1, 1), (2, 15)], 30, 0)), 0, false),
+            ("a younger cluster", Some(lineage(&[(3, 1)], 12, 0)), 0, false),
+            ("no epochs", Some(lineage(&[], 30, 0)), 0, false),
             ("release 0.1.0", None, 0, false),
         ] {
             let mut memory = Memory::default();
-            memory.advance(Some(&history(&[(1, 1)], 20, 0)), Index(0));
+            memory.advance(Some(&lineage(&[(1, 1)], 20, 0)), Index(0));
             memory.remember(ROW, Index(10));
             memory.advance(later.as_ref(), Index(restored_here));
             assert_eq!(memory.has(&ROW, Index(10)), expected, "{what}");
@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn a_version_after_the_position_is_not_remembered() {
         let mut memory = Memory::default();
-        memory.advance(Some(&history(&[(1, 1)], 20, 0)), Index(0));
+        memory.advance(Some(&lineage(&[(1, 1)], 20, 0)), Index(0));
         memory.remember(ROW, Index(10));
         memory.remember(ROW, Index(21));
         assert!(!memory.has(&ROW, Index(10)) && !memory.has(&ROW, Index(21)));

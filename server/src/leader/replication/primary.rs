@@ -8,7 +8,7 @@ use lictor_acl::{Authority, Denial};
 use lictor_backend::{Backend, BackendError, Fetch};
 use lictor_base::query::encode;
 use lictor_net::limits::{Claimant, Duty};
-use lictor_registry::{history::History, model::Index};
+use lictor_registry::{lineage::Lineage, model::Index};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -56,11 +56,11 @@ impl Primary<'_> {
         self.get(target, wait + wait / 16 + ANSWER_LIMIT).await.map(drop)
     }
 
-    /// The current history; `None` if the server's version has no such endpoint.
-    pub async fn history(&self) -> Result<Option<History>, PrimaryError> {
+    /// The current lineage; `None` if the server's version has no such endpoint.
+    pub async fn lineage(&self) -> Result<Option<Lineage>, PrimaryError> {
         match self.read("/v1/status/cluster", ANSWER_LIMIT).await {
             Err(PrimaryError::Status(404, _)) => Ok(None),
-            answer => answer.map(|(history, _)| Some(history)),
+            answer => answer.map(|(lineage, _)| Some(lineage)),
         }
     }
 

@@ -12,7 +12,7 @@ use lictor_acl::Replication;
 use lictor_consul_json::acl;
 use lictor_registry::{
     command::{AccessCommand, Command},
-    history::History,
+    lineage::Lineage,
     model::{ANONYMOUS, Index, SecretDigest, timeline::Cause},
     state::{AccessRow, State},
 };
@@ -46,8 +46,8 @@ pub struct Outcome {
 pub struct Round<'a> {
     replicator: &'a Replicator,
     memory: &'a mut Memory,
-    /// Whether the primary's version tells its history. Such a version also lists digests.
-    has_history: bool,
+    /// Whether the primary's version tells its lineage. Such a version also lists digests.
+    has_lineage: bool,
     /// The reasons for skipped lists and rows.
     skipped: Vec<String>,
 }
@@ -76,7 +76,7 @@ struct Write {
 impl<'a> Round<'a> {
     /// Copies what has changed, and updates the indexes in `report`.
     pub async fn run(replicator: &'a Replicator, memory: &'a mut Memory, report: &mut Replication) -> Outcome {
-        let mut round = Self { replicator, memory, has_history: false, skipped: Vec::new() };
+        let mut round = Self { replicator, memory, has_lineage: false, skipped: Vec::new() };
         match round.copy_all(report).await {
             Ok(index) => {
                 let problem = round.skipped.first().map(|first| match round.skipped.len() - 1 {
@@ -91,19 +91,19 @@ impl<'a> Round<'a> {
 
     async fn copy_all(&mut self, report: &mut Replication) -> Result<Option<Index>, String> {
         let Replicator { raft, reader, tokens, .. } = self.replicator;
-        let history = self.replicator.primary().history().await.map_err(|error| error.to_string())?;
+        let lineage = self.replicator.primary().lineage().await.map_err(|error| error.to_string())?;
         // A new leader may not have applied the rows that the former one has copied.
         reader.reach(raft.read_index().await.map_err(|error| error.to_string())?).await;
-        self.has_history = history.is_some();
+        self.has_lineage = lineage.is_some();
         let mut lists = Vec::new();
         for kind in Kind::ALL.into_iter().filter(|kind| *tokens || *kind != Kind::Token) {
             lists.extend(self.list(kind).await);
         }
-        if history.as_ref().is_some_and(|history| self.awaits_restore(history, &lists)) {
+        if lineage.as_ref().is_some_and(|lineage| self.awaits_restore(lineage, &lists)) {
             return Err(PRIMARY_IS_NEW.into());
         }
 
-        self.memory.advance(history.as_ref(), reader.base().restored());
+        self.memory.advance(lineage.as_ref(), reader.base().restored());
         self.remove_deleted(&lists).await?;
         for list in &lists {
             let skipped = self.skipped.len();
@@ -116,18 +116,18 @@ impl<'a> Round<'a> {
                 Kind::AuthMethod | Kind::BindingRule => {}
             }
         }
-        // A change or a restore since the history was read may have made the lists inconsistent with it or each other.
+        // A change or a restore since the lineage was read may have made the lists inconsistent with it or each other.
         let index = lists.first().map(|list| list.index);
-        Ok(index.map(|index| history.map_or(index, |history| index.min(history.index.max(Index(1))))))
+        Ok(index.map(|index| lineage.map_or(index, |lineage| index.min(lineage.index.max(Index(1))))))
     }
 
     /// Whether the primary is another cluster than the source of the local copies, and has restored no snapshot.
-    fn awaits_restore(&self, history: &History, lists: &[List]) -> bool {
+    fn awaits_restore(&self, lineage: &Lineage, lists: &[List]) -> bool {
         let state = self.replicator.reader.base();
-        if history.restored > Index(0) {
+        if lineage.restored > Index(0) {
             return false;
         }
-        if self.memory.is_of_other_cluster(history) {
+        if self.memory.is_of_other_cluster(lineage) {
             return Kind::ALL.iter().any(|kind| !kind.copies(&state).is_empty());
         }
 
@@ -211,7 +211,7 @@ impl<'a> Round<'a> {
     fn why_hidden(&self, list: &List) -> &'static str {
         if list.rows.values().any(|row| acl::listed_secret(row).is_some()) {
             "the primary datacenter has restored it from a snapshot, and its version sends no digests; upgrade it"
-        } else if self.has_history {
+        } else if self.has_lineage {
             "the replication token requires acl:write"
         } else {
             "the replication token requires acl:write; if it has that, the primary datacenter has restored a snapshot and \

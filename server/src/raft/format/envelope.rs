@@ -7,7 +7,7 @@
 //! | 0.3.0 | a [`LevelClaim`] | the same |
 
 use bytes::Bytes;
-use lictor_registry::{history::History, level::ClusterLevel};
+use lictor_registry::{level::ClusterLevel, lineage::Lineage};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::LogId;
@@ -19,9 +19,9 @@ pub(crate) struct Sender {
     pub address: String,
     /// The last entry that it knows to be committed.
     pub committed: Option<LogId>,
-    /// The history of its state, with the cluster ID that it has stored.
+    /// The lineage of its state, with the cluster ID that it has stored.
     #[serde(with = "as_protobuf")]
-    pub history: History,
+    pub lineage: Lineage,
 }
 
 /// What a server says about its levels (see `levels`).
@@ -93,16 +93,16 @@ fn decode_trailer<T: DeserializeOwned>(bytes: &[u8]) -> postcard::Result<Trailer
     Ok(Trailer { log: Some(log), levels })
 }
 
-/// Postcard cannot skip fields that a later version adds to a history.
+/// Postcard cannot skip fields that a later version adds to a lineage.
 mod as_protobuf {
-    use lictor_registry::history::History;
+    use lictor_registry::lineage::Lineage;
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
-    pub fn serialize<S: Serializer>(history: &History, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(&lictor_proto::encode_history(history))
+    pub fn serialize<S: Serializer>(lineage: &Lineage, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&lictor_proto::encode_lineage(lineage))
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<History, D::Error> {
-        lictor_proto::decode_history(<&[u8]>::deserialize(deserializer)?).map_err(D::Error::custom)
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Lineage, D::Error> {
+        lictor_proto::decode_lineage(<&[u8]>::deserialize(deserializer)?).map_err(D::Error::custom)
     }
 }

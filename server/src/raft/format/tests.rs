@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, fmt::Debug};
 use lictor_base::{cluster::ClusterId, time::Time};
 use lictor_registry::{
     command::{Command, KeyCommand},
-    history::History,
     level::ClusterLevel,
+    lineage::Lineage,
 };
 use openraft::{
     EntryPayload,
@@ -152,9 +152,9 @@ fn no_log_conflicts_with_the_start() {
 
 #[test]
 fn the_levels_follow_the_bytes_of_0_2_0() {
-    let history = History { cluster: Some(ClusterId(Uuid::from_u128(7))), ..History::default() };
+    let lineage = Lineage { cluster: Some(ClusterId(Uuid::from_u128(7))), ..Lineage::default() };
     let committed = Some(log_id(199).into());
-    let sender = Sender { address: "10.0.0.1:8300".into(), committed, history };
+    let sender = Sender { address: "10.0.0.1:8300".into(), committed, lineage };
     let claim = LevelClaim { program: ClusterLevel(4), data: ClusterLevel(3), cluster: ClusterLevel(2), holds: true };
     let followed = |name, rest: &[u8]| [&recorded(name), rest].concat();
     let body = || AppendRequest::from(append_request());

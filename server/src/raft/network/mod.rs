@@ -33,7 +33,7 @@ const MAX_MESSAGE_BYTES: usize = super::MAX_PROPOSAL_BYTES + (4 << 20);
 /// The chunk size of a snapshot stream, in bytes.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// The status with which a server refuses a sender of another cluster or history.
+/// The status with which a server refuses a sender of another cluster or lineage.
 const NOT_ADMITTED: tonic::Code = tonic::Code::Aborted;
 /// The status if the sender or the recipient is below the cluster's level.
 const TOO_OLD: tonic::Code = tonic::Code::OutOfRange;

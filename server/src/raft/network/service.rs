@@ -133,7 +133,7 @@ impl Server {
         }
     }
 
-    /// Refuses a sender of another cluster, history or level. `entries` are IDs from its log, if it leads.
+    /// Refuses a sender of another cluster, lineage or level. `entries` are IDs from its log, if it leads.
     async fn admit(
         &self,
         vote: &Vote,
@@ -151,7 +151,7 @@ impl Server {
             .map_err(|error| not_admitted(&peer, error))?;
         self.levels.check(trailer.levels, &peer).map_err(|error| too_old(&peer, trailer.levels, error))?;
 
-        let theirs = sender.and_then(|sender| sender.history.cluster);
+        let theirs = sender.and_then(|sender| sender.lineage.cluster);
         let is_ours = self.admission.adopt(theirs).await;
         match is_ours.inspect_err(|error| self.tasks.fail(error.to_string())).map_err(refused)? {
             true => Ok(()),

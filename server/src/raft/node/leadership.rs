@@ -194,7 +194,7 @@ impl RaftNode {
                     self.show();
                     self.count_state(&mut state);
                     self.compact().await;
-                    let cluster = self.inner.reader.load().history().cluster;
+                    let cluster = self.inner.reader.load().lineage().cluster;
                     self.inner.admission.adopt(cluster).await.map_err(|error| error.to_string())?;
                 }
             }

@@ -354,7 +354,7 @@ impl StateStore {
         Ok(())
     }
 
-    /// Lets a state read its keys from the last commit, if that has those of its history. Does not wait for a commit.
+    /// Lets a state read its keys from the last commit, if that has those of its lineage. Does not wait for a commit.
     /// Returns whether it does.
     pub fn store_keys(&self, state: &mut State) -> bool {
         let latest = self.keys.lock().clone();

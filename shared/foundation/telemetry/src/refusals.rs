@@ -1,4 +1,4 @@
-//! Reports that this node and a peer refuse each other because they belong to different clusters or histories, or because one is
+//! Reports that this node and a peer refuse each other because they belong to different clusters or lineages, or because one is
 //! too old.
 //!
 //! Both sides retry, some several times a second. So every refusal is counted, but each peer is logged only now and then.
@@ -19,10 +19,10 @@ const LOG_INTERVAL: Duration = Duration::from_secs(600);
 const MAX_PEERS: usize = 256;
 
 static LOGGED: Mutex<LoggedPeers> = Mutex::new(LoggedPeers(BTreeMap::new()));
-/// The latest refusal with each peer of another cluster or history.
+/// The latest refusal with each peer of another cluster or lineage.
 static LATEST: Mutex<BTreeMap<String, Refusal>> = Mutex::new(BTreeMap::new());
 
-/// A refused contact with another cluster or history.
+/// A refused contact with another cluster or lineage.
 #[derive(Clone, Debug)]
 pub struct Refusal {
     /// Its address, usually with the port.

@@ -497,7 +497,7 @@ fn wait_for_current_view(agent: &Agent) -> impl Future<Output = ()> + use<> {
         for tries in 1_u32.. {
             match inner.backend.barrier().await {
                 Ok(index) if timeout(REACH_LIMIT, inner.reader.reach(index)).await.is_ok() => return,
-                // The view may now have another history, which does not reach the index.
+                // The view may now have another lineage, which does not reach the index.
                 Ok(_) => continue,
                 Err(error) => tracing::debug!(%error, "cannot read this node's registrations yet"),
             }

@@ -9,7 +9,7 @@
 //! **Validity.** A response about a service depends on the rows that `State::instances` returned. Rows are
 //! immutable, so the response is valid while the current snapshot returns the same rows, compared by address. This
 //! is checked once per new snapshot. Indexes are not used, because a view may switch to a registry with another
-//! history. A response about a node depends on its row in the same way. Responses that depend on more (negative
+//! lineage. A response about a node depends on its row in the same way. Responses that depend on more (negative
 //! ones, aliases, PTR, SOA, NS) are valid for one snapshot. Refusals, responses that need recursors, and SERVFAIL
 //! before the first snapshot are not cached.
 //!

@@ -6,8 +6,8 @@
 
 pub mod command;
 pub mod fields;
-pub mod history;
 pub mod level;
+pub mod lineage;
 pub mod model;
 pub mod state;
 pub mod view;

@@ -1,4 +1,4 @@
-//! The recent contacts with another cluster or history. They may be the only sign that the servers have split into two registries.
+//! The recent contacts with another cluster or lineage. They may be the only sign that the servers have split into two registries.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub(super) fn symptom(context: &Context) -> Option<Symptom> {
     let (first, others) = recent.split_first()?;
     let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
     let remedy = "Find out which side has your data before you change either: ask each with `lictor catalog services` and `lictor operator raft list-peers -stale`. Then correct the join addresses";
-    let symptom = Symptom::warning(Kind::OtherCluster, "Contacts with another cluster or history are refused", remedy);
+    let symptom = Symptom::warning(Kind::OtherCluster, "Contacts with another cluster or lineage are refused", remedy);
     Some(symptom.with(format!("{}{more}: {}", first.peer, first.reason)))
 }
 

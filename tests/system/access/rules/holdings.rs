@@ -123,7 +123,7 @@ impl Seen {
             Record::Autopilot(autopilot) => self.add_row(Row::Autopilot(autopilot)),
             Record::Query(query) => self.add_row(Row::Query(query)),
             Record::Access(row) => self.add_row(Row::Access(row)),
-            Record::History(history) => self.add("history", json!(history)),
+            Record::Lineage(lineage) => self.add("history", json!(lineage)),
             Record::Indexes(indexes) => self.add("indexes", json!(indexes)),
             Record::ServiceIndex(..) => {}
             other => panic!("a sidecar must not get {other:?}"),

@@ -226,10 +226,10 @@ pub static HELD_BACK_NODES: Gauge = Gauge::new(
     "Failed nodes that are not critical yet, because too many failed at the same time.",
 );
 
-/// Refusals between this node and nodes of another cluster or history, by [`Protocol`](crate::refusals::Protocol).
+/// Refusals between this node and nodes of another cluster or lineage, by [`Protocol`](crate::refusals::Protocol).
 pub static CLUSTER_REFUSALS: Counter<3> = Counter::labelled(
     "lictor_cluster_refusals_total",
-    "Refusals between this node and nodes of another cluster or history, by protocol.",
+    "Refusals between this node and nodes of another cluster or lineage, by protocol.",
     "protocol",
     crate::refusals::PROTOCOLS,
 );

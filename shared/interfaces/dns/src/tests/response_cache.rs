@@ -242,7 +242,7 @@ fn a_change_elsewhere_keeps_an_answer_and_one_of_its_own_does_not() {
 }
 
 #[test]
-fn cached_responses_expire_with_another_history() {
+fn cached_responses_expire_with_another_lineage() {
     // The same indexes with different rows, as after the registry was rebuilt.
     let mut before = Catalog::default();
     let mut after = Catalog::default();

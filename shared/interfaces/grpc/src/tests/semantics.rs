@@ -150,7 +150,7 @@ async fn a_watcher_resumes_where_nothing_has_changed_and_nowhere_else() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_open_stream_follows_a_history_with_lower_indexes() {
+async fn an_open_stream_follows_a_lineage_with_lower_indexes() {
     let mut world = World::new();
     world.apply(&register("n1", "web-1", "web", &[], 80, Status::Passing));
     let mut watcher = Watcher::all_of("web");

@@ -21,13 +21,13 @@ pub(crate) async fn peers(context: &Context, request: &Request) -> Result<Answer
     Ok(Answer::json(Rows::wanted(request, None)?.value(&context.backend.peers())))
 }
 
-/// Only servers have the whole history.
+/// Only servers have the whole lineage.
 pub(crate) async fn cluster(context: &Context, request: &Request) -> Result<Answer, Failure> {
     if !context.holds_keys() {
         return remote::fetch(context, request).await;
     }
     let mode = Options::parse(&request.query)?.mode;
     let freshness = context.reads.ensure(mode).await?;
-    let history = Rows::wanted(request, None)?.value(&context.reader.base().history());
-    Ok(finish(Answer::json(history), mode, freshness))
+    let lineage = Rows::wanted(request, None)?.value(&context.reader.base().lineage());
+    Ok(finish(Answer::json(lineage), mode, freshness))
 }

@@ -19,7 +19,7 @@ use super::{
     UseMarks, access::AccessTables, tables::CommonTables,
 };
 use crate::{
-    history::Position,
+    lineage::Position,
     model::{Index, Key, Status},
 };
 

@@ -51,7 +51,7 @@ impl State {
             | Record::Coordinate(_)
             | Record::Autopilot(_)
             | Record::Indexes(_)
-            | Record::History(_) => Some(record),
+            | Record::Lineage(_) => Some(record),
             Record::Key(_)
             | Record::KeyGone(..)
             | Record::LockDelay(..)

@@ -20,7 +20,7 @@
 //!
 //! The state also contains the autopilot configuration. Separate modules hold the tables of prepared queries
 //! (`queries`), tokens and policies (`access`), keys (`keys`), sessions (`sessions`), drains (`drains`) and past changes (`timeline`); sidecars do not
-//! have the last four. `transaction` covers all tables, `restore` replaces the whole state, and `history` says which
+//! have the last four. `transaction` covers all tables, `restore` replaces the whole state, and `lineage` says which
 //! state of which registry this is.
 //!
 //! A clone costs a few reference counts. `row_set` orders rows by names in them, so that large tables need no keys. `tables`
@@ -36,9 +36,9 @@ mod difference;
 mod disclosure;
 mod distance;
 mod drains;
-mod history;
 mod keys;
 mod level;
+mod lineage;
 mod minimum_index;
 mod parts;
 mod protection;
@@ -98,8 +98,8 @@ use self::{
     sessions::Sessions,
 };
 use crate::{
-    history::History,
     level::LevelRise,
+    lineage::Lineage,
     model::{Autopilot, Check, ConsulRecord, Index, Key, Node, NodeCoordinate, NodeName, Service, ServiceName, Status},
 };
 
@@ -133,8 +133,8 @@ lictor_sys::thread_safe! {
         /// What a restored archive of Consul had and nothing here uses; empty on sidecars.
         consul: Vector<Arc<ConsulRecord>>,
         indexes: Indexes,
-        /// The cluster and the epochs. Its indexes are not kept up to date: see [`State::history`].
-        history: History,
+        /// The cluster and the epochs. Its indexes are not kept up to date: see [`State::lineage`].
+        lineage: Lineage,
         rise: Option<Arc<LevelRise>>,
         /// Difference between the registry's index and the log's (see `restore`); 0 on sidecars.
         ahead: u64,

@@ -114,7 +114,7 @@ impl State {
         state.ahead = ahead;
         state.indexes.restored = index;
         state.staged = None;
-        state.history = self.history.clone();
+        state.lineage = self.lineage.clone();
         state.writers = self.writers.clone();
         state.timeline = self.timeline.clone();
         state.rise = self.rise.take();

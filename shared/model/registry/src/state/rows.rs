@@ -13,8 +13,8 @@ use uuid::Uuid;
 
 use super::{AccessRow, ChangedTopics, CoordinationIndexes, Indexes, Instance, NodeEntry, ServiceEntry, State, Topic};
 use crate::{
-    history::{History, Position},
     level::LevelRise,
+    lineage::{Lineage, Position},
     model::{
         Autopilot, Check, CheckId, ConsulRecord, Drain, Index, Key, KeyValue, Node, NodeCoordinate, NodeName,
         PreparedQuery, Service, ServiceId, ServiceName, Session, Status,
@@ -81,7 +81,7 @@ pub enum Record {
     /// The catalog's indexes that do not belong to a row.
     Indexes(Indexes),
     /// The cluster and the epochs. Archives do not have it, because a restore does not change them.
-    History(History),
+    Lineage(Lineage),
     Level(Arc<LevelRise>),
     Key(Arc<KeyValue>),
     /// A deleted key with the index of its deletion and its expiry time.
@@ -383,7 +383,7 @@ pub struct Loader {
     node_indexes: Vector<(Key, Index)>,
     service_indexes: Vector<(ServiceName, Index)>,
     indexes: Indexes,
-    history: History,
+    lineage: Lineage,
 }
 
 impl Loader {
@@ -403,7 +403,7 @@ impl Loader {
             Record::Access(row) => self.state.put(&Row::Access(row), &mut self.touched),
             Record::ServiceIndex(name, index) => self.service_indexes.push_back((name, index)),
             Record::Indexes(indexes) => self.indexes = indexes,
-            Record::History(history) => self.history = history,
+            Record::Lineage(lineage) => self.lineage = lineage,
             Record::Level(rise) => self.state.rise = Some(rise),
             Record::Key(row) => {
                 let keys = &mut self.state.keys;
@@ -461,7 +461,7 @@ impl Loader {
         state.index = index;
         state.keys.rows.loaded = index;
         state.timeline.logs.loaded = index;
-        state.load_history(self.history);
+        state.load_lineage(self.lineage);
         state
     }
 }

@@ -4,7 +4,7 @@
 //! Every record of [`State::records`] has a table and a key there. A [`Loader`](super::Loader) that reads all tables in
 //! the order of [`Table::stored`], each in the order of its keys, builds the same state again.
 //!
-//! States with a common history share subtrees of their tables. So the cost of [`State::edits`] depends on the number of
+//! States with a common lineage share subtrees of their tables. So the cost of [`State::edits`] depends on the number of
 //! changed rows, not on the size of the state.
 
 use std::sync::Arc;
@@ -285,7 +285,7 @@ pub(super) mod tests {
                 .filter_map(|record| if let Record::Timeline(block) = record { Some(block) } else { None })
         }
 
-        /// Lets a state read its keys from the database, if that has those of its history.
+        /// Lets a state read its keys from the database, if that has those of its lineage.
         pub fn store_keys(&self, state: &mut State) -> bool {
             self.keys.as_ref().is_some_and(|keys| state.store_keys(keys, self.followed.index()))
         }

@@ -117,7 +117,8 @@ tables! {
     /// The indexes of keys and sessions that do not belong to a row.
     CoordinationIndexes: Single("coordination-indexes"), None, Yes;
     /// The cluster and the epochs, which a restore does not change.
-    History: Single("history"), Whole(&[]), No;
+    // Released data directories have the former name.
+    Lineage: Single("history"), Whole(&[]), No;
     /// The cluster's level, from level 3 on.
     Level: Single("level"), None, No;
     /// The catalog's indexes that do not belong to a row.
@@ -253,7 +254,7 @@ impl State {
                     .then_some(Record::Access(AccessRow::Bootstrapped(access.bootstrapped))),
             ),
             Table::CoordinationIndexes => single(Some(Record::CoordinationIndexes(self.coordination_indexes()))),
-            Table::History => single(self.history_record()),
+            Table::Lineage => single(self.lineage_record()),
             Table::Level => each(self.rise.iter(), Record::Level),
             Table::Indexes => single(Some(Record::Indexes(self.indexes))),
             Table::Restoring => Box::new(staged.map(|staged| Record::Restoring(staged.id, staged.time))),
@@ -312,7 +313,7 @@ impl State {
             | Table::TimelineHead
             | Table::Bootstrapped
             | Table::CoordinationIndexes
-            | Table::History
+            | Table::Lineage
             | Table::Level
             | Table::Indexes
             | Table::Restoring

@@ -12,7 +12,7 @@
 //! **Indexes.** The index of a topic in the shown state never decreases, and it grows whenever a response about the
 //! topic changes, whatever happens on the servers, this node and the network (`catalog::minimum_index`). So a response
 //! may be cached while the indexes of its topics stay the same. [`State::index`] is the index of the base. It decreases
-//! only when a state of another history replaces it ([`Writer::begin_anew`], [`State::replacements`]).
+//! only when a state of another lineage replaces it ([`Writer::begin_anew`], [`State::replacements`]).
 //!
 //! **Keys.** A state with keys refers to one version of a server's database, which can reuse no space until that state is
 //! dropped. So readers get snapshots without keys, and may keep them for any time. Reading a key from one is a bug and
@@ -113,7 +113,7 @@ enum Step<'a> {
     Whole,
     /// The whole state was replaced by one that may have other rows at the same indexes.
     Anew {
-        /// Whether it is known to belong to another history.
+        /// Whether it is known to belong to another lineage.
         has_diverged: bool,
     },
 }
@@ -173,7 +173,7 @@ impl Writer {
         self.shared.put(state, &Step::Whole);
     }
 
-    /// Publishes the complete state of another history, whatever its index. Wakes all waiting readers and raises the index
+    /// Publishes the complete state of another lineage, whatever its index. Wakes all waiting readers and raises the index
     /// of every topic.
     pub fn begin_anew(&mut self, state: State) {
         self.shared.put(state, &Step::Anew { has_diverged: true });

@@ -236,7 +236,7 @@ impl KeyRows {
         self.changed.insert(key, changed);
     }
 
-    /// Uses the rows in `stored`, which has those of this state's history at the index `at`. Keeps only later changes in
+    /// Uses the rows in `stored`, which has those of this state's lineage at the index `at`. Keeps only later changes in
     /// memory. Returns false, and does nothing, if the rows were loaded after that.
     pub fn store(&mut self, stored: &Arc<dyn StoredKeys>, at: Index) -> bool {
         if self.loaded > at {

@@ -188,7 +188,7 @@ impl Logs {
         self.recent[log] = if last < Some((place.index, place.number)) { present + items } else { items + present };
     }
 
-    /// Uses the entries in `stored`, which has those of this state's history at the index `at`. Keeps only later ones in memory. Does
+    /// Uses the entries in `stored`, which has those of this state's lineage at the index `at`. Keeps only later ones in memory. Does
     /// nothing if the entries were loaded after that.
     pub fn store(&mut self, stored: Arc<dyn StoredTimeline>, at: Index) {
         if self.loaded > at || self.stored.as_ref().is_some_and(|current| Arc::ptr_eq(current, &stored)) {

@@ -148,7 +148,7 @@ fn a_sidecar_that_crashes_afterwards_does_not_bring_back_its_former_registration
     restore_image(&mut cluster.servers[0]);
     cluster.servers[0].start();
     wait::until("the sidecar follows", LIMIT, || wait::ensure(sidecar.log().contains("another history"), String::new));
-    wait::until("the new history is stored", Duration::from_secs(10), || {
+    wait::until("the new lineage is stored", Duration::from_secs(10), || {
         wait::ensure(fs::read(&file).is_ok_and(|content| content != stored), || "the former file".into())
     });
     http.put("/v1/agent/service/deregister/former", &Value::Null).unwrap();

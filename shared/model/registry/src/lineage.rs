@@ -1,12 +1,12 @@
-//! Positions in the history of a registry, and their comparison.
+//! Positions in the lineage of a registry, and their comparison.
 //!
 //! An index alone does not identify a state. A new cluster counts from 1 again, and servers that have lost the end of their
 //! log (`peers.json`, older disks) use indexes a second time. So the log is divided into *epochs*, each with an ID that no
-//! other history has, and a [`Position`] names an epoch and an index. Whatever resumes from a position, or keeps data of
-//! it, asks [`History::continuity`] first.
+//! other lineage has, and a [`Position`] names an epoch and an index. Whatever resumes from a position, or keeps data of
+//! it, asks [`Lineage::continuity`] first.
 //!
 //! Servers derive the epochs from their log, so all of them have the same ones. Every change of the leader begins two:
-//! one with the election, and one with the leader's first command, whose timestamp makes the ID unique. A history can only
+//! one with the election, and one with the leader's first command, whose timestamp makes the ID unique. A lineage can only
 //! branch at an election, because a restarted leader is elected anew.
 
 use std::{fmt, num::NonZeroU64, sync::Arc};
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::Index;
 
-/// The most epochs that a history remembers: those of 32 leaders.
+/// The most epochs that a lineage remembers: those of 32 leaders.
 pub const MAX_EPOCHS: usize = 64;
 
 /// Identifies an epoch among those of all registries. Its text has 16 hexadecimal digits.
@@ -102,7 +102,7 @@ impl fmt::Display for Position {
 /// How a state came about. Its JSON is the response of `/v1/status/cluster`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct History {
+pub struct Lineage {
     /// `None` at level 1.
     #[serde(rename = "ClusterID")]
     pub cluster: Option<ClusterId>,
@@ -114,29 +114,29 @@ pub struct History {
     pub epochs: Arc<[Epoch]>,
 }
 
-/// How a history relates to a position.
+/// How a lineage relates to a position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Continuity {
-    /// The history contains the position. The changes since then lead to its state.
+    /// The lineage contains the position. The changes since then lead to its state.
     Continues,
-    /// The history contains the position, but a restore has replaced the state since.
+    /// The lineage contains the position, but a restore has replaced the state since.
     Restored,
-    /// The position belongs to another history.
+    /// The position belongs to another lineage.
     Diverged,
-    /// The position has a higher index. If the history is the leader's current one, the position belongs to another.
+    /// The position has a higher index. If the lineage is the leader's current one, the position belongs to another.
     Ahead,
     /// The position is older than the remembered epochs, or one side has no epochs.
     Unknown,
 }
 
-impl History {
+impl Lineage {
     /// The position of the state.
     #[must_use]
     pub fn position(&self) -> Position {
         Position { epoch: self.epochs.last().map(|epoch| epoch.id), index: self.index }
     }
 
-    /// Compares a position with this history. Only [`Continuity::Continues`] allows resuming from it.
+    /// Compares a position with this lineage. Only [`Continuity::Continues`] allows resuming from it.
     #[must_use]
     pub fn continuity(&self, position: Position) -> Continuity {
         if position.index > self.index {
@@ -152,7 +152,7 @@ impl History {
         }
     }
 
-    /// Whether neither of two histories is the beginning of the other.
+    /// Whether neither of two lineages is the beginning of the other.
     #[must_use]
     pub fn diverges_from(&self, other: &Self) -> bool {
         [self.continuity(other.position()), other.continuity(self.position())].contains(&Continuity::Diverged)
@@ -175,17 +175,17 @@ mod tests {
     }
 
     /// Epochs by their IDs and starts.
-    fn history(epochs: &[(u64, u64)], index: u64) -> History {
-        let mut history = History { index: Index(index), ..History::default() };
+    fn lineage(epochs: &[(u64, u64)], index: u64) -> Lineage {
+        let mut lineage = Lineage { index: Index(index), ..Lineage::default() };
         for (number, start) in epochs {
-            history.begin(Epoch { id: id(*number), start: Index(*start), cause: EpochCause::Command });
+            lineage.begin(Epoch { id: id(*number), start: Index(*start), cause: EpochCause::Command });
         }
-        history
+        lineage
     }
 
     #[test]
     fn a_position_is_continued_only_inside_its_epoch() {
-        let history = History { restored: Index(15), ..history(&[(1, 10), (2, 20)], 30) };
+        let lineage = Lineage { restored: Index(15), ..lineage(&[(1, 10), (2, 20)], 30) };
         let cases = [
             (Some(2), 30, Continues),
             (Some(2), 20, Continues),
@@ -206,22 +206,22 @@ mod tests {
         ];
         for (epoch, index, expected) in cases {
             let position = Position { epoch: epoch.map(id), index: Index(index) };
-            assert_eq!(history.continuity(position), expected, "{position}");
+            assert_eq!(lineage.continuity(position), expected, "{position}");
         }
     }
 
     #[test]
-    fn histories_diverge_whichever_is_longer() {
-        let common = history(&[(1, 1)], 50);
-        let lost = history(&[(1, 1)], 100);
-        let recovered = history(&[(1, 1), (2, 51)], 60);
-        let grown = History { index: Index(200), ..recovered.clone() };
+    fn lineages_diverge_whichever_is_longer() {
+        let common = lineage(&[(1, 1)], 50);
+        let lost = lineage(&[(1, 1)], 100);
+        let recovered = lineage(&[(1, 1), (2, 51)], 60);
+        let grown = Lineage { index: Index(200), ..recovered.clone() };
         for (one, other, diverge) in [
             (&common, &lost, false),
             (&common, &grown, false),
             (&lost, &recovered, true),
             (&lost, &grown, true),
-            (&lost, &History::default(), false),
+            (&lost, &Lineage::default(), false),
         ] {
             assert_eq!([one.diverges_from(other), other.diverges_from(one)], [diverge; 2], "{one:?} {other:?}");
         }
@@ -230,17 +230,17 @@ mod tests {
     #[test]
     fn the_oldest_epochs_are_forgotten() {
         let epochs: Vec<_> = (1..=100).map(|number| (number, number * 10)).collect();
-        let history = history(&epochs, 1000);
-        assert_eq!((history.epochs.len(), history.epochs[0].id), (MAX_EPOCHS, id(37)));
-        assert_eq!(history.continuity(Position { epoch: Some(id(36)), index: Index(369) }), Unknown);
+        let lineage = lineage(&epochs, 1000);
+        assert_eq!((lineage.epochs.len(), lineage.epochs[0].id), (MAX_EPOCHS, id(37)));
+        assert_eq!(lineage.continuity(Position { epoch: Some(id(36)), index: Index(369) }), Unknown);
     }
 
     #[test]
     fn derived_ids_and_the_json_are_stable() {
-        let mut history = history(&[], 7);
-        history.begin(Epoch { id: EpochId::derive(&[0]), start: Index(2), cause: EpochCause::Election });
+        let mut lineage = lineage(&[], 7);
+        lineage.begin(Epoch { id: EpochId::derive(&[0]), start: Index(2), cause: EpochCause::Election });
         let json = r#"{"ClusterID":null,"Index":7,"Restored":0,"Epochs":[{"ID":"af5570f5a1810b7a","Start":2,"Cause":"election"}]}"#;
-        assert_eq!(serde_json::to_string(&history).unwrap(), json);
-        assert_eq!(serde_json::from_str::<History>(json).unwrap(), history);
+        assert_eq!(serde_json::to_string(&lineage).unwrap(), json);
+        assert_eq!(serde_json::from_str::<Lineage>(json).unwrap(), lineage);
     }
 }

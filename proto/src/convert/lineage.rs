@@ -1,11 +1,11 @@
-//! Histories and positions.
+//! Lineages and positions.
 
 use std::num::NonZeroU64;
 
 use bytes::Bytes;
 use lictor_base::cluster::ClusterId;
 use lictor_registry::{
-    history::{Epoch, EpochCause, EpochId, History, MAX_EPOCHS, Position},
+    lineage::{Epoch, EpochCause, EpochId, Lineage, MAX_EPOCHS, Position},
     model::Index,
 };
 
@@ -54,27 +54,27 @@ impl From<internal::Position> for Position {
     }
 }
 
-impl From<&History> for internal::History {
-    fn from(history: &History) -> Self {
+impl From<&Lineage> for internal::History {
+    fn from(lineage: &Lineage) -> Self {
         Self {
-            cluster: encode_cluster(history.cluster),
-            index: history.index.0,
-            restored: history.restored.0,
-            epochs: history.epochs.iter().map(Into::into).collect(),
+            cluster: encode_cluster(lineage.cluster),
+            index: lineage.index.0,
+            restored: lineage.restored.0,
+            epochs: lineage.epochs.iter().map(Into::into).collect(),
         }
     }
 }
 
-impl TryFrom<internal::History> for History {
+impl TryFrom<internal::History> for Lineage {
     type Error = DecodeError;
 
-    fn try_from(history: internal::History) -> Result<Self, DecodeError> {
+    fn try_from(lineage: internal::History) -> Result<Self, DecodeError> {
         // A later version may remember more.
-        let latest = &history.epochs[history.epochs.len().saturating_sub(MAX_EPOCHS)..];
+        let latest = &lineage.epochs[lineage.epochs.len().saturating_sub(MAX_EPOCHS)..];
         Ok(Self {
-            cluster: decode_cluster(&history.cluster)?,
-            index: Index(history.index),
-            restored: Index(history.restored),
+            cluster: decode_cluster(&lineage.cluster)?,
+            index: Index(lineage.index),
+            restored: Index(lineage.restored),
             epochs: latest.iter().map(Epoch::try_from).collect::<Result<_, DecodeError>>()?,
         })
     }
