@@ -7,6 +7,9 @@
 use std::time::Duration;
 
 use hyper::StatusCode;
+use lictor_base::error_phrases::{
+    ACL_DISABLED, ACL_NOT_FOUND, ALREADY_BOOTSTRAPPED, NOT_BOOTSTRAPPED, PERMISSION_DENIED,
+};
 use lictor_registry::model::ANONYMOUS;
 use serde::Deserialize;
 
@@ -39,11 +42,11 @@ pub async fn advice(error: &anyhow::Error) -> Option<String> {
     let refusal = error.chain().find_map(|cause| cause.downcast_ref::<ClientError>());
     let Some(ClientError::Status { status, reason, agent }) = refusal else { return None };
     match *status {
-        StatusCode::UNAUTHORIZED if reason.contains("ACL support disabled") => Some(DISABLED.into()),
-        StatusCode::FORBIDDEN if reason.contains("bootstrap no longer allowed") => Some(BOOTSTRAPPED.into()),
-        StatusCode::FORBIDDEN if reason.contains("Permission denied") => Some(missing(agent).await),
-        StatusCode::FORBIDDEN if reason.contains("must be bootstrapped") => Some(NO_TOKENS.into()),
-        StatusCode::FORBIDDEN if reason.contains("ACL not found") => Some(not_found(agent).await),
+        StatusCode::UNAUTHORIZED if ACL_DISABLED.is_in(reason) => Some(DISABLED.into()),
+        StatusCode::FORBIDDEN if ALREADY_BOOTSTRAPPED.is_in(reason) => Some(BOOTSTRAPPED.into()),
+        StatusCode::FORBIDDEN if PERMISSION_DENIED.is_in(reason) => Some(missing(agent).await),
+        StatusCode::FORBIDDEN if NOT_BOOTSTRAPPED.is_in(reason) => Some(NO_TOKENS.into()),
+        StatusCode::FORBIDDEN if ACL_NOT_FOUND.is_in(reason) => Some(not_found(agent).await),
         _ => None,
     }
 }

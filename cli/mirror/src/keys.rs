@@ -8,6 +8,7 @@ use std::{collections::BTreeSet, mem, sync::Arc};
 use anyhow::Context;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use lictor_api_client::keys::{Entry, path};
+use lictor_base::error_phrases;
 use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -24,9 +25,6 @@ use super::{
     subtrees::{self, Indexes},
 };
 use crate::memory::{journal::Journal, lineage::Lineages};
-
-/// Parts of Consul's messages for an item that has changed since it was read.
-const CHANGED: [&str; 3] = ["index is stale", "already held", "lock delay"];
 
 pub struct Keys {
     fence: Arc<Fence>,
@@ -215,7 +213,7 @@ impl Domain for Keys {
         }
         let refusals = errors.into_iter().map(|error| {
             let change = owners.get(error.op_index).and_then(|number| batch.changes.get(*number));
-            let is_changed = CHANGED.iter().any(|part| error.what.contains(part));
+            let is_changed = error_phrases::is_conflict(&error.what);
             let name = change.context("invalid response from /v1/txn: an error without an operation")?.name.into();
             Ok(UnwrittenItem { name, reason: (!is_changed).then_some(error.what) })
         });

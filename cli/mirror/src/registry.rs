@@ -7,6 +7,7 @@ use lictor_api_client::{
     client::{Agent, AgentResponse, ClientError},
     query::Query,
 };
+use lictor_base::error_phrases;
 use lictor_registry::lineage::Lineage;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -18,8 +19,6 @@ use crate::memory::journal::Servers;
 const WAIT: &str = "50s";
 /// Maximum size of a response: a million keys with 1 KiB each.
 const BODY_MAX_BYTES: usize = 2 << 30;
-/// Parts of the reasons for a failure that is not about the item that is written.
-const OUTAGES: [&str; 5] = ["leader", "EOF", "connection", "timeout", "timed out"];
 
 /// Parts of the reasons why an agent that may exist sends no response.
 const UNREACHABLE: [&str; 4] = ["dial ", "EOF", "connection reset", "no response within"];
@@ -190,8 +189,7 @@ pub fn refusal(error: &ClientError) -> Option<String> {
 }
 
 fn is_temporary(status: StatusCode, reason: &str) -> bool {
-    status == StatusCode::TOO_MANY_REQUESTS
-        || (status.is_server_error() && OUTAGES.iter().any(|part| reason.contains(part)))
+    status == StatusCode::TOO_MANY_REQUESTS || (status.is_server_error() && error_phrases::is_outage(reason))
 }
 
 /// Whether the same request can succeed later, without a change of its address, token or certificate.

@@ -9,6 +9,7 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
+use lictor_base::error_phrases::NO_LEADER;
 use lictor_doctor::{Cluster, Diagnosis, Finding, Kind, Severity, diagnose};
 use lictor_terminal::{
     format::{self, FormatFlags},
@@ -56,9 +57,7 @@ pub async fn run(flags: DoctorFlags, out: &mut impl io::Write) -> anyhow::Result
         let found: Diagnosis = match agent.get(query.as_str()).await {
             Ok(found) => found,
             // Before its first leader, an agent cannot check the token, and shows nothing.
-            Err(ClientError::Status { reason, .. }) if reason.starts_with("No cluster leader") => {
-                diagnose(&Cluster::default())
-            }
+            Err(ClientError::Status { reason, .. }) if NO_LEADER.begins(&reason) => diagnose(&Cluster::default()),
             Err(error) => return Err(explain(error, "cannot examine the cluster")),
         };
         if Instant::now() >= end || found.findings.iter().all(|finding| !TRANSIENT.contains(&finding.kind)) {

@@ -11,6 +11,7 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
+use lictor_base::error_phrases::{FORCE_EMPTY_DRAIN, FORCE_LAST_DRAIN};
 use lictor_terminal::{
     age::relative,
     format::{self, FormatFlags},
@@ -104,7 +105,8 @@ struct Drain {
 
 fn explain(error: ClientError) -> anyhow::Error {
     let error = own_endpoints::explain(error, "have no drains");
-    if error.to_string().contains(" force ") { anyhow::anyhow!("{error} (-force)") } else { error }
+    let can_be_forced = [FORCE_EMPTY_DRAIN, FORCE_LAST_DRAIN].iter().any(|remedy| remedy.is_in(&error.to_string()));
+    if can_be_forced { anyhow::anyhow!("{error} (-force)") } else { error }
 }
 
 impl Selectors {

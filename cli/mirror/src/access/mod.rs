@@ -7,6 +7,7 @@ mod policies;
 mod roles;
 mod tokens;
 
+use lictor_base::error_phrases::ACL_DISABLED;
 use serde_json::{Map, Value};
 
 pub use self::{policies::Policies, roles::Roles, tokens::Tokens};
@@ -25,7 +26,7 @@ pub async fn is_on(registry: &Registry) -> anyhow::Result<bool> {
     match registry.read::<Value>(Query::new("/v1/acl/policies")).await {
         Ok(_) => Ok(true),
         Err(error) => match error.downcast_ref::<ClientError>() {
-            Some(ClientError::Status { reason, .. }) if reason.contains("ACL support disabled") => Ok(false),
+            Some(ClientError::Status { reason, .. }) if ACL_DISABLED.is_in(reason) => Ok(false),
             _ => Err(error),
         },
     }

@@ -9,6 +9,7 @@ use std::collections::{HashMap, HashSet};
 
 use hyper::Method;
 use lictor_api_client::query::Query;
+use lictor_base::error_phrases::SECRET_IN_USE;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Map, Value, json};
 
@@ -37,9 +38,6 @@ impl Tokens {
         self.duplicates.lock()
     }
 }
-
-/// Part of the reason why Lictor refuses a second token with the same secret.
-const SECRET_IN_USE: &str = "SecretID is already in use";
 
 const ENDPOINT: Endpoint = Endpoint { path: "/v1/acl/token", create: Method::PUT, body };
 
@@ -78,8 +76,7 @@ impl Domain for Tokens {
     async fn write(&self, batch: &Batch<'_>) -> anyhow::Result<Outcome> {
         let outcome = ENDPOINT.write(batch).await?;
         if let (Side::Lictor, Outcome::Written(refusals)) = (batch.to, &outcome) {
-            let in_use =
-                refusals.iter().filter(|it| it.reason.as_ref().is_some_and(|text| text.contains(SECRET_IN_USE)));
+            let in_use = refusals.iter().filter(|it| it.reason.as_ref().is_some_and(|text| SECRET_IN_USE.is_in(text)));
             self.duplicates().extend(in_use.map(|refusal| refusal.name.clone()));
         }
         Ok(outcome)

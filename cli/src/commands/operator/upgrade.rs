@@ -9,6 +9,7 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
+use lictor_base::error_phrases::NO_LEADER;
 use lictor_terminal::{
     format::{self, FormatFlags},
     table::aligned,
@@ -91,7 +92,7 @@ pub async fn run(command: UpgradeCommand, out: &mut impl io::Write) -> anyhow::R
     let others = flags.http.datacenter.as_ref().map(|name| format!("or those of {name:?} ")).unwrap_or_default();
     let stale_may_help = matches!(command, UpgradeCommand::Status(_)) && !flags.http.stale;
     let answer: Value = answer.map_err(|error| match &error {
-        ClientError::Status { reason, .. } if stale_may_help && reason.starts_with("No cluster leader") => {
+        ClientError::Status { reason, .. } if stale_may_help && NO_LEADER.begins(reason) => {
             anyhow::anyhow!("{error}\nWith -stale, any running server answers with what it knows")
         }
         _ => explain(error, &format!("{others}cannot report on upgrades")),

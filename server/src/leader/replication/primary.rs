@@ -4,9 +4,9 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use lictor_acl::{Authority, Denial};
+use lictor_acl::Authority;
 use lictor_backend::{Backend, BackendError, Fetch};
-use lictor_base::query::encode;
+use lictor_base::{error_phrases::ACL_NOT_FOUND, query::encode};
 use lictor_net::limits::{Claimant, Duty};
 use lictor_registry::{lineage::Lineage, model::Index};
 use serde::de::DeserializeOwned;
@@ -74,7 +74,7 @@ impl Primary<'_> {
         match self.read(&format!("/v1/acl/{}/{}", id.kind().name(), encode(&id.key())), ANSWER_LIMIT).await {
             Err(PrimaryError::Status(404, _)) => Ok(None),
             // An unknown replication token gets the same answer. Its deletion starts another round, which reports that.
-            Err(PrimaryError::Denied(reason)) if reason == Denial::NotFound.to_string() => Ok(None),
+            Err(PrimaryError::Denied(reason)) if ACL_NOT_FOUND.is_in(&reason) => Ok(None),
             answer => answer.map(|(row, _)| Some(row)),
         }
     }

@@ -38,9 +38,6 @@ const NOT_ADMITTED: tonic::Code = tonic::Code::Aborted;
 /// The status if the sender or the recipient is below the cluster's level.
 const TOO_OLD: tonic::Code = tonic::Code::OutOfRange;
 
-/// The message for an unknown method, in every release.
-const NO_SUCH_METHOD: &str = "no such method";
-
 /// A method with one request and one response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Method {

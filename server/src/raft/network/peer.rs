@@ -18,6 +18,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use lictor_base::error_phrases::NO_SUCH_METHOD;
 use lictor_net::tls::Tls;
 use lictor_proto::client::Connector;
 use lictor_registry::level::ClusterLevel;
@@ -45,7 +46,7 @@ use tonic::{
 };
 
 use super::{
-    MAX_MESSAGE_BYTES, Method, NO_SUCH_METHOD, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT, TOO_OLD,
+    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT, TOO_OLD,
     direct::{self, ConnectError, DirectConnection},
     frame::Frames,
     peer_log::PeerLog,
@@ -260,7 +261,9 @@ impl Peer {
         let answer = tokio::time::timeout(self.peers.append, unary(grpc, Method::Describe, self.request(())?)).await;
         let answer = match answer.map_err(|_| CallError::TimedOut(self.peers.append))? {
             // Releases before 0.3.0 can only show their certificate. A server's other ports have it too, but not this message.
-            Err(status) if status.code() == Code::Unimplemented && status.message() == NO_SUCH_METHOD => return Ok(()),
+            Err(status) if status.code() == Code::Unimplemented && NO_SUCH_METHOD.begins(status.message()) => {
+                return Ok(());
+            }
             answer => answer.map_err(CallError::Failed)?,
         };
         let (actual, _) = format::decode_response::<ServerAddress>(&answer).map_err(internal)?;

@@ -13,7 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use lictor_base::tasks::Tasks;
+use lictor_base::{error_phrases::NO_SUCH_METHOD, tasks::Tasks};
 use lictor_proto::connection::ConnectInfo;
 use lictor_registry::level::ClusterLevel;
 use lictor_telemetry::refusals::{self, Protocol};
@@ -35,8 +35,7 @@ use tonic::{
 };
 
 use super::{
-    MAX_MESSAGE_BYTES, Method, NO_SUCH_METHOD, NOT_ADMITTED, SERVICE, SNAPSHOT, TOO_OLD, direct::DirectService,
-    frame::Frames,
+    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, SERVICE, SNAPSHOT, TOO_OLD, direct::DirectService, frame::Frames,
 };
 use crate::raft::{
     LogId, ServerAddress, SnapshotMeta, TypeConfig, Vote,
@@ -377,7 +376,7 @@ where
             Ok(match method {
                 Some(method) => grpc.unary(Unary(server, method), request).await,
                 None if request.uri().path() == SNAPSHOT => grpc.client_streaming(TakeSnapshot(server), request).await,
-                None => Status::unimplemented(NO_SUCH_METHOD).into_http(),
+                None => Status::unimplemented(NO_SUCH_METHOD.as_str()).into_http(),
             })
         })
     }

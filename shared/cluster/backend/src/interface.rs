@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use lictor_acl::{Credential, Denial};
+use lictor_base::error_phrases::{NO_LEADER, NO_PATH, NO_SERVERS, SHED};
 use lictor_registry::view::Contact;
 
 use crate::{Request, Response};
@@ -16,16 +17,16 @@ use crate::{Request, Response};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BackendError {
     /// The servers have no leader.
-    #[error("No cluster leader")]
+    #[error("{NO_LEADER}")]
     NoLeader,
     /// No server could be reached.
-    #[error("No known Consul servers")]
+    #[error("{NO_SERVERS}")]
     NoServers,
     /// The request was sent, but no response arrived in time. A write may or may not have been applied.
     #[error("rpc error: no answer within {0:?}; the write may or may not have happened")]
     TimedOut(Duration),
     /// No server of the requested datacenter is known.
-    #[error("No path to datacenter")]
+    #[error("{NO_PATH}")]
     NoPath,
     /// The requested datacenter is known, but was not asked or did not answer.
     #[error("Datacenter {datacenter:?} is not available: {reason}")]
@@ -41,7 +42,7 @@ pub enum BackendError {
     #[error("RPC rate limit exceeded (limits.rpc_rate)")]
     RateExceeded,
     /// The servers get more requests than their operator allows. Nothing was changed.
-    #[error("{}", crate::forward::SHED)]
+    #[error("{SHED}")]
     Shed,
     /// A server rejected the request.
     #[error("rpc error: {0}")]

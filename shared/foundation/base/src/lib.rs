@@ -8,6 +8,7 @@ pub mod consul_version;
 pub mod coordinate;
 pub mod durable_files;
 pub mod duration;
+pub mod error_phrases;
 pub mod file_stamp;
 pub mod hcl;
 pub mod network;

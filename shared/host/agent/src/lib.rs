@@ -45,7 +45,10 @@ use std::{
 
 use lictor_acl::{Authority, Credential};
 use lictor_backend::Backend;
-use lictor_base::tasks::Tasks;
+use lictor_base::{
+    error_phrases::{NO_LEADER, NO_TTL},
+    tasks::Tasks,
+};
 use lictor_net::outbound::Outbound;
 use lictor_registry::{
     model::{Check, CheckId, Key, Node, Origin, Service, ServiceId, Status},
@@ -119,7 +122,7 @@ pub enum AgentError {
     #[error("No service registered with ID \"{0}\"")]
     NoService(ServiceId),
     /// The check is not a TTL check, so it accepts no reports.
-    #[error("CheckID \"{0}\" does not have associated TTL")]
+    #[error("CheckID \"{0}\" {NO_TTL}")]
     NoTtl(CheckId),
     /// This agent cannot run the check. Has its kind and a remedy.
     #[error("{0}")]
@@ -139,10 +142,10 @@ pub enum AgentError {
     #[error("This agent has reached its limit of {0} services or checks: deregister some first")]
     TooMany(usize),
     /// The servers cannot be reached, and the configuration rejects registrations in that case.
-    #[error("No cluster leader: this agent rejects registrations until there is one")]
+    #[error("{NO_LEADER}: this agent rejects registrations until there is one")]
     NoServers,
     /// The servers cannot be reached, and too many changes are pending already.
-    #[error("No cluster leader, and changes of {0} services are already queued: try again when there is one")]
+    #[error("{NO_LEADER}, and changes of {0} services are already queued: try again when there is one")]
     TooManyUnsent(usize),
     /// The servers do not have the change, and it cannot be written to the data directory.
     #[error(

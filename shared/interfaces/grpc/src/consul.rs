@@ -7,7 +7,10 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use futures_util::stream::{self, BoxStream, StreamExt};
 use lictor_acl::Credential;
 use lictor_backend::{Fetch, LocalInterface, ServerReport};
-use lictor_base::query;
+use lictor_base::{
+    error_phrases::{ACL_DISABLED, ACL_NOT_FOUND},
+    query,
+};
 use lictor_net::limits::Claimant;
 use lictor_proto::{
     connection::ConnectInfo,
@@ -68,9 +71,9 @@ impl ConsulServices {
         let code = match answer.status {
             200 => return serde_json::from_str(&text).map_err(|error| Status::internal(error.to_string())),
             400 | 413 => Code::InvalidArgument,
-            401 if text.contains("disabled") => Code::FailedPrecondition,
+            401 if ACL_DISABLED.is_in(&text) => Code::FailedPrecondition,
             401 => Code::Unauthenticated,
-            403 if text.contains("ACL not found") => Code::Unauthenticated,
+            403 if ACL_NOT_FOUND.is_in(&text) => Code::Unauthenticated,
             403 => Code::PermissionDenied,
             429 => Code::ResourceExhausted,
             503 => Code::Unavailable,

@@ -4,6 +4,7 @@ use http::{HeaderValue, StatusCode, header};
 use lictor_acl::Denial;
 use lictor_agent::AgentError;
 use lictor_backend::BackendError;
+use lictor_base::error_phrases::{ACL_DISABLED, NO_PATH};
 use lictor_consul_json::BodyError;
 use lictor_filter::FilterError;
 use lictor_net::limits::Exhausted;
@@ -45,7 +46,7 @@ pub enum Failure {
     #[error(transparent)]
     Denied(#[from] Denial),
     /// The request requires access control, which is disabled: 401, as in Consul.
-    #[error("ACL support disabled")]
+    #[error("{ACL_DISABLED}")]
     NoAccessControl,
     /// The path has no endpoint: 404 without a body, as in Consul.
     #[error("")]
@@ -107,7 +108,7 @@ pub enum Failure {
     #[error("{0}")]
     Rejected(String),
     /// The request belongs to this other datacenter and is forwarded there. If that is impossible, the status is 500.
-    #[error("No path to datacenter")]
+    #[error("{NO_PATH}")]
     OtherDatacenter(String),
     /// An error of the agent: 400 for an unsupported type of check, 404 for an unknown service, 503 for a registration
     /// that cannot be sent to the servers and must not wait, otherwise 500, as in Consul.

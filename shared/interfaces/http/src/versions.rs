@@ -2,7 +2,11 @@
 
 use lictor_acl::Denial;
 use lictor_agent::AgentError;
-use lictor_base::{consul_version::Change, query::Query};
+use lictor_base::{
+    consul_version::Change,
+    error_phrases::{ACL_NOT_FOUND, MissingPermission, NOT_BOOTSTRAPPED, PERMISSION_DENIED},
+    query::Query,
+};
 use lictor_registry::{fields::Strictness, model::ANONYMOUS};
 use uuid::Uuid;
 
@@ -41,8 +45,8 @@ impl Context {
         match (self.has(Change::MissingAclObjects), object) {
             (false, AclObject::Token | AclObject::Policy) => Denial::NotFound.into(),
             (false, _) => Failure::NotFound(String::new()),
-            (true, AclObject::Token) => Failure::NotAllowed("token does not exist: ACL not found".into()),
-            (true, _) => Failure::NotFound(format!("Requested {} does not exist: ACL not found", object.noun())),
+            (true, AclObject::Token) => Failure::NotAllowed(format!("token does not exist: {ACL_NOT_FOUND}")),
+            (true, _) => Failure::NotFound(format!("Requested {} does not exist: {ACL_NOT_FOUND}", object.noun())),
         }
     }
 
@@ -96,10 +100,9 @@ impl Context {
                 Failure::NotFound(error.to_string())
             }
             _ if !self.has(Change::DenialsNameTheToken) => failure,
-            Failure::Denied(Denial::NotFound) if self.awaits_bootstrap() => Failure::NotAllowed(
-                "ACL system must be bootstrapped before making any requests that require authorization: ACL not found"
-                    .into(),
-            ),
+            Failure::Denied(Denial::NotFound) if self.awaits_bootstrap() => Failure::NotAllowed(format!(
+                "ACL system {NOT_BOOTSTRAPPED} before making any requests that require authorization: {ACL_NOT_FOUND}"
+            )),
             // The leader's denial of a write arrives as a text.
             Failure::Denied(_) | Failure::Backend(_) => {
                 with_token(&failure.to_string(), accessor).map_or(failure, Failure::NotAllowed)
@@ -118,17 +121,17 @@ impl Context {
 
 /// Rewrites the text of [`Denial::Missing`]; `None` for any other.
 fn with_token(denial: &str, accessor: impl FnOnce() -> Option<Uuid>) -> Option<String> {
-    let (_, missing) = denial.split_once("Permission denied: Missing ")?;
-    let lacks = match missing.split_once(" on ") {
-        Some((permission, name)) => format!("lacks permission '{permission}' on {name:?}"),
-        None => format!("lacks permission '{missing}'"),
+    let MissingPermission { permission, name } = MissingPermission::find(denial)?;
+    let lacks = match name {
+        "" => format!("lacks permission '{permission}'"),
+        name => format!("lacks permission '{permission}' on {name:?}"),
     };
     Some(match accessor()? {
         // Clients compare the whole text.
         ANONYMOUS => format!(
-            "Permission denied: anonymous token {lacks}. \
+            "{PERMISSION_DENIED}: anonymous token {lacks}. \
              The anonymous token is used implicitly when a request does not specify a token."
         ),
-        accessor => format!("Permission denied: token with AccessorID '{accessor}' {lacks}"),
+        accessor => format!("{PERMISSION_DENIED}: token with AccessorID '{accessor}' {lacks}"),
     })
 }

@@ -31,6 +31,7 @@ mod template;
 
 use std::fmt;
 
+use lictor_base::error_phrases::{ACL_NOT_FOUND, MissingPermission};
 use smol_str::SmolStr;
 
 pub use self::{
@@ -92,13 +93,13 @@ impl fmt::Debug for Credential {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
     /// No token has this secret, or the token has expired: 403.
-    #[error("ACL not found")]
+    #[error("{ACL_NOT_FOUND}")]
     NotFound,
     /// This node does not have the token, and cannot ask whether it exists: 500. Has the reason.
     #[error("{0} (the token cannot be checked)")]
     Unknown(String),
     /// The token lacks a permission: 403.
-    #[error("Permission denied: {}", missing(*resource, *level, name))]
+    #[error("{}", MissingPermission { permission: &format!("{resource}:{level}"), name })]
     Missing {
         /// The type of resource.
         resource: Resource,
@@ -115,9 +116,4 @@ impl Denial {
     pub fn missing(resource: Resource, level: Level, name: &str) -> Self {
         Self::Missing { resource, level, name: name.into() }
     }
-}
-
-fn missing(resource: Resource, level: Level, name: &str) -> String {
-    let on = if name.is_empty() { String::new() } else { format!(" on {name}") };
-    format!("Missing {resource}:{level}{on}")
 }

@@ -4,6 +4,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt, stream::FuturesUnordered};
+use lictor_base::error_phrases::NO_SUCH_METHOD;
 use lictor_proto::connection::ConnectInfo;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
@@ -13,7 +14,7 @@ use tokio_util::codec::Framed;
 use tonic::{Code, transport::server::Connected};
 
 use super::{HELLO, WELCOME, codec, frame, parse};
-use crate::raft::network::{Method, NO_SUCH_METHOD, service::Server};
+use crate::raft::network::{Method, service::Server};
 
 /// The most requests of one connection in progress. Raft sends a few at a time.
 const MAX_REQUESTS: usize = 64;
@@ -71,7 +72,7 @@ impl DirectService {
 
     async fn answer(&self, number: u32, method: u8, body: Bytes, peer: &ConnectInfo) -> Bytes {
         let Some(method) = Method::ALL.into_iter().find(|known| *known as u8 == method) else {
-            return frame(number, Code::Unimplemented as u8, NO_SUCH_METHOD.as_bytes());
+            return frame(number, Code::Unimplemented as u8, NO_SUCH_METHOD.as_str().as_bytes());
         };
         match self.server.answer(method, &body, Some(peer)).await {
             Ok(body) => frame(number, Code::Ok as u8, &body),

@@ -14,7 +14,10 @@
 use std::{collections::HashMap, net::SocketAddr, time::Duration};
 
 use foca::{Codec, Member as Update, Timer};
-use lictor_base::cluster::{ClusterId, OtherCluster};
+use lictor_base::{
+    cluster::{ClusterId, OtherCluster},
+    error_phrases::WRONG_CLUSTER,
+};
 use lictor_telemetry::refusals;
 
 use super::{Presence, Protocol};
@@ -26,12 +29,9 @@ use crate::{
     wire::Knowledge,
 };
 
-/// The beginning of every refusal of this module, by which the other side recognises it.
-const REFUSAL: &str = "wrong cluster: ";
-
 /// Whether a peer's reason for a refusal is one of this module.
 pub(crate) fn is_refusal(reason: &str) -> bool {
-    reason.starts_with(REFUSAL)
+    WRONG_CLUSTER.begins(reason)
 }
 
 /// The generations of expelled members, by address.
@@ -136,15 +136,15 @@ impl Protocol {
                 .is_some_and(|id| name.is_empty() || theirs.records.iter().any(|r| r.cluster() == Some(id)))
         });
         let reason = match self.check_cluster(sender) {
-            Err(other) => format!("{REFUSAL}{other}"),
+            Err(other) => format!("{WRONG_CLUSTER}{other}"),
             Ok(()) if self.has_other_servers(theirs) => format!(
-                "{REFUSAL}{:?} and {:?} have no server in common, and only one of them has a cluster ID; check the join \
+                "{WRONG_CLUSTER}{:?} and {:?} have no server in common, and only one of them has a cluster ID; check the join \
                  addresses",
                 own.name, sender.name
             ),
             Ok(()) if is_expected => return None,
             Ok(()) => format!(
-                "{REFUSAL}{:?} has the address of a former member of the pool of {:?}; if they belong together, join them",
+                "{WRONG_CLUSTER}{:?} has the address of a former member of the pool of {:?}; if they belong together, join them",
                 own.name, sender.name
             ),
         };

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use lictor_acl::{Level, Resource, authorize_operation};
 use lictor_backend::BackendError;
+use lictor_base::error_phrases::PERMISSION_DENIED;
 use lictor_reads::Mode;
 use lictor_registry::{
     command::{Command, Operation, OperationError, OperationResult, Outcome},
@@ -28,7 +29,7 @@ use crate::{
 };
 
 /// The error of an operation that the caller's token does not allow.
-const DENIED: &str = "Permission denied";
+const DENIED: &str = PERMISSION_DENIED.as_str();
 
 pub(crate) async fn transact(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let limits = context.settings.limits;

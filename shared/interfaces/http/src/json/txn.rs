@@ -6,12 +6,13 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use lictor_agent::definition::validate_service_address;
+use lictor_base::error_phrases::is_missing_session;
 use lictor_consul_json::{
     kv::KeyRow,
     rows::{CheckRow, NodeRow, ServiceRow},
 };
 use lictor_registry::{
-    command::{CatalogName, CatalogRow, KeyCommand, KeyEntry, Operation, OperationError, OperationResult, Refusal},
+    command::{CatalogName, CatalogRow, KeyCommand, KeyEntry, Operation, OperationError, OperationResult},
     fields::{DefinitionError, Fields, Strictness, mesh, placement},
     model::{Index, Node, NodeName, SentEmpty},
     state::State,
@@ -308,10 +309,9 @@ impl<'a> TransactionRow<'a> {
         datacenter: &'a str,
     ) -> Self {
         if !errors.is_empty() {
-            let without_session = Refusal::NoSession(Uuid::nil()).to_string();
             let errors = errors.iter().map(|error| ErrorRow {
                 op_index: error.place,
-                what: if error.reason.ends_with(&without_session) { MISSING_SESSION } else { &error.reason },
+                what: if is_missing_session(&error.reason) { MISSING_SESSION } else { &error.reason },
             });
             return Self { results: None, errors: Some(errors.collect()) };
         }

@@ -14,7 +14,10 @@ mod timeline;
 
 use std::sync::Arc;
 
-use lictor_base::cluster::ClusterId;
+use lictor_base::{
+    cluster::ClusterId,
+    error_phrases::{ALREADY_BOOTSTRAPPED, INVALID_SESSION, PERMISSION_DENIED},
+};
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use uuid::Uuid;
@@ -225,7 +228,7 @@ pub enum Refusal {
         address: String,
     },
     /// The session does not exist.
-    #[error("invalid session \"{0}\"")]
+    #[error("{INVALID_SESSION} \"{0}\"")]
     NoSession(Uuid),
     /// The node to bind a session to does not exist.
     #[error("Missing node registration")]
@@ -258,7 +261,7 @@ pub enum Refusal {
     #[error("{0}")]
     Drain(String),
     /// The ACL system was already bootstrapped.
-    #[error("Permission denied: ACL bootstrap no longer allowed (reset index: {0})")]
+    #[error("{PERMISSION_DENIED}: ACL {ALREADY_BOOTSTRAPPED} (reset index: {0})")]
     Bootstrapped(Index),
     /// A part of a restore that is not in progress.
     #[error("the restore {0} is no longer in progress: another one has started, or it took too long")]

@@ -7,7 +7,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use imbl::OrdMap;
-use lictor_base::time::{Time, moment};
+use lictor_base::{
+    error_phrases::{FORCE_EMPTY_DRAIN, FORCE_LAST_DRAIN},
+    time::{Time, moment},
+};
 
 use super::{Instance, Row, State, Steering, apply::Changes};
 use crate::{
@@ -97,15 +100,11 @@ impl State {
             return Err(format!("The limit of {MAX_DRAINS} drains is reached: end some"));
         }
         if !is_forced && is_new && self.selected_by(&selector).next().is_none() {
-            return Err(format!(
-                "No instance of {selector} is registered: check the names, or force the drain to cover later ones"
-            ));
+            return Err(format!("No instance of {selector} is registered: check the names, or {FORCE_EMPTY_DRAIN}"));
         }
         if !is_forced && weight.is_none() && self.selects_last_served(&selector) {
             let service = selector.service.as_str();
-            return Err(format!(
-                "The drain would leave {service:?} without a healthy instance: force it if that is intended"
-            ));
+            return Err(format!("The drain would leave {service:?} without a healthy instance: {FORCE_LAST_DRAIN}"));
         }
         let until = Time(changes.time.0.saturating_add(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)));
         let drain = Drain { selector, weight, reason, until, stamp: self.stamp(changes) };

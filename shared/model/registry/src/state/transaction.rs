@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use lictor_base::error_phrases::{LOCK_DELAY, LOCK_HELD, STALE_INDEX};
+
 use super::{State, apply::Changes};
 use crate::{
     command::{
@@ -108,7 +110,7 @@ impl State {
             Operation::Remove(name, expected) => {
                 if let Some(found) = self.find(name) {
                     if expected.is_some_and(|expected| expected != modify_index(&found)) {
-                        return Err(format!("failed to delete {name}, index is stale"));
+                        return Err(format!("failed to delete {name}, {STALE_INDEX}"));
                     }
                     self.deregister(&name.deregistration(), changes);
                 }
@@ -141,19 +143,19 @@ impl State {
         let (key, failure) = match command {
             KeyCommand::Set(entry) => (Some(&entry.key), String::new()),
             KeyCommand::Cas(entry, _) => {
-                (Some(&entry.key), format!("failed to set key {:?}, index is stale", entry.key))
+                (Some(&entry.key), format!("failed to set key {:?}, {STALE_INDEX}", entry.key))
             }
             KeyCommand::Acquire(entry, _) if self.is_held_back(&entry.key, changes.time) => {
-                return Err(format!("failed to lock key {:?} due to lock delay", entry.key));
+                return Err(format!("failed to lock key {:?} due to {LOCK_DELAY}", entry.key));
             }
             KeyCommand::Acquire(entry, _) => {
-                (Some(&entry.key), format!("failed to lock key {:?}, lock is already held", entry.key))
+                (Some(&entry.key), format!("failed to lock key {:?}, lock is {LOCK_HELD}", entry.key))
             }
             KeyCommand::Release(entry, _) => {
                 let reason = "lock isn't held, or is held by another session";
                 (Some(&entry.key), format!("failed to unlock key {:?}, {reason}", entry.key))
             }
-            KeyCommand::DeleteCas(key, _) => (None, format!("failed to delete key {key:?}, index is stale")),
+            KeyCommand::DeleteCas(key, _) => (None, format!("failed to delete key {key:?}, {STALE_INDEX}")),
             KeyCommand::Delete(_) | KeyCommand::DeleteTree(_) => (None, String::new()),
         };
         match self.write_key(command, changes) {
@@ -172,7 +174,7 @@ impl State {
         let name = row.name();
         let present = self.find(&name).map_or(Index(0), |found| modify_index(&found));
         if expected.is_some_and(|expected| expected != present) {
-            return Err(format!("failed to set {name}, index is stale"));
+            return Err(format!("failed to set {name}, {STALE_INDEX}"));
         }
         if name.host().is_some_and(|node| self.node(node).is_none()) {
             return Err(Refusal::MissingNode.to_string());

@@ -24,7 +24,7 @@ use lictor_acl::{
     Denial,
     login::{LoginError, Method, MethodError, check_rule, grants},
 };
-use lictor_base::{duration, time::Time};
+use lictor_base::{duration, error_phrases::PERMISSION_DENIED, time::Time};
 use lictor_registry::{
     command::{AccessCommand, Named, Presence},
     model::{ANONYMOUS, AccessToken, AuthMethod, BindingRule},
@@ -51,7 +51,7 @@ use super::{
 use crate::{Context, Failure, answer::Answer, context::datacenter_asked, remote, route::Request, versions::AclObject};
 
 /// The response to all failed logins, whatever the reason.
-const DENIED: Failure = Failure::Forbidden("Permission denied");
+const DENIED: Failure = Failure::Forbidden(PERMISSION_DENIED.as_str());
 /// How long a response waits until this node's view shows the new or deleted token.
 const KNOWN_LIMIT: Duration = Duration::from_secs(2);
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use lictor_base::error_phrases::SECRET_IN_USE;
 use smol_str::SmolStr;
 use uuid::Uuid;
 
@@ -178,7 +179,7 @@ impl State {
             return refuse("Invalid Token: AccessorID is already in use");
         }
         if self.access_token_by_secret(token.secret.digest()).is_some() {
-            return refuse("Invalid Token: SecretID is already in use");
+            return refuse(&format!("Invalid Token: {SECRET_IN_USE}"));
         }
         Ok(())
     }
