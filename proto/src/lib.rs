@@ -2,8 +2,8 @@
 //!
 //! The `.proto` files are in `proto/`, by package. The generated code is committed in `src/generated/` (see
 //! `tests/generated.rs`), so builds do not need protoc. Only `convert` uses the generated model types; other
-//! code uses `encode_command` and its counterparts. `client` sends requests to servers, `connection` accepts
-//! connections on a port, `metering` counts the memory of their calls, `frames` is the format of state files,
+//! code uses `encode_command` and its counterparts. `client` sends requests to servers, `errors` encodes their errors,
+//! `connection` accepts connections on a port, `metering` counts the memory of their calls, `frames` is the format of state files,
 //! `levels` finds the level that a message needs, `origin` adds the caller's cluster to requests, and
 //! `trace_spans` creates spans for them.
 //!
@@ -15,6 +15,8 @@ pub mod client;
 pub mod connection;
 #[cfg(feature = "node")]
 pub mod convert;
+#[cfg(feature = "node")]
+pub mod errors;
 #[cfg(feature = "node")]
 pub mod frames;
 #[cfg(feature = "node")]

@@ -10,8 +10,10 @@ use lictor_backend::{BackendError, ByteStream, Fetched, forward::AskError};
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::errors::{missing, refused};
-use crate::internal::FetchReply;
+use crate::{
+    errors::{missing, refused},
+    internal::FetchReply,
+};
 
 /// The time limit for the next chunk.
 const PIECE_LIMIT: Duration = Duration::from_secs(10);

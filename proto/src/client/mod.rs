@@ -3,11 +3,10 @@
 //! The client keeps one connection per server, more for many blocking queries, and reconnects as needed.
 //! It does not know the leader and does not retry:
 //! `lictor_backend::forward` does both. `requests` sends the requests of a node's backend, `writes` sends its batched
-//! writes, `fetch` reads long responses, `errors` maps error responses, and `connect` establishes connections with and
+//! writes, `fetch` reads long responses, and `connect` establishes connections with and
 //! without TLS.
 
 mod connect;
-mod errors;
 mod fetch;
 pub mod probe;
 mod requests;
@@ -27,11 +26,9 @@ use tonic::{
 };
 
 pub use self::connect::Connector;
-use self::{
-    errors::{missing, refused},
-    writes::Server,
-};
+use self::writes::Server;
 use crate::{
+    errors::{missing, refused},
     internal::{
         DescribeRequest, EnrollRequest, Heartbeat, ProveAuthoritiesReply, ProveAuthoritiesRequest, SubscribeEvent,
         SubscribeRequest, WatchEvent, WatchRequest, WatchingRequest, enroll_reply, registry_client::RegistryClient,

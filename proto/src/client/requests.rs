@@ -22,15 +22,14 @@ use lictor_registry::{
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::{
-    Client, Connection, FETCHES_OF_CONNECTION, by,
+use super::{Client, Connection, FETCHES_OF_CONNECTION, by, fetch, registry};
+use crate::{
     errors::{missing, refused, unreadable},
-    fetch, registry,
-};
-use crate::internal::{
-    self, BarrierRequest, ChangeServersReply, ChangeServersRequest, FetchRequest, FinishUpgradeRequest, RenewRequest,
-    RestoreArchivePiece, SaveArchiveRequest, ServersRequest, barrier_reply, change_servers_reply, renew_reply,
-    restore_archive_reply, save_archive_piece::Piece, servers_reply,
+    internal::{
+        self, BarrierRequest, ChangeServersReply, ChangeServersRequest, FetchRequest, FinishUpgradeRequest,
+        RenewRequest, RestoreArchivePiece, SaveArchiveRequest, ServersRequest, barrier_reply, change_servers_reply,
+        renew_reply, restore_archive_reply, save_archive_piece::Piece, servers_reply,
+    },
 };
 
 impl Client {

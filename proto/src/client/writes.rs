@@ -10,12 +10,11 @@ use lictor_backend::{
 use prost::Message;
 use tokio::time::timeout;
 
-use super::{
-    ServerChannel,
+use super::{ServerChannel, missing, registry};
+use crate::{
     errors::{refused, unreadable},
-    missing, registry,
+    internal::{Command, WriteOutcome, WriteRequest, write_outcome},
 };
-use crate::internal::{Command, WriteOutcome, WriteRequest, write_outcome};
 
 /// Time limit for a batch, which delays the next one. It is longer than the time limit of a proposal.
 const BATCH_LIMIT: Duration = Duration::from_secs(15);

@@ -41,18 +41,18 @@ impl From<internal::Denied> for AskError {
 }
 
 /// The answer cannot be decoded. The request may have been executed.
-pub(super) fn unreadable(error: DecodeError) -> AskError {
+pub(crate) fn unreadable(error: DecodeError) -> AskError {
     AskError::Unknown(format!("invalid response: {error}"))
 }
 
 /// The same for a missing field.
-pub(super) fn missing(field: &'static str) -> AskError {
+pub(crate) fn missing(field: &'static str) -> AskError {
     unreadable(DecodeError::Missing { field })
 }
 
 /// Maps a gRPC status.
 #[allow(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]
-pub(super) fn refused(status: Status) -> AskError {
+pub(crate) fn refused(status: Status) -> AskError {
     let reason = status.message().to_owned();
     let mut source = status.source();
     while let Some(error) = source {
