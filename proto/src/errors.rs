@@ -1,14 +1,81 @@
-//! Maps error responses of servers to the errors of `lictor_backend::forward`.
+//! Converts an [`AskError`] to a server's response, and back.
 //!
-//! A reply has a variant for each kind of rejection. A gRPC status represents failures outside
-//! of them. This module does not decide how to react.
+//! A reply has a variant for each kind of error that its caller expects. All others become a gRPC status. Both forms have an
+//! [`ErrorCode`] where callers need the cause. This module does not decide how to react.
 
 use std::error::Error;
 
-use lictor_backend::forward::AskError;
+use lictor_backend::forward::{AskError, DenialCause};
+use lictor_base::error_phrases::{ACL_NOT_FOUND, SHED};
 use tonic::{Code, ConnectError, Status};
 
-use crate::{DecodeError, internal, origin::OTHER_CLUSTER};
+use crate::{
+    DecodeError,
+    internal::{self, ErrorCode, write_outcome::Outcome},
+    origin::OTHER_CLUSTER,
+};
+
+/// The metadata of a status with its [`ErrorCode`].
+const CODE_KEY: &str = "lictor-error-code";
+
+/// Encodes an error for which the reply has no variant.
+pub fn to_status(error: &AskError) -> Status {
+    let code = match error {
+        AskError::Unsent(_) => Code::ResourceExhausted,
+        AskError::Denied(..) => Code::PermissionDenied,
+        AskError::Rejected(_) | AskError::Shed => Code::FailedPrecondition,
+        AskError::NotLeader { .. } | AskError::Unknown(_) => Code::Unavailable,
+    };
+    let mut status = Status::new(code, error.to_string());
+    status.metadata_mut().insert(CODE_KEY, i32::from(code_of(error)).into());
+    status
+}
+
+impl From<AskError> for Outcome {
+    fn from(error: AskError) -> Self {
+        let code = code_of(&error).into();
+        match error {
+            AskError::NotLeader { leader } => {
+                Self::NotLeader(internal::NotLeader { leader: leader.unwrap_or_default() })
+            }
+            AskError::Unsent(reason) => Self::Unsent(internal::Unsent { reason }),
+            AskError::Unknown(reason) => Self::Unknown(internal::Unknown { reason }),
+            AskError::Denied(_, reason) => Self::Denied(internal::Denied { reason, code }),
+            AskError::Rejected(_) | AskError::Shed => Self::Rejected(error.into()),
+        }
+    }
+}
+
+impl From<AskError> for internal::Rejected {
+    fn from(error: AskError) -> Self {
+        Self { reason: error.to_string(), code: code_of(&error).into() }
+    }
+}
+
+fn code_of(error: &AskError) -> ErrorCode {
+    match error {
+        AskError::Denied(DenialCause::UnknownToken, _) => ErrorCode::UnknownToken,
+        AskError::Shed => ErrorCode::Shed,
+        _ => ErrorCode::Other,
+    }
+}
+
+fn decode_rejection(code: ErrorCode, reason: String) -> AskError {
+    match code {
+        ErrorCode::Shed => AskError::Shed,
+        ErrorCode::Unspecified if SHED.begins(&reason) => AskError::Shed,
+        _ => AskError::Rejected(reason),
+    }
+}
+
+fn decode_denial(code: ErrorCode, reason: String) -> AskError {
+    let cause = match code {
+        ErrorCode::UnknownToken => DenialCause::UnknownToken,
+        ErrorCode::Unspecified if ACL_NOT_FOUND.begins(&reason) => DenialCause::UnknownToken,
+        _ => DenialCause::Other,
+    };
+    AskError::Denied(cause, reason)
+}
 
 impl From<internal::NotLeader> for AskError {
     fn from(hint: internal::NotLeader) -> Self {
@@ -30,13 +97,13 @@ impl From<internal::Unknown> for AskError {
 
 impl From<internal::Rejected> for AskError {
     fn from(rejected: internal::Rejected) -> Self {
-        Self::Rejected(rejected.reason)
+        decode_rejection(rejected.code(), rejected.reason)
     }
 }
 
 impl From<internal::Denied> for AskError {
     fn from(denied: internal::Denied) -> Self {
-        Self::Denied(denied.reason)
+        decode_denial(denied.code(), denied.reason)
     }
 }
 
@@ -45,14 +112,13 @@ pub(crate) fn unreadable(error: DecodeError) -> AskError {
     AskError::Unknown(format!("invalid response: {error}"))
 }
 
-/// The same for a missing field.
+/// The answer lacks a field. The request may have been executed.
 pub(crate) fn missing(field: &'static str) -> AskError {
     unreadable(DecodeError::Missing { field })
 }
 
-/// Maps a gRPC status.
-#[allow(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]
-pub(crate) fn refused(status: Status) -> AskError {
+/// Decodes the status of a server, or of a failed connection.
+pub(crate) fn from_status(status: Status) -> AskError {
     let reason = status.message().to_owned();
     let mut source = status.source();
     while let Some(error) = source {
@@ -61,11 +127,53 @@ pub(crate) fn refused(status: Status) -> AskError {
         }
         source = error.source();
     }
+
+    let number = status.metadata().get(CODE_KEY).and_then(|number| number.to_str().ok()?.parse::<i32>().ok());
+    let error_code = number.and_then(|number| ErrorCode::try_from(number).ok()).unwrap_or_default();
     match status.code() {
         // The statuses that a server returns before it executes anything.
         Code::ResourceExhausted | Code::Unimplemented | OTHER_CLUSTER => AskError::Unsent(reason),
-        Code::InvalidArgument | Code::FailedPrecondition => AskError::Rejected(reason),
-        Code::PermissionDenied => AskError::Denied(reason),
+        Code::InvalidArgument | Code::FailedPrecondition => decode_rejection(error_code, reason),
+        Code::PermissionDenied => decode_denial(error_code, reason),
         code => AskError::Unknown(format!("{code:?}: {reason}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_code_decides_whatever_the_reason_says() {
+        for error in [
+            AskError::Shed,
+            AskError::Rejected(SHED.to_string()),
+            AskError::Denied(DenialCause::UnknownToken, "in other words".into()),
+            AskError::Denied(DenialCause::Other, ACL_NOT_FOUND.to_string()),
+        ] {
+            let response = to_status(&error).into_http::<()>();
+            assert_eq!(from_status(Status::from_header_map(response.headers()).unwrap()), error);
+
+            let decoded = match Outcome::from(error.clone()) {
+                Outcome::Rejected(rejected) => AskError::from(rejected),
+                Outcome::Denied(denied) => AskError::from(denied),
+                other => panic!("{other:?}"),
+            };
+            assert_eq!(decoded, error);
+        }
+    }
+
+    #[test]
+    fn releases_without_codes_are_understood() {
+        for (reason, cause) in [
+            ("ACL not found: give its agent a token", DenialCause::UnknownToken),
+            ("Permission denied: Missing node:write on ACL not found", DenialCause::Other),
+        ] {
+            assert_eq!(from_status(Status::permission_denied(reason)), AskError::Denied(cause, reason.into()));
+        }
+
+        let reason = "rate limit exceeded at the servers (limits.request_limits); try again later";
+        assert_eq!(AskError::from(internal::Rejected { reason: reason.into(), code: 0 }), AskError::Shed);
+        assert_eq!(internal::Rejected::from(AskError::Shed).reason, reason);
     }
 }

@@ -6,7 +6,7 @@ use lictor_acl::{Authority, Credential, Level, Resource};
 use lictor_backend::{
     Request, Response,
     coalesce::{Coalesce, SharedRequest},
-    forward::{AskError, SHED},
+    forward::AskError,
     write_batches::{Recipient, WriteBatches, WriteResult},
 };
 use lictor_base::tasks::Tasks;
@@ -173,7 +173,7 @@ impl Executor {
 
         screening::check_drains(&self.reader.load(), command)?;
         if self.limiter.sheds_write(command) {
-            return Err(AskError::Rejected(SHED.into()));
+            return Err(AskError::Shed);
         }
         command.set_token(self.authority.accessor(by));
         Ok(None)

@@ -69,7 +69,9 @@ impl RemoteServers for RemoteDatacenterClient {
     async fn is_there(&self, server: &str, datacenter: &str) -> bool {
         // Any response proves that the server is reachable, whether or not it is the leader.
         match self.client(server, datacenter).servers(server, false, &Credential::none()).await {
-            Ok(_) | Err(AskError::NotLeader { .. } | AskError::Rejected(_) | AskError::Denied(_)) => true,
+            Ok(_) | Err(AskError::NotLeader { .. } | AskError::Rejected(_) | AskError::Denied(..) | AskError::Shed) => {
+                true
+            }
             Err(AskError::Unsent(_) | AskError::Unknown(_)) => false,
         }
     }

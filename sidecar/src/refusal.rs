@@ -6,7 +6,8 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use lictor_acl::{Authority, Denial, ServerSettings};
+use lictor_acl::{Authority, ServerSettings};
+use lictor_backend::forward::DenialCause;
 use lictor_registry::model::Index;
 use tokio::time::{sleep, timeout};
 use tracing::{error, warn};
@@ -26,7 +27,7 @@ pub(crate) fn follow_settings(authority: &Authority, servers: ServerSettings) {
 
 impl Follow {
     /// Handles the refusal of the stream for lack of a permission. Returns whether to ask the same server again.
-    pub(super) async fn wait_after_refusal(&mut self, server: SocketAddr, reason: &str) -> bool {
+    pub(super) async fn wait_after_refusal(&mut self, server: SocketAddr, cause: DenialCause, reason: &str) -> bool {
         if self.last_refusal.replace(reason.to_owned()).is_none_or(|last| last != reason) {
             error!(%server, reason, "server rejects this node");
         }
@@ -35,7 +36,7 @@ impl Follow {
             return false;
         };
         heartbeat.access.take().into_iter().for_each(|access| follow_settings(&self.authority, access.into()));
-        let is_excluded = reason.starts_with(&Denial::NotFound.to_string()) && self.decoder.index() > Index(0);
+        let is_excluded = cause == DenialCause::UnknownToken && self.decoder.index() > Index(0);
         if is_excluded && !self.decoder.writer.reader().is_withheld() {
             return false;
         }

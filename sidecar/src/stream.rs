@@ -269,7 +269,8 @@ impl Follow {
     async fn follow_when_admitted(&mut self, server: SocketAddr) -> Ended {
         loop {
             match self.follow_stream(server).await {
-                Ended::Refused(AskError::Denied(reason)) if self.wait_after_refusal(server, &reason).await => {}
+                Ended::Refused(AskError::Denied(cause, reason))
+                    if self.wait_after_refusal(server, cause, &reason).await => {}
                 ended => return ended,
             }
         }

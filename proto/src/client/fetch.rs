@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use crate::{
-    errors::{missing, refused},
+    errors::{from_status, missing},
     internal::FetchReply,
 };
 
@@ -22,7 +22,7 @@ const PIECE_LIMIT: Duration = Duration::from_secs(10);
 pub(super) async fn answer(
     mut replies: impl Stream<Item = Result<FetchReply, Status>> + Unpin + Send + 'static,
 ) -> Result<Fetched, AskError> {
-    let first = replies.next().await.ok_or_else(|| missing("FetchReply.status"))?.map_err(refused)?;
+    let first = replies.next().await.ok_or_else(|| missing("FetchReply.status"))?.map_err(from_status)?;
     let missing_bytes = first.body_bytes.saturating_sub(first.body.len() as u64);
     let rest = if missing_bytes > 0 {
         Some(rest(replies, missing_bytes))

@@ -28,7 +28,7 @@ use tonic::{
 pub use self::connect::Connector;
 use self::writes::Server;
 use crate::{
-    errors::{missing, refused},
+    errors::{from_status, missing},
     internal::{
         DescribeRequest, EnrollRequest, Heartbeat, ProveAuthoritiesReply, ProveAuthoritiesRequest, SubscribeEvent,
         SubscribeRequest, WatchEvent, WatchRequest, WatchingRequest, enroll_reply, registry_client::RegistryClient,
@@ -143,7 +143,7 @@ impl Client {
 
     /// Returns those of `nodes` that have a watch stream on `server`.
     pub async fn watching(&self, server: &str, nodes: Vec<String>) -> Result<Vec<String>, AskError> {
-        let reply = self.registry(server)?.watching(self.own(WatchingRequest { nodes })).await.map_err(refused)?;
+        let reply = self.registry(server)?.watching(self.own(WatchingRequest { nodes })).await.map_err(from_status)?;
         Ok(reply.into_inner().nodes)
     }
 
@@ -152,7 +152,7 @@ impl Client {
     /// # Errors
     /// [`AskError`]. `Unsent` if the server's version has no such request.
     pub async fn describe(&self, server: &str) -> Result<Heartbeat, AskError> {
-        Ok(self.registry(server)?.describe(DescribeRequest {}).await.map_err(refused)?.into_inner())
+        Ok(self.registry(server)?.describe(DescribeRequest {}).await.map_err(from_status)?.into_inner())
     }
 
     /// Requests a certificate from `server`.
@@ -160,7 +160,7 @@ impl Client {
     /// # Errors
     /// [`AskError`]. `Denied` if the server does not issue one to this node.
     pub async fn enroll(&self, server: &str, request: EnrollRequest) -> Result<enroll_reply::Reply, AskError> {
-        let reply = self.registry(server)?.enroll(self.own(request)).await.map_err(refused)?;
+        let reply = self.registry(server)?.enroll(self.own(request)).await.map_err(from_status)?;
         reply.into_inner().reply.ok_or_else(|| missing("EnrollReply.reply"))
     }
 
@@ -170,7 +170,7 @@ impl Client {
         server: &str,
         request: ProveAuthoritiesRequest,
     ) -> Result<ProveAuthoritiesReply, AskError> {
-        Ok(self.registry(server)?.prove_authorities(request).await.map_err(refused)?.into_inner())
+        Ok(self.registry(server)?.prove_authorities(request).await.map_err(from_status)?.into_inner())
     }
 
     /// Opens a watch stream at `server`. The caller must treat prolonged silence as a dead stream.
@@ -178,7 +178,7 @@ impl Client {
     /// # Errors
     /// [`AskError`]. `Rejected` if the server does not accept this watcher, for example because of its datacenter.
     pub async fn watch(&self, server: &str, request: WatchRequest) -> Result<Streaming<WatchEvent>, AskError> {
-        let stream = self.registry(server)?.watch(self.own(request)).await.map_err(refused)?;
+        let stream = self.registry(server)?.watch(self.own(request)).await.map_err(from_status)?;
         Ok(stream.into_inner())
     }
 
@@ -195,7 +195,7 @@ impl Client {
         match self.registry(server)?.subscribe(self.own(requests)).await {
             Ok(stream) => Ok(Some(stream.into_inner())),
             Err(status) if status.code() == Code::Unimplemented => Ok(None),
-            Err(status) => Err(refused(status)),
+            Err(status) => Err(from_status(status)),
         }
     }
 

@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use super::{Client, Connection, FETCHES_OF_CONNECTION, by, fetch, registry};
 use crate::{
-    errors::{missing, refused, unreadable},
+    errors::{from_status, missing, unreadable},
     internal::{
         self, BarrierRequest, ChangeServersReply, ChangeServersRequest, FetchRequest, FinishUpgradeRequest,
         RenewRequest, RestoreArchivePiece, SaveArchiveRequest, ServersRequest, barrier_reply, change_servers_reply,
@@ -64,7 +64,7 @@ impl Client {
     /// Returns the index that a view must have reached for a current read.
     pub async fn barrier(&self, server: &str) -> Result<Index, AskError> {
         let request = BarrierRequest { consistency: internal::Consistency::Quorum.into() };
-        let reply = self.registry(server)?.barrier(self.own(request)).await.map_err(refused)?;
+        let reply = self.registry(server)?.barrier(self.own(request)).await.map_err(from_status)?;
         match reply.into_inner().reply {
             Some(barrier_reply::Reply::Index(index)) => Ok(Index(index)),
             Some(barrier_reply::Reply::NotLeader(hint)) => Err(hint.into()),
@@ -76,7 +76,7 @@ impl Client {
     /// Returns a report on all servers. Without `any_server`, only the leader answers.
     pub async fn servers(&self, server: &str, any_server: bool, asks: &Credential) -> Result<ServersReport, AskError> {
         let request = by(ServersRequest { any_server }, asks);
-        let reply = self.registry(server)?.servers(request).await.map_err(refused)?;
+        let reply = self.registry(server)?.servers(request).await.map_err(from_status)?;
         match reply.into_inner().reply {
             Some(servers_reply::Reply::Report(report)) => report.try_into().map_err(unreadable),
             Some(servers_reply::Reply::NotLeader(hint)) => Err(hint.into()),
@@ -90,7 +90,7 @@ impl Client {
     /// [`AskError`]. `Unsent` if the server is not ready.
     pub async fn fetch(&self, server: &str, fetch: &Fetch) -> Result<Fetched, AskError> {
         let Connection { channel, users, .. } = self.connection_with_fewer(FETCHES_OF_CONNECTION, server)?;
-        let reply = registry(channel).fetch(FetchRequest::from(fetch)).await.map_err(refused)?;
+        let reply = registry(channel).fetch(FetchRequest::from(fetch)).await.map_err(from_status)?;
         let replies = reply.into_inner().inspect(move |_| {
             let _until_the_end = &users;
         });
@@ -100,7 +100,7 @@ impl Client {
     /// Renews a session at `server`. Returns whether it exists.
     pub async fn renew(&self, server: &str, session: Uuid, asks: &Credential) -> Result<bool, AskError> {
         let request = by(RenewRequest::from(session), asks);
-        let reply = self.registry(server)?.renew(request).await.map_err(refused)?;
+        let reply = self.registry(server)?.renew(request).await.map_err(from_status)?;
         match reply.into_inner().reply {
             Some(renew_reply::Reply::Known(known)) => Ok(known),
             Some(renew_reply::Reply::NotLeader(hint)) => Err(hint.into()),
@@ -116,9 +116,9 @@ impl Client {
         asks: &Credential,
     ) -> Result<Archive, AskError> {
         let request = by(SaveArchiveRequest { any_server: options.any_server, for_consul: options.for_consul }, asks);
-        let reply = self.registry(server)?.save_archive(request).await.map_err(refused)?;
+        let reply = self.registry(server)?.save_archive(request).await.map_err(from_status)?;
         let mut pieces = reply.into_inner();
-        let first = pieces.message().await.map_err(refused)?;
+        let first = pieces.message().await.map_err(from_status)?;
         let head = match first.and_then(|first| first.piece) {
             Some(Piece::Head(head)) => head,
             Some(Piece::NotLeader(hint)) => return Err(hint.into()),
@@ -146,7 +146,7 @@ impl Client {
     ) -> Result<Restored, AskError> {
         let broken = UploadError::default();
         let pieces = UploadChunks { pieces, broken: broken.clone() };
-        let reply = self.registry(server)?.restore_archive(by(pieces, asks)).await.map_err(refused)?;
+        let reply = self.registry(server)?.restore_archive(by(pieces, asks)).await.map_err(from_status)?;
         let broken = broken.lock().take();
         let internal::RestoreArchiveReply { reply, warnings, previous } = reply.into_inner();
         match reply {
@@ -174,12 +174,13 @@ impl Client {
         asks: &Credential,
     ) -> Result<(), AskError> {
         let request = by(ChangeServersRequest::from(change), asks);
-        let reply = self.registry(server)?.change_servers(request).await.map_err(refused)?;
+        let reply = self.registry(server)?.change_servers(request).await.map_err(from_status)?;
         changed(reply.into_inner())
     }
 
     async fn finish_upgrade(&self, server: &str, asks: &Credential) -> Result<(), AskError> {
-        let reply = self.registry(server)?.finish_upgrade(by(FinishUpgradeRequest {}, asks)).await.map_err(refused)?;
+        let reply =
+            self.registry(server)?.finish_upgrade(by(FinishUpgradeRequest {}, asks)).await.map_err(from_status)?;
         changed(reply.into_inner())
     }
 }

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::{ServerChannel, missing, registry};
 use crate::{
-    errors::{refused, unreadable},
+    errors::{from_status, unreadable},
     internal::{Command, WriteOutcome, WriteRequest, write_outcome},
 };
 
@@ -33,7 +33,7 @@ impl Recipient for Server {
         let request = request(writes);
         let mut registry = registry(self.0.clone());
         let reply = timeout(BATCH_LIMIT, registry.write(request)).await;
-        let reply = reply.map_err(|_| AskError::Unknown("no response in time".into()))?.map_err(refused)?;
+        let reply = reply.map_err(|_| AskError::Unknown("no response in time".into()))?.map_err(from_status)?;
         Ok(reply.into_inner().outcomes.into_iter().map(result).collect())
     }
 }
@@ -72,7 +72,7 @@ mod tests {
         for (outcome, expected) in [
             (Some(write_outcome::Outcome::Written((&written).into())), Ok(written)),
             (
-                Some(write_outcome::Outcome::Rejected(Rejected { reason: "no".into() })),
+                Some(write_outcome::Outcome::Rejected(Rejected { reason: "no".into(), code: 0 })),
                 Err(AskError::Rejected("no".into())),
             ),
             (

@@ -2213,6 +2213,8 @@ pub struct Unknown {
 pub struct Rejected {
     #[prost(string, tag = "1")]
     pub reason: ::prost::alloc::string::String,
+    #[prost(enumeration = "ErrorCode", tag = "2")]
+    pub code: i32,
 }
 /// The caller lacks a permission.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2220,6 +2222,8 @@ pub struct Denied {
     /// The message for the caller.
     #[prost(string, tag = "1")]
     pub reason: ::prost::alloc::string::String,
+    #[prost(enumeration = "ErrorCode", tag = "2")]
+    pub code: i32,
 }
 /// The request was not accepted.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2803,6 +2807,40 @@ pub struct SubscribeEvent {
     /// The epoch of `index`. 0 if the server knows none.
     #[prost(fixed64, tag = "6")]
     pub epoch: u64,
+}
+/// The cause of a rejection or denial. A gRPC status has its number in the metadata `lictor-error-code`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ErrorCode {
+    /// Releases up to 0.2.0 send only the reason.
+    Unspecified = 0,
+    Other = 1,
+    UnknownToken = 2,
+    Shed = 3,
+}
+impl ErrorCode {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ERROR_CODE_UNSPECIFIED",
+            Self::Other => "ERROR_CODE_OTHER",
+            Self::UnknownToken => "ERROR_CODE_UNKNOWN_TOKEN",
+            Self::Shed => "ERROR_CODE_SHED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ERROR_CODE_UNSPECIFIED" => Some(Self::Unspecified),
+            "ERROR_CODE_OTHER" => Some(Self::Other),
+            "ERROR_CODE_UNKNOWN_TOKEN" => Some(Self::UnknownToken),
+            "ERROR_CODE_SHED" => Some(Self::Shed),
+            _ => None,
+        }
+    }
 }
 /// The consistency of a read. Only 0.1.0 makes a difference: later releases always ask a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

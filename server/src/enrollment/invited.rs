@@ -4,7 +4,7 @@ use lictor_acl::{
     host_token::{self, Purpose},
     invitation::Invitee,
 };
-use lictor_backend::forward::AskError;
+use lictor_backend::forward::{AskError, DenialCause};
 use lictor_base::time::Time;
 use lictor_proto::internal::NodeSettings;
 use lictor_registry::{
@@ -33,7 +33,7 @@ impl EnrollmentService {
         caller: &Caller,
     ) -> Result<Admission, AskError> {
         self.reader.reach(self.consensus.read_index().await?).await;
-        let denied = |reason: String| Err(AskError::Denied(reason));
+        let denied = |reason: String| Err(AskError::Denied(DenialCause::Other, reason));
         if !self.config.enrollment.accepts_invitations || !self.authority.is_enabled() {
             return denied(
                 "the leader accepts no invitations (set auto_config.allow_invitations on all servers)".into(),
@@ -50,7 +50,7 @@ impl EnrollmentService {
                 denied(format!("the invitation is for the node {invited:?} (set -node to that name)"))
             }
             Some(Invitee::AnyNewNode) if !self.is_host(caller, node) => self.claim(&state, node).ok_or_else(|| {
-                AskError::Denied(format!(
+                AskError::Denied(DenialCause::Other, format!(
                     "a node named {node:?} exists (choose another name with -node, or replace that node with an invitation from \
                      `lictor invite -node=NAME`)"
                 ))

@@ -26,7 +26,7 @@ use lictor_acl::{
     host_token::{AuthoritiesProof, HostToken, Purpose},
     login::LoginError,
 };
-use lictor_backend::forward::AskError;
+use lictor_backend::forward::{AskError, DenialCause};
 use lictor_base::{tasks::Tasks, time::Time};
 use lictor_config::Config;
 use lictor_gossip::Pool;
@@ -192,7 +192,7 @@ impl EnrollmentService {
     }
 
     async fn authorize(&self, node: &str, introduction: &str, caller: &Caller) -> Result<(), AskError> {
-        let denied = |reason: &str| Err(AskError::Denied(reason.into()));
+        let denied = |reason: &str| Err(AskError::Denied(DenialCause::Other, reason.into()));
         if !introduction.is_empty() {
             let Some(introductions) = &self.introductions else {
                 return denied("this server accepts no introductions (set auto_config.authorization)");
@@ -209,7 +209,10 @@ impl EnrollmentService {
             let allowed = self.authority.authorize_node(&caller.credential, node).await;
             return allowed.map_err(|denial| match denial {
                 Denial::Unknown(_) => AskError::Unsent(denial.to_string()),
-                _ => AskError::Denied(format!("{denial}: give the agent a token with write permission for its node")),
+                _ => AskError::Denied(
+                    (&denial).into(),
+                    format!("{denial}: give the agent a token with write permission for its node"),
+                ),
             });
         }
         if caller.is_certified || self.config.enrollment.issues_certificates {
@@ -227,7 +230,9 @@ impl EnrollmentService {
         let digest = request.token_digest[..].try_into().ok().map(SecretDigest);
         let token = digest.and_then(|digest| state.access_token_by_secret(digest));
         let secret = token.filter(|token| HostToken::of(token).is_some()).and_then(|token| token.secret.text());
-        let secret = secret.ok_or_else(|| AskError::Denied("this server does not have the agent's token".into()))?;
+        let secret = secret.ok_or_else(|| {
+            AskError::Denied(DenialCause::Other, "this server does not have the agent's token".into())
+        })?;
 
         let authorities = self.server_authorities();
         let proof = AuthoritiesProof::new(secret, &request.nonce, &authorities).sign().into();

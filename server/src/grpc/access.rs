@@ -5,8 +5,12 @@
 //! by the caller's token, whichever node forwards it.
 
 use lictor_acl::{Credential, Denial};
+use lictor_backend::forward::AskError;
 use lictor_net::tls::Peer;
-use lictor_proto::client::{NODE, TOKEN};
+use lictor_proto::{
+    client::{NODE, TOKEN},
+    errors::to_status,
+};
 use tonic::{Request, Status};
 
 use super::Inner;
@@ -27,7 +31,7 @@ impl Inner {
                 return Status::resource_exhausted(denial.to_string());
             }
             let remedy = "give its agent a token with write permission for its node (acl.tokens.agent)";
-            Status::permission_denied(format!("{denial}: {remedy}"))
+            to_status(&AskError::Denied((&denial).into(), format!("{denial}: {remedy}")))
         };
         self.executor.authority.authorize_node(token, node).await.map_err(denied)
     }

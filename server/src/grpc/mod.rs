@@ -33,11 +33,8 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::StreamExt;
 use lictor_acl::Credential;
-use lictor_backend::{
-    self as backend, Backend, LocalInterface,
-    forward::{AskError, SHED},
-};
-use lictor_base::{cluster::OwnCluster, tasks::Tasks};
+use lictor_backend::{self as backend, Backend, LocalInterface, forward::AskError};
+use lictor_base::{cluster::OwnCluster, error_phrases::SHED, tasks::Tasks};
 use lictor_gossip::Pool;
 use lictor_net::{
     limits::{Acceptor, Connections, Port},
@@ -48,9 +45,10 @@ use lictor_proto::{
     client::{MAX_MESSAGE_BYTES, PROTOCOL_VERSION},
     connection::{self, ConnectInfo},
     encode_cluster,
+    errors::to_status,
     internal::{
         self, BarrierReply, BarrierRequest, ChangeServersReply, ChangeServersRequest, DescribeRequest, EnrollReply,
-        EnrollRequest, FetchRequest, FinishUpgradeRequest, Heartbeat, NotLeader, Rejected, RenewReply, RenewRequest,
+        EnrollRequest, FetchRequest, FinishUpgradeRequest, Heartbeat, NotLeader, RenewReply, RenewRequest,
         RestoreArchivePiece, RestoreArchiveReply, SaveArchiveRequest, ServersReply, ServersRequest, SubscribeRequest,
         Unknown, WatchRequest, WatchingReply, WatchingRequest, WriteReply, WriteRequest, barrier_reply,
         registry_server::{Registry, RegistryServer},
@@ -291,7 +289,7 @@ impl Registry for RegistryService {
 
         let is_repeatable = !fetch.once;
         let fetched = match self.inner.executor.limiter.sheds_read(&fetch) {
-            true => Some(backend::Fetched { status: 429, body: SHED.into(), ..backend::Fetched::default() }),
+            true => Some(backend::Fetched { status: 429, body: SHED.as_str().into(), ..backend::Fetched::default() }),
             false => self.inner.interface.answer(fetch).await,
         };
         let fetched = fetched.ok_or_else(|| Status::resource_exhausted("this server is not ready"))?;
@@ -442,15 +440,8 @@ impl Inner {
 fn status<T>(result: Result<T, AskError>) -> Status {
     match result {
         Ok(_) => Status::internal("the response does not match the request"),
-        Err(AskError::Unsent(reason)) => Status::resource_exhausted(reason),
-        Err(AskError::Denied(reason)) => Status::permission_denied(reason),
-        Err(AskError::Rejected(reason)) => Status::failed_precondition(reason),
-        Err(error) => Status::unavailable(error.to_string()),
+        Err(error) => to_status(&error),
     }
-}
-
-fn rejected(reason: String) -> Rejected {
-    Rejected { reason }
 }
 
 fn not_leader(leader: Option<String>) -> NotLeader {

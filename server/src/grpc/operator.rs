@@ -11,7 +11,7 @@ use lictor_proto::internal::{
 };
 use tonic::{Status, Streaming};
 
-use super::{Inner, not_leader, rejected, requests::Caller, status};
+use super::{Inner, not_leader, requests::Caller, status};
 
 /// The messages of a saved archive.
 pub type ArchiveStream = BoxStream<'static, Result<SaveArchivePiece, Status>>;
@@ -46,7 +46,7 @@ impl Inner {
             }
             Err(AskError::NotLeader { leader }) => Reply::NotLeader(not_leader(leader)),
             Err(AskError::Unknown(reason)) => Reply::Unknown(Unknown { reason }),
-            Err(AskError::Rejected(reason) | AskError::Unsent(reason)) => Reply::Rejected(rejected(reason)),
+            Err(error @ (AskError::Rejected(_) | AskError::Unsent(_))) => Reply::Rejected(error.into()),
             other => return Err(status(other)),
         };
         Ok(RestoreArchiveReply { reply: Some(reply), ..RestoreArchiveReply::default() })
@@ -71,7 +71,7 @@ impl Inner {
             Ok(Response::Changed(())) => Reply::Done(ServersChanged {}),
             Err(AskError::NotLeader { leader }) => Reply::NotLeader(not_leader(leader)),
             Err(AskError::Unknown(reason)) => Reply::Unknown(Unknown { reason }),
-            Err(AskError::Rejected(reason) | AskError::Unsent(reason)) => Reply::Rejected(rejected(reason)),
+            Err(error @ (AskError::Rejected(_) | AskError::Unsent(_))) => Reply::Rejected(error.into()),
             other => return Err(status(other)),
         };
         Ok(ChangeServersReply { reply: Some(reply) })

@@ -4,13 +4,13 @@ use futures_util::future::join_all;
 use lictor_acl::Credential;
 use lictor_backend::{self as backend, forward::AskError};
 use lictor_proto::{
-    internal::{self, Denied, Unknown, Unsent, WriteOutcome, write_outcome::Outcome},
+    internal::{self, WriteOutcome, write_outcome::Outcome},
     origin,
 };
 use lictor_registry::command::{Command, TimelineCommand, Written};
 use tonic::Request;
 
-use super::{Inner, access, not_leader, rejected};
+use super::{Inner, access};
 use crate::execute::BatchBarrier;
 
 /// The sender of a request.
@@ -95,11 +95,7 @@ fn decode(command: internal::Command) -> Result<Command, AskError> {
 fn outcome(proposed: Result<Written, AskError>) -> WriteOutcome {
     let outcome = match proposed {
         Ok(written) => Outcome::Written((&written).into()),
-        Err(AskError::NotLeader { leader }) => Outcome::NotLeader(not_leader(leader)),
-        Err(AskError::Unsent(reason)) => Outcome::Unsent(Unsent { reason }),
-        Err(AskError::Unknown(reason)) => Outcome::Unknown(Unknown { reason }),
-        Err(AskError::Denied(reason)) => Outcome::Denied(Denied { reason }),
-        Err(AskError::Rejected(reason)) => Outcome::Rejected(rejected(reason)),
+        Err(error) => error.into(),
     };
     WriteOutcome { outcome: Some(outcome) }
 }

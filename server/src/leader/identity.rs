@@ -53,7 +53,7 @@ pub async fn may_add(
     let report = match client.servers(rpc, true, by).await {
         Ok(report) => report,
         // It may lack the servers' current secret, and has no leader to ask about it.
-        Err(AskError::Denied(_) | AskError::Rejected(_)) if own.zip(theirs).is_some() => return true,
+        Err(AskError::Denied(..) | AskError::Rejected(_)) if own.zip(theirs).is_some() => return true,
         Err(error) => {
             return refuse(&format_args!("server {} does not say its cluster ({error}); {remedy}", member.name));
         }

@@ -59,7 +59,7 @@ async fn is_quick(followers: &[String], client: &Client) -> bool {
 async fn is_reachable(followers: &[String], client: &Client) -> bool {
     for follower in followers {
         // A server of 0.1.0 does not relay, and names the leader.
-        if let Ok(Ok(_) | Err(AskError::NotLeader { leader: Some(_) } | AskError::Denied(_))) =
+        if let Ok(Ok(_) | Err(AskError::NotLeader { leader: Some(_) } | AskError::Denied(..))) =
             timeout(LIMIT, client.barrier(follower)).await
         {
             return true;

@@ -136,7 +136,7 @@ impl Requester<'_> {
                     has_leader &= !leader.is_empty();
                     errors.push(format!("{server}: the servers have no leader"));
                 }
-                Err(AskError::Denied(reason)) => refusal = Some(reason),
+                Err(AskError::Denied(_, reason)) => refusal = Some(reason),
                 Err(error) => errors.push(format!("{server}: {error}")),
             }
         }

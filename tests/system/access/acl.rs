@@ -185,7 +185,7 @@ async fn learns_nothing_by_rpc(server: &str) {
         stranger.save_archive(server, SaveOptions { any_server: true, for_consul: false }, &nobody).await.err(),
     ];
     for (number, error) in denied.into_iter().enumerate() {
-        assert!(matches!(error, Some(AskError::Denied(_))), "{number}: {error:?}");
+        assert!(matches!(error, Some(AskError::Denied(..))), "{number}: {error:?}");
     }
     let fetch = Fetch { method: "GET".into(), path_and_query: "/v1/kv/a".into(), ..Fetch::default() };
     assert_eq!(stranger.fetch(server, &fetch).await.unwrap().status, 403);

@@ -158,8 +158,9 @@ impl DatacenterConnection {
         };
         match answer {
             Ok(fetched) => Ok(Ok(fetched)),
+            Err(AskError::Shed) => Ok(Err(BackendError::Shed)),
             Err(AskError::Rejected(reason)) => Ok(Err(BackendError::Failed(reason))),
-            Err(AskError::Denied(reason)) => Ok(Err(BackendError::Denied(reason))),
+            Err(AskError::Denied(_, reason)) => Ok(Err(BackendError::Denied(reason))),
             Err(AskError::Unsent(reason)) => Err(RequestError::Unsent(reason)),
             Err(AskError::NotLeader { .. }) => Err(RequestError::Unsent("not the leader".into())),
             Err(AskError::Unknown(reason)) => Err(RequestError::Unknown(reason)),

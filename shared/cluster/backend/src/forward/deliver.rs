@@ -10,7 +10,7 @@ use lictor_registry::{
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{
-    AskError, BARRIER_HOLD, SHED, Servers, Timeouts,
+    AskError, BARRIER_HOLD, Servers, Timeouts,
     route::{FailedAttempts, Route},
 };
 use crate::{BackendError, Delivery, Request, Response};
@@ -74,12 +74,12 @@ impl<S: Servers> Route<S> {
                 let error = match sent.unwrap_or_else(|_| Err(AskError::Unknown("no response in time".into()))) {
                     Ok(response) => return Ok(Delivered { server, response, is_repetition }),
                     // A refusal says nothing about the earlier attempt.
-                    Err(AskError::Rejected(_) | AskError::Denied(_)) if is_write && is_repetition => {
+                    Err(AskError::Rejected(_) | AskError::Denied(..) | AskError::Shed) if is_write && is_repetition => {
                         return Err(timed_out(started));
                     }
-                    Err(AskError::Rejected(reason)) if reason == SHED => return Err(BackendError::Shed),
+                    Err(AskError::Shed) => return Err(BackendError::Shed),
                     Err(AskError::Rejected(reason)) => return Err(BackendError::Failed(reason)),
-                    Err(AskError::Denied(reason)) => return Err(BackendError::Denied(reason)),
+                    Err(AskError::Denied(_, reason)) => return Err(BackendError::Denied(reason)),
                     Err(AskError::Unknown(_)) if !delivery.is_repeatable() => return Err(timed_out(started)),
                     Err(error) => error,
                 };
@@ -121,7 +121,8 @@ impl<S: Servers> Route<S> {
         sent.map_err(|_| BackendError::TimedOut(limit))?.map_err(|error| match error {
             AskError::NotLeader { .. } => BackendError::NoLeader,
             AskError::Rejected(reason) => BackendError::Refused(reason),
-            AskError::Denied(reason) => BackendError::Denied(reason),
+            AskError::Denied(_, reason) => BackendError::Denied(reason),
+            AskError::Shed => BackendError::Shed,
             AskError::Unknown(reason) if is_restore => {
                 BackendError::Refused(format!("the restore may or may not happen: {reason}"))
             }

@@ -54,7 +54,7 @@ impl<S: Servers> Route<S> {
                 Err(_) => return Err(BackendError::Failed(format!("no server responded within {limit:?}"))),
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(AskError::Rejected(reason))) => return Err(BackendError::Failed(reason)),
-                Ok(Err(AskError::Denied(reason))) => return Err(BackendError::Denied(reason)),
+                Ok(Err(AskError::Denied(_, reason))) => return Err(BackendError::Denied(reason)),
                 Ok(Err(AskError::Unknown(reason))) if once => {
                     return Err(BackendError::Failed(format!(
                         "the request may or may not have been executed: {reason}"

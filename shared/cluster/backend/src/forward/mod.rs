@@ -23,7 +23,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 use lictor_acl::{Credential, Denial};
-use lictor_base::tasks::Tasks;
+use lictor_base::{error_phrases::SHED, tasks::Tasks};
 use lictor_registry::{
     model::Index,
     view::{Contact, Reader},
@@ -53,9 +53,6 @@ pub const UNREACHABLE_FOR: Duration = Duration::from_millis(500);
 pub const REACH_LIMIT: Duration = Duration::from_secs(5);
 /// The same for a restore.
 const RESTORE_REACH_LIMIT: Duration = Duration::from_secs(30);
-
-/// The reason with which a server rejects a request beyond its `limits.request_limits`.
-pub const SHED: &str = "rate limit exceeded at the servers (limits.request_limits); try again later";
 
 /// How long requests wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,18 +86,35 @@ pub enum AskError {
     #[error("{0}")]
     Unknown(String),
     /// The caller lacks a permission, with the reason.
-    #[error("{0}")]
-    Denied(String),
+    #[error("{1}")]
+    Denied(DenialCause, String),
     /// The request was rejected; another server would reject it too.
     #[error("{0}")]
     Rejected(String),
+    /// The leader gets more writes than `limits.request_limits` allows.
+    #[error("{SHED}")]
+    Shed,
+}
+
+/// Why a server denies a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DenialCause {
+    /// The token was deleted, has expired, or never existed.
+    UnknownToken,
+    Other,
+}
+
+impl From<&Denial> for DenialCause {
+    fn from(denial: &Denial) -> Self {
+        if *denial == Denial::NotFound { Self::UnknownToken } else { Self::Other }
+    }
 }
 
 impl From<Denial> for AskError {
     fn from(denial: Denial) -> Self {
         match denial {
             Denial::Unknown(_) => Self::Rejected(denial.to_string()),
-            Denial::NotFound | Denial::Missing { .. } => Self::Denied(denial.to_string()),
+            Denial::NotFound | Denial::Missing { .. } => Self::Denied((&denial).into(), denial.to_string()),
         }
     }
 }

@@ -307,7 +307,7 @@ async fn a_write_leaves_a_silent_leader_with_its_id_and_later_ones_do_not_try_it
 #[tokio::test(start_paused = true)]
 async fn a_write_is_repeated_only_where_that_is_safe() {
     let reset = || Err(AskError::Unknown("reset".into()));
-    let denied = || Err(AskError::Denied("no".into()));
+    let denied = || Err(AskError::Denied(DenialCause::Other, "no".into()));
     // Whether the servers know IDs, their answers, the sequence numbers sent, and whether the write succeeds.
     let table = [
         (false, vec![reset(), Ok(1)], vec![], false),
