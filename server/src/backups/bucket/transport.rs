@@ -100,7 +100,7 @@ impl Transport {
             let region = region.clone();
             move || signed_headers(head, body, credentials, &region)
         };
-        let headers = detached("backup", sign).await.map_err(BucketError::Transfer)??;
+        let headers = detached("backup", sign).await.map_err(|error| BucketError::Transfer(error.to_string()))??;
         Ok(Attempt { method, url, headers, body, is_download, region, session })
     }
 }

@@ -119,7 +119,7 @@ async fn on_disk<T: Send + 'static>(
     work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
 ) -> Result<T, String> {
     let work = move || work(&path).map_err(|error| format!("{}: {}", path.display(), system_reason(&error)));
-    detached("backup", work).await?
+    detached("backup", work).await.map_err(|error| error.to_string())?
 }
 
 fn write(path: &Path, manifest: Manifest, state: &State, data_dir: Option<&Path>) -> io::Result<()> {

@@ -92,9 +92,9 @@ impl Running {
     ///
     /// # Errors
     /// The command cannot be started. The message has Go's wording: `fork/exec /bin/x: no such file or directory`.
-    pub fn start(command: &[impl AsRef<OsStr>], given: ProcessInput, limit: usize) -> Result<Self, String> {
+    pub fn start(command: &[impl AsRef<OsStr>], given: ProcessInput, limit: usize) -> Result<Self, ProcessError> {
         let (name, mut command) = prepared(command, &given)?;
-        let failed = |error: io::Error| failed(&name, &error);
+        let failed = |error: io::Error| ProcessError::new(&name, error);
         let (sender, receiver) = pipe::pipe().map_err(failed)?;
         let standard_output = sender.into_blocking_fd().map_err(failed)?;
         let standard_error: OwnedFd = standard_output.try_clone().map_err(failed)?;
@@ -113,12 +113,12 @@ impl Running {
     ///
     /// # Errors
     /// The system does not report the exit status.
-    pub async fn ended(&mut self) -> Result<ExitStatus, String> {
+    pub async fn ended(&mut self) -> Result<ExitStatus, ProcessError> {
         let Self { name, child, standard_input, input, written, tail, .. } = self;
         let mut buffer = vec![0; READ_SIZE];
         let status = loop {
             tokio::select! {
-                status = child.wait() => break status.map_err(|error| failed(name, &error))?,
+                status = child.wait() => break status.map_err(|error| ProcessError::new(name, error))?,
                 () = feed(standard_input, input), if standard_input.is_some() => {}
                 read = read(written, &mut buffer), if written.is_some() => match read {
                     Ok(0) | Err(_) => *written = None,
@@ -193,7 +193,7 @@ fn has_members(group: Pid) -> bool {
 ///
 /// # Errors
 /// The command cannot be started.
-pub async fn run(command: &[impl AsRef<OsStr>], given: ProcessInput, limit: usize) -> Result<Finished, String> {
+pub async fn run(command: &[impl AsRef<OsStr>], given: ProcessInput, limit: usize) -> Result<Finished, ProcessError> {
     let mut running = Running::start(command, given, limit)?;
     let status = running.ended().await?;
     Ok(Finished { status, output: running.output() })
@@ -204,29 +204,41 @@ pub async fn run(command: &[impl AsRef<OsStr>], given: ProcessInput, limit: usiz
 ///
 /// # Errors
 /// The command cannot be started.
-pub async fn run_in_terminal(command: &[impl AsRef<OsStr>], given: ProcessInput) -> Result<ExitStatus, String> {
+pub async fn run_in_terminal(command: &[impl AsRef<OsStr>], given: ProcessInput) -> Result<ExitStatus, ProcessError> {
     let (name, mut command) = prepared(command, &given)?;
-    let mut child = command.spawn().map_err(|error| failed(&name, &error))?;
+    let mut child = command.spawn().map_err(|error| ProcessError::new(&name, error))?;
     let mut standard_input = child.stdin.take();
     let mut input = given.input;
     let status = tokio::select! {
         status = child.wait() => status,
         () = feed(&mut standard_input, &mut input) => child.wait().await,
     };
-    status.map_err(|error| failed(&name, &error))
+    status.map_err(|error| ProcessError::new(&name, error))
 }
 
-/// Go's error message for a program that cannot be run.
-fn failed(program: &str, error: &io::Error) -> String {
-    if error.kind() == io::ErrorKind::NotFound && !program.contains('/') {
-        return format!("exec: {program:?}: executable file not found in $PATH");
+/// Why a program has not run, in the wording of Go.
+#[derive(Debug, thiserror::Error)]
+pub enum ProcessError {
+    #[error("no command to run")]
+    NoCommand,
+    #[error("exec: {0:?}: executable file not found in $PATH")]
+    NotInPath(String),
+    #[error("fork/exec {program}: {}", system_reason(.cause))]
+    System { program: String, cause: io::Error },
+}
+
+impl ProcessError {
+    fn new(program: &str, cause: io::Error) -> Self {
+        if cause.kind() == io::ErrorKind::NotFound && !program.contains('/') {
+            return Self::NotInPath(program.into());
+        }
+        Self::System { program: program.into(), cause }
     }
-    format!("fork/exec {program}: {}", system_reason(error))
 }
 
 /// Returns the program's name and the command, ready to be started.
-fn prepared(command: &[impl AsRef<OsStr>], given: &ProcessInput) -> Result<(String, Command), String> {
-    let (program, arguments) = command.split_first().ok_or("no command to run")?;
+fn prepared(command: &[impl AsRef<OsStr>], given: &ProcessInput) -> Result<(String, Command), ProcessError> {
+    let (program, arguments) = command.split_first().ok_or(ProcessError::NoCommand)?;
     let mut prepared = Command::new(program);
     let input = if given.input.is_empty() { Stdio::null() } else { Stdio::piped() };
     prepared.args(arguments).stdin(input).kill_on_drop(true);
@@ -351,7 +363,7 @@ mod tests {
             ("lictor-no-such-program", "exec: \"lictor-no-such-program\": executable file not found in $PATH"),
             ("/dev/null", "fork/exec /dev/null: permission denied"),
         ] {
-            assert_eq!(run(&[program], ProcessInput::default(), 1).await.err().as_deref(), Some(expected));
+            assert_eq!(run(&[program], ProcessInput::default(), 1).await.err().unwrap().to_string(), expected);
         }
     }
 

@@ -46,16 +46,25 @@ pub async fn run_with_grace<T>(stopping: &CancellationToken, work: impl Future<O
     }
 }
 
+/// Why [`detached`] has no result.
+#[derive(Debug, thiserror::Error)]
+pub enum ThreadError {
+    #[error("cannot start a thread: {0}")]
+    NotStarted(std::io::Error),
+    #[error("the thread {0:?} has ended")]
+    Panicked(String),
+}
+
 /// Runs work that may hang, such as on a network disk, on a separate thread. The process does not wait for that thread before
 /// it exits, as it does for those of the runtime.
-///
-/// # Errors
-/// The thread cannot be started, or `work` panics.
-pub async fn detached<T: Send + 'static>(name: &str, work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
+pub async fn detached<T: Send + 'static>(
+    name: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ThreadError> {
     let (sender, result) = oneshot::channel();
     let started = thread::Builder::new().name(name.into()).spawn(move || drop(sender.send(work())));
-    started.map_err(|error| format!("cannot start a thread: {error}"))?;
-    result.await.map_err(|_| format!("the thread {name:?} has ended"))
+    started.map_err(ThreadError::NotStarted)?;
+    result.await.map_err(|_| ThreadError::Panicked(name.into()))
 }
 
 impl Default for Tasks {

@@ -73,7 +73,7 @@ impl Handler {
         match self {
             Self::Program(words) => {
                 let finished = process::run(words, given(change), OUTPUT_BYTES_MAX).await;
-                let finished = finished.map_err(HandlerError::Program)?;
+                let finished = finished.map_err(|error| HandlerError::Program(error.to_string()))?;
                 let program = without_passwords(&format!("{words:?}"));
                 tracing::debug!(program, output = %finished.output, "watch handler finished");
                 judged(finished.status)
@@ -87,7 +87,7 @@ impl Handler {
         match self {
             Self::Program(words) => {
                 let status = process::run_in_terminal(words, given(change)).await;
-                judged(status.map_err(HandlerError::Program)?)
+                judged(status.map_err(|error| HandlerError::Program(error.to_string()))?)
             }
             Self::Server(post) => post.send(change, outbound).await,
         }

@@ -102,9 +102,10 @@ pub(super) async fn run(
         return Err(stuck.output.clone());
     }
     *stuck = None;
-    let mut running = Running::start(command, ProcessInput::default(), output::captured(definition))?;
+    let mut running = Running::start(command, ProcessInput::default(), output::captured(definition))
+        .map_err(|error| error.to_string())?;
     if let Ok(status) = tokio::time::timeout(limit, running.ended()).await {
-        return Ok((status?, running.output()));
+        return Ok((status.map_err(|error| error.to_string())?, running.output()));
     }
     let is_gone = running.kill().await;
     let output = timed_out(limit, &running.output());
