@@ -5,7 +5,7 @@ use std::{error::Error, fmt, io, iter};
 use http::{Method, StatusCode};
 use lictor_base::reason::system_reason;
 use lictor_cloud_join::DiscoveryError;
-use lictor_net::outbound::request_error;
+use lictor_net::outbound::RequestError;
 use object_store::client::{HttpError, HttpErrorKind};
 
 use super::PAGES_MAX;
@@ -61,6 +61,12 @@ pub struct Refusal {
     pub(super) region: Option<String>,
 }
 
+impl From<RequestError> for BucketError {
+    fn from(error: RequestError) -> Self {
+        Self::Transfer(error.to_string())
+    }
+}
+
 impl BucketError {
     /// Whether the bucket exists and lacks the requested file.
     #[must_use]
@@ -88,7 +94,7 @@ impl BucketError {
 
 impl fmt::Display for Refusal {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&request_error(&self.method, &self.url, &self.status.as_u16()))?;
+        write!(formatter, "{}", RequestError::new(&self.method, &self.url, &self.status.as_u16()))?;
         if !self.reason.is_empty() {
             write!(formatter, ": {}", self.reason)?;
         }

@@ -10,7 +10,7 @@ use http::{HeaderMap, Method, StatusCode, Uri, response};
 use http_body_util::{BodyExt, BodyStream, Limited, StreamBody};
 use lictor_base::{duration::show, tasks::detached};
 use lictor_cloud_join::{BucketAccess, BucketSession, error_reason, xml_element};
-use lictor_net::outbound::{HttpUrl, TransferError, Trust, request_error, request_timeout};
+use lictor_net::outbound::{HttpUrl, RequestError, TransferError, Trust};
 use object_store::{
     ClientOptions,
     aws::AmazonS3Builder,
@@ -92,7 +92,7 @@ impl Transport {
         let method = head.method.clone();
         let is_download = method == Method::GET && head.uri.query().is_none();
         head.uri = address(&self.access.url(&region), &head.uri)?;
-        let url = HttpUrl::parse(&head.uri.to_string()).map_err(BucketError::Settings)?;
+        let url = HttpUrl::parse(&head.uri.to_string()).map_err(|error| BucketError::Settings(error.to_string()))?;
 
         let sign = {
             let body = body.clone();
@@ -123,7 +123,7 @@ impl HttpService for Transport {
         let attempt = self.prepare(request).await?;
         let limit = if attempt.method == Method::GET { READ_LIMIT } else { WRITE_LIMIT };
         let outcome = timeout(limit, attempt.send()).await;
-        let outcome = outcome.map_err(|_| BucketError::Transfer(request_timeout(&attempt.method, &attempt.url)))?;
+        let outcome = outcome.map_err(|_| BucketError::from(RequestError::timeout(&attempt.method, &attempt.url)))?;
 
         if let Err(BucketError::Refused(refusal)) = &outcome {
             let mut state = self.state.lock();
@@ -142,7 +142,7 @@ impl Attempt {
     async fn send(&self) -> Result<HttpResponse, BucketError> {
         let Self { method, url, headers, body, .. } = self;
         let response = self.session.outbound.request(method, url, headers, body.clone(), Trust::default()).await;
-        let (head, body) = response.map_err(BucketError::Transfer)?.into_parts();
+        let (head, body) = response.map_err(BucketError::from)?.into_parts();
 
         if self.is_download && head.status.is_success() {
             let url = url.clone();
@@ -152,13 +152,13 @@ impl Attempt {
                     Ok(Err(error)) => TransferError(error.into()).to_string(),
                     Err(_) => format!("no data for {}", show(READ_LIMIT)),
                 };
-                Err(HttpError::from(BucketError::Transfer(request_error(&Method::GET, &url, &reason))))
+                Err(HttpError::from(BucketError::from(RequestError::new(&Method::GET, &url, &reason))))
             });
             return Ok(HttpResponse::from_parts(head, HttpResponseBody::new(StreamBody::new(pieces))));
         }
 
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| BucketError::Transfer(request_error(method, url, &TransferError(error))))?;
+        let body = body.map_err(|error| BucketError::from(RequestError::new(method, url, &TransferError(error))))?;
         let body = body.to_bytes();
         let text = String::from_utf8_lossy(&body);
         // S3 sends the status 200 before it knows whether it can assemble the parts of an upload.
@@ -168,7 +168,7 @@ impl Attempt {
         // `object_store` would take any other document for an empty list.
         if method == Method::GET && !text.contains("ListBucketResult") {
             let reason = "the response is no list of a bucket (check the endpoint and the addressing style)";
-            return Err(BucketError::Settings(request_error(method, url, &reason)));
+            return Err(BucketError::Settings(RequestError::new(method, url, &reason).to_string()));
         }
         Ok(HttpResponse::from_parts(head, body.into()))
     }

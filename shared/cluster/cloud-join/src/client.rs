@@ -9,7 +9,7 @@ use http::{
     header::{AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER},
 };
 use http_body_util::{BodyExt, Limited};
-use lictor_net::outbound::{HttpUrl, Outbound, Trust, request_error, request_timeout};
+use lictor_net::outbound::{HttpUrl, Outbound, RequestError, Trust};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -122,7 +122,7 @@ impl Reply {
 
     /// The error for a body in another format than the documented one.
     pub fn invalid(&self, problem: &dyn std::fmt::Display) -> DiscoveryError {
-        request_error(&self.from.0, &self.from.1, &format_args!("invalid response: {problem}")).into()
+        RequestError::new(&self.from.0, &self.from.1, &format_args!("invalid response: {problem}")).into()
     }
 }
 
@@ -166,7 +166,8 @@ impl Client {
         let mut pause = self.pause;
         loop {
             let exchange = tokio::time::timeout(request.limit, self.exchange(request, &url, &headers)).await;
-            let (status, reply) = exchange.unwrap_or_else(|_| Err(request_timeout(&request.method, &url).into()))?;
+            let (status, reply) =
+                exchange.unwrap_or_else(|_| Err(RequestError::timeout(&request.method, &url).into()))?;
             if status.is_success() {
                 return Ok(reply);
             }
@@ -177,11 +178,11 @@ impl Client {
                 let reason = hidden(reason(&text), &request.headers);
                 let separator = if reason.is_empty() { "" } else { ": " };
                 let reason = format_args!("{}{separator}{reason}", status.as_u16());
-                return Err(request_error(&request.method, &url, &reason).into());
+                return Err(RequestError::new(&request.method, &url, &reason).into());
             }
             tokio::time::sleep(next).await;
-            attempt = attempt + 1;
-            pause = pause * 2;
+            attempt += 1;
+            pause *= 2;
         }
     }
 
@@ -195,7 +196,7 @@ impl Client {
         let response = self.outbound.request(&request.method, url, headers, request.body.clone(), trust).await?;
         let (head, body) = response.into_parts();
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| request_error(&request.method, url, &error))?.to_bytes();
+        let body = body.map_err(|error| RequestError::new(&request.method, url, &error))?.to_bytes();
         Ok((head.status, Reply { from: (request.method.clone(), url.clone()), headers: head.headers, body }))
     }
 }

@@ -26,6 +26,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use lictor_base::suggestion::nearest;
+use lictor_net::outbound::{RequestError, UrlError};
 
 use self::arguments::Arguments;
 pub use self::{
@@ -82,6 +83,18 @@ pub struct DiscoveryError(String);
 impl From<String> for DiscoveryError {
     fn from(reason: String) -> Self {
         Self(reason)
+    }
+}
+
+impl From<RequestError> for DiscoveryError {
+    fn from(error: RequestError) -> Self {
+        Self(error.to_string())
+    }
+}
+
+impl From<UrlError> for DiscoveryError {
+    fn from(error: UrlError) -> Self {
+        Self(error.to_string())
     }
 }
 

@@ -11,7 +11,7 @@ use http::{
 };
 use http_body_util::{BodyExt, Limited};
 use lictor_base::process::{self, ProcessInput};
-use lictor_net::outbound::{HttpRequest, HttpUrl, Outbound, Trust, request_timeout, without_passwords};
+use lictor_net::outbound::{HttpRequest, HttpUrl, Outbound, RequestError, Trust, without_passwords};
 use smol_str::SmolStr;
 
 use super::changes::Change;
@@ -165,7 +165,7 @@ impl Post {
 
     async fn send(&self, change: &Change, outbound: &Outbound) -> Result<(), HandlerError> {
         let sent = tokio::time::timeout(self.limit, self.exchange(change, outbound)).await;
-        let sent = sent.unwrap_or_else(|_| Err(request_timeout(&self.method, &self.url)));
+        let sent = sent.unwrap_or_else(|_| Err(RequestError::timeout(&self.method, &self.url).to_string()));
         sent.map_err(|reason| HandlerError::Server { index: change.index, reason })
     }
 
@@ -174,7 +174,7 @@ impl Post {
         headers.insert(INDEX, change.index.into());
         let trust = Trust { accept_any: self.accept_any, ..Trust::default() };
         let request = HttpRequest::new(self.method.clone(), self.url.clone(), headers, change.document.clone());
-        let answer = outbound.request_following(&request, &|_| true, trust).await?;
+        let answer = outbound.request_following(&request, &|_| true, trust).await.map_err(|error| error.to_string())?;
         let status = answer.status();
         if status.is_success() {
             return Ok(());

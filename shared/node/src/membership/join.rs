@@ -36,7 +36,7 @@ pub(crate) async fn resolve_all(targets: &[String], default_port: u16) -> (Vec<S
     for target in targets {
         match resolve::addresses(target, default_port).await {
             Ok(found) => addresses.extend(found),
-            Err(cause) => causes.push(cause),
+            Err(cause) => causes.push(cause.to_string()),
         }
     }
     (addresses, causes)

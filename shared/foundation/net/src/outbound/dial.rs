@@ -102,17 +102,22 @@ pub(super) fn bare(host: &str) -> &str {
     host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
 }
 
+/// An address is not of the form `host:port`.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PortError {
+    #[error("address {0}: missing port in address (HOST:PORT)")]
+    Missing(String),
+    #[error("address {0}: invalid port (HOST:PORT)")]
+    Invalid(String),
+}
+
 /// Splits `host:port`. An empty host means `localhost`. The port is a number, or a name in `/etc/services`.
-///
-/// # Errors
-/// The port is missing or invalid.
-pub fn host_and_port(address: &str) -> Result<(&str, u16), String> {
+pub fn host_and_port(address: &str) -> Result<(&str, u16), PortError> {
     static SERVICES: LazyLock<String> = LazyLock::new(|| fs::read_to_string("/etc/services").unwrap_or_default());
 
-    let (host, port) =
-        address.rsplit_once(':').ok_or_else(|| format!("address {address}: missing port in address (HOST:PORT)"))?;
+    let (host, port) = address.rsplit_once(':').ok_or_else(|| PortError::Missing(address.into()))?;
     let port = port.parse().ok().or_else(|| named_port(&SERVICES, port));
-    let port = port.ok_or_else(|| format!("address {address}: invalid port (HOST:PORT)"))?;
+    let port = port.ok_or_else(|| PortError::Invalid(address.into()))?;
     Ok((if host.is_empty() { "localhost" } else { host }, port))
 }
 

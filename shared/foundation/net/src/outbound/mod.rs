@@ -7,6 +7,7 @@
 //! Connections of one [`Outbound`] share the trusted root certificates. None is reused. The caller sets all timeouts.
 
 mod dial;
+mod error;
 mod exchange;
 mod lenient;
 mod proxy;
@@ -26,11 +27,12 @@ use tokio::{
 };
 
 pub use self::{
-    dial::{DialError, dial, host_and_port},
+    dial::{DialError, PortError, dial, host_and_port},
+    error::{ConnectError, LookupError, RequestError},
     exchange::{TransferError, exchange},
-    request::{HttpRequest, request_error, request_timeout},
+    request::HttpRequest,
     tls::{Protocol, system_roots},
-    url::{HttpUrl, without_passwords},
+    url::{HttpUrl, UrlError, without_passwords},
 };
 use self::{
     dial::{bare, zoned_address},
@@ -83,58 +85,45 @@ impl Outbound {
     }
 
     /// Resolves a host: an IP address, optionally in brackets, or a name.
-    ///
-    /// # Errors
-    /// A message that names the host.
-    pub async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, String> {
+    pub async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, LookupError> {
         match bare(host).parse::<IpAddr>() {
             Ok(ip) => Ok(vec![ip]),
-            Err(_) => resolve::lookup(host).await.map_err(|error| format!("lookup {host}: {error}")),
+            Err(_) => resolve::lookup(host).await.map_err(|cause| LookupError { host: host.into(), cause }),
         }
     }
 
     /// Connects to `host`, an IP address or a name. Tries all addresses of a name, and uses no proxy.
-    ///
-    /// # Errors
-    /// The error for the first address, in the wording of Go's client: `dial tcp
-    /// 127.0.0.1:80: connect: connection refused`.
-    pub async fn connect(&self, host: &str, port: u16) -> Result<TcpStream, String> {
+    pub async fn connect(&self, host: &str, port: u16) -> Result<TcpStream, ConnectError> {
         let addresses = match zoned_address(host, port) {
             Some(address) => vec![address],
             None => {
-                let ips = self.addresses(host).await.map_err(|error| format!("dial tcp: {error}"))?;
+                let ips = self.addresses(host).await.map_err(ConnectError::Lookup)?;
                 ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect()
             }
         };
-        dial(&addresses).await.map_err(|error| error.to_string())
+        Ok(dial(&addresses).await?)
     }
 
     /// As [`Outbound::connect`], followed by a TLS handshake if `tls` is set.
-    ///
-    /// # Errors
-    /// A message that describes the failure.
     pub async fn open(
         &self,
         host: &str,
         port: u16,
         tls: Option<Protocol>,
         trust: Trust<'_>,
-    ) -> Result<Box<dyn Stream>, String> {
+    ) -> Result<Box<dyn Stream>, ConnectError> {
         let stream = self.connect(host, port).await?;
         self.secure(Box::new(stream), host, tls, trust).await
     }
 
     /// As [`Outbound::open`], through the proxy in `HTTPS_PROXY` if it applies to the host.
-    ///
-    /// # Errors
-    /// A message that describes the failure.
     pub async fn open_through_proxy(
         &self,
         host: &str,
         port: u16,
         tls: Option<Protocol>,
         trust: Trust<'_>,
-    ) -> Result<Box<dyn Stream>, String> {
+    ) -> Result<Box<dyn Stream>, ConnectError> {
         let stream = self.connect_through(self.proxies.for_https(host, port), host, port).await?;
         self.secure(stream, host, tls, trust).await
     }
@@ -145,9 +134,9 @@ impl Outbound {
         host: &str,
         tls: Option<Protocol>,
         trust: Trust<'_>,
-    ) -> Result<Box<dyn Stream>, String> {
+    ) -> Result<Box<dyn Stream>, ConnectError> {
         let Some(protocol) = tls else { return Ok(stream) };
-        let stream = self.tls.handshake(stream, host, protocol, trust).await.map_err(|error| error.to_string())?;
+        let stream = self.tls.handshake(stream, host, protocol, trust).await?;
         Ok(Box::new(stream))
     }
 }

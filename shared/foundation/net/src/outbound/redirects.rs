@@ -12,7 +12,7 @@ use http::{
 use hyper::body::Incoming;
 use percent_encoding::{CONTROLS, percent_encode};
 
-use super::{HttpRequest, HttpUrl, Outbound, Trust, request_error};
+use super::{HttpRequest, HttpUrl, Outbound, RequestError, Trust};
 
 /// Maximum number of redirects of one request.
 const REDIRECTS_MAX: usize = 10;
@@ -33,13 +33,13 @@ impl Outbound {
     /// response.
     ///
     /// # Errors
-    /// A message that contains the last URL without its password.
+    /// The error has the last URL without its password.
     pub fn request_following<'a>(
         &'a self,
         first: &'a HttpRequest,
         follows: &'a (dyn Fn(&str) -> bool + Sync),
         trust: Trust<'a>,
-    ) -> BoxFuture<'a, Result<Response<Incoming>, String>> {
+    ) -> BoxFuture<'a, Result<Response<Incoming>, RequestError>> {
         Box::pin(async move {
             let mut request = first.clone();
             for _ in 0..=REDIRECTS_MAX {
@@ -50,17 +50,21 @@ impl Outbound {
 
                 request.follow(response.status(), &location, first)?;
             }
-            Err(request_error(&first.method, &request.url, &format_args!("stopped after {REDIRECTS_MAX} redirects")))
+            Err(RequestError::new(
+                &first.method,
+                &request.url,
+                &format_args!("stopped after {REDIRECTS_MAX} redirects"),
+            ))
         })
     }
 }
 
 impl HttpRequest {
     /// Changes the request to follow a redirect.
-    fn follow(&mut self, status: StatusCode, location: &str, first: &Self) -> Result<(), String> {
+    fn follow(&mut self, status: StatusCode, location: &str, first: &Self) -> Result<(), RequestError> {
         let wrong = |problem| format!("failed to parse Location header: {problem}");
         let next =
-            self.url.join(location).map_err(|problem| request_error(&self.method, &self.url, &wrong(problem)))?;
+            self.url.join(location).map_err(|problem| RequestError::new(&self.method, &self.url, &wrong(problem)))?;
 
         if !matches!(status, StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT) {
             if self.method != Method::HEAD {

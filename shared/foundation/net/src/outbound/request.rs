@@ -1,7 +1,4 @@
-//! The HTTP client: sends one request on a new connection, directly or through a proxy. Errors have the wording of Go's
-//! client, which people search for: `Get "http://127.0.0.1:80/": dial tcp 127.0.0.1:80: connect: connection refused`.
-
-use std::fmt::Display;
+//! The HTTP client: sends one request on a new connection, directly or through a proxy.
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -14,7 +11,7 @@ use hyper::body::Incoming;
 use smol_str::SmolStr;
 
 use super::{
-    HttpUrl, Outbound, Protocol, TransferError, Trust,
+    ConnectError, HttpUrl, Outbound, Protocol, RequestError, TransferError, Trust,
     exchange::{Capitalized, exchange, exchange_http2},
     proxy::Proxy,
     tls::HandshakeError,
@@ -40,8 +37,8 @@ pub struct HttpRequest {
 enum SendError {
     #[error(transparent)]
     Request(#[from] http::Error),
-    #[error("{0}")]
-    Connect(String),
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
     #[error(transparent)]
     Handshake(#[from] HandshakeError),
     #[error(transparent)]
@@ -95,9 +92,6 @@ impl HttpRequest {
 impl Outbound {
     /// Sends a request, and follows no redirect. A user in the URL is sent as Basic authorization unless `headers` contain
     /// another one. The caller must read the response's body and limit its size.
-    ///
-    /// # Errors
-    /// A message that contains the URL without its password.
     // Not `async`, and therefore not compiled again, with an HTTP client, in every crate that calls it.
     pub fn request<'a>(
         &'a self,
@@ -106,17 +100,21 @@ impl Outbound {
         headers: &'a HeaderMap,
         body: Bytes,
         trust: Trust<'a>,
-    ) -> BoxFuture<'a, Result<Response<Incoming>, String>> {
+    ) -> BoxFuture<'a, Result<Response<Incoming>, RequestError>> {
         let request = HttpRequest::new(method.clone(), url.clone(), headers.clone(), body);
         Box::pin(async move { self.send(&request, trust).await })
     }
 
-    pub(super) async fn send(&self, request: &HttpRequest, trust: Trust<'_>) -> Result<Response<Incoming>, String> {
+    pub(super) async fn send(
+        &self,
+        request: &HttpRequest,
+        trust: Trust<'_>,
+    ) -> Result<Response<Incoming>, RequestError> {
         let response = match request.url.is_secured() {
             true => self.send_secured(request, trust).await,
             false => self.send_plain(request).await,
         };
-        response.map_err(|error| request_error(&request.method, &request.url, &error))
+        response.map_err(|error| RequestError::new(&request.method, &request.url, &error))
     }
 
     async fn send_plain(&self, request: &HttpRequest) -> Result<Response<Incoming>, SendError> {
@@ -131,7 +129,7 @@ impl Outbound {
             }
             proxy => (self.connect_through(proxy, url.host(), url.port()).await, request.with_path()?),
         };
-        exchange(stream.map_err(SendError::Connect)?, message).await.map_err(SendError::Http1)
+        exchange(stream?, message).await.map_err(SendError::Http1)
     }
 
     /// Offers HTTP/2 and HTTP/1.1, as Consul 1.21 does. Consul 1.10 negotiates nothing, and so also reaches servers that
@@ -153,7 +151,7 @@ impl Outbound {
     ) -> Result<Response<Incoming>, SendError> {
         let url = &request.url;
         let proxy = self.proxies.for_https(url.host(), url.port());
-        let stream = self.connect_through(proxy, url.host(), url.port()).await.map_err(SendError::Connect)?;
+        let stream = self.connect_through(proxy, url.host(), url.port()).await?;
         let stream = self.tls.handshake(stream, url.host(), protocol, trust).await?;
         if stream.get_ref().1.alpn_protocol() != Some(HTTP2) {
             return exchange(stream, request.with_path()?).await.map_err(SendError::Http1);
@@ -164,15 +162,4 @@ impl Outbound {
         message.headers_mut().remove(CONNECTION);
         exchange_http2(Box::new(stream), message).await.map_err(SendError::Http2)
     }
-}
-
-/// The message of Go's client for a failed request.
-pub fn request_error(method: &Method, url: &dyn Display, reason: &dyn Display) -> String {
-    let (first, rest) = method.as_str().split_at(1);
-    format!("{first}{} {:?}: {reason}", rest.to_ascii_lowercase(), url.to_string())
-}
-
-/// The message of Go's client for a request that timed out.
-pub fn request_timeout(method: &Method, url: &dyn Display) -> String {
-    request_error(method, url, &"context deadline exceeded (Client.Timeout exceeded while awaiting headers)")
 }

@@ -49,7 +49,7 @@ impl Protocol {
 /// Why a handshake failed, with a remedy if one is known.
 #[derive(Debug, thiserror::Error)]
 #[error("TLS with {name}: {}", remedies::for_service(.cause))]
-pub(super) struct HandshakeError {
+pub struct HandshakeError {
     name: String,
     cause: io::Error,
 }

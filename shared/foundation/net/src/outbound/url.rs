@@ -27,18 +27,24 @@ pub struct HttpUrl {
     shown: String,
 }
 
+/// A text is not a URL of HTTP.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("parse {text:?}: {problem}")]
+pub struct UrlError {
+    /// Without its password.
+    text: String,
+    problem: String,
+}
+
 impl HttpUrl {
-    /// Parses a URL.
-    ///
-    /// # Errors
-    /// A message that contains the URL, without its password, and the problem.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, UrlError> {
         if !has_scheme(text, "://") {
             let example = without_passwords(&format!("http://{text}"));
-            return Err(format!("parse {:?}: missing protocol scheme (try {example:?})", &example["http://".len()..]));
+            let problem = format!("missing protocol scheme (try {example:?})");
+            return Err(UrlError { text: example["http://".len()..].into(), problem });
         }
         let shown = without_passwords(text);
-        let wrong = |problem: &dyn fmt::Display| format!("parse {shown:?}: {problem}");
+        let wrong = |problem: &dyn fmt::Display| UrlError { text: shown.clone(), problem: problem.to_string() };
         let uri = Uri::from_str(&encoded(text)).map_err(|error| wrong(&error))?;
         let default_port = match uri.scheme_str() {
             Some("http") => 80,
@@ -68,7 +74,7 @@ impl HttpUrl {
     ///
     /// # Errors
     /// The location is invalid.
-    pub fn join(&self, location: &str) -> Result<Self, String> {
+    pub fn join(&self, location: &str) -> Result<Self, UrlError> {
         let location = location.split('#').next().unwrap_or_default();
         let scheme = self.scheme();
         if !Self::is_relative(location) {
@@ -92,7 +98,7 @@ impl HttpUrl {
         self.with_target(&path, query)
     }
 
-    fn with_target(&self, path: &str, query: Option<&str>) -> Result<Self, String> {
+    fn with_target(&self, path: &str, query: Option<&str>) -> Result<Self, UrlError> {
         let query = query.map(|query| format!("?{query}")).unwrap_or_default();
         Self::parse(&format!("{}://{}{path}{query}", self.scheme(), self.authority))
     }
@@ -331,7 +337,7 @@ mod tests {
             ("http://a b/", "parse \"http://a b/\": "),
             ("http://", "parse \"http://\": "),
         ] {
-            let error = HttpUrl::parse(text).unwrap_err();
+            let error = HttpUrl::parse(text).unwrap_err().to_string();
             assert!(error.starts_with(expected), "{text}: {error}");
         }
     }

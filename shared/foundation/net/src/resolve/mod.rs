@@ -48,6 +48,17 @@ pub enum ResolveError {
     System(#[from] io::Error),
 }
 
+/// Why the text of an address leads to no socket.
+#[derive(Debug, thiserror::Error)]
+pub enum AddressError {
+    #[error("{0:?} has no host")]
+    NoHost(String),
+    #[error("{text}: {port:?} is not a port (1 to 65535)")]
+    InvalidPort { text: String, port: String },
+    #[error("Failed to resolve {text}: {cause}")]
+    Unresolved { text: String, cause: ResolveError },
+}
+
 /// Returns the addresses of a host name.
 pub async fn lookup(name: &str) -> Result<Vec<IpAddr>, ResolveError> {
     let files = HostFiles::current();
@@ -77,10 +88,7 @@ pub async fn lookup(name: &str) -> Result<Vec<IpAddr>, ResolveError> {
 }
 
 /// Resolves `text`: an IP address or a host name with an optional port, or the name of SRV records, such as `_lictor._tcp.example`.
-///
-/// # Errors
-/// The text is invalid or cannot be resolved.
-pub async fn addresses(text: &str, default_port: u16) -> Result<Vec<SocketAddr>, String> {
+pub async fn addresses(text: &str, default_port: u16) -> Result<Vec<SocketAddr>, AddressError> {
     let (host, port) = split(text, default_port)?;
     let found = match host.parse() {
         Ok(ip) => Ok(vec![SocketAddr::new(ip, port)]),
@@ -89,7 +97,7 @@ pub async fn addresses(text: &str, default_port: u16) -> Result<Vec<SocketAddr>,
         }
         Err(_) => with_port(host, port).await,
     };
-    found.map_err(|reason| format!("Failed to resolve {text}: {reason}"))
+    found.map_err(|cause| AddressError::Unresolved { text: text.into(), cause })
 }
 
 async fn with_port(host: &str, port: u16) -> Result<Vec<SocketAddr>, ResolveError> {
@@ -131,7 +139,7 @@ fn merged<T>(results: Vec<Result<Vec<T>, ResolveError>>) -> Result<Vec<T>, Resol
     if items.is_empty() { Err(failure) } else { Ok(items) }
 }
 
-fn split(text: &str, default_port: u16) -> Result<(&str, u16), String> {
+fn split(text: &str, default_port: u16) -> Result<(&str, u16), AddressError> {
     if text.parse::<IpAddr>().is_ok() {
         return Ok((text, default_port));
     }
@@ -141,9 +149,9 @@ fn split(text: &str, default_port: u16) -> Result<(&str, u16), String> {
     };
     let port = match port {
         None => default_port,
-        Some(port) => port.parse().map_err(|_| format!("{text}: {port:?} is not a port (1 to 65535)"))?,
+        Some(port) => port.parse().map_err(|_| AddressError::InvalidPort { text: text.into(), port: port.into() })?,
     };
-    if host.is_empty() { Err(format!("{text:?} has no host")) } else { Ok((host, port)) }
+    if host.is_empty() { Err(AddressError::NoHost(text.into())) } else { Ok((host, port)) }
 }
 
 #[cfg(test)]
@@ -176,7 +184,7 @@ mod tests {
             (":9", Err("\":9\" has no host")),
             ("", Err("\"\" has no host")),
         ] {
-            assert_eq!(split(text, 8301), expected.map_err(String::from), "{text}");
+            assert_eq!(split(text, 8301).map_err(|error| error.to_string()), expected.map_err(String::from), "{text}");
         }
     }
 

@@ -33,7 +33,7 @@ pub struct ClientTlsSettings {
 
 /// Why a TLS connection to an agent failed.
 #[derive(Debug, thiserror::Error)]
-pub enum AskingError {
+pub enum ClientTlsError {
     /// A file is invalid.
     #[error(transparent)]
     File(#[from] TlsError),
@@ -52,15 +52,15 @@ impl Source {
 
 impl ClientTlsSettings {
     /// Performs the handshake with the agent at `host`.
-    pub async fn connect(&self, stream: TcpStream, host: &str) -> Result<TlsStream<TcpStream>, AskingError> {
-        let failed = |error: &dyn std::fmt::Display| AskingError::Handshake(error.to_string());
+    pub async fn connect(&self, stream: TcpStream, host: &str) -> Result<TlsStream<TcpStream>, ClientTlsError> {
+        let failed = |error: &dyn std::fmt::Display| ClientTlsError::Handshake(error.to_string());
         let name = self.server_name.as_deref().unwrap_or(host).to_owned();
         let name = ServerName::try_from(name).map_err(|error| failed(&error))?;
         let config = Arc::new(self.config().await?);
         TlsConnector::from(config).connect(name, stream).await.map_err(|error| failed(&remedies::for_service(&error)))
     }
 
-    async fn config(&self) -> Result<ClientConfig, AskingError> {
+    async fn config(&self) -> Result<ClientConfig, ClientTlsError> {
         let trusted = if self.accept_any {
             Trusted::Any
         } else if self.ca_file.is_some() || self.ca_path.is_some() {
@@ -72,7 +72,7 @@ impl ClientTlsSettings {
         };
 
         let mut config = match &self.pair {
-            None => client_config(trusted, None).map_err(|error| AskingError::Handshake(error.to_string()))?,
+            None => client_config(trusted, None).map_err(|error| ClientTlsError::Handshake(error.to_string()))?,
             Some(Pair { certificate, key }) => {
                 let config = client_config(trusted, Some(&(files::certificates(certificate)?, files::key(key)?)));
                 config.map_err(|error| TlsError::new(key, format!("cannot be used with the certificate: {error}")))?

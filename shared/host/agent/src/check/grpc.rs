@@ -93,7 +93,10 @@ async fn ask(definition: &CheckDefinition, outbound: &Outbound) -> Result<u8, St
     let (host, port) = host_and_port(authority).map_err(|error| unreachable(format!("dial tcp: {error}")))?;
     let tls = definition.grpc_use_tls.then_some(Protocol::Http2);
     // Go's gRPC client uses `HTTPS_PROXY` even without TLS.
-    let stream = outbound.open_through_proxy(host, port, tls, trust(definition)).await.map_err(unreachable)?;
+    let stream = outbound
+        .open_through_proxy(host, port, tls, trust(definition))
+        .await
+        .map_err(|error| unreachable(error.to_string()))?;
     let scheme = if definition.grpc_use_tls { "https" } else { "http" };
     // As in Go, the name in the handshake is also the authority, by which a gateway routes the call.
     let has_server_name = definition.grpc_use_tls && !definition.tls_server_name.is_empty();

@@ -39,9 +39,10 @@ async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outboun
 async fn ping(definition: &CheckDefinition, outbound: &Outbound) -> Result<(), String> {
     let target = &definition.h2ping;
     let unreachable = |error: String| format!("Failed to dial to {target}: {error}");
-    let (host, port) = host_and_port(target).map_err(unreachable)?;
+    let (host, port) = host_and_port(target).map_err(|error| unreachable(error.to_string()))?;
     let tls = definition.h2ping_use_tls.then_some(Protocol::Http2);
-    let stream = outbound.open(host, port, tls, trust(definition)).await.map_err(unreachable)?;
+    let stream =
+        outbound.open(host, port, tls, trust(definition)).await.map_err(|error| unreachable(error.to_string()))?;
     let failed = |error: h2::Error| format!("HTTP2 ping failed: {error}");
     let mut builder = h2::client::Builder::new();
     builder.max_header_list_size(HEADERS_MAX).enable_push(false);

@@ -32,7 +32,7 @@ async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outboun
     let (kind, tls) = if definition.tcp_use_tls { ("TCP+TLS", Some(Protocol::Any)) } else { ("TCP", None) };
     let connected = async {
         let (host, port) = host_and_port(address).map_err(|error| format!("dial tcp: {error}"))?;
-        let mut stream = outbound.open(host, port, tls, trust(definition)).await?;
+        let mut stream = outbound.open(host, port, tls, trust(definition)).await.map_err(|error| error.to_string())?;
         // Servers log an error if TLS ends without its closing message.
         let _ = stream.shutdown().await;
         Ok(())

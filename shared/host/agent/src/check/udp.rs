@@ -48,8 +48,8 @@ async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outboun
 
 async fn ask(address: &str, patience: Duration, outbound: &Outbound) -> Result<(), String> {
     let failed = |error: String| format!("dial udp: {error}");
-    let (host, port) = host_and_port(address).map_err(failed)?;
-    let found = outbound.addresses(host).await.map_err(failed)?;
+    let (host, port) = host_and_port(address).map_err(|error| failed(error.to_string()))?;
+    let found = outbound.addresses(host).await.map_err(|error| failed(error.to_string()))?;
     let ip = *found.first().ok_or_else(|| failed(format!("lookup {host}: no such host")))?;
     let exchange = async {
         let socket = connected_socket(SocketAddr::new(ip, port)).await?;

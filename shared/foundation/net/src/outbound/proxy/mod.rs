@@ -15,6 +15,7 @@ use std::{
 
 use ipnet::IpNet;
 
+pub(super) use self::tunnel::TunnelError;
 use super::{HttpUrl, dial::literal_ip};
 
 /// The default port of a SOCKS proxy.

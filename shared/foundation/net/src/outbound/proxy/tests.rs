@@ -109,7 +109,7 @@ async fn converse(proxy_scheme: &str, url: &str, steps: &[Step]) -> String {
         outbound.request(&Method::GET, &url, &HeaderMap::new(), Bytes::new(), Trust::default()).await
     };
     let (_, response) = timeout(Duration::from_secs(30), async { tokio::join!(server, client) }).await.unwrap();
-    response.map_or_else(|error| error.replace(&address, "PROXY"), |response| response.status().to_string())
+    response.map_or_else(|error| error.to_string().replace(&address, "PROXY"), |response| response.status().to_string())
 }
 
 #[tokio::test]

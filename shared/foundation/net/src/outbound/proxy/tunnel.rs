@@ -17,14 +17,14 @@ use tower::Service;
 
 use super::Proxy;
 use crate::outbound::{
-    HttpUrl, Outbound, Protocol, Stream, TransferError, Trust,
+    ConnectError, HttpUrl, Outbound, Protocol, Stream, TransferError, Trust,
     exchange::{Capitalized, exchange},
     request::DEFAULT_USER_AGENT,
 };
 
 /// Why a proxy has not opened a tunnel.
 #[derive(Debug, thiserror::Error)]
-enum TunnelError {
+pub enum TunnelError {
     #[error(transparent)]
     Target(#[from] http::Error),
     #[error(transparent)]
@@ -40,23 +40,22 @@ impl Outbound {
         proxy: Option<&Proxy>,
         host: &str,
         port: u16,
-    ) -> Result<Box<dyn Stream>, String> {
+    ) -> Result<Box<dyn Stream>, ConnectError> {
         let target = format!("{host}:{port}");
         let (url, tunnel) = match proxy {
             None => return Ok(Box::new(self.connect(host, port).await?)),
             Some(Proxy::Http(url)) => (url, http_tunnel(self.open_proxy(url).await?, url, &target).await),
             Some(Proxy::Socks(url)) => (url, socks_tunnel(self.open_proxy(url).await?, url, &target).await),
         };
-        tunnel.map_err(|error| {
-            format!("proxy {}:{}: {error} (to connect directly, add {host} to NO_PROXY)", url.host(), url.port())
-        })
+        let proxy = format!("{}:{}", url.host(), url.port());
+        tunnel.map_err(|cause| ConnectError::Tunnel { proxy, host: host.into(), cause })
     }
 
     /// Connects to a proxy. Its certificate is always verified, because it receives its password.
-    pub(in crate::outbound) async fn open_proxy(&self, proxy: &HttpUrl) -> Result<Box<dyn Stream>, String> {
+    pub(in crate::outbound) async fn open_proxy(&self, proxy: &HttpUrl) -> Result<Box<dyn Stream>, ConnectError> {
         let tls = proxy.is_secured().then_some(Protocol::Http1);
         let stream = self.open(proxy.host(), proxy.port(), tls, Trust::default()).await;
-        stream.map_err(|error| format!("proxyconnect tcp: {error}"))
+        stream.map_err(|error| ConnectError::Proxy(error.into()))
     }
 }
 

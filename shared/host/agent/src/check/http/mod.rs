@@ -16,7 +16,7 @@ use http::{
 };
 use hyper::{body::Incoming, ext::ReasonPhrase};
 use lictor_base::process::Tail;
-use lictor_net::outbound::{HttpRequest, HttpUrl, Outbound, request_timeout};
+use lictor_net::outbound::{HttpRequest, HttpUrl, Outbound, RequestError};
 use lictor_registry::model::{CheckDefinition, Status};
 use tokio::time::{Instant, timeout_at};
 
@@ -64,8 +64,10 @@ async fn probe(
             |location: &str| !definition.disable_redirects || (in_container && request.url.is_own_address(location));
         let response = outbound.request_following(&request, &follows, trust(definition));
         match timeout_at(deadline, response).await {
-            Ok(response) => Ok((format!("HTTP {} {}", request.method, request.url), response?)),
-            Err(_) => Err(request_timeout(&request.method, &request.url)),
+            Ok(response) => {
+                Ok((format!("HTTP {} {}", request.method, request.url), response.map_err(|error| error.to_string())?))
+            }
+            Err(_) => Err(RequestError::timeout(&request.method, &request.url).to_string()),
         }
     };
     match answered.await {
@@ -80,7 +82,7 @@ fn request(definition: &CheckDefinition) -> Result<HttpRequest, String> {
         method => Method::from_str(method).map_err(|_| format!("net/http: invalid method {method:?}"))?,
     };
     Ok(HttpRequest {
-        url: HttpUrl::parse(&definition.http)?,
+        url: HttpUrl::parse(&definition.http).map_err(|error| error.to_string())?,
         headers: headers(definition, &method)?,
         header_names: definition.header.keys().cloned().collect(),
         body: Bytes::copy_from_slice(definition.body.as_bytes()),

@@ -78,7 +78,11 @@ impl IssuerClient {
         body: Bytes,
     ) -> Result<(StatusCode, Bytes), String> {
         headers.insert(header::ACCEPT, HeaderValue::from_static("application/json"));
-        let response = self.outbound.request(&method, url, &headers, body, Trust::default()).await?;
+        let response = self
+            .outbound
+            .request(&method, url, &headers, body, Trust::default())
+            .await
+            .map_err(|error| error.to_string())?;
         let status = response.status();
         let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
         let body = body.map_err(|error| format!("{url}: cannot read the response: {error}"))?;

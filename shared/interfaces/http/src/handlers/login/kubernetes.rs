@@ -44,7 +44,7 @@ async fn send(
     if !body.is_empty() {
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     }
-    client.send(method, &api.api().url.join(path)?, headers, body.into()).await
+    client.send(method, &api.api().url.join(path).map_err(|error| error.to_string())?, headers, body.into()).await
 }
 
 fn refused(path: &str, status: StatusCode, permission: &str) -> String {
