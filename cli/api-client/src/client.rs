@@ -21,8 +21,8 @@ use lictor_net::{
 use serde::de::DeserializeOwned;
 use tokio::{fs::File, io::AsyncReadExt, time::timeout};
 
-pub use crate::endpoint::AddressError;
 use crate::endpoint::Endpoint;
+pub use crate::{endpoint::AddressError, transport_error::TransportError};
 
 /// Default timeout of a request. The slowest request is a graceful leave.
 const REQUEST_LIMIT: Duration = Duration::from_secs(60);
@@ -49,7 +49,7 @@ pub enum ClientError {
         verb: &'static str,
         /// The requested URL.
         url: String,
-        reason: String,
+        reason: TransportError,
     },
     /// The response has an error status.
     #[error("Unexpected response code: {} ({reason})", status.as_u16())]
@@ -226,7 +226,7 @@ impl Agent {
             let exchange = self.begin_with(Method::PUT, path, StreamBody::new(pieces(file))).await?;
             exchange.finish(self.body_max_bytes).await
         };
-        let answer = timeout(self.limit, exchange).await.unwrap_or_else(|_| Err(self.late()));
+        let answer = timeout(self.limit, exchange).await.unwrap_or(Err(TransportError::Timeout(self.limit)));
         let (status, answer) = answer.map_err(|reason| self.no_answer("Put", path, reason))?;
         if status.is_success() { Ok(answer) } else { Err(self.refusal(status, &answer.body)) }
     }
@@ -234,13 +234,16 @@ impl Agent {
     /// Sends a GET request and streams the response. The timeout applies until the response begins.
     pub async fn stream(&self, path: &str) -> Result<Exchange, ClientError> {
         let began = timeout(self.limit, self.begin(Method::GET, path, Bytes::new())).await;
-        let exchange =
-            began.unwrap_or_else(|_| Err(self.late())).map_err(|reason| self.no_answer("Get", path, reason))?;
+        let exchange = began
+            .unwrap_or(Err(TransportError::Timeout(self.limit)))
+            .map_err(|reason| self.no_answer("Get", path, reason))?;
         if exchange.status.is_success() {
             return Ok(exchange);
         }
         let status = exchange.status;
-        let body = timeout(self.limit, exchange.whole(self.body_max_bytes)).await.unwrap_or_else(|_| Err(self.late()));
+        let body = timeout(self.limit, exchange.whole(self.body_max_bytes))
+            .await
+            .unwrap_or(Err(TransportError::Timeout(self.limit)));
         Err(self.refusal(status, &body.map_err(|reason| self.no_answer("Get", path, reason))?))
     }
 
@@ -270,7 +273,7 @@ impl Agent {
             _ => "Put",
         };
         let exchange = async { self.begin(method, path, body).await?.finish(self.body_max_bytes).await };
-        let answer = timeout(self.limit, exchange).await.unwrap_or_else(|_| Err(self.late()));
+        let answer = timeout(self.limit, exchange).await.unwrap_or(Err(TransportError::Timeout(self.limit)));
         answer.map_err(|reason| self.no_answer(verb, path, reason))
     }
 
@@ -279,19 +282,15 @@ impl Agent {
         ClientError::Status { status, reason, agent: Box::new(self.clone()) }
     }
 
-    fn late(&self) -> String {
-        format!("no response within {:?}", self.limit)
-    }
-
-    fn no_answer(&self, verb: &'static str, path: &str, reason: String) -> ClientError {
+    fn no_answer(&self, verb: &'static str, path: &str, reason: TransportError) -> ClientError {
         ClientError::NoAnswer { verb, url: self.url(path), reason }
     }
 
-    async fn begin(&self, method: Method, path: &str, body: Bytes) -> Result<Exchange, String> {
+    async fn begin(&self, method: Method, path: &str, body: Bytes) -> Result<Exchange, TransportError> {
         self.begin_with(method, path, Full::new(body)).await
     }
 
-    async fn begin_with<B>(&self, method: Method, path: &str, body: B) -> Result<Exchange, String>
+    async fn begin_with<B>(&self, method: Method, path: &str, body: B) -> Result<Exchange, TransportError>
     where
         B: Body<Data = Bytes> + Send + 'static,
         B::Error: std::error::Error + Send + Sync + 'static,
@@ -299,12 +298,14 @@ impl Agent {
         let stream = self.endpoint.connect().await?;
         let mut request = Request::new(body);
         *request.method_mut() = method;
-        *request.uri_mut() =
-            self.with_parameters(path).parse().map_err(|error| format!("invalid path {path:?}: {error}"))?;
-        let host = HeaderValue::from_str(self.endpoint.host()).map_err(|error| error.to_string())?;
+        *request.uri_mut() = self
+            .with_parameters(path)
+            .parse()
+            .map_err(|cause| TransportError::InvalidPath { path: path.into(), cause })?;
+        let host = HeaderValue::from_str(self.endpoint.host())?;
         request.headers_mut().insert(header::HOST, host);
         request.headers_mut().extend(self.headers.clone());
-        let (head, body) = exchange(stream, request).await.map_err(|error| error.to_string())?.into_parts();
+        let (head, body) = exchange(stream, request).await?.into_parts();
         Ok(Exchange { status: head.status, headers: head.headers, body })
     }
 }
@@ -340,7 +341,7 @@ impl Exchange {
         Ok(None)
     }
 
-    async fn finish(mut self, max_bytes: usize) -> Result<(StatusCode, AgentResponse), String> {
+    async fn finish(mut self, max_bytes: usize) -> Result<(StatusCode, AgentResponse), TransportError> {
         let status = self.status;
         let index = self.index();
         let headers = std::mem::take(&mut self.headers);
@@ -349,9 +350,9 @@ impl Exchange {
         Ok((status, AgentResponse { found, index, is_filtered, headers, body: self.whole(max_bytes).await? }))
     }
 
-    async fn whole(self, max_bytes: usize) -> Result<Bytes, String> {
+    async fn whole(self, max_bytes: usize) -> Result<Bytes, TransportError> {
         let body = Limited::new(self.body, max_bytes).collect().await;
-        Ok(body.map_err(|error| TransferError(error).to_string())?.to_bytes())
+        Ok(body.map_err(TransferError)?.to_bytes())
     }
 }
 

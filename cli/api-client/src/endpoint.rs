@@ -9,7 +9,6 @@ use std::{
 };
 
 use hyper::http::uri::Authority;
-use lictor_base::reason::system_reason;
 use lictor_net::{
     outbound::{Stream, dial},
     tls::client_settings::ClientTlsSettings,
@@ -18,6 +17,8 @@ use tokio::{
     net::{TcpStream, UnixStream},
     time::timeout,
 };
+
+use crate::transport_error::TransportError;
 
 /// Timeout for connecting, and for the TLS handshake.
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
@@ -94,7 +95,7 @@ impl Endpoint {
     }
 
     /// Connects to the first of the host's addresses that accepts. Returns the first error if none does.
-    pub async fn connect(&self) -> Result<Box<dyn Stream>, String> {
+    pub async fn connect(&self) -> Result<Box<dyn Stream>, TransportError> {
         match self {
             Self::Tcp(authority) => {
                 let (stream, _) = connect_tcp(authority, 80).await?;
@@ -103,8 +104,8 @@ impl Endpoint {
             Self::Tls(authority, asking) => {
                 let (stream, host) = connect_tcp(authority, 443).await?;
                 let secured = timeout(CONNECT_LIMIT, asking.connect(stream, host)).await;
-                let secured = secured.map_err(|_| "tls: handshake timeout".to_owned())?;
-                Ok(Box::new(secured.map_err(|error| error.to_string())?))
+                let secured = secured.map_err(|_| TransportError::TlsTimeout)?;
+                Ok(Box::new(secured.map_err(|error| TransportError::Tls(error.into()))?))
             }
             Self::Unix(path) => Ok(Box::new(connect_unix(path).await?)),
         }
@@ -112,24 +113,25 @@ impl Endpoint {
 }
 
 /// Connects with TCP. Also returns the host without brackets.
-async fn connect_tcp(authority: &Authority, default_port: u16) -> Result<(TcpStream, &str), String> {
+async fn connect_tcp(authority: &Authority, default_port: u16) -> Result<(TcpStream, &str), TransportError> {
     let host = authority.host();
     let port = authority.port_u16().unwrap_or(default_port);
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    let unknown = || format!("dial tcp: lookup {host}: no such host");
+    let unknown = || TransportError::NoSuchHost(host.into());
     let addresses: Vec<_> = tokio::net::lookup_host((host, port)).await.map_err(|_| unknown())?.collect();
     let first = addresses.first().ok_or_else(unknown)?;
 
-    let stream =
-        timeout(CONNECT_LIMIT, dial(&addresses)).await.map_err(|_| format!("dial tcp {first}: i/o timeout"))?;
-    Ok((stream.map_err(|error| error.to_string())?, host))
+    let stream = timeout(CONNECT_LIMIT, dial(&addresses))
+        .await
+        .map_err(|_| TransportError::DialTimeout { network: "tcp", address: first.to_string() })?;
+    Ok((stream?, host))
 }
 
-async fn connect_unix(path: &Path) -> Result<UnixStream, String> {
+async fn connect_unix(path: &Path) -> Result<UnixStream, TransportError> {
     match timeout(CONNECT_LIMIT, UnixStream::connect(path)).await {
         Ok(Ok(stream)) => Ok(stream),
-        Ok(Err(error)) => Err(format!("dial unix {}: connect: {}", path.display(), system_reason(&error))),
-        Err(_) => Err(format!("dial unix {}: i/o timeout", path.display())),
+        Ok(Err(cause)) => Err(TransportError::DialUnix { path: path.into(), cause }),
+        Err(_) => Err(TransportError::DialTimeout { network: "unix", address: path.display().to_string() }),
     }
 }
 
@@ -165,6 +167,6 @@ mod tests {
     #[tokio::test]
     async fn a_socket_that_is_not_there_is_named() {
         let failure = Endpoint::parse("unix:///nonexistent/lictor.sock").unwrap().connect().await.err().unwrap();
-        assert_eq!(failure, "dial unix /nonexistent/lictor.sock: connect: no such file or directory");
+        assert_eq!(failure.to_string(), "dial unix /nonexistent/lictor.sock: connect: no such file or directory");
     }
 }

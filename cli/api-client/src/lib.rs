@@ -12,3 +12,4 @@ pub mod own_endpoints;
 pub mod permission_advice;
 pub mod query;
 pub mod target;
+mod transport_error;

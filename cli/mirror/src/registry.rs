@@ -20,9 +20,6 @@ const WAIT: &str = "50s";
 /// Maximum size of a response: a million keys with 1 KiB each.
 const BODY_MAX_BYTES: usize = 2 << 30;
 
-/// Parts of the reasons why an agent that may exist sends no response.
-const UNREACHABLE: [&str; 4] = ["dial ", "EOF", "connection reset", "no response within"];
-
 /// One of the two registries.
 #[derive(Clone, Debug)]
 pub struct Registry {
@@ -195,9 +192,7 @@ fn is_temporary(status: StatusCode, reason: &str) -> bool {
 /// Whether the same request can succeed later, without a change of its address, token or certificate.
 pub fn is_outage(error: &anyhow::Error) -> bool {
     match error.downcast_ref::<ClientError>() {
-        Some(ClientError::NoAnswer { reason, .. }) => {
-            !reason.contains("no such host") && UNREACHABLE.iter().any(|part| reason.contains(part))
-        }
+        Some(ClientError::NoAnswer { reason, .. }) => reason.is_temporary(),
         Some(ClientError::Status { status, reason, .. }) => is_temporary(*status, reason),
         _ => false,
     }

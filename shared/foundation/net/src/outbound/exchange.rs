@@ -111,19 +111,36 @@ impl From<hyper::Error> for TransferError {
     }
 }
 
+impl TransferError {
+    /// Whether the peer has closed or reset the connection.
+    pub fn is_disconnect(&self) -> bool {
+        self.is_early_end() || self.io_error().is_some_and(|error| error.kind() == io::ErrorKind::ConnectionReset)
+    }
+
+    fn is_early_end(&self) -> bool {
+        let in_http = self
+            .0
+            .downcast_ref::<hyper::Error>()
+            .is_some_and(|error| error.is_incomplete_message() || error.is_closed());
+        in_http || self.io_error().is_some_and(|error| error.kind() == io::ErrorKind::UnexpectedEof)
+    }
+
+    fn io_error(&self) -> Option<&io::Error> {
+        self.innermost().downcast_ref()
+    }
+
+    fn innermost(&self) -> &(dyn Error + 'static) {
+        let error: &(dyn Error + 'static) = &*self.0;
+        iter::successors(Some(error), |&error| error.source()).last().unwrap_or(error)
+    }
+}
+
 impl Display for TransferError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let error: &(dyn Error + 'static) = &*self.0;
-        if error.downcast_ref::<hyper::Error>().is_some_and(|error| error.is_incomplete_message() || error.is_closed())
-        {
-            return formatter.write_str("EOF");
-        }
-        let innermost = iter::successors(Some(error), |&error| error.source()).last().unwrap_or(error);
-        match innermost.downcast_ref::<io::Error>() {
-            // With TLS.
-            Some(error) if error.kind() == io::ErrorKind::UnexpectedEof => formatter.write_str("EOF"),
+        match self.io_error() {
+            _ if self.is_early_end() => formatter.write_str("EOF"),
             Some(error) => formatter.write_str(&system_reason(error)),
-            None => write!(formatter, "{innermost}"),
+            None => write!(formatter, "{}", self.innermost()),
         }
     }
 }
