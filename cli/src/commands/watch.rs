@@ -13,7 +13,9 @@ use lictor_api_client::{
 };
 use lictor_net::outbound::Outbound;
 use lictor_terminal::{format::indented, warning::warn};
-use lictor_watch::{Changes, Handler, HandlerError, Post, Seen, Source, Subject, WAIT_MINUTES, Wanted, shell};
+use lictor_watch::{
+    Changes, Handler, HandlerError, Post, QueryError, Seen, Source, Subject, WAIT_MINUTES, Wanted, shell,
+};
 use serde_json::Value;
 
 /// Timeout of a query: the wait time, a sixteenth of it (which agents add at random), and time for the response.
@@ -84,8 +86,8 @@ pub struct WatchFlags {
 struct WatchSource(Agent);
 
 impl Source for WatchSource {
-    async fn get(&self, path: &str) -> Result<Seen, String> {
-        let answer = self.0.find(path).await.map_err(|error| error.to_string())?;
+    async fn get(&self, path: &str) -> Result<Seen, QueryError> {
+        let answer = self.0.find(path).await.map_err(|error| QueryError::Request(error.into()))?;
         Ok(Seen { found: answer.found, index: answer.index, body: answer.body })
     }
 }

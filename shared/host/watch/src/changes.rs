@@ -16,17 +16,31 @@ const FIRST_PAUSE: Duration = Duration::from_secs(5);
 /// The longest pause.
 const PAUSE_MAX: Duration = Duration::from_secs(180);
 
+/// Why a query has no usable response.
+#[derive(Debug, thiserror::Error)]
+pub enum QueryError {
+    /// The error of a [`Source`].
+    #[error(transparent)]
+    Request(Box<dyn std::error::Error + Send + Sync>),
+    #[error("Unexpected response code: {status} ({})", String::from_utf8_lossy(.body).trim())]
+    Status { status: u16, body: Bytes },
+    #[error("the response has no X-Consul-Index")]
+    NoIndex,
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+}
+
 /// Executes the queries.
 pub trait Source: Send + Sync {
     /// Returns the response for a path with its parameters. Implementations set a timeout.
     ///
     /// # Errors
     /// The request failed. A missing resource (404) is a regular response.
-    fn get(&self, path: &str) -> impl Future<Output = Result<Seen, String>> + Send;
+    fn get(&self, path: &str) -> impl Future<Output = Result<Seen, QueryError>> + Send;
 }
 
 impl<S: Source> Source for std::sync::Arc<S> {
-    fn get(&self, path: &str) -> impl Future<Output = Result<Seen, String>> + Send {
+    fn get(&self, path: &str) -> impl Future<Output = Result<Seen, QueryError>> + Send {
         S::get(self, path)
     }
 }
@@ -82,7 +96,7 @@ impl<S: Source> Changes<S> {
     }
 
     /// Sends one query. Returns `None` if nothing has changed.
-    async fn ask(&mut self) -> Result<Option<Change>, String> {
+    async fn ask(&mut self) -> Result<Option<Change>, QueryError> {
         let path = match self.index {
             0 => self.subject.path.clone(),
             index => {
@@ -92,15 +106,14 @@ impl<S: Source> Changes<S> {
         };
         let seen = self.source.get(&path).await?;
         if !seen.found && !self.subject.may_be_absent() {
-            let reason = String::from_utf8_lossy(&seen.body);
-            return Err(format!("Unexpected response code: 404 ({})", reason.trim()));
+            return Err(QueryError::Status { status: 404, body: seen.body });
         }
         // With an index of zero, the next query would return immediately.
-        let index = seen.index.filter(|index| *index != 0).ok_or("the response has no X-Consul-Index")?;
+        let index = seen.index.filter(|index| *index != 0).ok_or(QueryError::NoIndex)?;
         if index == self.index {
             return Ok(None);
         }
-        let document = self.subject.news(seen.body, self.index).map_err(|error| error.to_string())?;
+        let document = self.subject.news(seen.body, self.index)?;
         // A lower index means that a new cluster was formed. The next query must not wait for the old index.
         self.index = if index < self.index && !self.subject.is_event { 0 } else { index };
         if self.last.as_ref() == Some(&document) {

@@ -15,7 +15,7 @@ mod running;
 mod subject;
 
 pub use self::{
-    changes::{Change, Changes, Seen, Source, WAIT_MINUTES},
+    changes::{Change, Changes, QueryError, Seen, Source, WAIT_MINUTES},
     definition::Definition,
     handler::{Handler, HandlerError, Post, shell},
     running::Watches,

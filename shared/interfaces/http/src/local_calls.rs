@@ -14,7 +14,7 @@ use lictor_acl::Credential;
 use lictor_backend::{ByteStream, Fetch};
 use lictor_base::query::Query;
 use lictor_registry::model::Index;
-use lictor_watch::{Seen, Source};
+use lictor_watch::{QueryError, Seen, Source};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -93,7 +93,7 @@ impl HttpInterface {
 const FIRST_STATE_PAUSE: Duration = Duration::from_secs(1);
 
 impl Source for HttpInterface {
-    async fn get(&self, path: &str) -> Result<Seen, String> {
+    async fn get(&self, path: &str) -> Result<Seen, QueryError> {
         // Wait for the first state after startup, instead of reporting an error.
         while !self.context.reader.is_withheld()
             && timeout(FIRST_STATE_PAUSE, self.context.reader.reach(Index(1))).await.is_err()
@@ -104,11 +104,10 @@ impl Source for HttpInterface {
         };
         let answer = self.read(path, token).await;
         let (head, body) = answer.into_response(false).into_parts();
-        let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
+        let body = body.collect().await.map_err(QueryError::Request)?.to_bytes();
         let found = head.status != StatusCode::NOT_FOUND;
         if found && !head.status.is_success() {
-            let reason = String::from_utf8_lossy(&body);
-            return Err(format!("Unexpected response code: {} ({})", head.status.as_u16(), reason.trim()));
+            return Err(QueryError::Status { status: head.status.as_u16(), body });
         }
         let index = head.headers.get(INDEX).and_then(|index| index.to_str().ok()?.parse().ok());
         // The watch keeps the body, which must not count as being sent (`large_responses`).
