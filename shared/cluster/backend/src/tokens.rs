@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use lictor_acl::{Credential, TokenRows, TokenSource};
+use lictor_acl::{Credential, TokenRows, TokenSource, TokenSourceError};
 use lictor_net::limits::Claimant;
 use lictor_registry::view::{Contact, Reader};
 use tokio::time::timeout;
@@ -39,9 +39,9 @@ impl TokenSource for ServerTokens {
         self.backend.contact()
     }
 
-    async fn catch_up(&self) -> Result<(), String> {
+    async fn catch_up(&self) -> Result<(), TokenSourceError> {
         if self.reader.is_withheld() {
-            return Err("the servers do not accept this agent's token".into());
+            return Err(TokenSourceError::AgentRejected);
         }
         let caught_up = async {
             let index = self.backend.barrier().await?;
@@ -49,7 +49,7 @@ impl TokenSource for ServerTokens {
             Ok(())
         };
         let caught_up = timeout(self.limit(), caught_up).await.unwrap_or(Err(BackendError::NoLeader));
-        caught_up.map_err(|error| error.to_string())
+        caught_up.map_err(|error| TokenSourceError::Failed(error.to_string()))
     }
 
     async fn look_up(
@@ -57,9 +57,9 @@ impl TokenSource for ServerTokens {
         datacenter: &str,
         secrets: &[Credential],
         claimant: Claimant,
-    ) -> Result<Vec<Option<TokenRows>>, String> {
+    ) -> Result<Vec<Option<TokenRows>>, TokenSourceError> {
         let texts: Vec<&str> = secrets.iter().map(Credential::expose).collect();
-        let body = serde_json::to_vec(&texts).map_err(|error| error.to_string())?;
+        let body = serde_json::Value::from(texts).to_string();
         // A server may have to ask the primary datacenter in turn.
         let limit = if datacenter.is_empty() { 2 * self.limit() } else { LIMIT };
         let fetch = Fetch {
@@ -77,14 +77,18 @@ impl TokenSource for ServerTokens {
             Ok((fetched.status, fetched.whole(RESPONSE_BYTES).await?))
         };
         let answered: Result<_, BackendError> = timeout(limit, answered).await.unwrap_or(Err(BackendError::NoServers));
-        match answered.map_err(|error| error.to_string())? {
+        match answered.map_err(|error| TokenSourceError::Failed(error.to_string()))? {
             (200, body) => {
-                let found: Vec<_> =
-                    serde_json::from_slice(&body).map_err(|error| format!("invalid response: {error}"))?;
-                if found.len() == secrets.len() { Ok(found) } else { Err("invalid response: wrong length".into()) }
+                let found: Vec<_> = serde_json::from_slice(&body)
+                    .map_err(|error| TokenSourceError::InvalidResponse(error.to_string()))?;
+                if found.len() == secrets.len() {
+                    Ok(found)
+                } else {
+                    Err(TokenSourceError::InvalidResponse("wrong length".into()))
+                }
             }
-            (404, _) => Err("the server that has the token is of an earlier version: upgrade it".into()),
-            (_, body) => Err(String::from_utf8_lossy(&body).into_owned()),
+            (404, _) => Err(TokenSourceError::ServerTooOld),
+            (_, body) => Err(TokenSourceError::Failed(String::from_utf8_lossy(&body).into_owned())),
         }
     }
 }

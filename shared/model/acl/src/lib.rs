@@ -40,7 +40,7 @@ pub use self::{
     permissions::Rights,
     resolver::{
         AuthenticatedCaller, Authority, OwnTokens, Replication, TOKENS_AT_ONCE, TokenRows, TokenSource,
-        new_servers_secret,
+        TokenSourceError, new_servers_secret,
     },
     rules::{Level, Resource, Rules, RulesError},
     settings::{DownPolicy, ServerSettings, Settings},

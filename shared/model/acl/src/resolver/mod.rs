@@ -29,7 +29,7 @@ use smol_str::SmolStr;
 use subtle::ConstantTimeEq;
 use uuid::Uuid;
 
-pub use self::remote_tokens::{TOKENS_AT_ONCE, TokenRows, TokenSource};
+pub use self::remote_tokens::{TOKENS_AT_ONCE, TokenRows, TokenSource, TokenSourceError};
 use self::{caller_cache::CallerCache, remote_tokens::RemoteTokens};
 use super::{
     Credential, Denial, DownPolicy, Level, Resource, Rights, Rules, ServerSettings, Settings, identity, template,

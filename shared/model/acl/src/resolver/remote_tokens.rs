@@ -42,6 +42,20 @@ const UNUSED_LIMIT: Duration = Duration::from_secs(600);
 /// Limit on the kept tokens. The least recently used one makes room.
 const MAX_TOKENS: usize = 16 * 1024;
 
+/// Why a [`TokenSource`] has no answer.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum TokenSourceError {
+    #[error("the servers do not accept this agent's token")]
+    AgentRejected,
+    #[error("the server that has the token is of an earlier version: upgrade it")]
+    ServerTooOld,
+    #[error("invalid response: {0}")]
+    InvalidResponse(String),
+    /// The message of the connection or of the server.
+    #[error("{0}")]
+    Failed(String),
+}
+
 /// A node's access to those that know more about tokens.
 #[async_trait]
 pub trait TokenSource: Send + Sync {
@@ -49,22 +63,16 @@ pub trait TokenSource: Send + Sync {
     fn contact(&self) -> Contact;
 
     /// Waits until the view has everything that the leader has committed.
-    ///
-    /// # Errors
-    /// Why that is not possible now.
-    async fn catch_up(&self) -> Result<(), String>;
+    async fn catch_up(&self) -> Result<(), TokenSourceError>;
 
     /// Asks a server of `datacenter` for at most [`TOKENS_AT_ONCE`] tokens; empty means the own one. Returns the answers of
     /// [`Authority::rows_for`] in the same order.
-    ///
-    /// # Errors
-    /// Why there is no answer.
     async fn look_up(
         &self,
         datacenter: &str,
         secrets: &[Credential],
         claimant: Claimant,
-    ) -> Result<Vec<Option<TokenRows>>, String>;
+    ) -> Result<Vec<Option<TokenRows>>, TokenSourceError>;
 }
 
 /// A token without its secret, followed by its roles and policies.
@@ -233,10 +241,10 @@ impl Authority {
             // This datacenter's anonymous token stands in, unless that would hide everything.
             (Err(_), _) if fallback.is_some() && (settings.allowed_otherwise || is_complete) => fallback,
             // This server may lack a local token.
-            (Ok(None), Err(reason)) if !settings.is_sidecar => return Err(Denial::Unknown(reason)),
+            (Ok(None), Err(reason)) if !settings.is_sidecar => return Err(Denial::Unknown(reason.to_string())),
             (Ok(None), _) => None,
             (Err(_), _) if is_complete => None,
-            (Err(reason), _) => return Err(Denial::Unknown(reason)),
+            (Err(reason), _) => return Err(Denial::Unknown(reason.to_string())),
         };
         self.remote.put(credential, rows, &settings);
         self.recall(credential).ok_or(Denial::NotFound)
@@ -354,12 +362,17 @@ mod tests {
             Contact { known_leader: true, last: Duration::ZERO }
         }
 
-        async fn catch_up(&self) -> Result<(), String> {
+        async fn catch_up(&self) -> Result<(), TokenSourceError> {
             Ok(())
         }
 
-        async fn look_up(&self, _: &str, _: &[Credential], _: Claimant) -> Result<Vec<Option<TokenRows>>, String> {
-            Err("a leader asks nobody".into())
+        async fn look_up(
+            &self,
+            _: &str,
+            _: &[Credential],
+            _: Claimant,
+        ) -> Result<Vec<Option<TokenRows>>, TokenSourceError> {
+            Err(TokenSourceError::Failed("a leader asks nobody".into()))
         }
     }
 
