@@ -211,9 +211,9 @@ impl Role for ServerRole {
         }
     }
 
-    async fn finish_leaving(&mut self) -> Result<(), String> {
+    async fn finish_leaving(&mut self) -> Result<(), RoleError> {
         let Some(Running { raft, node_id, client, authority }) = &self.running else { return Ok(()) };
-        leaving::wait_for_removal(raft, *node_id, client, &authority.own_credential()).await
+        Ok(leaving::wait_for_removal(raft, *node_id, client, &authority.own_credential()).await?)
     }
 
     async fn stop(&mut self) {

@@ -50,7 +50,10 @@ pub use self::{
     handover::inherit_sockets,
     logging::file::LogFileError,
     membership::{
-        join_targets::JoinTargets, keyring::file as keyring_file, rejoin::rejoin, server_addresses::server_addresses,
+        join_targets::JoinTargets,
+        keyring::file as keyring_file,
+        rejoin::rejoin,
+        server_addresses::{NoServerAddress, server_addresses},
     },
     run::run,
 };
@@ -133,7 +136,7 @@ pub trait Role: Send {
     ///
     /// # Errors
     /// It still does, with the remedy.
-    async fn finish_leaving(&mut self) -> Result<(), String> {
+    async fn finish_leaving(&mut self) -> Result<(), RoleError> {
         Ok(())
     }
 

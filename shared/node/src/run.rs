@@ -25,7 +25,6 @@ use lictor_reads::Reads;
 use lictor_registry::view;
 use lictor_usage::Usage;
 use lictor_watch::Watches;
-use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::{
@@ -135,7 +134,7 @@ async fn until_started<T>(signals: &mut Signals, starting: impl Future<Output = 
 
 /// Why a node stops.
 enum Ended {
-    Requested { leave: bool, answer: Option<oneshot::Sender<Result<(), String>>> },
+    Requested { leave: bool, answer: Option<control::Reply> },
     Restart,
     Failed(String),
 }
@@ -397,20 +396,19 @@ fn announce(config: &Config, id: Uuid) {
 
 impl<R: Role> Running<R> {
     /// Reloads the configuration and applies all settings that can change at runtime, or none of them.
-    fn reload(&mut self, notifier: &Notifier) -> Result<(), String> {
+    fn reload(&mut self, notifier: &Notifier) -> Result<(), RoleError> {
         notifier.tell(State::Reloading);
         let result = self.read_again();
         notifier.tell(State::Ready);
         result
     }
 
-    fn read_again(&mut self) -> Result<(), String> {
-        let result = Config::load(&self.configs.flags).map_err(|error| error.to_string()).and_then(|new| {
-            let certificates = self.tls.read(&new.tls).map_err(|error| error.to_string())?;
-            let tokens = own_tokens(&new).map_err(|error| error.to_string())?;
-            let dns =
-                LoadedSettings::read(self.configs.started.dns.reloaded(&new.dns)).map_err(|error| error.to_string())?;
-            self.agent.load_files(&new.services, &new.checks).map_err(|error| error.to_string())?;
+    fn read_again(&mut self) -> Result<(), RoleError> {
+        let result = Config::load(&self.configs.flags).map_err(RoleError::from).and_then(|new| {
+            let certificates = self.tls.read(&new.tls)?;
+            let tokens = own_tokens(&new)?;
+            let dns = LoadedSettings::read(self.configs.started.dns.reloaded(&new.dns))?;
+            self.agent.load_files(&new.services, &new.checks)?;
             self.tls.take(certificates);
             self.dns.apply(dns);
             Ok((new, tokens))
@@ -438,13 +436,16 @@ impl<R: Role> Running<R> {
         }
     }
 
-    async fn leave(&mut self) -> Result<(), String> {
+    async fn leave(&mut self) -> Result<(), RoleError> {
         tracing::info!("leaving");
         if let Some(wan) = &self.wan {
             wan.leave().await;
         }
         self.pool.leave().await;
-        self.role.finish_leaving().await.inspect_err(|reason| tracing::warn!(reason, "leave is incomplete"))
+        self.role
+            .finish_leaving()
+            .await
+            .inspect_err(|reason| tracing::warn!(reason = reason.to_string(), "leave is incomplete"))
     }
 
     async fn stop(mut self, ended: Ended, listeners: Listeners) -> Result<(), RoleError> {

@@ -97,7 +97,7 @@ async fn request_as_new(
     asked: &EnrollmentRequest,
     former: Option<&Enrolled>,
 ) -> Result<Enrollment, RequestError> {
-    let servers = server_addresses(config).await?;
+    let servers = server_addresses(config).await.map_err(|error| error.to_string())?;
     let configured = config.acl.tokens.agent.or(&config.acl.tokens.default);
     // At another address, this may be the copy of a running host, whose tokens would end.
     let same_host = former.filter(|former| former.address.is_none_or(|address| address == config.advertise));

@@ -239,7 +239,7 @@ impl RenewalTask {
             servers.clone_from(&self.current.servers);
             match server_addresses(&self.node.config).await {
                 Ok(configured) => servers.extend(configured.iter().filter(|new| !self.current.servers.contains(new))),
-                Err(error) if servers.is_empty() => return Err(RequestError::Failed(error)),
+                Err(error) if servers.is_empty() => return Err(RequestError::Failed(error.to_string())),
                 Err(_) => {}
             }
         }

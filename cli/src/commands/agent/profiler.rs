@@ -41,8 +41,8 @@ const WITHOUT_TIMER_HZ: i32 = 2_000_000;
 ///
 /// # Errors
 /// The reason why no profile was taken.
-pub fn take(span: Duration, end: &Receiver<()>) -> Result<Vec<u8>, String> {
-    profile(span, end).map_err(|error| format!("{error:#}"))
+pub fn take(span: Duration, end: &Receiver<()>) -> io::Result<Vec<u8>> {
+    profile(span, end).map_err(|error| io::Error::other(format!("{error:#}")))
 }
 
 fn profile(span: Duration, end: &Receiver<()>) -> anyhow::Result<Vec<u8>> {

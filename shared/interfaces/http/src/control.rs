@@ -2,20 +2,45 @@
 //!
 //! Handlers and signals send them; the agent's main loop executes them.
 
+use std::error::Error;
+
 use tokio::sync::{mpsc, oneshot};
+
+use crate::Failure;
 
 /// Capacity of the request queue; further requests are refused.
 const WAITING_REQUESTS: usize = 8;
+
+/// The channel for the result of a request.
+pub type Reply = oneshot::Sender<Result<(), Box<dyn Error + Send + Sync>>>;
+
+/// Why a request has not succeeded.
+#[derive(Debug, thiserror::Error)]
+pub enum ControlError {
+    #[error("the agent is busy or stopping")]
+    Busy,
+    #[error("the agent is stopping")]
+    Stopping,
+    /// The error of the main loop.
+    #[error(transparent)]
+    Failed(Box<dyn Error + Send + Sync>),
+}
+
+impl From<ControlError> for Failure {
+    fn from(error: ControlError) -> Self {
+        Self::Rejected(error.to_string())
+    }
+}
 
 /// A request with the channel for its result.
 #[derive(Debug)]
 pub enum Request {
     /// Reload the configuration and apply the settings that can change at runtime.
-    Reload(oneshot::Sender<Result<(), String>>),
+    Reload(Reply),
     /// Forget the responses of the recursors.
-    FlushDns(oneshot::Sender<Result<(), String>>),
+    FlushDns(Reply),
     /// Leave the cluster gracefully, then stop.
-    Leave(oneshot::Sender<Result<(), String>>),
+    Leave(Reply),
 }
 
 /// The sending side of the channel. Cheap to clone.
@@ -36,7 +61,7 @@ impl Control {
     ///
     /// # Errors
     /// A message that names the invalid file or key; nothing was changed.
-    pub async fn reload(&self) -> Result<(), String> {
+    pub async fn reload(&self) -> Result<(), ControlError> {
         self.ask(Request::Reload).await
     }
 
@@ -44,7 +69,7 @@ impl Control {
     ///
     /// # Errors
     /// The agent is busy or stopping.
-    pub async fn flush_dns(&self) -> Result<(), String> {
+    pub async fn flush_dns(&self) -> Result<(), ControlError> {
         self.ask(Request::FlushDns).await
     }
 
@@ -52,13 +77,13 @@ impl Control {
     ///
     /// # Errors
     /// The reason why the node could not leave.
-    pub async fn leave(&self) -> Result<(), String> {
+    pub async fn leave(&self) -> Result<(), ControlError> {
         self.ask(Request::Leave).await
     }
 
-    async fn ask(&self, request: impl FnOnce(oneshot::Sender<Result<(), String>>) -> Request) -> Result<(), String> {
+    async fn ask(&self, request: impl FnOnce(Reply) -> Request) -> Result<(), ControlError> {
         let (answer, receiver) = oneshot::channel();
-        self.requests.try_send(request(answer)).map_err(|_| "the agent is busy or stopping".to_string())?;
-        receiver.await.unwrap_or_else(|_| Err("the agent is stopping".into()))
+        self.requests.try_send(request(answer)).map_err(|_| ControlError::Busy)?;
+        receiver.await.map_err(|_| ControlError::Stopping)?.map_err(ControlError::Failed)
     }
 }

@@ -7,12 +7,19 @@ use lictor_config::{Config, Proof};
 
 use super::join::resolve_all;
 
+/// Why no server was found.
+#[derive(Debug, thiserror::Error)]
+pub enum NoServerAddress {
+    #[error("no servers are configured (set retry_join)")]
+    NotConfigured,
+    /// The message of each name and provider.
+    #[error("{}", .0.join("; "))]
+    Unresolved(Vec<String>),
+}
+
 /// Resolves the RPC addresses of servers: those of the introduction or invitation, and then the members to join, with the port of
 /// servers in this node's settings.
-///
-/// # Errors
-/// No address was found: the reasons.
-pub async fn server_addresses(config: &Config) -> Result<Vec<SocketAddr>, String> {
+pub async fn server_addresses(config: &Config) -> Result<Vec<SocketAddr>, NoServerAddress> {
     let port = config.listen.server;
     let mut errors = Vec::new();
     let mut found = match config.enrollment.request.as_ref().and_then(|request| request.proof.as_ref()) {
@@ -31,8 +38,8 @@ pub async fn server_addresses(config: &Config) -> Result<Vec<SocketAddr>, String
 
     match found.is_empty() {
         false => Ok(found),
-        true if errors.is_empty() => Err("no servers are configured (set retry_join)".into()),
-        true => Err(errors.join("; ")),
+        true if errors.is_empty() => Err(NoServerAddress::NotConfigured),
+        true => Err(NoServerAddress::Unresolved(errors)),
     }
 }
 

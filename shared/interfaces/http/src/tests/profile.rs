@@ -11,13 +11,13 @@ use crate::handlers::agent::profile::PATH;
 static BEGUN: Mutex<Vec<u64>> = Mutex::new(Vec::new());
 
 /// Returns the requested duration and what ended the profile. A profile of one second ends immediately.
-pub fn fake(span: Duration, end: &Receiver<()>) -> Result<Vec<u8>, String> {
+pub fn fake(span: Duration, end: &Receiver<()>) -> std::io::Result<Vec<u8>> {
     BEGUN.lock().unwrap().push(span.as_secs());
     let ended = if span > Duration::from_secs(1) { end.recv_timeout(span) } else { Err(RecvTimeoutError::Timeout) };
     match ended {
         Ok(()) => Ok(format!("{span:?}, interrupted").into_bytes()),
         Err(RecvTimeoutError::Timeout) => Ok(format!("{span:?}").into_bytes()),
-        Err(RecvTimeoutError::Disconnected) => Err("no client waits".into()),
+        Err(RecvTimeoutError::Disconnected) => Err(std::io::Error::other("no client waits")),
     }
 }
 
@@ -59,7 +59,7 @@ async fn until(server: &TestServer, path: &str, status: u16) -> Reply {
 async fn invalid_profile_request_explains_the_error() {
     let closed = TestServer::start().await;
     let without = TestServer::of(Fake::new(), &[], None, |settings| settings.http.debug = true).await;
-    let failing: TakeProfile = |_, _| Err("no timer".into());
+    let failing: TakeProfile = |_, _| Err(std::io::Error::other("no timer"));
     let failing = TestServer::of(Fake::new(), &[], Some(failing), |settings| settings.http.debug = true).await;
     let open = enabled().await;
     for (server, query, status, part) in [

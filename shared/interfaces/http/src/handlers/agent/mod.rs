@@ -83,17 +83,17 @@ pub(crate) async fn force_leave(context: &Context, request: &Request) -> Result<
 }
 
 pub(crate) async fn leave(context: &Context, _: &Request) -> Result<Answer, Failure> {
-    context.control.leave().await.map_err(Failure::Rejected)?;
+    context.control.leave().await?;
     Ok(Answer::empty())
 }
 
 pub(crate) async fn reload(context: &Context, _: &Request) -> Result<Answer, Failure> {
-    context.control.reload().await.map_err(Failure::Rejected)?;
+    context.control.reload().await?;
     Ok(Answer::empty())
 }
 
 pub(crate) async fn flush_dns(context: &Context, _: &Request) -> Result<Answer, Failure> {
-    context.control.flush_dns().await.map_err(Failure::Rejected)?;
+    context.control.flush_dns().await?;
     Ok(Answer::empty())
 }
 

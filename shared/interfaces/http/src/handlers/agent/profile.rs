@@ -24,7 +24,7 @@ use crate::{
 
 /// Samples this process for the given time, or until a message is received or the sender is dropped. Returns a gzipped
 /// profile in pprof's format, or the reason for the failure. Blocks its thread.
-pub type TakeProfile = fn(Duration, &Receiver<()>) -> Result<Vec<u8>, String>;
+pub type TakeProfile = fn(Duration, &Receiver<()>) -> std::io::Result<Vec<u8>>;
 
 /// The path in the table of endpoints.
 pub(crate) const PATH: &str = "/debug/pprof/profile";
@@ -76,7 +76,7 @@ pub(crate) async fn profile(context: &Context, request: &Request) -> Result<Answ
         }
     };
     let profile = taken
-        .unwrap_or_else(|error| Err(error.to_string()))
+        .unwrap_or_else(|error| Err(std::io::Error::other(error)))
         .map_err(|reason| Failure::Rejected(format!("Cannot take a profile: {reason}")))?;
     // The caller's permission may have been revoked in the meantime.
     reauthorize(context, request).await?;
