@@ -81,7 +81,7 @@ impl Callers {
 fn count(method: &str) {
     let Some(name) = method.strip_prefix("/lictor.internal.v1.Registry/") else { return };
     RPC_REQUEST.increment();
-    RPC_QUERY.add(0, u64::from(["Barrier", "Servers", "Fetch", "Watch", "Subscribe"].contains(&name)));
+    RPC_QUERY.increase(u64::from(["Barrier", "Servers", "Fetch", "Watch", "Subscribe"].contains(&name)));
 }
 
 /// Wraps a service and rejects calls that the peer's certificate does not allow.

@@ -16,7 +16,7 @@ use hyper_util::rt::TokioIo;
 use lictor_config::{Config, Traces};
 use lictor_net::outbound::{Outbound, Protocol, Stream, Trust};
 use lictor_telemetry::{
-    metrics::SPANS,
+    metrics::SpanExport,
     traces::{self, Ended, Kind, Record, SpanContext, Value},
 };
 use opentelemetry_proto::tonic::{
@@ -69,7 +69,7 @@ struct Queue(mpsc::Sender<Ended>);
 impl Record for Queue {
     fn record(&self, span: Ended) {
         if self.0.try_send(span).is_err() {
-            SPANS.count(1);
+            SpanExport::Lost.count();
         }
     }
 }
@@ -142,8 +142,8 @@ impl Collector {
             Ok(answer) => {
                 let refused = answer.into_inner().partial_success.unwrap_or_default();
                 let refused_count = u64::try_from(refused.rejected_spans).unwrap_or(0).min(count);
-                SPANS.add(0, count - refused_count);
-                SPANS.add(1, refused_count);
+                SpanExport::Sent.count_many(count - refused_count);
+                SpanExport::Lost.count_many(refused_count);
                 if mem::take(&mut self.lost) {
                     tracing::info!("trace export works again");
                 }
@@ -152,7 +152,7 @@ impl Collector {
                 }
             }
             Err(status) => {
-                SPANS.add(1, count);
+                SpanExport::Lost.count_many(count);
                 if !mem::replace(&mut self.lost, true) {
                     let code = status.code();
                     let reason = status.message();

@@ -442,7 +442,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let answer = answer?;
         let histogram = if entries == 0 { &RAFT_HEARTBEAT } else { &RAFT_APPEND_ENTRIES };
         histogram.observe(began.elapsed());
-        RAFT_APPENDED_ENTRIES.add(0, entries as u64);
+        RAFT_APPENDED_ENTRIES.increase(entries as u64);
         Ok(answer)
     }
 

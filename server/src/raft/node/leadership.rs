@@ -143,7 +143,7 @@ impl RaftNode {
             ServerState::Candidate => consul::RAFT_CANDIDATE.increment(),
             ServerState::Leader => {
                 // A leader has been a candidate, but an election may be faster than this loop.
-                consul::RAFT_CANDIDATE.add(0, u64::from(former != ServerState::Candidate));
+                consul::RAFT_CANDIDATE.increase(u64::from(former != ServerState::Candidate));
                 consul::RAFT_LEADER.increment();
             }
             _ => {}

@@ -51,6 +51,6 @@ impl Backend for MeasuredBackend {
 /// Counts a request by its response.
 fn counted(response: Result<Response, BackendError>) -> Result<Response, BackendError> {
     CLIENT_RPC.increment();
-    CLIENT_RPC_FAILED.add(0, u64::from(response.is_err()));
+    CLIENT_RPC_FAILED.increase(u64::from(response.is_err()));
     response
 }

@@ -133,7 +133,7 @@ impl Shared {
         if let Some(socket) = self.socket.upgrade() {
             let _timer = (!output.packets.is_empty()).then(|| GOSSIP_SENDING.time());
             for (address, packet) in output.packets {
-                GOSSIP_UDP_SENT.add(0, packet.len() as u64);
+                GOSSIP_UDP_SENT.increase(packet.len() as u64);
                 // UDP is unreliable anyway, so a full send buffer needs no special handling.
                 if let Err(error) = socket.try_send_to(&packet, address) {
                     tracing::debug!(%address, %error, "cannot send gossip packet");
@@ -202,7 +202,7 @@ async fn run_packets(shared: Arc<Shared>, socket: Arc<UdpSocket>) -> io::Result<
         for _ in 0..MAX_PACKETS_PER_TURN {
             match socket.try_recv_from(&mut buffer) {
                 Ok((length, _)) => {
-                    GOSSIP_UDP_RECEIVED.add(0, length as u64);
+                    GOSSIP_UDP_RECEIVED.increase(length as u64);
                     shared.turn(|protocol, now| protocol.packet(now, &buffer[..length]));
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,

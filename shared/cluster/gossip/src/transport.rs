@@ -119,7 +119,7 @@ pub(super) async fn write_frame(stream: &mut TcpStream, sealed: Vec<u8>) -> io::
     let length = u32::try_from(sealed.len()).map_err(|_| io::Error::other("the frame is too large"))?;
     stream.write_all(&length.to_be_bytes()).await?;
     stream.write_all(&sealed).await?;
-    GOSSIP_TCP_SENT.add(0, 4 + u64::from(length));
+    GOSSIP_TCP_SENT.increase(4 + u64::from(length));
     Ok(())
 }
 

@@ -34,7 +34,7 @@ use lictor_registry::{
     view::{Contact, Waiting},
 };
 use lictor_telemetry::{
-    metrics::{BLOCKED_READERS, LEADERLESS_ANSWERS, WAKE_UPS},
+    metrics::{BLOCKED_READERS, LeaderlessAnswer, WakeUp},
     traces::{Kind, Span},
 };
 use serde::Serialize;
@@ -343,7 +343,7 @@ pub(super) fn cached_response(context: &Context, repeat: &CacheRef) -> Option<An
 /// Adds the consistency headers.
 pub(super) fn finish(answer: Answer, mode: Mode, freshness: Freshness) -> Answer {
     if !freshness.contact.known_leader {
-        LEADERLESS_ANSWERS.count(0);
+        LeaderlessAnswer::Http.count();
     }
     let answer = with_contact(answer, freshness.contact)
         .with_header(EFFECTIVE_CONSISTENCY, HeaderValue::from_static(freshness.consistency.name()));
@@ -391,7 +391,8 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Read, 
         let is_scan = context.reader.read_keys(|state| question.is_index_a_scan(state));
         let has_changed = scans::run_if(is_scan, request.claimant, || context.reader.read_keys(seen)).await;
         if has_waited {
-            WAKE_UPS.count(usize::from(!has_changed));
+            let wake_up = if has_changed { WakeUp::Changed } else { WakeUp::Unchanged };
+            wake_up.count();
         }
         if has_changed {
             return has_waited;

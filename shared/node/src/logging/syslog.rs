@@ -12,7 +12,7 @@ use std::{
 
 use lictor_config::Syslog;
 use lictor_sys::local_time::{LocalTime, local_time};
-use lictor_telemetry::{metrics::SYSLOG_LOST, monitor::Record};
+use lictor_telemetry::{metrics::SyslogLoss, monitor::Record};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
@@ -52,7 +52,10 @@ impl<S: Subscriber> Layer<S> for SyslogLayer {
         let message =
             message(self.settings.facility, *event.metadata().level(), time, &Record::of(event).untimed_line());
         if let Err(error) = self.socket.send_to(message.as_bytes(), &self.settings.socket) {
-            SYSLOG_LOST.count(usize::from(error.kind() != io::ErrorKind::WouldBlock));
+            match error.kind() {
+                io::ErrorKind::WouldBlock => SyslogLoss::BufferFull.count(),
+                _ => SyslogLoss::SocketClosed.count(),
+            }
         }
     }
 }

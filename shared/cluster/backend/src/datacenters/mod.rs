@@ -32,7 +32,7 @@ use async_trait::async_trait;
 use futures_util::future::join_all;
 use lictor_base::{backoff::Backoff, tasks::Tasks};
 use lictor_gossip::Pool;
-use lictor_telemetry::metrics::{DATACENTER_REQUESTS, UNREACHABLE_DATACENTERS};
+use lictor_telemetry::metrics::{DatacenterRequest, UNREACHABLE_DATACENTERS};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{sleep, timeout};
 
@@ -52,11 +52,6 @@ const NOBODY_HOLDS: Duration = Duration::from_secs(1);
 /// The interval between probes while the breaker is open. It doubles with each probe, up to the longest one.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(4);
-
-/// Indexes of the labels of [`DATACENTER_REQUESTS`].
-const ANSWERED: usize = 0;
-const FAILED: usize = 1;
-const REFUSED: usize = 2;
 
 /// Sends requests to a server of another datacenter.
 #[async_trait]
@@ -107,7 +102,7 @@ impl Datacenters {
         let gate = self.inner.gate(&fetch.datacenter);
         let turn = gate.turn(&fetch).await;
         if let Some(reason) = gate.breaker().refusal(Instant::now()) {
-            DATACENTER_REQUESTS.count(REFUSED);
+            DatacenterRequest::Refused.count();
             return Err(BackendError::DatacenterUnavailable { datacenter: gate.datacenter.clone(), reason });
         }
 
@@ -125,7 +120,7 @@ impl Datacenters {
             }
             Ok(Ok(answered)) => {
                 gate.breaker().succeeded();
-                DATACENTER_REQUESTS.count(ANSWERED);
+                DatacenterRequest::Answered.count();
                 answered
             }
         }
@@ -134,7 +129,7 @@ impl Datacenters {
 
 impl Inner {
     fn failed(&self, gate: &DatacenterConnection, reason: String) -> BackendError {
-        DATACENTER_REQUESTS.count(FAILED);
+        DatacenterRequest::Failed.count();
         BackendError::DatacenterUnavailable { datacenter: gate.datacenter.clone(), reason }
     }
 

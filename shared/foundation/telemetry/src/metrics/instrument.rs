@@ -70,6 +70,11 @@ impl Counter<1> {
     pub fn increment(&self) {
         self.count(0);
     }
+
+    /// Counts several events.
+    pub fn increase(&self, events: u64) {
+        self.add(0, events);
+    }
 }
 
 impl Counter<2> {

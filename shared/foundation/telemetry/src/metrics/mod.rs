@@ -10,6 +10,7 @@
 pub mod consul;
 mod exceeded_limit;
 mod instrument;
+mod labels;
 mod prometheus;
 pub mod recursors;
 mod series;
@@ -18,6 +19,7 @@ mod table;
 pub use self::{
     exceeded_limit::ExceededLimit,
     instrument::{Counter, Durations, Gauge, GaugeGuard, Histogram, Sizes, Timer, as_f64},
+    labels::*,
     prometheus::{CONTENT_TYPE, exposition},
     series::{Distribution, Reading, Series},
     table::*,

@@ -10,7 +10,7 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{
-    ExceededLimit, consul,
+    ExceededLimit, LeaderlessAnswer, consul,
     instrument::{Counter, Gauge, Histogram, Sizes},
     series::{Reading, Series},
 };
@@ -32,13 +32,13 @@ pub static CHECK_RUNS: Counter<3> = Counter::labelled(
     ["passing", "warning", "critical"],
 );
 
-/// Writes sent to the servers, by outcome: 0 done, 1 failed.
+/// Writes sent to the servers, by outcome.
 pub static WRITES: Counter<2> =
     Counter::labelled("lictor_writes_total", "Writes of this agent by outcome.", "outcome", OUTCOMES);
 /// Duration of writes.
 pub static WRITE_SECONDS: Histogram =
     Histogram::new("lictor_write_seconds", "Time until a write of this agent was committed and visible to it.");
-/// Requests for the leader's index, by outcome: 0 done, 1 failed.
+/// Requests for the leader's index, by outcome.
 pub static BARRIERS: Counter<2> =
     Counter::labelled("lictor_barriers_total", "Requests for the leader's index by outcome.", "outcome", OUTCOMES);
 /// Duration of requests for the leader's index.
@@ -46,7 +46,7 @@ pub static BARRIER_SECONDS: Histogram =
     Histogram::new("lictor_barrier_seconds", "Time until the leader returned its index.");
 const OUTCOMES: [&str; 2] = ["done", "failed"];
 
-/// Lookups of members at cloud providers, by outcome: 0 done, 1 failed.
+/// Lookups of members at cloud providers, by outcome.
 pub static DISCOVERIES: Counter<2> = Counter::labelled(
     "lictor_discoveries_total",
     "Lookups of members at cloud providers by outcome.",
@@ -60,7 +60,7 @@ pub static UNSENT_GROUPS: Gauge =
 /// Instances that are still returned although their nodes disappeared.
 pub static PROTECTED_INSTANCES: Gauge =
     Gauge::new("lictor_protected_instances", "Instances that are still returned although their nodes disappeared.");
-/// Lookups answered without a known leader, by interface: 0 HTTP, 1 DNS.
+/// Counted through `LeaderlessAnswer`.
 pub static LEADERLESS_ANSWERS: Counter<2> = Counter::labelled(
     "lictor_leaderless_answers_total",
     "Lookups answered without a known leader.",
@@ -70,14 +70,14 @@ pub static LEADERLESS_ANSWERS: Counter<2> = Counter::labelled(
 /// Whether there has been no known leader for some time.
 static LEADERLESS: AtomicBool = AtomicBool::new(false);
 
-/// Responses to reads of the catalog: 0 from the response cache, 1 newly encoded.
+/// Counted through `CatalogResponse`.
 pub static HTTP_READS: Counter<2> = Counter::labelled(
     "lictor_http_reads_total",
     "Responses to reads of the catalog, from the response cache (kept) or newly encoded.",
     "answer",
     ["kept", "encoded"],
 );
-/// Wake-ups of blocking reads: 0 the requested data had changed, 1 it had not.
+/// Counted through `WakeUp`.
 pub static WAKE_UPS: Counter<2> = Counter::labelled(
     "lictor_http_wake_ups_total",
     "Wake-ups of blocking reads, by whether the requested data had changed.",
@@ -110,7 +110,7 @@ pub static REFUSED: Counter<{ ExceededLimit::COUNT }> = Counter::labelled(
     ExceededLimit::LABELS,
 );
 
-/// Recorded spans: 0 accepted by a collector, 1 lost.
+/// Counted through `SpanExport`.
 pub static SPANS: Counter<2> = Counter::labelled(
     "lictor_spans_total",
     "Recorded spans, by whether the collector accepted them.",
@@ -120,7 +120,7 @@ pub static SPANS: Counter<2> = Counter::labelled(
 /// Metric sinks that get no metrics.
 pub static UNREACHABLE_SINKS: Gauge =
     Gauge::new("lictor_unreachable_metric_sinks", "Metric sinks (statsd, statsite, DogStatsD) that cannot be reached.");
-/// Log lines that syslog did not accept: 0 its buffer was full, 1 its socket was closed.
+/// Counted through `SyslogLoss`.
 pub static SYSLOG_LOST: Counter<2> = Counter::labelled(
     "lictor_syslog_lost_total",
     "Log lines that the local syslog did not accept.",
@@ -134,7 +134,7 @@ pub static HTTP_DENIED: Counter<1> = Counter::labelled(
     "interface",
     ["http"],
 );
-/// Requests to the issuers of auth methods, by outcome: 0 done, 1 failed.
+/// Requests to the issuers of auth methods, by outcome.
 pub static ISSUER_REQUESTS: Counter<2> = Counter::labelled(
     "lictor_issuer_requests_total",
     "Requests of this server to the issuers of auth methods by outcome.",
@@ -197,8 +197,7 @@ pub static GOSSIP_HEALTH: Gauge = Gauge::new(
 /// Open watch streams of sidecars at this server.
 pub static WATCH_STREAMS: Gauge = Gauge::new("lictor_watch_streams", "Open watch streams of sidecars at this server.");
 
-/// Requests to servers of other datacenters: 0 answered, 1 failed, 2 not sent because no server there answers or too
-/// many requests are in progress.
+/// Counted through `DatacenterRequest`.
 pub static DATACENTER_REQUESTS: Counter<3> = Counter::labelled(
     "lictor_datacenter_requests_total",
     "Requests of this server to servers of other datacenters by outcome.",
@@ -351,7 +350,7 @@ pub fn set_leaderless(leaderless: bool) {
 pub fn count_dns(answer: Option<&[u8]>) {
     DNS_QUESTIONS.count(dns_outcome(answer));
     if LEADERLESS.load(Relaxed) && answer.is_some() {
-        LEADERLESS_ANSWERS.count(1);
+        LeaderlessAnswer::Dns.count();
     }
 }
 
@@ -403,7 +402,7 @@ impl DnsTally {
         consul::REVERSE_LOOKUPS.observe_many(took, mem::take(&mut self.reverse_lookups));
         if LEADERLESS.load(Relaxed) {
             let [answered @ .., _unanswered] = outcomes;
-            LEADERLESS_ANSWERS.add(1, answered.into_iter().map(u64::from).sum());
+            LeaderlessAnswer::Dns.count_many(answered.into_iter().map(u64::from).sum());
         }
     }
 }

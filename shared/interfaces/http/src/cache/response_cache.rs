@@ -32,7 +32,7 @@ use lictor_registry::{
     state::{State, Topic},
     view::Reader,
 };
-use lictor_telemetry::metrics::HTTP_READS;
+use lictor_telemetry::metrics::CatalogResponse;
 use parking_lot::{Mutex, MutexGuard};
 use tokio_util::sync::CancellationToken;
 
@@ -60,10 +60,6 @@ const TARGETS: Limits = Limits { entries: 4 * 1024, bytes: 2 * 1024 * 1024, key_
 const UNUSED: Duration = Duration::from_secs(20);
 /// Free memory is returned to the system if one cleanup has removed at least this many bytes.
 const WORTH_GIVING_BACK: usize = 256 * 1024;
-
-/// Indexes of the labels of [`HTTP_READS`].
-const KEPT: usize = 0;
-const ENCODED: usize = 1;
 
 /// The response cache of a node.
 pub struct ResponseCache {
@@ -132,7 +128,7 @@ impl ResponseCache {
         encode: impl FnOnce(&State) -> Option<Answer>,
     ) -> Option<(Answer, Option<Weak<CacheSlot>>)> {
         let Some(slot) = self.slots.get_or_insert(question, Arc::default) else {
-            HTTP_READS.count(ENCODED);
+            CatalogResponse::Encoded.count();
             return Some((encode(&reader.load_full())?, None));
         };
         let (answer, weight_bytes) = slot.answer(reader, made_of, encode)?;
@@ -156,7 +152,7 @@ impl ResponseCache {
         let at_arrival = with_indexes(made_of.iter().cloned(), &reader.load());
         let reuse = |last: &Option<CachedResponse>| {
             let answer = last.as_ref()?.at_least(&at_arrival)?;
-            HTTP_READS.count(KEPT);
+            CatalogResponse::Cached.count();
             Some((answer, Some(Arc::downgrade(&slot))))
         };
         if let Some(cached) = reuse(&slot.lock()) {
@@ -168,7 +164,7 @@ impl ResponseCache {
             return Some(shared);
         }
         *last = None;
-        HTTP_READS.count(ENCODED);
+        CatalogResponse::Encoded.count();
         let scan = || {
             let state = reader.load_full();
             Some((encode(&state)?, with_indexes(made_of.into_iter(), &state)))
@@ -303,7 +299,7 @@ impl CurrentAnswer for CacheSlot {
         // A large response must pass `large_responses`.
         let answer = self.lock().as_ref()?.current(&reader.load()).filter(|answer| answer.large_body().is_none())?;
         self.used.store(true, Relaxed);
-        HTTP_READS.count(KEPT);
+        CatalogResponse::Cached.count();
         Some(answer)
     }
 }
@@ -320,10 +316,10 @@ impl CacheSlot {
         // Load the state under the lock, so that a newer response is never replaced with an older one.
         let state = reader.load_full();
         if let Some(answer) = kept.as_ref().and_then(|kept| kept.current(&state)) {
-            HTTP_READS.count(KEPT);
+            CatalogResponse::Cached.count();
             return Some((answer, None));
         }
-        HTTP_READS.count(ENCODED);
+        CatalogResponse::Encoded.count();
         let answer = encode(&state)?;
         let weight_bytes = store(&mut kept, &answer, with_indexes(made_of, &state));
         Some((answer, Some(weight_bytes)))
