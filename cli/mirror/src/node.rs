@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use lictor_api_client::query::Query;
-use lictor_registry::lineage::Position;
+pub use lictor_registry::model::mirror_report::NODE;
+use lictor_registry::{
+    lineage::Position,
+    model::mirror_report::{LAG_MS, REPORTED_MS},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::registry::Registry;
 
-/// The node's name. It is not mirrored.
-pub const NODE: &str = "lictor-mirror";
 /// The check's ID.
 const CHECK: &str = "mirror";
 
@@ -110,8 +112,8 @@ pub async fn publish(registry: &Registry, state: &State) -> anyhow::Result<()> {
     let meta = json!({
         "from": state.from,
         "both-ways": state.both_ways.to_string(),
-        "lag-ms": state.lag.as_millis().to_string(),
-        "reported-ms": state.reported_ms.to_string(),
+        LAG_MS: state.lag.as_millis().to_string(),
+        REPORTED_MS: state.reported_ms.to_string(),
         "problems": state.problems.len().to_string(),
         "comparison": serde_json::to_string(&state.comparison)?,
     });
@@ -160,8 +162,8 @@ pub async fn state(registry: &Registry) -> anyhow::Result<Option<State>> {
     Ok(Some(State {
         from: text("from").into(),
         both_ways: text("both-ways") == "true",
-        lag: Duration::from_millis(number("lag-ms")),
-        reported_ms: number("reported-ms"),
+        lag: Duration::from_millis(number(LAG_MS)),
+        reported_ms: number(REPORTED_MS),
         problems: problems.lines().map(str::to_owned).collect(),
         comparison,
         remaining: serde_json::from_str(&check.notes).unwrap_or_default(),

@@ -10,6 +10,7 @@ mod consul;
 mod coordination;
 mod drain;
 pub mod mesh;
+pub mod mirror_report;
 mod placement;
 mod prepared;
 pub mod timeline;

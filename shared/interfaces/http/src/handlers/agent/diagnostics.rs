@@ -16,6 +16,7 @@ use lictor_gossip::{MemberStatus, Pool};
 use lictor_net::limits;
 use lictor_registry::{
     fields::{Fields, Strictness},
+    model::mirror_report,
     state::State,
     view::Reader,
 };
@@ -299,16 +300,16 @@ impl Sources {
     }
 }
 
-/// The lag in seconds that `lictor mirror` has reported in the metadata of its node (`cli/mirror/src/node.rs`) or, if it
+/// The lag in seconds that `lictor mirror` has reported in the metadata of its node or, if it
 /// no longer reports, the age of the last report. 0 without a mirror.
 fn mirror_lag(state: &State, now: Time) -> f64 {
-    let Some(node) = state.node("lictor-mirror") else { return 0.0 };
+    let Some(node) = state.node(mirror_report::NODE) else { return 0.0 };
     let milliseconds = |name| node.meta.get(name).and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();
-    let age_ms = match milliseconds("reported-ms") {
+    let age_ms = match milliseconds(mirror_report::REPORTED_MS) {
         0 => 0,
         reported => now.0.saturating_sub(reported),
     };
-    let lag_ms = if age_ms > MIRROR_REPORT_MAX_AGE_MS { age_ms } else { milliseconds("lag-ms") };
+    let lag_ms = if age_ms > MIRROR_REPORT_MAX_AGE_MS { age_ms } else { milliseconds(mirror_report::LAG_MS) };
     Duration::from_millis(lag_ms).as_secs_f64()
 }
 
