@@ -57,11 +57,7 @@ use lictor_proto::{
     metering::{self, Meter},
 };
 use lictor_registry::{model::NodeName, view::Reader};
-use tokio::{
-    net::{TcpListener, TcpSocket},
-    sync::Semaphore,
-    time::timeout,
-};
+use tokio::{net::TcpListener, sync::Semaphore, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{
     Request, Response, Status, Streaming,
@@ -86,8 +82,6 @@ pub const MAX_CONNECTIONS: usize = 2 * MAX_STREAMS;
 /// The most watch streams that receive an initial state at the same time. Others wait.
 pub const MAX_INITS: usize = 32;
 
-/// The connections that the system accepts for a busy server. Further ones time out and are repeated, including those of Raft.
-const BACKLOG: u32 = 4096;
 /// The most concurrent requests of one connection.
 const MAX_REQUESTS_OF_CONNECTION: u32 = 2048;
 /// An idle connection whose peer has disappeared is closed after the sum of these two times.
@@ -203,12 +197,7 @@ pub fn server() -> Server {
 /// # Errors
 /// If the address cannot be bound.
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    socket.set_reuseaddr(true)?;
-    // Accepted connections inherit the option.
-    peers::set_user_timeout(&socket, UNACKNOWLEDGED_LIMIT)?;
-    socket.bind(address)?;
-    socket.listen(BACKLOG)
+    peers::listen(address, UNACKNOWLEDGED_LIMIT)
 }
 
 /// Serves the RPC port until `stopping`, with TLS if the node is configured for it: `raft` on direct connections, and

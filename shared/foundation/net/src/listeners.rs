@@ -27,8 +27,9 @@ const RELEASE_LIMIT: Duration = Duration::from_secs(2);
 const RELEASE_PAUSE: Duration = Duration::from_millis(10);
 /// Resolvers give up on a server after five seconds.
 const HOLD_LIMIT: Duration = Duration::from_secs(2);
-/// The queues of a socket that waits for the next process. `net.core.somaxconn` and `net.core.rmem_max` limit them.
-const QUEUED_CONNECTIONS: i32 = 4096;
+/// The queues of a socket that waits for the next process, or for a busy server.
+/// `net.core.somaxconn` and `net.core.rmem_max` limit them.
+pub(crate) const QUEUED_CONNECTIONS: u16 = 4096;
 const QUEUED_BYTES: usize = 2 * 1024 * 1024;
 
 /// Who keeps a socket open for the next process, and removes its file.
@@ -224,7 +225,7 @@ impl Listeners {
 impl Socket {
     fn enlarge_queue(&self) -> rustix::io::Result<()> {
         match self.address {
-            Address::Tcp(_) | Address::Unix(_) => listen(&self.descriptor, QUEUED_CONNECTIONS),
+            Address::Tcp(_) | Address::Unix(_) => listen(&self.descriptor, QUEUED_CONNECTIONS.into()),
             Address::Udp(_) if sockopt::socket_recv_buffer_size(&self.descriptor)? < QUEUED_BYTES => {
                 sockopt::set_socket_recv_buffer_size(&self.descriptor, QUEUED_BYTES)
             }

@@ -13,9 +13,9 @@ use std::{
 };
 
 use rustix::net::sockopt;
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-use crate::{resolve::connected_socket, staggered::first_success};
+use crate::{listeners::QUEUED_CONNECTIONS, resolve::connected_socket, staggered::first_success};
 
 /// How long the attempt from the bound address runs alone.
 const HEAD_START: Duration = Duration::from_millis(250);
@@ -45,6 +45,16 @@ pub async fn connect_to(peer: &str) -> io::Result<TcpStream> {
     let stream = TcpStream::connect(peer).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
+}
+
+/// Opens a port for other agents. Its connections close when sent data stays unacknowledged for `limit`.
+pub fn listen(address: SocketAddr, limit: Duration) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    // Accepted connections inherit the option.
+    set_user_timeout(&socket, limit)?;
+    socket.bind(address)?;
+    socket.listen(QUEUED_CONNECTIONS.into())
 }
 
 /// Lets the system close a connection whose peer does not acknowledge data within `limit`.
