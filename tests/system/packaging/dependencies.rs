@@ -30,7 +30,7 @@ const LAYERS: [&[&str]; 11] = [
     &["shared/foundation/*"],
     &["shared/model/*"],
     &["shared/cluster/*"],
-    &["shared/reads", "proto", "proto/archive"],
+    &["shared/reads", "proto", "shared/archive"],
     &["shared/host/*"],
     &["shared/interfaces/*"],
     &["shared/node", "proto/client", "examples/hello-client"],
