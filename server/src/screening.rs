@@ -8,7 +8,7 @@ use lictor_base::time::Time;
 use lictor_registry::{
     command::{Command, DrainCommand, QueryCommand, Written},
     model::Index,
-    state::State,
+    state::{State, StateWithKeys},
 };
 
 /// Limit on the drains of one service: an eighth of all.
@@ -17,7 +17,7 @@ const DRAINS_OF_SERVICE: usize = 8192;
 const FREE_QUERIES: usize = 512;
 
 /// The result of a command that changes nothing in this state, which must have its keys.
-pub fn without_effect(state: &State, command: &Command) -> Option<Written> {
+pub fn without_effect(state: &StateWithKeys, command: &Command) -> Option<Written> {
     let index = state.index();
     let applied = state.clone().apply(Index(index.0 + 1), Time::now(), command);
     let is_unchanged = applied.touched.is_empty() && applied.change.rows.is_empty();
@@ -71,7 +71,7 @@ mod tests {
             query.service.service = "web".into();
             Command::Query(QueryCommand::Create(Box::new(query)))
         };
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         for index in 1..=FREE_QUERIES as u64 {
             assert_eq!(check_queries(&state, &Rights::none(), &create()), Ok(()));
             assert!(without_effect(&state, &create()).is_none());
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn one_service_cannot_use_up_all_drains() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         for node in 1..=DRAINS_OF_SERVICE {
             assert!(state.apply(Index(node as u64), Time(1), &drain("web", node)).outcome.is_done());
         }

@@ -242,6 +242,7 @@ fn exists(state: &State, topic: &Topic) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use lictor_registry::state::StateWithKeys;
     use lictor_registry::{
         command::{Command, Registration},
         model::{Index, Node, Service},
@@ -257,8 +258,8 @@ mod tests {
     }
 
     /// A registry with one instance of each service.
-    fn registry(services: &[&str]) -> State {
-        let mut state = State::default();
+    fn registry(services: &[&str]) -> StateWithKeys {
+        let mut state = StateWithKeys::default();
         for (index, name) in (1..).zip(services) {
             let node = Node { name: "n".into(), ..Node::default() };
             let service = Some(Service { id: (*name).into(), name: (*name).into(), ..Service::default() });

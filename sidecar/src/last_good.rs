@@ -165,7 +165,7 @@ fn read_records(header: Header, mut frames: Frames<File>) -> Result<(Header, Sta
     while let Some(record) = frames.next_record()? {
         loader.push(record);
     }
-    let state = loader.finish(header.index);
+    let state = loader.finish(header.index).without_keys();
     Ok((header, state))
 }
 
@@ -185,6 +185,7 @@ fn read_parts(header: Header, mut frames: Frames<File>) -> Result<(Header, State
 
 #[cfg(test)]
 mod tests {
+    use lictor_registry::state::StateWithKeys;
     use std::fs;
 
     use lictor_base::durable_files::recorder;
@@ -196,8 +197,8 @@ mod tests {
 
     use super::*;
 
-    fn state() -> State {
-        let mut state = State::default();
+    fn state() -> StateWithKeys {
+        let mut state = StateWithKeys::default();
         for n in 0..50_u64 {
             let node = Node { name: format!("n{n}").as_str().into(), address: "10.0.0.1".into(), ..Node::default() };
             let service = Some(Service { id: "web".into(), name: "web".into(), ..Service::default() });
@@ -230,7 +231,10 @@ mod tests {
         let (read, loaded) = load(&nested, "dc1").unwrap();
         assert_eq!(read, header());
         assert_eq!(loaded.index(), Index(50));
-        assert_eq!(loaded.records().collect::<Vec<_>>(), state().records().collect::<Vec<_>>());
+        assert_eq!(
+            StateWithKeys::from(loaded.clone()).records().collect::<Vec<_>>(),
+            state().records().collect::<Vec<_>>()
+        );
         assert_eq!(fs::read_dir(&nested).unwrap().count(), 1, "nothing unfinished is left");
     }
 

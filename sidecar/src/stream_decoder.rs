@@ -138,7 +138,7 @@ impl StreamDecoder {
         if index < had && self.replacement.is_none_or(|replacement| replacement == Replacement::Unverified) {
             return Err(AbsorbError::Older { had, found: index });
         }
-        self.replace(loader.finish(index));
+        self.replace(loader.finish(index).without_keys());
         Ok(())
     }
 

@@ -12,7 +12,7 @@ use lictor_proto::{
 use lictor_registry::{
     command::{Command, Deregistration, Registration},
     model::{Check, Index, Node, Service, Status},
-    state::{Record, State},
+    state::{Record, StateWithKeys},
     view,
 };
 use proptest::prelude::*;
@@ -25,7 +25,7 @@ const RECORDS_OF_MESSAGE: usize = 3;
 /// A server's state, its recent changes, and the messages in transit to the sidecar.
 #[derive(Default)]
 struct Server {
-    state: State,
+    state: StateWithKeys,
     ring: VecDeque<(Index, Bytes)>,
     /// The ring contains every change after this index.
     floor: Index,
@@ -144,7 +144,7 @@ proptest! {
         deliver(&mut server, &mut absorber, usize::MAX);
         let view = reader.load_full();
         prop_assert_eq!(view.index(), server.state.index());
-        let had: Vec<Record> = view.records().collect();
+        let had: Vec<Record> = StateWithKeys::from((*view).clone()).records().collect();
         let sent: Vec<Record> = server.state.records().collect();
         prop_assert_eq!(had, sent);
     }

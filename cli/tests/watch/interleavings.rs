@@ -16,7 +16,7 @@ use lictor_proto::{
 use lictor_registry::{
     command::{Command, Deregistration},
     model::{Index, Status},
-    state::{Loader, Record, State},
+    state::{Loader, Record, StateWithKeys},
 };
 use lictor_server::grpc::{RegistryService, WatchStream};
 use proptest::prelude::*;
@@ -35,7 +35,7 @@ const ENOUGH_MESSAGES: usize = 1000;
 /// A watcher that follows one server after another and checks every message.
 #[derive(Default)]
 struct Watcher {
-    state: State,
+    state: StateWithKeys,
     loading: Option<Loader>,
     stream: Option<WatchStream>,
 }

@@ -80,7 +80,7 @@ impl Host {
     }
 
     fn records(&self) -> Vec<Record> {
-        self.reader.load().records().collect()
+        self.reader.read_keys(|state| state.records().collect())
     }
 
     async fn stop(self) {

@@ -23,7 +23,7 @@ use lictor_proto::client::Client;
 use lictor_registry::{
     command::{Command, Outcome, Written},
     model::Index,
-    state::{Change, Record, State},
+    state::{Change, Record, StateWithKeys},
     view::{self, Reader, Writer},
 };
 use lictor_server::{
@@ -84,7 +84,7 @@ pub struct Store {
 }
 
 struct Applied {
-    state: State,
+    state: StateWithKeys,
     writer: Writer,
     /// Changes that are visible in the view but not yet published by the fan-out.
     untold: Vec<Change>,
@@ -92,7 +92,7 @@ struct Applied {
 
 impl Store {
     pub fn records(&self) -> Vec<Record> {
-        self.reader.load().records().collect()
+        self.reader.read_keys(|state| state.records().collect())
     }
 
     fn applied(&self) -> MutexGuard<'_, Applied> {
@@ -104,7 +104,7 @@ impl Store {
         let (writer, reader) = view::new();
         Arc::new(Self {
             log: log.clone(),
-            applied: Mutex::new(Applied { state: State::default(), writer, untold: Vec::new() }),
+            applied: Mutex::new(Applied { state: StateWithKeys::default(), writer, untold: Vec::new() }),
             reader,
             interface: LocalInterface::default(),
             fanout: Arc::new(Fanout::with_limits(ring, usize::MAX)),

@@ -67,7 +67,7 @@ impl Registry {
     }
 
     fn apply(&mut self, command: &Command) {
-        let mut state = catalog::State::clone(&self.writer.state());
+        let mut state = catalog::StateWithKeys::clone(&self.writer.state());
         self.next += 1;
         let applied = state.apply(Index(self.next), Time(self.next), command);
         self.writer.publish(state, &applied.touched);

@@ -18,7 +18,7 @@ use lictor_registry::{
         AccessToken, Grants, Index, Key, SERF_HEALTH,
         timeline::{Action, Event, EventKind, Place},
     },
-    state::{AccessRow, Record, State},
+    state::{AccessRow, Record, State, StateWithKeys},
 };
 use uuid::Uuid;
 
@@ -33,7 +33,7 @@ pub fn is_membership(token: &AccessToken) -> bool {
 }
 
 /// The records of all such tokens after the restore. `present` must have its timeline. Blocks.
-pub fn memberships(archived: &[Arc<AccessToken>], present: &State) -> Vec<Record> {
+pub fn memberships(archived: &[Arc<AccessToken>], present: &StateWithKeys) -> Vec<Record> {
     let kept: Vec<_> = present.access_tokens().filter(|token| is_membership(token)).collect();
     let created: HashMap<_, _> = kept.iter().filter_map(|token| Some((holder(token)?, token.created))).collect();
     let is_replaced = |token: &AccessToken| {
@@ -54,7 +54,7 @@ fn holder(token: &AccessToken) -> Option<(Key, Purpose, bool)> {
     HostToken::of(token).map(|host| (Key::new(host.node), host.purpose, token.is_local))
 }
 
-fn deleted_tokens(state: &State) -> HashSet<Uuid> {
+fn deleted_tokens(state: &StateWithKeys) -> HashSet<Uuid> {
     let is_deletion = |event: &Event| event.kind == EventKind::Token && event.action == Action::Removed;
     state.events(Place::END, Index(0), is_deletion).filter_map(|entry| entry.event()?.id.parse().ok()).collect()
 }

@@ -11,7 +11,7 @@ use std::{
 
 use lictor_archive::{Manifest, write};
 use lictor_base::durable_files;
-use lictor_registry::state::State;
+use lictor_registry::state::StateWithKeys;
 use parking_lot::Mutex;
 
 /// The number of archives that a server keeps.
@@ -42,7 +42,7 @@ impl PreviousArchives {
     ///
     /// # Errors
     /// The error of the system call. No file is left behind.
-    pub fn add(&self, manifest: Manifest, state: &State) -> io::Result<PathBuf> {
+    pub fn add(&self, manifest: Manifest, state: &StateWithKeys) -> io::Result<PathBuf> {
         let _in_use = self.in_use.lock();
         durable_files::create_directory(&self.directory)?;
         // An unfinished file of a killed process has the same number, and is replaced.
@@ -94,7 +94,7 @@ mod tests {
     fn the_newest_archives_and_the_operators_files_stay() {
         let data_dir = tempfile::tempdir().unwrap();
         let archives = PreviousArchives::new(data_dir.path().join("archives"));
-        let add = || drop(archives.add(Manifest::default(), &State::default()).unwrap());
+        let add = || drop(archives.add(Manifest::default(), &StateWithKeys::default()).unwrap());
         assert_eq!(recorder::unsynced(&recorder::operations(add)), [].into());
         for name in ["01.snap", "2.snap.new", "mine.snap"] {
             fs::write(archives.directory().join(name), "").unwrap();

@@ -16,7 +16,7 @@ use lictor_archive::{
     write,
 };
 use lictor_backend::{Archive, BackendError, ByteStream, SaveOptions, forward::AskError};
-use lictor_registry::{state::State, view::Contact};
+use lictor_registry::{state::StateWithKeys, view::Contact};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -50,7 +50,7 @@ impl ArchiveService {
 }
 
 /// Logs what an archive for Consul lacks, and returns it as warnings.
-async fn report_omissions(state: Arc<State>) -> Result<Vec<String>, AskError> {
+async fn report_omissions(state: Arc<StateWithKeys>) -> Result<Vec<String>, AskError> {
     let omissions = blocking(move || Ok(consul::omissions(&state))).await?;
     for omission in &omissions {
         match omission {
@@ -69,7 +69,7 @@ async fn report_omissions(state: Arc<State>) -> Result<Vec<String>, AskError> {
 fn save(
     sender: &mpsc::Sender<Result<Bytes, BackendError>>,
     manifest: Manifest,
-    state: &State,
+    state: &StateWithKeys,
     for_consul: bool,
     _place: OwnedSemaphorePermit,
 ) {

@@ -97,6 +97,7 @@ impl Absences {
 
 #[cfg(test)]
 mod tests {
+    use lictor_registry::state::StateWithKeys;
     use lictor_registry::{
         command::{Deregistration, Registration},
         model::{Index, Node, Secret},
@@ -115,7 +116,8 @@ mod tests {
         let mut loader = Loader::default();
         loader.push(Record::Access(AccessRow::Token(Arc::new(token))));
         let mut state = loader.finish(Index(1));
-        let apply = |state: &mut State, command| drop(state.apply(Index(state.index().0 + 1), Time(1), &command));
+        let apply =
+            |state: &mut StateWithKeys, command| drop(state.apply(Index(state.index().0 + 1), Time(1), &command));
 
         // The day, whether the node is there, the sweeps of a new leader, and the day in the token, if it exists.
         for (day, is_present, sweeps, expected) in [

@@ -123,6 +123,7 @@ fn size(part: &[Bytes]) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use lictor_registry::state::StateWithKeys;
     use std::time::Duration;
 
     use futures_util::{FutureExt, future::join_all};
@@ -142,7 +143,7 @@ mod tests {
     }
 
     /// The state after one more instance of a service was registered.
-    fn with_instance(state: &State, name: &str) -> State {
+    fn with_instance(state: &StateWithKeys, name: &str) -> StateWithKeys {
         let index = Index(state.index().0 + 10);
         let mut state = state.clone();
         let node = Node { name: format!("n{index}").into(), ..Node::default() };
@@ -155,7 +156,7 @@ mod tests {
     #[test]
     fn subscribers_with_the_same_copy_share_a_part() {
         let cache = EncodedPartCache::default();
-        let first = with_instance(&State::default(), "web");
+        let first = with_instance(&StateWithKeys::default(), "web");
         let unrelated = with_instance(&first, "db");
         let second = with_instance(&unrelated, "web");
         let third = with_instance(&second, "web");
@@ -163,6 +164,7 @@ mod tests {
         assert!(Arc::ptr_eq(&shared, &cache.get_or_encode(&second, web(), &NOBODY, Some(&unrelated))));
         for (state, since) in [(&second, Some(&first)), (&third, Some(&first)), (&third, Some(&second)), (&third, None)]
         {
+            let since = since.map(|state| &**state);
             assert_eq!(
                 *cache.get_or_encode(state, web(), &NOBODY, since),
                 *encode_part(&state.part(&web(), since).unwrap())
@@ -174,7 +176,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_whole_parts_wait_for_their_turn() {
         let cache = EncodedPartCache { whole_parts: Semaphore::new(0), ..EncodedPartCache::default() };
-        let first = with_instance(&State::default(), "web");
+        let first = with_instance(&StateWithKeys::default(), "web");
         let second = with_instance(&first, "web");
         let get = |since| timeout(Duration::from_secs(1), cache.get(&second, web(), &NOBODY, since));
         assert!(get(Some(&first)).await.is_ok() && get(None).await.is_err());
@@ -185,7 +187,7 @@ mod tests {
     #[tokio::test]
     async fn running_stream_overtakes_new_streams() {
         let cache = EncodedPartCache::default();
-        let state = with_instance(&State::default(), "web");
+        let state = with_instance(&StateWithKeys::default(), "web");
         let new_streams =
             (0..100 * cache.first_parts.available_permits()).map(|_| cache.get_first(&state, web(), &NOBODY));
         let mut new_streams: Vec<_> = new_streams.map(Box::pin).collect();

@@ -69,6 +69,7 @@ fn expire(state: &State, now: Time) -> Option<AccessCommand> {
 #[cfg(test)]
 mod tests {
     use lictor_acl::{Credential, Settings};
+    use lictor_registry::state::StateWithKeys;
     use lictor_registry::{
         model::{Capitals, Grants, SubMillisecondNanos},
         state::{Loader, Record},
@@ -83,7 +84,7 @@ mod tests {
         Acl { settings, initial_management: Credential::new(management), ..Acl::default() }
     }
 
-    fn apply(state: &mut State, commands: Vec<Command>) {
+    fn apply(state: &mut StateWithKeys, commands: Vec<Command>) {
         for command in commands {
             let index = Index(state.index().0 + 1);
             state.apply(index, Time(1), &command);
@@ -92,7 +93,7 @@ mod tests {
 
     #[test]
     fn builtin_rows_are_created_once() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         assert!(commands(&state, &Acl::default(), false, Time(1)).is_empty());
         let first = commands(&state, &acl(""), false, Time(1));
         apply(&mut state, first);
@@ -109,7 +110,7 @@ mod tests {
 
     #[test]
     fn the_token_for_dns_is_created_once() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         let acl = Acl { initial_dns: Credential::new(SECRET), ..acl("") };
         let first = commands(&state, &acl, false, Time(1));
         apply(&mut state, first);
@@ -121,7 +122,7 @@ mod tests {
 
     #[test]
     fn servers_that_issue_certificates_have_a_secret_without_access_control() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         let first = commands(&state, &Acl::default(), true, Time(1));
         apply(&mut state, first);
         assert!(state.servers_secret().is_some());
@@ -142,7 +143,7 @@ mod tests {
 
     #[test]
     fn tokens_go_when_their_time_is_over() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         let first = commands(&state, &acl(""), false, Time(1));
         apply(&mut state, first);
         let token = AccessToken {

@@ -41,6 +41,7 @@ fn is_overdue(state: &State, check: &Check, now: Time) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use lictor_registry::state::StateWithKeys;
     use lictor_registry::{
         command::Registration,
         model::{CheckDefinition, Index, Node, Service},
@@ -51,7 +52,7 @@ mod tests {
     const MINUTE: u64 = 60_000;
 
     /// A node with a service `web` whose check has had this status since time 0.
-    fn state(agent: Status, check: Status, output: &str, after: Duration) -> State {
+    fn state(agent: Status, check: Status, output: &str, after: Duration) -> StateWithKeys {
         let runs = CheckDefinition { deregister_critical_service_after: after, ..CheckDefinition::default() };
         let registration = Registration {
             node: Node { name: "n".into(), address: "10.0.0.1".into(), ..Node::default() },
@@ -69,7 +70,7 @@ mod tests {
             ],
             skip_node_update: false,
         };
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         state.apply(Index(1), Time(0), &Command::Register(Box::new(registration)));
         state
     }

@@ -289,13 +289,14 @@ impl MissingMembers {
 #[cfg(test)]
 mod tests {
     use lictor_registry::model::{Index, Origin};
+    use lictor_registry::state::StateWithKeys;
 
     use super::*;
     use crate::leader::test_members::{member, server};
 
     const DC: &str = "dc1";
 
-    fn settle(state: &mut State, members: &[Member]) -> usize {
+    fn settle(state: &mut StateWithKeys, members: &[Member]) -> usize {
         let commands = commands(members, state, DC, &[], &|_| true, &|_, _| true);
         for command in &commands {
             state.apply(Index(state.index().0 + 1), Time(0), command);
@@ -303,13 +304,13 @@ mod tests {
         commands.len()
     }
 
-    fn health(state: &State, node: &str) -> Option<Status> {
+    fn health(state: &StateWithKeys, node: &str) -> Option<Status> {
         state.node_check(node, SERF_HEALTH).map(|check| check.status)
     }
 
     #[test]
     fn members_come_fail_return_and_leave() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         let table = [
             (MemberStatus::Alive, 1, Some(Status::Passing)),
             (MemberStatus::Alive, 0, Some(Status::Passing)),
@@ -329,7 +330,7 @@ mod tests {
 
     #[test]
     fn node_with_a_watch_stream_does_not_turn_critical() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         settle(&mut state, &[member("n1", MemberStatus::Alive), member("n2", MemberStatus::Alive)]);
         let members = [member("n1", MemberStatus::Failed), member("n2", MemberStatus::Failed)];
         assert_eq!(failing(&members, &state, DC, &[], &|_, _| true), [NodeName::from("n1"), "n2".into()]);
@@ -342,7 +343,7 @@ mod tests {
 
     #[test]
     fn a_server_is_an_instance_of_the_service_consul() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         settle(&mut state, &[server(7, 1, &[])]);
         let found = state.instances("consul").next().unwrap();
         assert_eq!((found.service.port, found.address()), (8300, "127.0.0.1"));
@@ -351,7 +352,7 @@ mod tests {
 
     #[test]
     fn early_agent_registration_is_preserved() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         let members = [member("n1", MemberStatus::Alive)];
         let leaders_word = commands(&members, &state, DC, &[], &|_| true, &|_, _| true);
         let node = Node { name: "n1".into(), meta: [("rack".into(), "r1".into())].into(), ..Node::default() };
@@ -364,7 +365,7 @@ mod tests {
 
     #[test]
     fn node_fields_of_the_agent_are_preserved() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         let member = member("n1", MemberStatus::Alive);
         settle(&mut state, std::slice::from_ref(&member));
         let node = Node { meta: [("rack".into(), "r1".into())].into(), ..Node::clone(state.node("n1").unwrap()) };
@@ -389,7 +390,7 @@ mod tests {
         ];
         let tagged = |pairs: Tagged| pairs.iter().map(|&(network, address)| (network.into(), address.into())).collect();
         for (address, expected) in table {
-            let mut state = State::default();
+            let mut state = StateWithKeys::default();
             let name = "n1".into();
             let node = Node { name, address: "10.0.0.1".into(), tagged_addresses: tagged(old), ..Node::default() };
             let registration = Registration { node, ..Registration::default() };
@@ -402,7 +403,7 @@ mod tests {
 
     #[test]
     fn nodes_registered_from_outside_and_members_elsewhere_are_left_alone() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         let external = Node { name: "ext".into(), address: "10.0.0.9".into(), ..Node::default() };
         let registration = Registration { node: external, ..Registration::default() };
         state.apply(Index(1), Time(0), &Command::Register(Box::new(registration)));
@@ -415,7 +416,7 @@ mod tests {
 
     #[test]
     fn reinstalled_host_reclaims_its_name() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         let mut member = member("n1", MemberStatus::Alive);
         settle(&mut state, std::slice::from_ref(&member));
         let new = uuid::Uuid::from_u128(7);
@@ -428,7 +429,7 @@ mod tests {
     }
 
     /// A member with services and checks registered through its agent.
-    fn settled_with_services(state: &mut State, member: &Member, count: u64) {
+    fn settled_with_services(state: &mut StateWithKeys, member: &Member, count: u64) {
         settle(state, std::slice::from_ref(member));
         let node =
             Node { meta: [("rack".into(), "r1".into())].into(), ..Node::clone(state.node(&member.name).unwrap()) };
@@ -448,7 +449,7 @@ mod tests {
     fn renamed_host_keeps_its_registrations() {
         for (services, passes) in [(3, 1), (700, 2)] {
             for former in [MemberStatus::Failed, MemberStatus::Left] {
-                let mut state = State::default();
+                let mut state = StateWithKeys::default();
                 let old = member("old", MemberStatus::Alive);
                 settled_with_services(&mut state, &old, services);
                 let new = Member { name: "new".into(), address: "127.0.0.2:8301".parse().unwrap(), ..old.clone() };
@@ -470,7 +471,7 @@ mod tests {
 
     #[test]
     fn a_renamed_host_takes_the_name_of_one_that_is_gone() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         let old = member("old", MemberStatus::Alive);
         let gone = member("new", MemberStatus::Alive);
         settled_with_services(&mut state, &gone, 2);
@@ -484,7 +485,7 @@ mod tests {
 
     #[test]
     fn removed_node_is_not_recreated_as_critical() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         settle(&mut state, &[member("n1", MemberStatus::Alive)]);
         let late = commands(&[member("n1", MemberStatus::Failed)], &state, DC, &[], &|_| true, &|_, _| true);
         assert_eq!(late.len(), 1);
@@ -496,7 +497,7 @@ mod tests {
     #[test]
     fn a_name_in_another_letter_case_is_the_same_node() {
         for former in [MemberStatus::Failed, MemberStatus::Left, MemberStatus::Alive] {
-            let mut state = State::default();
+            let mut state = StateWithKeys::default();
             let members = [member("N1", former), member("n1", MemberStatus::Alive)];
             settle(&mut state, &members);
             assert_eq!(settle(&mut state, &members), 0, "{former:?}");
@@ -506,7 +507,7 @@ mod tests {
 
     #[test]
     fn node_missing_in_the_pool_turns_critical() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         settle(&mut state, &[member("n1", MemberStatus::Alive), member("n2", MemberStatus::Alive)]);
         let mut unmet = MissingMembers::default();
         let start = Instant::now();

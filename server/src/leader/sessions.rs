@@ -138,6 +138,7 @@ async fn end_overdue(timers: &SessionTimers, raft: &RaftNode, state: &State) {
 #[cfg(test)]
 mod tests {
     use lictor_base::time::Time;
+    use lictor_registry::state::StateWithKeys;
     use lictor_registry::{
         command::Registration,
         model::{Index, Node},
@@ -146,8 +147,8 @@ mod tests {
 
     use super::*;
 
-    fn with_session(id: u128, ttl: Duration) -> State {
-        let mut state = State::default();
+    fn with_session(id: u128, ttl: Duration) -> StateWithKeys {
+        let mut state = StateWithKeys::default();
         let node = Node { name: "n".into(), ..Node::default() };
         let register = Command::Register(Box::new(Registration { node, ..Registration::default() }));
         state.apply(Index(1), Time(0), &register);
@@ -174,7 +175,7 @@ mod tests {
         assert!(timers.look(&state, begun + ttl).is_empty());
         timers.rest();
         assert!(timers.look(&state, begun + 9 * ttl).is_empty(), "a new leader restarts all TTLs");
-        assert!(timers.look(&State::default(), begun + 99 * ttl).is_empty());
+        assert!(timers.look(&StateWithKeys::default(), begun + 99 * ttl).is_empty());
     }
 
     #[test]

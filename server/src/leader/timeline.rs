@@ -76,6 +76,7 @@ async fn pause(reader: &Reader) {
 
 #[cfg(test)]
 mod tests {
+    use lictor_registry::state::StateWithKeys;
     use lictor_registry::{command::KeyCommand, view};
     use tokio::time::Instant;
 
@@ -85,7 +86,7 @@ mod tests {
     async fn many_writes_shorten_the_pause() {
         for (index, expected) in [(1, EXPIRY_PAUSE), (100, BUSY_PAUSE)] {
             let (mut writer, reader) = view::new();
-            let mut state = State::default();
+            let mut state = StateWithKeys::default();
             state.apply(Index(index), Time(0), &Command::Key(KeyCommand::Delete("a".into())));
 
             let start = Instant::now();

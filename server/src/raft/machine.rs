@@ -11,7 +11,7 @@ use futures_util::{Stream, StreamExt};
 use lictor_registry::{
     command::{Outcome, Written},
     model::Index,
-    state::{Applied, Change, ChangedTopics, State},
+    state::{Applied, Change, ChangedTopics, StateWithKeys},
     view,
 };
 use lictor_telemetry::metrics::Histogram;
@@ -47,7 +47,7 @@ pub trait ChangeSink: Send + Sync + 'static {
 
 /// The state machine.
 pub(super) struct Machine {
-    state: State,
+    state: StateWithKeys,
     applied: Option<LogId>,
     membership: StoredMembership,
     epochs: Epochs,
@@ -120,7 +120,7 @@ impl Machine {
 
     /// Reads the keys from the store that it contains since the last commit. Returns the former state if there was a new
     /// commit: what only that state has in memory takes time to drop.
-    fn use_stored_keys(&mut self) -> Option<State> {
+    fn use_stored_keys(&mut self) -> Option<StateWithKeys> {
         let stored = self.store.keys_index();
         if stored == self.stored_keys {
             return None;
@@ -203,7 +203,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
         let store = self.store.clone();
-        let install = move || -> io::Result<State> {
+        let install = move || -> io::Result<StateWithKeys> {
             let received = snapshot.load().map_err(io::Error::other)?;
             Ok(store.install(received)?)
         };

@@ -9,13 +9,13 @@ use lictor_base::time::Time;
 use lictor_registry::{
     command::{Command, KeyCommand, KeyEntry, Registration},
     model::{Check, Index, Node, Service},
-    state::{Record, State},
+    state::{Record, StateWithKeys},
 };
 
 use super::{tar_stream, *};
 
-fn state() -> State {
-    let mut state = State::default();
+fn state() -> StateWithKeys {
+    let mut state = StateWithKeys::default();
     for n in 0..60_u64 {
         let node = Node { name: format!("n{n}").as_str().into(), address: "10.0.0.1".into(), ..Node::default() };
         let service = Some(Service { id: "web".into(), name: "web".into(), ..Service::default() });
@@ -28,7 +28,7 @@ fn state() -> State {
     state
 }
 
-fn archive(state: &State) -> Vec<u8> {
+fn archive(state: &StateWithKeys) -> Vec<u8> {
     let mut bytes = Vec::new();
     let manifest = Manifest { term: 3, datacenter: "dc1".into(), ..Manifest::default() };
     write(&mut bytes, manifest, state, false).unwrap();

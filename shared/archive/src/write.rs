@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use flate2::{Compression, write::GzEncoder};
 use lictor_base::{text::hex, time::Time};
 use lictor_proto::frames;
-use lictor_registry::state::State;
+use lictor_registry::state::StateWithKeys;
 use ring::digest::{Context, SHA256};
 
 use super::{FORMAT, FORMAT_NAME, FORMAT_VERSION, META, Manifest, STATE, SUMS, consul, tar_stream};
@@ -16,7 +16,7 @@ use super::{FORMAT, FORMAT_NAME, FORMAT_VERSION, META, Manifest, STATE, SUMS, co
 ///
 /// # Errors
 /// Those of `output`.
-pub fn write(output: impl Write, manifest: Manifest, state: &State, for_consul: bool) -> io::Result<()> {
+pub fn write(output: impl Write, manifest: Manifest, state: &StateWithKeys, for_consul: bool) -> io::Result<()> {
     let time = Time::now().0;
     let index = state.index().0;
     let mut measured = ChecksumWriter { sum: Context::new(&SHA256), bytes: 0 };
@@ -64,7 +64,7 @@ fn own(manifest: Manifest) -> Manifest {
     Manifest { format: FORMAT_NAME.into(), format_version: FORMAT_VERSION, ..manifest }
 }
 
-fn write_frames(output: impl Write, state: &State) -> io::Result<()> {
+fn write_frames(output: impl Write, state: &StateWithKeys) -> io::Result<()> {
     let header = serde_json::to_vec(&state.index())?;
     frames::write(output, FORMAT, &header, state.saved_records())
 }

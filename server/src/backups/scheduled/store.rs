@@ -11,7 +11,7 @@ use std::{
 use lictor_archive::Manifest;
 use lictor_base::{durable_files, query, reason::system_reason, tasks::detached};
 use lictor_config::{BackupPlace, Config};
-use lictor_registry::state::State;
+use lictor_registry::state::StateWithKeys;
 use lictor_telemetry::host;
 
 use super::space::Space;
@@ -64,7 +64,7 @@ impl Store {
     }
 
     /// Adds the verified archive of a state, durably.
-    pub async fn add(&mut self, name: &str, manifest: Manifest, state: Arc<State>) -> Result<(), String> {
+    pub async fn add(&mut self, name: &str, manifest: Manifest, state: Arc<StateWithKeys>) -> Result<(), String> {
         let data_dir = self.data_dir.clone();
         let added = async {
             on_disk(self.unfinished.clone(), move |path| write(path, manifest, &state, data_dir.as_deref())).await?;
@@ -122,7 +122,7 @@ async fn on_disk<T: Send + 'static>(
     detached("backup", work).await.map_err(|error| error.to_string())?
 }
 
-fn write(path: &Path, manifest: Manifest, state: &State, data_dir: Option<&Path>) -> io::Result<()> {
+fn write(path: &Path, manifest: Manifest, state: &StateWithKeys, data_dir: Option<&Path>) -> io::Result<()> {
     durable_files::remove(path)?;
     let file = durable_files::options().write(true).create_new(true).open(path)?;
     let shared = data_dir.filter(|directory| is_same_disk(directory, path));

@@ -253,6 +253,7 @@ fn secret(accessor: Uuid, row: &Value, state: &State) -> Option<Secret> {
 
 #[cfg(test)]
 mod tests {
+    use lictor_registry::state::StateWithKeys;
     use lictor_registry::{
         model::SecretDigest,
         state::{Loader, Record},
@@ -266,14 +267,14 @@ mod tests {
         AccessToken { created: Time(created), modify_index: Index(5), ..AccessToken::new(ACCESSOR, secret) }
     }
 
-    fn state_with(token: Option<AccessToken>) -> State {
+    fn state_with(token: Option<AccessToken>) -> StateWithKeys {
         let mut loader = Loader::default();
         token.into_iter().for_each(|token| loader.push(Record::Access(AccessRow::Token(Arc::new(token)))));
         loader.finish(Index(9))
     }
 
     fn listed(token: &AccessToken, shows_secret: bool) -> Value {
-        serde_json::to_value(acl::TokenRow::listed(token, &State::default(), shows_secret)).unwrap()
+        serde_json::to_value(acl::TokenRow::listed(token, &StateWithKeys::default(), shows_secret)).unwrap()
     }
 
     #[test]
@@ -311,7 +312,7 @@ mod tests {
     #[test]
     fn a_policy_that_cannot_be_parsed_is_copied() {
         let row = serde_json::json!({"ID": ACCESSOR, "Name": "broken", "Rules": "key"});
-        let change = RowId::Policy(ACCESSOR).change(&row, &State::default()).unwrap();
+        let change = RowId::Policy(ACCESSOR).change(&row, &StateWithKeys::default()).unwrap();
         assert!(matches!(change, Some(AccessRow::Policy(policy)) if policy.rules == "key"));
     }
 }

@@ -16,7 +16,7 @@ use lictor_registry::{
         Index, KeyValue,
         timeline::{Block, Log},
     },
-    state::{HeldLock, Record, State, StoredKeys, Table, after_prefix},
+    state::{HeldLock, Record, StateWithKeys, StoredKeys, Table, after_prefix},
 };
 use parking_lot::Mutex;
 use redb::{AccessGuard, ReadOnlyTable, ReadTransaction, ReadableTable, TableDefinition, WriteTransaction};
@@ -127,7 +127,7 @@ fn decode(key: &[u8], stored: &[u8]) -> Result<Arc<KeyValue>, Failure> {
 }
 
 /// Removes the rows of the trees that a state has deleted as a whole.
-pub(super) fn remove_trees(transaction: &WriteTransaction, state: &State) -> Result<(), Failure> {
+pub(super) fn remove_trees(transaction: &WriteTransaction, state: &StateWithKeys) -> Result<(), Failure> {
     // This also creates the table, which a state needs even if it is empty.
     let mut rows = transaction.open_table(definition(Table::Keys))?;
     for prefix in state.deleted_trees() {
@@ -141,8 +141,8 @@ pub(super) fn remove_trees(transaction: &WriteTransaction, state: &State) -> Res
 /// Writes the locks that differ between two states.
 pub(super) fn write_locks(
     transaction: &WriteTransaction,
-    new: &State,
-    old: &State,
+    new: &StateWithKeys,
+    old: &StateWithKeys,
     meta: &SnapshotMeta,
 ) -> Result<(), Failure> {
     let mut locks = transaction.open_table(LOCKS)?;

@@ -44,7 +44,7 @@ use std::{
 
 use lictor_registry::{
     model::Index,
-    state::{Loader, State, StoredKeys, Table},
+    state::{Loader, StateWithKeys, StoredKeys, Table},
 };
 use parking_lot::Mutex;
 use redb::{
@@ -178,7 +178,7 @@ impl Failure {
 pub(super) struct Stored {
     /// The last log entry and the membership.
     pub meta: SnapshotMeta,
-    pub state: State,
+    pub state: StateWithKeys,
 }
 
 /// The state on disk. All methods block and must not be called on an async thread, except [`StateStore::snapshot`].
@@ -316,7 +316,7 @@ impl StateStore {
     ///
     /// # Errors
     /// [`StoreError`]. The store must not be used for writing again.
-    pub fn install(&self, received: Received) -> Result<State, StoreError> {
+    pub fn install(&self, received: Received) -> Result<StateWithKeys, StoreError> {
         let Received { stored: mut new, keys } = received;
         match keys {
             None => self.commit(&new)?,
@@ -356,7 +356,7 @@ impl StateStore {
 
     /// Lets a state read its keys from the last commit, if that has those of its lineage. Does not wait for a commit.
     /// Returns whether it does.
-    pub fn store_keys(&self, state: &mut State) -> bool {
+    pub fn store_keys(&self, state: &mut StateWithKeys) -> bool {
         let latest = self.keys.lock().clone();
         latest.is_some_and(|(keys, index)| state.store_keys(&keys, index))
     }
@@ -423,7 +423,7 @@ fn catch_damage<T>(read: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failu
 }
 
 /// Writes what differs between the `old` state, which the tables contain, and the new one.
-fn write(transaction: &WriteTransaction, new: &Stored, old: &State) -> Result<(), Failure> {
+fn write(transaction: &WriteTransaction, new: &Stored, old: &StateWithKeys) -> Result<(), Failure> {
     remove_trees(transaction, &new.state)?;
     let mut edits = new.state.edits(old).peekable();
     while let Some(table) = edits.peek().map(|edit| edit.table) {

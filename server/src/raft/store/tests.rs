@@ -316,7 +316,7 @@ fn a_commit_removes_a_deleted_tree_and_keeps_later_keys() {
     assert!(store.store_keys(&mut before.state));
     let delete = |prefix: &str| Command::Key(KeyCommand::DeleteTree(prefix.into()));
     let mut after = with_keys(&with_commands(&before, [delete("key/00001"), delete("key/000009")]), 1500..1501);
-    let names = |state: &State| state.keys_below("").map(|row| row.key.clone()).collect::<Vec<_>>();
+    let names = |state: &StateWithKeys| state.keys_below("").map(|row| row.key.clone()).collect::<Vec<_>>();
     let expected = ["key/00001500", "key/00002000", "key/00002001"];
     assert_eq!(names(&after.state), expected);
     assert_eq!(after.state.deleted_trees().count(), 2);
@@ -360,7 +360,8 @@ fn a_new_server_gets_the_timeline_without_what_is_purged_or_has_expired() {
         &state,
         delete().into_iter().chain([Command::Timeline(TimelineCommand::Purge(Scope::key("secret")))]),
     ));
-    let expiry = |state: &State| state.expiry(Retention { max_age: Duration::MAX, max_bytes: MAX_BYTES }, Time(2000));
+    let expiry =
+        |state: &StateWithKeys| state.expiry(Retention { max_age: Duration::MAX, max_bytes: MAX_BYTES }, Time(2000));
     let first_expiry = expiry(&state.state).unwrap();
     assert!(matches!(first_expiry, TimelineCommand::Expire(Log::Versions, _)));
     state = commit(with_commands(&state, [Command::Timeline(first_expiry)]));

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use lictor_base::time::Time;
 use lictor_registry::{
     model::{Index, KeyValue},
-    state::{Loader, Record, State},
+    state::{Loader, Record, StateWithKeys},
     view,
 };
 use openraft::{Membership, storage::RaftStateMachine, vote::RaftLeaderIdExt};
@@ -27,7 +27,7 @@ use crate::raft::{
 
 /// A state after this many registrations.
 pub(in crate::raft) fn stored(entries: u64) -> Stored {
-    let mut state = State::default();
+    let mut state = StateWithKeys::default();
     for index in 1..=entries {
         state.apply(Index(index), Time(index * 1000), &registration(&format!("node-{}", index % 40)));
     }

@@ -17,7 +17,7 @@ use lictor_base::time::Time;
 use lictor_registry::{
     command::{Command, SessionCommand, Written},
     model::Index,
-    state::State,
+    state::StateWithKeys,
     view::{self, Contact, Reader, Writer},
 };
 use uuid::Uuid;
@@ -120,7 +120,7 @@ impl Fake {
     /// Applies a command even if there is no leader.
     pub fn apply(&self, command: &Command) -> Written {
         let mut inner = self.inner.lock().unwrap();
-        let mut state = State::clone(&inner.writer.state());
+        let mut state = StateWithKeys::clone(&inner.writer.state());
         let index = Index(inner.next);
         inner.next += 1;
         let applied = state.apply(index, Time(index.0 * 1000), command);

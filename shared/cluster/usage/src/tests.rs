@@ -9,7 +9,7 @@ use lictor_base::time::Time;
 use lictor_registry::{
     command::{Command, Registration},
     model::{Check, Index, Node, SERF_HEALTH, Service, Status},
-    state::State,
+    state::StateWithKeys,
     view,
 };
 use uuid::Uuid;
@@ -25,7 +25,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 /// The host `a` runs `shop`, `b` runs `db` and `idle`, and `c` nothing. Only `a` counts.
 struct World {
-    state: State,
+    state: StateWithKeys,
     usage: Arc<Usage>,
     ledger: Ledger,
     start: Instant,
@@ -34,7 +34,7 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         let (mut writer, reader) = view::new();
         for (node, service) in [("a", "shop"), ("b", "DB"), ("b", "idle"), ("c", "")] {
             let service = (!service.is_empty()).then(|| Service {

@@ -30,7 +30,7 @@ use lictor_reads::{
 };
 use lictor_registry::{
     model::Index,
-    state::{State, Topic},
+    state::{State, StateWithKeys, Topic},
     view::{Contact, Waiting},
 };
 use lictor_telemetry::{
@@ -118,7 +118,7 @@ impl Read {
         self
     }
 
-    fn is_large_scan(&self, state: &State, rows: &Rows) -> bool {
+    fn is_large_scan(&self, state: &StateWithKeys, rows: &Rows) -> bool {
         self.topics.iter().any(|topic| scans::is_large(state, topic)) && !(self.uses_index)(rows)
     }
 
@@ -129,7 +129,7 @@ impl Read {
     }
 
     /// Whether finding the index may read many keys. The indexes of all other topics are at hand.
-    fn is_index_a_scan(&self, state: &State) -> bool {
+    fn is_index_a_scan(&self, state: &StateWithKeys) -> bool {
         self.topics.iter().any(|topic| matches!(topic, Topic::Prefix(_)) && scans::is_large(state, topic))
     }
 
@@ -211,7 +211,11 @@ impl Rows {
 }
 
 /// Encodes the rows that answer a question.
-type Encode<'e> = &'e (dyn Fn(&State, &Rows) -> Answer + Sync);
+#[derive(Clone, Copy)]
+enum Encode<'e> {
+    Snapshot(&'e (dyn Fn(&State, &Rows) -> Answer + Sync)),
+    Keys(&'e (dyn Fn(&StateWithKeys, &Rows) -> Answer + Sync)),
+}
 
 /// Answers a question from this node's view.
 pub(super) async fn read<A: Into<Answer>>(
@@ -221,7 +225,17 @@ pub(super) async fn read<A: Into<Answer>>(
     encode: impl Fn(&State, &Rows) -> A + Sync,
 ) -> Result<Answer, Failure> {
     // Everything else is compiled once, not for each endpoint.
-    answer_or_fail(context, request, question, &|state, rows| encode(state, rows).into()).await
+    answer_or_fail(context, request, question, Encode::Snapshot(&|state, rows| encode(state, rows).into())).await
+}
+
+/// Answers a question from this server's keys. The response is not cached.
+pub(super) async fn read_keys(
+    context: &Context,
+    request: &Request,
+    question: Read,
+    encode: impl Fn(&StateWithKeys, &Rows) -> Answer + Sync,
+) -> Result<Answer, Failure> {
+    answer_or_fail(context, request, question, Encode::Keys(&encode)).await
 }
 
 async fn answer_or_fail(
@@ -295,6 +309,19 @@ async fn answer_from_view(
 ) -> Option<Answer> {
     let reader = &context.reader;
     let is_large = reader.read_keys(|state| question.is_large_scan(state, rows));
+    let respond = |state: &State, encode: &dyn Fn() -> Answer| {
+        let answer =
+            (Source::of(state, &question.topics, None) == Source::View).then(|| rows.mark_filtered(encode()))?;
+        Some(answer.with_header(INDEX, question.index(state).0.max(1)))
+    };
+    let encode = match encode {
+        Encode::Snapshot(encode) => encode,
+        Encode::Keys(encode) => {
+            let read = || reader.read_keys(|state| respond(state, &|| encode(state, rows)));
+            return scans::run_if(is_large, request.claimant, read).await;
+        }
+    };
+
     // A caller that can see no row gets the response of an empty catalog.
     let is_hidden =
         is_large && ENDPOINTS[request.endpoint].2 == Guard::Filtered && question.is_hidden_from(rows.rights());
@@ -303,14 +330,10 @@ async fn answer_from_view(
         true => encode(state, rows),
         false => encode(&State::default(), rows),
     };
-    let encode = |state: &State| {
-        let answer = (Source::of(state, &question.topics, None) == Source::View)
-            .then(|| rows.mark_filtered(encode_visible(state)))?;
-        Some(answer.with_header(INDEX, question.index(state).0.max(1)))
-    };
+    let encode = |state: &State| respond(state, &|| encode_visible(state));
 
     let Some(dependencies) = &question.dependencies else {
-        return scans::run_if(is_large_scan, request.claimant, || reader.read_keys(encode)).await;
+        return scans::run_if(is_large_scan, request.claimant, || reader.read_keys(|state| encode(state))).await;
     };
     let made_of = question.topics.iter().chain(dependencies).cloned();
     let key = question_key(request, &rows.caller);
@@ -369,7 +392,7 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Read, 
     if options.index == Index(0) {
         return false;
     }
-    let seen = |state: &State| {
+    let seen = |state: &StateWithKeys| {
         let ahead = options.index > state.highest_index().max(Index(1));
         let index = question.index(state);
         // The index is 0 if the view no longer has the data.

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 use lictor_base::tasks::background_threads;
 use lictor_net::limits::{Claimant, Turns};
-use lictor_registry::state::{State, Topic};
+use lictor_registry::state::{StateWithKeys, Topic};
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     task::{block_in_place, yield_now},
@@ -25,8 +25,8 @@ pub(super) const KEY_ROW_BYTES: usize = 256;
 
 static TURNS: LazyLock<Turns> = LazyLock::new(|| Turns::new(background_threads(), background_threads()));
 
-/// Whether a read of this topic scans a large table. `state` must have its keys.
-pub(super) fn is_large(state: &State, topic: &Topic) -> bool {
+/// Whether a read of this topic scans a large table.
+pub(super) fn is_large(state: &StateWithKeys, topic: &Topic) -> bool {
     let rows = match topic {
         Topic::Nodes | Topic::Coordinates => state.node_count(),
         Topic::Services | Topic::Checks | Topic::Status(_) => state.instance_count(),
@@ -38,7 +38,7 @@ pub(super) fn is_large(state: &State, topic: &Topic) -> bool {
 }
 
 /// Whether reading the keys with this prefix is a scan. Reads only as many of them as a small read would.
-pub(super) fn is_large_tree(state: &State, prefix: &str) -> bool {
+pub(super) fn is_large_tree(state: &StateWithKeys, prefix: &str) -> bool {
     let mut bytes = 0;
     state.keys_below(prefix).any(|row| {
         bytes += KEY_ROW_BYTES + row.key.len() + row.value.len();

@@ -280,6 +280,7 @@ impl<'a> CommandCheck<'a> {
 mod tests {
     use lictor_base::time::Time;
     use lictor_registry::model::{Index, MeshFields, mesh::CONNECT_PROXY};
+    use lictor_registry::state::StateWithKeys;
     use uuid::Uuid;
 
     use super::*;
@@ -291,7 +292,7 @@ mod tests {
 
     #[test]
     fn node_takeover_requires_write_permission() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         let registration = Registration { node: node("victim", 1), ..Registration::default() };
         state.apply(Index(1), Time(0), &Command::Register(Box::new(registration)));
         let rules = Rules::parse(r#"node "mine" { policy = "write" }"#).unwrap();
@@ -310,7 +311,7 @@ mod tests {
     fn another_letter_case_requires_write_permission() {
         let register =
             |name| Command::Register(Box::new(Registration { node: node(name, 1), ..Registration::default() }));
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         state.apply(Index(1), Time(0), &register("vault"));
         assert_eq!(authorize(&Rights::none(), &state, &register("vault")), Ok(()));
         assert!(authorize(&Rights::none(), &state, &register("VAULT")).is_err());
@@ -323,7 +324,7 @@ mod tests {
             let node = Node { locality: lictor_registry::model::Locality::new("r", zone), ..node("host", 1) };
             Command::Register(Box::new(Registration { node, ..Registration::default() }))
         };
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         state.apply(Index(1), Time(0), &register("a"));
         assert_eq!(authorize(&Rights::none(), &state, &register("a")), Ok(()));
         assert!(authorize(&Rights::none(), &state, &register("b")).is_err());
@@ -347,7 +348,7 @@ mod tests {
                 Registration { node: node("host", 1), service: Some(service), ..Registration::default() };
             Command::Register(Box::new(registration))
         };
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         state.apply(Index(1), Time(0), &register(proxy("web")));
         for (rules, destination, allowed) in [
             (r#"service "proxy" { policy = "write" }"#, "web", false),

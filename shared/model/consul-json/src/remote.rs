@@ -11,7 +11,7 @@ use lictor_registry::{
         Check, Index, Locality, MeshFields, Meta, NamedPort, Node, PreparedQuery, Service, ServiceAddress,
         ServiceQuery, Status, Weights,
     },
-    state::{Instance, State},
+    state::{Instance, State, StateWithKeys},
 };
 use serde::Deserialize;
 use smol_str::SmolStr;
@@ -148,7 +148,7 @@ impl RemoteRows {
         let service = ServiceQuery { service: service.clone(), ..ServiceQuery::default() };
         let query = PreparedQuery { name: name.into(), service, dns_ttl, ..PreparedQuery::default() };
         apply(&mut state, &Command::Query(QueryCommand::Create(Box::new(query))));
-        Self { state, datacenter }
+        Self { state: state.without_keys(), datacenter }
     }
 
     /// Whether the state has no node.
@@ -253,11 +253,11 @@ fn remote_rows(mut rows: Vec<RemoteInstance>, in_wan: bool) -> RemoteRows {
         rows.iter_mut().for_each(RemoteInstance::enter_wan);
     }
     let datacenter = rows.first().map(|row| row.node.datacenter.clone()).unwrap_or_default();
-    RemoteRows { state: state_of(rows.into_iter().map(Into::into)), datacenter }
+    RemoteRows { state: state_of(rows.into_iter().map(Into::into)).without_keys(), datacenter }
 }
 
-fn state_of(rows: impl Iterator<Item = Registration>) -> State {
-    let mut state = State::default();
+fn state_of(rows: impl Iterator<Item = Registration>) -> StateWithKeys {
+    let mut state = StateWithKeys::default();
     // Raises the index, so that an empty response differs from a state without any response.
     apply(&mut state, &Command::UpdateCoordinates(Vec::new()));
     for row in rows {
@@ -266,7 +266,7 @@ fn state_of(rows: impl Iterator<Item = Registration>) -> State {
     state
 }
 
-fn apply(state: &mut State, command: &Command) {
+fn apply(state: &mut StateWithKeys, command: &Command) {
     let index = Index(state.index().0 + 1);
     state.apply(index, Time(0), command);
 }
@@ -344,7 +344,7 @@ mod tests {
 
     #[test]
     fn responses_decode_to_the_same_rows() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         let service = Service {
             id: "web-1".into(),
             name: "web".into(),

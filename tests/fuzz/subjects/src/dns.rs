@@ -16,18 +16,18 @@ use lictor_dns::{DnsResponseCache, Transport, answer_packet};
 use lictor_registry::{
     command::{Command, Registration},
     model::{Check, Index, Node, Service, Status},
-    state::State,
+    state::{State, StateWithKeys},
 };
 use rand::{SeedableRng, rngs::StdRng};
 
 /// Number of repetitions: the first is a miss, later ones are admitted to the cache, stored, and served from it.
 const TIMES: usize = 4;
 
-static STATE: LazyLock<Arc<State>> = LazyLock::new(|| Arc::new(state()));
+static STATE: LazyLock<Arc<State>> = LazyLock::new(|| Arc::new(state().without_keys()));
 
 /// Many instances in every state, with addresses of every kind and names that DNS cannot express.
-fn state() -> State {
-    let mut state = State::default();
+fn state() -> StateWithKeys {
+    let mut state = StateWithKeys::default();
     let mut put = |node: &str, address: &str, service: &str, status: Status| {
         let check = Check { id: "c".into(), service_id: service.into(), status, ..Check::default() };
         let service = Service {

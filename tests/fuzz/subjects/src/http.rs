@@ -16,7 +16,7 @@ use lictor_http::fixture::Fixture;
 use lictor_registry::{
     command::{Command, KeyCommand, KeyEntry, Outcome, Registration, Written},
     model::{Check, Index, Node, Service, Status},
-    state::State,
+    state::StateWithKeys,
     view::{self, Contact, Reader, Writer},
 };
 use tokio::runtime::Runtime;
@@ -71,8 +71,8 @@ static INTERFACE: LazyLock<Interface> = LazyLock::new(|| {
     Interface { address, _writer: writer, _tasks: tasks, _runtime: runtime }
 });
 
-fn state() -> State {
-    let mut state = State::default();
+fn state() -> StateWithKeys {
+    let mut state = StateWithKeys::default();
     let service =
         Service { id: "web".into(), name: "web".into(), tags: vec!["a".into()], port: 80, ..Service::default() };
     let check = Check { id: "c".into(), service_id: "web".into(), status: Status::Passing, ..Check::default() };

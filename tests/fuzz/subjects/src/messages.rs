@@ -7,7 +7,7 @@ use lictor_proto::{
 };
 use lictor_registry::{
     model::Index,
-    state::{Loader, State},
+    state::{Loader, StateWithKeys},
     view,
 };
 use lictor_sidecar::stream_decoder::StreamDecoder;
@@ -24,13 +24,13 @@ pub fn run(data: &[u8]) {
             if let Ok(command) = decode_command(bytes) {
                 let again = decode_command(&encode_command(&command)).expect("our own commands can be read");
                 assert_eq!(again, command, "it changed on its way");
-                State::default().apply(Index(1), Time(1), &command);
+                StateWithKeys::default().apply(Index(1), Time(1), &command);
             }
         }
         1 => {
             if let Ok(change) = decode_change(bytes) {
                 assert_eq!(decode_change(&encode_change(&change)).as_ref(), Ok(&change), "it changed on its way");
-                State::default().absorb(&change);
+                StateWithKeys::default().absorb(&change);
             }
         }
         2 => {

@@ -16,7 +16,7 @@ use lictor_base::tasks::Tasks;
 use lictor_registry::{
     command::{Command, Outcome},
     model::Index,
-    state::{Change, State},
+    state::{Change, StateWithKeys},
     view::{self, Reader},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -208,7 +208,7 @@ impl ChangeSink for Observer {
 }
 
 /// A hash of all keys with their values and indexes, and of the number of nodes.
-fn digest(state: &State) -> u64 {
+fn digest(state: &StateWithKeys) -> u64 {
     let mut hasher = DefaultHasher::new();
     for row in state.keys_below("") {
         (row.key.as_str(), &row.value[..], row.create_index, row.modify_index).hash(&mut hasher);

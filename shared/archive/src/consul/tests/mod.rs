@@ -7,7 +7,7 @@ use lictor_base::time::Time;
 use lictor_registry::{
     command::{Command, Registration},
     model::{Check, Index, Node, SERF_HEALTH, Session, Status},
-    state::{Loader, Record, State},
+    state::{Loader, Record, StateWithKeys},
 };
 use uuid::Uuid;
 
@@ -22,7 +22,7 @@ use crate::{
 const CONSUL_1_8: &[u8] = include_bytes!("consul-1.8.7.snap");
 const CONSUL_1_10: &[u8] = include_bytes!("consul-1.10.12.snap");
 
-fn load(archive: &[u8]) -> Result<(State, UnusedRecords), ArchiveError> {
+fn load(archive: &[u8]) -> Result<(StateWithKeys, UnusedRecords), ArchiveError> {
     let mut loader = Loader::default();
     let mut unused = UnusedRecords::default();
     let manifest = read(archive, |entry| {
@@ -180,7 +180,7 @@ fn a_member_keeps_its_id_and_its_health() {
     let node = |id| Node { name: "host".into(), id: Some(id), address: "192.0.2.1".into(), ..Node::default() };
     let health = |status| Check { node: "host".into(), id: SERF_HEALTH.into(), status, ..Check::default() };
     for (present, expected) in [(Status::Passing, new), (Status::Critical, old)] {
-        let mut registry = State::default();
+        let mut registry = StateWithKeys::default();
         let registration =
             Registration { node: node(new), skip_node_update: false, service: None, checks: vec![health(present)] };
         registry.apply(Index(1), Time(1), &Command::Register(Box::new(registration)));

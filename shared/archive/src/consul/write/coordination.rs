@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use bytes::Bytes;
 use lictor_registry::{
     model::{KeyValue, SentEmpty, Session},
-    state::State,
+    state::StateWithKeys,
 };
 
 use super::{
@@ -17,7 +17,7 @@ use super::{
     Output,
 };
 
-pub fn write(output: &mut Output<impl Write>, state: &State) -> io::Result<()> {
+pub fn write(output: &mut Output<impl Write>, state: &StateWithKeys) -> io::Result<()> {
     for session in state.sessions() {
         output.record(kinds::SESSION, &session_row(session))?;
     }

@@ -15,7 +15,7 @@ use std::{
 
 use lictor_registry::{
     model::{ConsulRecord, Index, Key},
-    state::State,
+    state::{State, StateWithKeys},
 };
 use rmp_serde::Serializer;
 use serde::Serialize;
@@ -32,7 +32,7 @@ use super::{
 ///
 /// # Errors
 /// Those of `output`.
-pub fn write(output: impl Write, state: &State, datacenter: &str) -> io::Result<()> {
+pub fn write(output: impl Write, state: &StateWithKeys, datacenter: &str) -> io::Result<()> {
     let mut output = Output(output);
     output.value(&Header { last_index: state.index().0 })?;
     let kept = ConsulRecords::of(state);

@@ -2,19 +2,20 @@ use lictor_base::{coordinate::Coordinate, time::Time};
 use lictor_registry::{
     command::{Command, Registration},
     model::{Index, MeshFields, Node, NodeCoordinate, SERF_HEALTH, Service},
+    state::StateWithKeys,
 };
 use rand::{SeedableRng, rngs::SmallRng};
 
 use super::*;
 
-fn apply(state: &mut State, command: &Command) {
+fn apply(state: &mut StateWithKeys, command: &Command) {
     let index = Index(state.index().0 + 1);
     state.apply(index, Time(index.0), command);
 }
 
 /// Instances of `db` on the nodes n1 to n5. The higher the number, the farther the node is from n1.
-fn state() -> State {
-    let mut state = State::default();
+fn state() -> StateWithKeys {
+    let mut state = StateWithKeys::default();
     for (number, tags, version, checks) in [
         (1, &["a", "B"][..], "1", &[][..]),
         (2, &["a"], "1", &[("own", Status::Warning)]),
@@ -54,7 +55,7 @@ fn state() -> State {
 }
 
 /// The node numbers of the result, in order.
-fn numbers(state: &State, service: ServiceQuery, asked: &ExecutionOptions<'_>, seed: u64) -> Vec<u32> {
+fn numbers(state: &StateWithKeys, service: ServiceQuery, asked: &ExecutionOptions<'_>, seed: u64) -> Vec<u32> {
     let query = PreparedQuery { service: ServiceQuery { service: "db".into(), ..service }, ..PreparedQuery::default() };
     let instances = execute(state, &query, asked, &mut SmallRng::seed_from_u64(seed));
     instances.iter().map(|instance| instance.node.name[1..].parse().unwrap()).collect()
@@ -146,7 +147,7 @@ fn the_nearest_come_first_where_a_place_is_known() {
         assert_eq!(numbers(&state(), service.clone(), &asked, 7), expected, "{service:?} {asked:?}");
     }
     // The own node's instances come first even if no distances are known.
-    let mut state = State::default();
+    let mut state = StateWithKeys::default();
     for number in 1..=8 {
         let node = Node { name: format!("n{number}").into(), ..Node::default() };
         let service = Service { id: "db".into(), name: "db".into(), ..Service::default() };

@@ -21,7 +21,7 @@ use lictor_base::time::Time;
 use lictor_registry::{
     command::{Command, Deregistration, Outcome, Registration, Written},
     model::Index,
-    state::{State, Topic},
+    state::{State, StateWithKeys, Topic},
     view::{self, Contact, Writer},
 };
 use serde_json::json;
@@ -59,7 +59,7 @@ impl Registry {
 
     fn apply(&self, command: &Command) -> Written {
         let mut writer = self.writer.lock();
-        let mut state = State::clone(&writer.state());
+        let mut state = StateWithKeys::clone(&writer.state());
         let index = Index(state.index().0 + 1);
         let applied = state.apply(index, Time(index.0), command);
         writer.publish(state, &applied.touched);

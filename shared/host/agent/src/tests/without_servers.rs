@@ -61,7 +61,8 @@ async fn local_results_show_while_nothing_can_be_written_and_are_the_registrys_a
     assert_eq!(registry.index().0 - before.0, 2, "unchanged services are not written");
     let shown = registry.reader.load_full();
     let base = registry.reader.base();
-    assert_eq!(shown.records().collect::<Vec<_>>(), base.records().collect::<Vec<_>>());
+    let records = |state: &State| StateWithKeys::from(state.clone()).records().collect::<Vec<_>>();
+    assert_eq!(records(&shown), records(&base));
     assert!(shown.index_of(&topic) > index);
 }
 

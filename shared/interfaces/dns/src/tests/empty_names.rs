@@ -34,8 +34,7 @@ fn catalog() -> State {
         service: ServiceQuery { service: "api".into(), ..ServiceQuery::default() },
         ..PreparedQuery::default()
     };
-    let index = Index(catalog.state.index().0 + 1);
-    catalog.state.apply(index, Time(0), &Command::Query(QueryCommand::Create(Box::new(query))));
+    super::apply(&mut catalog.state, &Command::Query(QueryCommand::Create(Box::new(query))));
     catalog.state
 }
 

@@ -22,7 +22,7 @@ use lictor_config::dns::{Settings, domain};
 use lictor_registry::{
     command::{Command, Registration},
     model::{Check, Index, Node, Service, Status},
-    state::State,
+    state::{State, StateWithKeys},
 };
 use smol_str::SmolStr;
 
@@ -34,10 +34,17 @@ struct Catalog {
     state: State,
 }
 
+/// Applies a command at the next index.
+fn apply(state: &mut State, command: &Command) -> lictor_registry::state::Applied {
+    let mut next = StateWithKeys::from(state.clone());
+    let applied = next.apply(Index(state.index().0 + 1), Time(0), command);
+    *state = next.without_keys();
+    applied
+}
+
 impl Catalog {
     fn put(&mut self, registration: Registration) {
-        let index = Index(self.state.index().0 + 1);
-        self.state.apply(index, Time(0), &Command::Register(Box::new(registration)));
+        apply(&mut self.state, &Command::Register(Box::new(registration)));
     }
 
     /// Registers an instance of `service` on a new node, with one check in this state.

@@ -17,8 +17,7 @@ use super::*;
 
 impl Catalog {
     fn apply(&mut self, command: &Command) {
-        let index = Index(self.state.index().0 + 1);
-        assert!(self.state.apply(index, Time(0), command).outcome.is_done(), "{command:?}");
+        assert!(super::apply(&mut self.state, command).outcome.is_done(), "{command:?}");
     }
 
     fn query(&mut self, number: u128, query: PreparedQuery) {

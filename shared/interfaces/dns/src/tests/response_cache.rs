@@ -143,7 +143,6 @@ fn spelled(name: &str, upper: u32) -> String {
 }
 
 fn change(state: &mut State, action: &Action) {
-    let index = Index(state.index().0 + 1);
     let node_name = |node: u8| format!("host-{}", node + 1);
     let command = match *action {
         Action::Ask { .. } => return,
@@ -169,7 +168,7 @@ fn change(state: &mut State, action: &Action) {
             Command::Register(Box::new(registration))
         }
     };
-    state.apply(index, Time(0), &command);
+    super::apply(state, &command);
 }
 
 proptest! {

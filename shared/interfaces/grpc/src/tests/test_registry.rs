@@ -11,7 +11,7 @@ use lictor_registry::{
     model::{Check, Index, Node, Service, Status},
     model::{Locality, Meta},
     state::Asker,
-    state::{State, Topic},
+    state::{StateWithKeys, Topic},
     view::{self, Contact, Reader, Writer},
 };
 
@@ -75,7 +75,7 @@ impl World {
 
     /// Applies a command as servers and sidecars do. Returns its index.
     pub fn apply(&mut self, command: &Command) -> u64 {
-        let mut state = State::clone(&self.writer.state());
+        let mut state = StateWithKeys::clone(&self.writer.state());
         self.next += 1;
         let applied = state.apply(Index(self.next), Time(self.next * 1000), command);
         self.writer.publish(state, &applied.touched);
@@ -83,15 +83,15 @@ impl World {
     }
 
     /// Keeps only the copies of these topics in the view. Returns the whole state.
-    pub fn restrict_to(&mut self, topics: impl IntoIterator<Item = Topic>) -> State {
-        let whole = State::clone(&self.writer.state());
+    pub fn restrict_to(&mut self, topics: impl IntoIterator<Item = Topic>) -> StateWithKeys {
+        let whole = StateWithKeys::clone(&self.writer.state());
         self.writer.replace(whole.restricted_to(topics));
         whole
     }
 
     /// Replaces the view with the result of `commands` on an empty registry. The new registry has a higher index.
     pub fn replace(&mut self, commands: &[Command]) {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         for (command, index) in commands.iter().zip(1..) {
             state.apply(Index(index), Time(index), command);
         }
@@ -102,7 +102,7 @@ impl World {
 
     /// Replaces the view with a new cluster's, which has applied one command.
     pub fn begin_anew(&mut self, command: &Command) {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         self.next = 1;
         state.apply(Index(self.next), Time(self.next), command);
         self.writer.begin_anew(state);

@@ -11,7 +11,7 @@ use futures_util::{Stream, stream};
 use lictor_acl::{AuthenticatedCaller, Level, Resource};
 use lictor_consul_json::kv::KeyRow;
 use lictor_net::limits::Claimant;
-use lictor_registry::state::{State, after_prefix};
+use lictor_registry::state::{StateWithKeys, after_prefix};
 use smol_str::SmolStr;
 use tokio::{sync::mpsc, time::timeout};
 
@@ -41,7 +41,13 @@ pub(crate) enum Form {
 }
 
 /// Lists the keys with this prefix that the caller may see. `None` if there are none.
-pub(crate) fn answer(state: &State, rows: &Rows, prefix: &str, form: Form, claimant: Claimant) -> Option<Answer> {
+pub(crate) fn answer(
+    state: &StateWithKeys,
+    rows: &Rows,
+    prefix: &str,
+    form: Form,
+    claimant: Claimant,
+) -> Option<Answer> {
     let mut listing = Listing {
         state: state.clone(),
         caller: rows.caller.clone(),
@@ -90,7 +96,7 @@ fn spawn_encoder(mut listing: Listing, length: usize, claimant: Claimant) -> imp
 
 /// The pieces of a JSON list. An empty list has none.
 struct Listing {
-    state: State,
+    state: StateWithKeys,
     caller: Arc<AuthenticatedCaller>,
     prefix: SmolStr,
     form: Form,

@@ -24,7 +24,7 @@ use crate::{
     answer::Answer,
     cache::key_copies::KeyCopies,
     context::datacenter_asked,
-    read::{Read, read},
+    read::{Read, read_keys},
     route::Request,
 };
 
@@ -54,7 +54,7 @@ pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, 
     let question = Read { headers_on_failure: false, requires_leader: true, ..Read::uncached(vec![topic]) };
     let separator = query.get("separator").unwrap_or_default();
     let raw = query.has("raw");
-    read(context, request, question, |state, rows| {
+    read_keys(context, request, question, |state, rows| {
         // Check the permission again, since a blocking query may have waited for a long time.
         if let Err(denied) = require(context, request, below, rows.rights()) {
             return denied.into();

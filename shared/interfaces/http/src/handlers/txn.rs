@@ -13,7 +13,7 @@ use lictor_base::error_phrases::PERMISSION_DENIED;
 use lictor_reads::Mode;
 use lictor_registry::{
     command::{Command, Operation, OperationError, OperationResult, Outcome},
-    state::State,
+    state::StateWithKeys,
 };
 
 use crate::{
@@ -101,7 +101,7 @@ pub(crate) async fn transact(context: &Context, request: &Request) -> Result<Ans
     context.connection_limiter.large_responses.count_or_refuse(with_contact(answer(body, &errors), contact))
 }
 
-fn is_scan(state: &State, operation: &Operation) -> bool {
+fn is_scan(state: &StateWithKeys, operation: &Operation) -> bool {
     matches!(operation, Operation::GetTree(prefix) if scans::is_large_tree(state, prefix))
 }
 

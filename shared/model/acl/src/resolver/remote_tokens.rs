@@ -103,7 +103,7 @@ impl TokenRows {
     pub fn state(&self) -> State {
         let mut loader = Loader::default();
         self.0.iter().for_each(|row| loader.push(Record::Access(row.clone())));
-        loader.finish(Index(1))
+        loader.finish(Index(1)).without_keys()
     }
 
     /// The token's permissions in a datacenter with this default policy.
@@ -342,6 +342,7 @@ fn without_grants() -> TokenRows {
 
 #[cfg(test)]
 mod tests {
+    use lictor_registry::state::StateWithKeys;
     use lictor_registry::{
         command::{AccessCommand, Command},
         view::{self, Writer},
@@ -391,7 +392,7 @@ mod tests {
             sleep(INITIAL_TOKENS_LIMIT / 2).await;
             let management = Some(Secret::new(INITIAL));
             let command = AccessCommand::Initialise { management, accessor, servers: new_servers_secret() };
-            let mut state = State::default();
+            let mut state = StateWithKeys::default();
             state.apply(Index(1), Time(1), &Command::Access(command));
             writer.replace(state);
         };

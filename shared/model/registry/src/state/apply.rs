@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use lictor_base::time::Time;
 
-use super::{Change, ChangedTopics, Row, State};
+use super::{Change, ChangedTopics, Row, State, StateWithKeys};
 use crate::{
     command::{Command, Deregistration, Outcome, Refusal, Registration},
     model::{Autopilot, Check, Index, Key, Node, NodeCoordinate, NodeName, Service, timeline::Author},
 };
 
-/// The result of [`State::apply`].
+/// The result of [`StateWithKeys::apply`].
 #[derive(Clone, Debug)]
 pub struct Applied {
     /// The changed rows, for nodes that hold a copy.
@@ -26,7 +26,7 @@ pub struct Applied {
     pub replaced: bool,
 }
 
-impl State {
+impl StateWithKeys {
     /// Applies the command with this `index` (see [`State::next_index`]) and the leader's timestamp `time`.
     /// Deterministic. After a restore, the state has a later index.
     pub fn apply(&mut self, index: Index, time: Time, command: &Command) -> Applied {
@@ -40,7 +40,9 @@ impl State {
         let change = Change { position: self.position(), rows: changes.rows };
         Applied { change, touched: changes.touched, outcome, replaced }
     }
+}
 
+impl State {
     fn execute(&mut self, command: &Command, changes: &mut Changes, replaced: &mut bool) -> Outcome {
         let time = changes.time;
         match command {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::{AccessRow, Change, Instance, Part, Record, Row, State, Table, tables::Sidecars};
+use super::{AccessRow, Change, Instance, Part, Record, Row, State, StateWithKeys, Table, tables::Sidecars};
 use crate::model::{Check, Key};
 
 impl AccessRow {
@@ -38,6 +38,17 @@ fn check_for(check: &Arc<Check>, node: &Key) -> Arc<Check> {
     if is_private(check, node) { Arc::new(Check { runs: None, ..Check::clone(check) }) } else { check.clone() }
 }
 
+impl StateWithKeys {
+    /// The records for an archive.
+    pub fn saved_records(&self) -> impl Iterator<Item = Record> {
+        self.records_of(Table::is_archived).filter_map(|record| match record {
+            Record::Access(row) => row.without_secret().map(Record::Access),
+            Record::Consul(foreign) if foreign.may_have_secrets() => None,
+            other => Some(other),
+        })
+    }
+}
+
 impl State {
     /// The records for the host of `node`, or for every host if that is empty.
     pub fn records_for<'a>(&'a self, node: &'a Key) -> impl Iterator<Item = Record> + 'a {
@@ -68,15 +79,6 @@ impl State {
             | Record::Purge(..)
             | Record::Drain(_)
             | Record::Series(..) => None,
-        })
-    }
-
-    /// The records for an archive.
-    pub fn saved_records(&self) -> impl Iterator<Item = Record> {
-        self.records_of(Table::is_archived).filter_map(|record| match record {
-            Record::Access(row) => row.without_secret().map(Record::Access),
-            Record::Consul(foreign) if foreign.may_have_secrets() => None,
-            other => Some(other),
         })
     }
 

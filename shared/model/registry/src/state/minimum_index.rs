@@ -6,7 +6,7 @@
 //! change of its topic**. It sets the index to one more than the previously shown index. Once the servers' index of a
 //! topic exceeds its floor, the floor is dropped. Servers never have floors, other nodes only in these cases.
 //!
-//! Floors are not part of the registry: [`State::records`] and `apply` ignore them. Their number is limited by that of
+//! Floors are not part of the registry: [`StateWithKeys::records`] and `apply` ignore them. Their number is limited by that of
 //! the rows, because all missing rows share one floor.
 
 use std::{collections::HashMap, sync::Arc};

@@ -1,4 +1,4 @@
-//! The catalog: an immutable state with structural sharing, changed only by [`State::apply`] and [`State::absorb`].
+//! The catalog: an immutable state with structural sharing, changed only by [`StateWithKeys::apply`] and [`State::absorb`].
 //!
 //! No I/O, clock, randomness or async: replaying a log gives identical rows and indexes on every server, and a sidecar
 //! that absorbs the servers' changes has the same state as they have.
@@ -57,6 +57,7 @@ mod timeline;
 mod topic;
 mod transaction;
 mod use_marks;
+mod with_keys;
 mod writers;
 
 use std::sync::Arc;
@@ -85,6 +86,7 @@ pub use self::{
     },
     topic::{ChangedTopics, CoordinationIndexes, Indexes, Topic, common_prefix, for_each_woken},
     use_marks::UseMarks,
+    with_keys::StateWithKeys,
     writers::LastWrite,
 };
 use self::{
@@ -104,7 +106,7 @@ use crate::{
 };
 
 lictor_sys::thread_safe! {
-    /// The whole registry at one index.
+    /// The registry at one index. Its keys and its timeline are read through [`StateWithKeys`].
     #[derive(Clone, Debug, Default)]
     pub struct State {
         index: Index,
@@ -367,6 +369,8 @@ impl State {
             Topic::Checks => self.indexes.checks,
             Topic::Status(status) => self.indexes.by_status[*status as usize],
             Topic::Coordinates => self.indexes.coordinates,
+            // Without the rows, any change of a key may be one of this topic.
+            Topic::Key(_) | Topic::Prefix(_) if self.keys.rows.is_detached => self.keys.index,
             Topic::Key(key) => self.keys.index_of(key),
             Topic::Prefix(prefix) => self.keys.index_below(prefix),
             Topic::Sessions => self.sessions.index,

@@ -108,6 +108,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::state::StateWithKeys;
     use crate::{
         command::{Command, Registration},
         model::{Check, Index, Node, Service},
@@ -118,8 +119,8 @@ mod tests {
     /// An instance on its own node: its status, and when its node vanished, in seconds.
     type Placed = (Status, Option<u64>);
 
-    fn state(instances: &[Placed]) -> State {
-        let mut state = State::default();
+    fn state(instances: &[Placed]) -> StateWithKeys {
+        let mut state = StateWithKeys::default();
         let mut put = |time_s: u64, node: usize, service: Option<Service>, check: Check| {
             let node = Node { name: format!("n{node:03}").as_str().into(), ..Node::default() };
             let registration = Registration { node, skip_node_update: true, service, checks: vec![check] };
@@ -139,7 +140,7 @@ mod tests {
         state
     }
 
-    fn served(state: &State, worst: Status, protection: Option<Protection>) -> String {
+    fn served(state: &StateWithKeys, worst: Status, protection: Option<Protection>) -> String {
         let nodes = state.served("web", worst, protection).into_iter().map(|i| i.node.name[3..].to_string());
         nodes.collect::<Vec<_>>().join("")
     }

@@ -109,7 +109,7 @@ impl State {
         let Some(staged) = self.staged.take() else { return };
         let index = self.index.max(Index(saved.min(MAX_SAVED_INDEX).0 + 1));
         let ahead = self.ahead + (index.0 - self.index.0);
-        let mut state = Arc::unwrap_or_clone(staged).loader.finish(index);
+        let mut state = Arc::unwrap_or_clone(staged).loader.finish(index).0;
         // The saved state may itself be the result of a restore.
         state.ahead = ahead;
         state.indexes.restored = index;
@@ -125,6 +125,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state::StateWithKeys;
     use crate::{
         command::{Command, KeyCommand, KeyEntry, Outcome},
         level::{ClusterLevel, LevelRise},
@@ -132,7 +133,7 @@ mod tests {
     };
 
     struct Log {
-        state: State,
+        state: StateWithKeys,
         database: Database,
         next: u64,
         time: Time,
@@ -140,7 +141,7 @@ mod tests {
 
     impl Log {
         fn new() -> Self {
-            Self { state: State::default(), database: Database::default(), next: 0, time: Time(1000) }
+            Self { state: StateWithKeys::default(), database: Database::default(), next: 0, time: Time(1000) }
         }
 
         fn apply(&mut self, command: &Command) -> Outcome {
@@ -159,7 +160,7 @@ mod tests {
             self.apply(&Command::Restore(step))
         }
 
-        fn begin(&mut self, id: Uuid, saved: &State, part: usize) -> u32 {
+        fn begin(&mut self, id: Uuid, saved: &StateWithKeys, part: usize) -> u32 {
             assert!(self.step(RestoreCommand::Begin(id)).is_done());
             let records: Vec<Record> = saved.saved_records().collect();
             for (number, records) in records.chunks(part).enumerate() {
@@ -180,7 +181,7 @@ mod tests {
         }
     }
 
-    fn saved(keys: u32) -> State {
+    fn saved(keys: u32) -> StateWithKeys {
         let mut log = Log::new();
         (0..keys).for_each(|key| log.set(&format!("k{key:03}")));
         log.state
@@ -201,7 +202,7 @@ mod tests {
             assert!(log.step(RestoreCommand::Commit { id: ID, parts, saved: saved.index() }).is_done());
             let state = &log.state;
             assert!(state.key("other").is_none());
-            let rows = |state: &State| state.keys_below("").collect::<Vec<_>>();
+            let rows = |state: &StateWithKeys| state.keys_below("").collect::<Vec<_>>();
             assert_eq!(rows(state), rows(&saved));
             assert!(state.index() > before && state.index() > saved.index(), "{:?}", state.index());
             for topic in [Topic::Key("k001".into()), Topic::Key("other".into()), Topic::Nodes, Topic::Sessions] {

@@ -11,7 +11,10 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-use super::{AccessRow, ChangedTopics, CoordinationIndexes, Indexes, Instance, NodeEntry, ServiceEntry, State, Topic};
+use super::{
+    AccessRow, ChangedTopics, CoordinationIndexes, Indexes, Instance, NodeEntry, ServiceEntry, State, StateWithKeys,
+    Topic,
+};
 use crate::{
     level::LevelRise,
     lineage::{Lineage, Position},
@@ -112,6 +115,13 @@ pub enum Record {
     Drain(Arc<Drain>),
 }
 
+impl StateWithKeys {
+    /// The complete state in an order that a [`Loader`] accepts, for snapshots on a server.
+    pub fn records(&self) -> impl Iterator<Item = Record> {
+        self.records_of(|_| true)
+    }
+}
+
 impl State {
     /// Applies a change from a server.
     pub fn absorb(&mut self, change: &Change) -> ChangedTopics {
@@ -121,11 +131,6 @@ impl State {
             self.put(row, &mut touched);
         }
         touched
-    }
-
-    /// The complete state in an order that a [`Loader`] accepts, for snapshots on a server.
-    pub fn records(&self) -> impl Iterator<Item = Record> {
-        self.records_of(|_| true)
     }
 
     /// The indexes of keys and sessions that do not belong to a row.
@@ -437,14 +442,14 @@ impl Loader {
 
     /// Returns the complete state of a server at this log index.
     #[must_use]
-    pub fn finish_at(self, log_index: u64) -> State {
+    pub fn finish_at(self, log_index: u64) -> StateWithKeys {
         let index = Index(log_index.saturating_add(self.state.ahead));
         self.finish(index)
     }
 
     /// Returns the complete state at `index`.
     #[must_use]
-    pub fn finish(self, index: Index) -> State {
+    pub fn finish(self, index: Index) -> StateWithKeys {
         let mut state = self.state;
         for (node, index) in self.node_indexes {
             if let Some(entry) = state.nodes.get_mut(&node) {
@@ -462,6 +467,6 @@ impl Loader {
         state.keys.rows.loaded = index;
         state.timeline.logs.loaded = index;
         state.load_lineage(self.lineage);
-        state
+        StateWithKeys(state)
     }
 }

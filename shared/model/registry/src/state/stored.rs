@@ -1,10 +1,10 @@
 //! The rows of a state as a database stores them, and the edits that turn the stored rows of one state into those of
 //! another.
 //!
-//! Every record of [`State::records`] has a table and a key there. A [`Loader`](super::Loader) that reads all tables in
+//! Every record of [`StateWithKeys::records`] has a table and a key there. A [`Loader`](super::Loader) that reads all tables in
 //! the order of [`Table::stored`], each in the order of its keys, builds the same state again.
 //!
-//! States with a common lineage share subtrees of their tables. So the cost of [`State::edits`] depends on the number of
+//! States with a common lineage share subtrees of their tables. So the cost of [`StateWithKeys::edits`] depends on the number of
 //! changed rows, not on the size of the state.
 
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use smol_str::SmolStr;
 use uuid::Uuid;
 
 use super::{
-    Record, State, Table,
+    Record, State, StateWithKeys, Table,
     keys::HeldLock,
     keys::rows::KeyRows,
     row_set::{ByNode, Order, RowSet},
@@ -31,9 +31,9 @@ pub struct Edit {
     pub record: Option<Record>,
 }
 
-impl State {
+impl StateWithKeys {
     /// The edits that turn the stored records of `old` into those of this state, in the order of tables. No
-    /// records are stored for `State::default()`. The removal of [`State::deleted_trees`] comes first and is not included.
+    /// records are stored for `State::default()`. The removal of [`StateWithKeys::deleted_trees`] comes first and is not included.
     pub fn edits<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = Edit> + 'a {
         Table::ALL.iter().flat_map(move |table| self.table_edits(*table, old))
     }
@@ -45,7 +45,9 @@ impl State {
             SetDiffItem::Remove(lock) => (lock, false),
         })
     }
+}
 
+impl State {
     pub(super) fn staged_edits(&self, old: &Self) -> impl Iterator<Item = Edit> + use<> {
         let parts = |state: &Self| state.staged.as_ref().map_or_else(Vector::new, |staged| staged.parts.clone());
         let old = parts(old);
@@ -232,7 +234,7 @@ pub(super) mod tests {
     /// A database in memory that follows a state.
     #[derive(Default)]
     pub(in crate::state) struct Database {
-        followed: State,
+        followed: StateWithKeys,
         records: BTreeMap<(Table, Vec<u8>), Record>,
         locks: BTreeSet<HeldLock>,
         keys: Option<Arc<dyn StoredKeys>>,
@@ -240,7 +242,7 @@ pub(super) mod tests {
 
     impl Database {
         /// Writes the edits since the last call, and returns their number.
-        pub fn follow(&mut self, state: &State) -> usize {
+        pub fn follow(&mut self, state: &StateWithKeys) -> usize {
             let mut state = state.clone();
             if !self.store_keys(&mut state) {
                 self.records.retain(|(table, _), _| *table != Table::Keys);
@@ -286,12 +288,12 @@ pub(super) mod tests {
         }
 
         /// Lets a state read its keys from the database, if that has those of its lineage.
-        pub fn store_keys(&self, state: &mut State) -> bool {
+        pub fn store_keys(&self, state: &mut StateWithKeys) -> bool {
             self.keys.as_ref().is_some_and(|keys| state.store_keys(keys, self.followed.index()))
         }
 
         /// Loads the state.
-        pub fn load(&self) -> State {
+        pub fn load(&self) -> StateWithKeys {
             let mut loader = Loader::default();
             let others = self.records.iter().filter(|((table, _), _)| !table.stays_on_disk());
             others.for_each(|(_, record)| loader.push(record.clone()));
@@ -306,7 +308,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_large_table_costs_only_its_changes() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         let mut database = Database::default();
         let mut random = 1_u64;
         for round in 0..40 {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use lictor_base::error_phrases::{LOCK_DELAY, LOCK_HELD, STALE_INDEX};
 
-use super::{State, apply::Changes};
+use super::{State, StateWithKeys, apply::Changes};
 use crate::{
     command::{
         CatalogName, CatalogRow, Deregistration, KeyCommand, Operation, OperationError, OperationResult, Outcome,
@@ -20,6 +20,16 @@ use crate::{
 const MAX_RESULT_BYTES: usize = 8 << 20;
 /// Size counted for each key in addition to its name and value.
 const ROW_BYTES: usize = 64;
+
+impl StateWithKeys {
+    /// Returns the results of a read-only transaction.
+    ///
+    /// # Errors
+    /// The errors of the operations. The state is not changed in any case.
+    pub fn look(&self, operations: &[Operation]) -> Result<Vec<OperationResult>, Vec<OperationError>> {
+        self.clone().operate_all(operations, &mut Changes::at(lictor_base::time::Time(0)))
+    }
+}
 
 impl State {
     /// Executes all operations, or none.
@@ -34,14 +44,6 @@ impl State {
             }
             Err(errors) => Outcome::Aborted(errors),
         }
-    }
-
-    /// Returns the results of a read-only transaction.
-    ///
-    /// # Errors
-    /// The errors of the operations. The state is not changed in any case.
-    pub fn look(&self, operations: &[Operation]) -> Result<Vec<OperationResult>, Vec<OperationError>> {
-        self.clone().operate_all(operations, &mut Changes::at(lictor_base::time::Time(0)))
     }
 
     fn operate_all(
@@ -76,7 +78,7 @@ impl State {
             Operation::GetKey(key) => Ok(vec![OperationResult::Key((*self.present(key)?).clone())]),
             Operation::GetKeyOrEmpty(key) => {
                 let absent = || KeyValue { key: key.clone(), ..KeyValue::default() };
-                let row = self.key(key).map_or_else(absent, |row| (*row).clone());
+                let row = self.keys.rows.get(key).map_or_else(absent, |row| (*row).clone());
                 Ok(vec![OperationResult::Key(row)])
             }
             Operation::GetTree(prefix) => Ok(self.get_tree(prefix)),
@@ -101,7 +103,7 @@ impl State {
                 }
                 Ok(vec![without_value(&row)])
             }
-            Operation::CheckAbsent(key) if self.key(key).is_some() => Err(format!("key {key:?} exists")),
+            Operation::CheckAbsent(key) if self.keys.rows.get(key).is_some() => Err(format!("key {key:?} exists")),
             Operation::CheckAbsent(_) => Ok(Vec::new()),
             Operation::Put(row, expected) => self.put_row(row, *expected, changes),
             Operation::Get(name) => {
@@ -126,7 +128,7 @@ impl State {
     /// The keys with a prefix. Ends with the first key beyond the limit of a result, with which the transaction fails.
     fn get_tree(&self, prefix: &str) -> Vec<OperationResult> {
         let mut bytes = 0;
-        let found = self.keys_below(prefix).map(|row| OperationResult::Key((*row).clone()));
+        let found = self.keys.rows.below(prefix).map(|row| OperationResult::Key((*row).clone()));
         let within_limit = found.take_while(|row| {
             let has_room = bytes <= MAX_RESULT_BYTES;
             bytes += weight(row);
@@ -136,7 +138,7 @@ impl State {
     }
 
     fn present(&self, key: &str) -> Result<Arc<KeyValue>, String> {
-        self.key(key).ok_or_else(|| format!("key {key:?} doesn't exist"))
+        self.keys.rows.get(key).ok_or_else(|| format!("key {key:?} doesn't exist"))
     }
 
     fn operate_key(&mut self, command: &KeyCommand, changes: &mut Changes) -> Result<Vec<OperationResult>, String> {
@@ -159,7 +161,9 @@ impl State {
             KeyCommand::Delete(_) | KeyCommand::DeleteTree(_) => (None, String::new()),
         };
         match self.write_key(command, changes) {
-            Ok(true) => Ok(key.and_then(|key| self.key(key)).map(|row| without_value(&row)).into_iter().collect()),
+            Ok(true) => {
+                Ok(key.and_then(|key| self.keys.rows.get(key)).map(|row| without_value(&row)).into_iter().collect())
+            }
             Ok(false) => Err(failure),
             Err(refusal) => Err(refusal.to_string()),
         }

@@ -115,12 +115,13 @@ mod tests {
     use lictor_base::time::Time;
 
     use super::*;
+    use crate::state::StateWithKeys;
     use crate::{
         command::{Command, KeyCommand, KeyEntry, Operation},
         state::stored::tests::Database,
     };
 
-    fn apply(state: &mut State, (writer, sequence, after): (u64, u64, u64), command: Command) -> Outcome {
+    fn apply(state: &mut StateWithKeys, (writer, sequence, after): (u64, u64, u64), command: Command) -> Outcome {
         let once = Command::Once(WriteId { writer, sequence, after: Index(after) }, Box::new(command));
         state.apply(Index(state.index().0 + 1), Time(0), &once).outcome
     }
@@ -131,7 +132,7 @@ mod tests {
 
     #[test]
     fn a_repetition_changes_nothing_and_has_the_first_outcome_also_after_a_restart() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         let mut database = Database::default();
         let create = |value| KeyCommand::Cas(entry(value), Index(0));
         let set = |value| KeyCommand::Set(entry(value));
@@ -155,7 +156,7 @@ mod tests {
 
     #[test]
     fn the_memory_is_bounded_and_a_forgotten_write_is_not_applied_again() {
-        let mut state = State::default();
+        let mut state = StateWithKeys::default();
         let mut database = Database::default();
         let set = |value: &str| Command::Key(KeyCommand::Set(entry(value)));
         let read = || Command::Transaction(vec![Operation::GetKey("a".into())]);

@@ -15,8 +15,8 @@
 //! only when a state of another lineage replaces it ([`Writer::begin_anew`], [`State::replacements`]).
 //!
 //! **Keys.** A state with keys refers to one version of a server's database, which can reuse no space until that state is
-//! dropped. So readers get snapshots without keys, and may keep them for any time. Reading a key from one is a bug and
-//! panics. Only [`Reader::read_keys`] and [`Reader::base_with_keys`] give access to keys.
+//! dropped. So readers get snapshots without keys, and may keep them for any time. Only [`Reader::read_keys`] and
+//! [`Reader::base_with_keys`] return a [`StateWithKeys`].
 //!
 //! **Partial states.** In a large registry, the base of a sidecar has only some services and nodes. [`Reader::copy`]
 //! waits until it has a topic, and the sidecar requests what readers wait for ([`Writer::demand`]).
@@ -44,7 +44,7 @@ use self::{change_tracker::Trackers, demand::PendingDemand};
 use crate::{
     command::Command,
     model::Index,
-    state::{ChangedTopics, State, Topic, UseMarks, for_each_woken},
+    state::{ChangedTopics, State, StateWithKeys, Topic, UseMarks, for_each_woken},
 };
 
 /// How current this node's knowledge of the servers is, for `X-Consul-Knownleader` and `X-Consul-Lastcontact`.
@@ -77,7 +77,7 @@ struct Shared {
     /// The shown state, without its keys.
     state: ArcSwap<State>,
     /// The shown state. Stored first, so it is never older than `state`.
-    state_with_keys: ArcSwap<State>,
+    state_with_keys: ArcSwap<StateWithKeys>,
     /// Locked while the shown state is computed.
     layers: Mutex<Layers>,
     /// Records the use of whole states, if that is needed.
@@ -95,7 +95,7 @@ struct Shared {
 struct Layers {
     /// The base, without its keys.
     base: Arc<State>,
-    base_with_keys: Arc<State>,
+    base_with_keys: Arc<StateWithKeys>,
     /// The readers that track changes of the base.
     trackers: Trackers,
     /// This node's commands that could not yet be sent to the servers, and when they were created.
@@ -126,7 +126,7 @@ pub struct Writer {
 impl Writer {
     /// The base as last published, with its keys and without this node's pending commands.
     #[must_use]
-    pub fn state(&self) -> Arc<State> {
+    pub fn state(&self) -> Arc<StateWithKeys> {
         self.shared.layers.lock().base_with_keys.clone()
     }
 
@@ -163,31 +163,31 @@ impl Writer {
     /// Publishes the next state and wakes the readers that wait for a topic in `touched`.
     ///
     /// A state older than the current one is ignored.
-    pub fn publish(&mut self, state: State, touched: &ChangedTopics) {
-        self.shared.put(state, &Step::ChangedTopics(touched));
+    pub fn publish(&mut self, state: impl Into<StateWithKeys>, touched: &ChangedTopics) {
+        self.shared.put(state.into(), &Step::ChangedTopics(touched));
     }
 
     /// Publishes a complete state (a snapshot) and wakes all waiting readers. A state
     /// older than the current one is ignored.
-    pub fn replace(&mut self, state: State) {
-        self.shared.put(state, &Step::Whole);
+    pub fn replace(&mut self, state: impl Into<StateWithKeys>) {
+        self.shared.put(state.into(), &Step::Whole);
     }
 
     /// Publishes the complete state of another lineage, whatever its index. Wakes all waiting readers and raises the index
     /// of every topic.
-    pub fn begin_anew(&mut self, state: State) {
-        self.shared.put(state, &Step::Anew { has_diverged: true });
+    pub fn begin_anew(&mut self, state: impl Into<StateWithKeys>) {
+        self.shared.put(state.into(), &Step::Anew { has_diverged: true });
     }
 
     /// As [`Writer::replace`], for a state of which nobody can tell whether it continues the current one. Raises the index of
     /// every topic, so that no cached response stays valid.
-    pub fn reload(&mut self, state: State) {
-        self.shared.put(state, &Step::Anew { has_diverged: false });
+    pub fn reload(&mut self, state: impl Into<StateWithKeys>) {
+        self.shared.put(state.into(), &Step::Anew { has_diverged: false });
     }
 }
 
 impl Shared {
-    fn put(&self, mut state: State, step: &Step<'_>) {
+    fn put(&self, mut state: StateWithKeys, step: &Step<'_>) {
         self.use_marks.get().iter().for_each(|marks| state.record_uses(Arc::clone(marks)));
         let mut layers = self.layers.lock();
         let index = state.index();
@@ -199,7 +199,7 @@ impl Shared {
         let is_restored = base.index() > Index(0) && state.restored() != base.restored();
         state.replacements = base.replacements + u64::from(has_diverged || is_restored);
         layers.base_with_keys = Arc::new(state);
-        layers.base = layers.base_with_keys.without_keys();
+        layers.base = Arc::new(layers.base_with_keys.without_keys());
         self.show(&mut layers, step);
         let trackers = layers.trackers.mark(step);
         drop(layers);
@@ -223,7 +223,7 @@ impl Shared {
             self.state.store(layers.base.clone());
             return self.wake(step);
         }
-        let mut state = State::clone(&layers.base_with_keys);
+        let mut state = StateWithKeys::clone(&layers.base_with_keys);
         let index = state.index();
         // Include the topics that the previous commands changed, because they may change back now.
         let mut touched = std::mem::take(&mut layers.local_touched);
@@ -241,7 +241,7 @@ impl Shared {
         }
         let state = Arc::new(state);
         self.state_with_keys.store(state.clone());
-        self.state.store(state.without_keys());
+        self.state.store(Arc::new(state.without_keys()));
         match step {
             Step::ChangedTopics(_) => self.wake(&Step::ChangedTopics(&touched)),
             whole => self.wake(whole),
@@ -291,12 +291,12 @@ impl Reader {
 
     /// As [`Reader::base`], with the keys. The caller must limit how long it keeps the state.
     #[must_use]
-    pub fn base_with_keys(&self) -> Arc<State> {
+    pub fn base_with_keys(&self) -> Arc<StateWithKeys> {
         self.shared.layers.lock().base_with_keys.clone()
     }
 
     /// Calls `read` with the current snapshot, including its keys. The caller must limit how long it keeps a clone.
-    pub fn read_keys<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+    pub fn read_keys<T>(&self, read: impl FnOnce(&StateWithKeys) -> T) -> T {
         read(&self.shared.state_with_keys.load())
     }
 
@@ -397,8 +397,7 @@ impl Reader {
         RequiresWhole(self.shared.clone())
     }
 
-    /// Returns when `topic` has changed after `index`, with a snapshot that includes the change. Not for topics of keys.
-    /// Cancel-safe.
+    /// Returns when `topic` has changed after `index`, with a snapshot that includes the change. Cancel-safe.
     pub async fn changed(&self, topic: &Topic, index: Index) -> Arc<State> {
         let waiting = self.wait_for(topic);
         loop {

@@ -14,7 +14,7 @@ use crate::{
 };
 
 pub(super) fn write(writer: &mut Writer, index: u64, service: &str) {
-    let mut state = State::clone(&writer.state());
+    let mut state = StateWithKeys::clone(&writer.state());
     let node = Node { name: "n".into(), ..Node::default() };
     let service = Service { id: service.into(), name: service.into(), ..Service::default() };
     let service = Some(Service { port: u16::try_from(index).unwrap(), ..service });
@@ -26,7 +26,7 @@ pub(super) fn write(writer: &mut Writer, index: u64, service: &str) {
 /// A view with the key `k`, and the row of that key.
 fn with_key() -> (Writer, Reader, Arc<KeyValue>) {
     let (mut writer, reader) = new();
-    let mut state = State::default();
+    let mut state = StateWithKeys::default();
     let entry = KeyEntry { key: "k".into(), value: "v".into(), flags: 0 };
     state.apply(Index(1), Time(0), &Command::Key(KeyCommand::Set(entry)));
     writer.replace(state);
@@ -48,10 +48,15 @@ async fn snapshots_that_readers_keep_do_not_refer_to_keys() {
 }
 
 #[test]
-#[should_panic(expected = "use Reader::read_keys")]
-fn a_snapshot_without_keys_never_reports_a_key_as_missing() {
-    let (_writer, reader, _) = with_key();
-    drop(reader.load().key("k"));
+fn a_snapshot_without_keys_misses_no_change_of_a_key() {
+    let (mut writer, reader, _) = with_key();
+    let mut state = StateWithKeys::clone(&writer.state());
+    let entry = KeyEntry { key: "other".into(), value: "v".into(), flags: 0 };
+    state.apply(Index(7), Time(0), &Command::Key(KeyCommand::Set(entry)));
+    writer.replace(state);
+
+    assert_eq!(reader.load().index_of(&Topic::Key("other".into())), Index(7));
+    assert_eq!(reader.read_keys(|state| state.index_of(&Topic::Key("k".into()))), Index(1));
 }
 
 #[tokio::test]
@@ -97,7 +102,7 @@ async fn reach_returns_when_the_index_is_there() {
 fn a_view_never_goes_back() {
     let (mut writer, reader) = new();
     write(&mut writer, 9, "a");
-    writer.replace(State::default());
+    writer.replace(StateWithKeys::default());
     assert_eq!(reader.load().index(), Index(9));
 }
 
@@ -196,7 +201,7 @@ fn answer(state: &State, topic: &Topic) -> String {
     }
 }
 
-fn with(mut state: State, commands: &[Command]) -> State {
+fn with(mut state: StateWithKeys, commands: &[Command]) -> StateWithKeys {
     for command in commands {
         let index = Index(state.index().0 + 1);
         state.apply(index, Time(index.0), command);
@@ -205,7 +210,7 @@ fn with(mut state: State, commands: &[Command]) -> State {
 }
 
 fn happen(writer: &mut Writer, reader: &Reader, event: Event) {
-    let base = State::clone(&writer.state());
+    let base = StateWithKeys::clone(&writer.state());
     match event {
         Event::Replicated(command) => {
             let mut state = base;
@@ -220,7 +225,7 @@ fn happen(writer: &mut Writer, reader: &Reader, event: Event) {
             later.records().for_each(|record| loader.push(record));
             writer.replace(loader.finish(later.index()));
         }
-        Event::FormedAnew(commands) => writer.begin_anew(with(State::default(), &commands)),
+        Event::FormedAnew(commands) => writer.begin_anew(with(StateWithKeys::default(), &commands)),
     }
 }
 
@@ -229,7 +234,7 @@ proptest! {
     fn an_index_never_goes_back_and_grows_with_every_change(events in prop::collection::vec(any_event(), 1..40)) {
         let (mut writer, reader) = new();
         // The first log entries belong to the cluster itself.
-        writer.replace(with(State::default(), &vec![Command::UpdateCoordinates(Vec::new()); 5]));
+        writer.replace(with(StateWithKeys::default(), &vec![Command::UpdateCoordinates(Vec::new()); 5]));
         let topics = all_topics();
         for event in events {
             let before = reader.load_full();
@@ -248,8 +253,8 @@ proptest! {
             }
         }
         reader.show(Vec::new(), Time(0));
-        let shown = reader.load_full();
-        let base = reader.base();
+        let shown = reader.read_keys(StateWithKeys::clone);
+        let base = reader.base_with_keys();
         prop_assert_eq!(shown.records().collect::<Vec<_>>(), base.records().collect::<Vec<_>>());
         prop_assert_eq!(shown.index(), base.index());
     }

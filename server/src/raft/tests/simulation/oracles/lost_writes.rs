@@ -2,7 +2,7 @@
 //!
 //! Clients register nodes with unique names for this check, which no other operation changes.
 
-use lictor_registry::{model::Index, state::State};
+use lictor_registry::{model::Index, state::StateWithKeys};
 
 /// Records acknowledged registrations and checks them.
 #[derive(Default)]
@@ -22,7 +22,7 @@ impl Lost {
     }
 
     /// Checks that a server's final state contains every acknowledged node.
-    pub fn check(&self, server: usize, state: &State) -> Result<(), String> {
+    pub fn check(&self, server: usize, state: &StateWithKeys) -> Result<(), String> {
         for (name, index) in &self.acknowledged {
             match state.node(name) {
                 Some(node) if node.create_index == *index => {}

@@ -9,7 +9,7 @@ use lictor_registry::{
         Key,
         timeline::{Event, EventKind, Log},
     },
-    state::{Point, State, Topic},
+    state::{Point, StateWithKeys, Topic},
 };
 
 use super::{Paging, answer, point};
@@ -94,7 +94,7 @@ fn sees_any_event(rights: &Rights) -> bool {
     })
 }
 
-fn page(state: &State, rows: &Rows, selection: &Selection, paging: Paging) -> Result<Answer, Failure> {
+fn page(state: &StateWithKeys, rows: &Rows, selection: &Selection, paging: Paging) -> Result<Answer, Failure> {
     let rights = rows.rights();
     let instances = state.instances(selection.service.as_str());
     let instances = instances.filter(|instance| rights.sees_instance(&instance.node.name, &instance.service.name));

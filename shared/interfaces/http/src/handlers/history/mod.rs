@@ -23,7 +23,7 @@ use lictor_registry::{
         Index,
         timeline::{Entry, Log, Place},
     },
-    state::{Point, State},
+    state::{Point, StateWithKeys},
 };
 
 use crate::{
@@ -47,7 +47,7 @@ async fn answer(
     context: &Context,
     request: &Request,
     sees_any: bool,
-    encode: impl FnOnce(&State, &Rows) -> Result<Answer, Failure>,
+    encode: impl FnOnce(&StateWithKeys, &Rows) -> Result<Answer, Failure>,
 ) -> Result<Answer, Failure> {
     let mode = Options::parse(&request.query)?.mode;
     context.refuse_other_datacenter(datacenter_asked(&request.query))?;
@@ -121,7 +121,7 @@ impl Paging {
     }
 
     /// The index after which the requested entries begin.
-    fn after(self, state: &State, log: Log) -> Result<Index, Failure> {
+    fn after(self, state: &StateWithKeys, log: Log) -> Result<Index, Failure> {
         Ok(state.last_index_at(log, self.since.unwrap_or(Point::Index(Index(0))))?)
     }
 

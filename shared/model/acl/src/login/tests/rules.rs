@@ -3,7 +3,7 @@
 use lictor_registry::{
     command::{AccessCommand, Command, Named, Presence},
     model::{Bind, BindingRule, Grants, Index, NodeIdentity, Policy, Role, ServiceIdentity, TemplatedPolicy},
-    state::{AccessRow, State},
+    state::{AccessRow, StateWithKeys},
 };
 use uuid::Uuid;
 
@@ -34,8 +34,8 @@ fn rule(bind: Bind, name: &str, selector: &str) -> BindingRule {
 }
 
 /// A registry with a role and a policy.
-fn state() -> State {
-    let mut state = State::default();
+fn state() -> StateWithKeys {
+    let mut state = StateWithKeys::default();
     let row = AccessRow::Role(std::sync::Arc::new(Role { id: ROLE, name: "Ops".into(), ..Role::default() }));
     let policy = Policy { id: POLICY, name: "team/Read".into(), ..Policy::default() };
     for (index, row) in [(1, row), (2, AccessRow::Policy(std::sync::Arc::new(policy)))] {

@@ -24,7 +24,7 @@ use smol_str::SmolStr;
 use uuid::Uuid;
 
 use self::{expiring::Expiring, rows::KeyRows};
-use super::{State, StoredKeys, Topic, apply::Changes};
+use super::{State, StateWithKeys, StoredKeys, Topic, apply::Changes};
 use crate::{
     command::{KeyCommand, KeyEntry, Refusal},
     level::Feature,
@@ -118,7 +118,7 @@ impl Keys {
     }
 }
 
-impl State {
+impl StateWithKeys {
     /// The key with exactly this name.
     #[must_use]
     pub fn key(&self, key: &str) -> Option<Arc<KeyValue>> {
@@ -130,33 +130,19 @@ impl State {
         self.keys.rows.below(prefix)
     }
 
-    /// As [`State::keys_below`], from `start` on, which must not sort before the prefix.
+    /// As [`StateWithKeys::keys_below`], from `start` on, which must not sort before the prefix.
     pub fn keys_from<'a>(&'a self, prefix: &'a str, start: &'a str) -> impl Iterator<Item = Arc<KeyValue>> + 'a {
         self.keys.rows.scan(prefix, start)
     }
 
-    /// The names of [`State::keys_from`]. Decodes no values.
+    /// The names of [`StateWithKeys::keys_from`]. Decodes no values.
     pub fn key_names_from<'a>(&'a self, prefix: &'a str, start: &'a str) -> impl Iterator<Item = SmolStr> + 'a {
         self.keys.rows.scan(prefix, start)
     }
 
-    /// This state without its keys and the entries of its timeline, so that it keeps no version of a database in use. Reading
-    /// these from it panics.
-    pub(crate) fn without_keys(self: &Arc<Self>) -> Arc<Self> {
-        let rows = self.keys.rows.detached();
-        let logs = self.timeline.logs.detached();
-        if rows.is_none() && logs.is_none() {
-            return self.clone();
-        }
-        let mut state = Self::clone(self);
-        state.keys.rows = rows.unwrap_or_default();
-        state.timeline.logs = logs.unwrap_or_default();
-        Arc::new(state)
-    }
-
     /// Uses the keys in a database that has those of this state at the index `at`, and keeps only later changes in
     /// memory. Returns false, and keeps the keys, if all of them were replaced after that, or the state is older. Does the same for
-    /// the timeline ([`State::has_stored_timeline`]).
+    /// the timeline ([`StateWithKeys::has_stored_timeline`]).
     pub fn store_keys(&mut self, stored: &Arc<dyn StoredKeys>, at: Index) -> bool {
         if at > self.index {
             return false;
@@ -165,14 +151,14 @@ impl State {
         self.keys.rows.store(stored, at)
     }
 
-    /// The estimated memory of the keys and entries of the timeline that are newer than the last [`State::store_keys`], in bytes.
+    /// The estimated memory of the keys and entries of the timeline that are newer than the last [`StateWithKeys::store_keys`], in bytes.
     #[must_use]
     pub fn changed_key_bytes(&self) -> usize {
         self.keys.rows.changed_bytes + self.timeline.logs.memory()
     }
 
-    /// The prefixes of the trees that were deleted as a whole since the last [`State::store_keys`]. A database must remove
-    /// their rows before it writes the [`State::edits`].
+    /// The prefixes of the trees that were deleted as a whole since the last [`StateWithKeys::store_keys`]. A database must remove
+    /// their rows before it writes the [`StateWithKeys::edits`].
     pub fn deleted_trees(&self) -> impl Iterator<Item = &SmolStr> {
         self.keys.rows.deleted_trees.keys()
     }
@@ -186,7 +172,9 @@ impl State {
     pub fn forget_keys(&mut self) {
         (self.keys.rows, self.keys.held) = Default::default();
     }
+}
 
+impl State {
     /// Whether a lock delay prevents acquiring the key at `now`.
     pub(super) fn is_held_back(&self, key: &SmolStr, now: Time) -> bool {
         self.keys.delays.get(key).is_some_and(|(until, ())| *until > now)
@@ -197,7 +185,7 @@ impl State {
         match command {
             KeyCommand::Set(entry) => self.put_entry(entry, None, changes),
             KeyCommand::Cas(entry, expected) => {
-                let present = self.key(&entry.key).map_or(Index(0), |row| row.modify_index);
+                let present = self.keys.rows.get(&entry.key).map_or(Index(0), |row| row.modify_index);
                 if present != *expected {
                     return Ok(false);
                 }
@@ -205,7 +193,7 @@ impl State {
             }
             KeyCommand::Acquire(entry, session) => return self.acquire(entry, *session, changes),
             KeyCommand::Release(entry, session) => {
-                let Some(old) = self.key(&entry.key).filter(|old| old.session == Some(*session)) else {
+                let Some(old) = self.keys.rows.get(&entry.key).filter(|old| old.session == Some(*session)) else {
                     return Ok(false);
                 };
                 let lock = Lock { session: None, lock_index: old.lock_index };
@@ -213,7 +201,7 @@ impl State {
             }
             KeyCommand::Delete(key) => self.delete_key(key, KeyOperation::Delete, changes),
             KeyCommand::DeleteCas(key, expected) => {
-                if self.key(key).is_some_and(|row| row.modify_index != *expected) {
+                if self.keys.rows.get(key).is_some_and(|row| row.modify_index != *expected) {
                     return Ok(false);
                 }
                 self.delete_key(key, KeyOperation::Delete, changes);
@@ -227,7 +215,8 @@ impl State {
         if self.session(session).is_none() {
             return Err(Refusal::NoSession(session));
         }
-        let (holder, lock_index) = self.key(&entry.key).map_or((None, 0), |old| (old.session, old.lock_index));
+        let (holder, lock_index) =
+            self.keys.rows.get(&entry.key).map_or((None, 0), |old| (old.session, old.lock_index));
         let lock = match holder {
             Some(holder) if holder != session => return Ok(false),
             Some(_) => Lock { session: Some(session), lock_index },
@@ -240,7 +229,7 @@ impl State {
 
     /// Writes a key. Without a `lock`, the lock holder stays the same and the lock index is reset, as in Consul.
     fn put_entry(&mut self, entry: &KeyEntry, lock: Option<Lock>, changes: &mut Changes) {
-        let old = self.key(&entry.key);
+        let old = self.keys.rows.get(&entry.key);
         let former_holder = old.as_ref().and_then(|old| old.session);
         let lock = lock.unwrap_or(Lock { session: former_holder, lock_index: 0 });
         let mut row = KeyValue {
@@ -278,7 +267,7 @@ impl State {
     }
 
     fn delete_key(&mut self, key: &SmolStr, operation: KeyOperation, changes: &mut Changes) {
-        let Some(old) = self.key(key) else { return };
+        let Some(old) = self.keys.rows.get(key) else { return };
         self.note_deletion(&Scope::key(key.clone()));
         self.record_key(key, operation, Some(old.clone()), changes);
         self.keys.rows.remove(key, self.index);
@@ -292,7 +281,7 @@ impl State {
 
     fn delete_tree(&mut self, prefix: &SmolStr, changes: &mut Changes) {
         let limit = if self.level().has(Feature::WholeTreeDeletion) { MAX_DELETED_ONE_BY_ONE } else { usize::MAX };
-        let keys: Vec<_> = self.key_names_from(prefix, prefix).take(limit.saturating_add(1)).collect();
+        let keys: Vec<_> = self.keys.rows.scan::<SmolStr>(prefix, prefix).take(limit.saturating_add(1)).collect();
         if keys.len() <= limit {
             // The timeline is read backwards, and then has them in their order.
             return keys.iter().rev().for_each(|key| self.delete_key(key, KeyOperation::DeleteTree, changes));
@@ -317,7 +306,7 @@ impl State {
             match session.behavior {
                 Behavior::Delete => self.delete_key(&key, KeyOperation::Delete, changes),
                 Behavior::Release => {
-                    let Some(old) = self.key(&key) else { continue };
+                    let Some(old) = self.keys.rows.get(&key) else { continue };
                     let row = KeyValue { session: None, modify_index: self.index, ..(*old).clone() };
                     self.put_key(row, Some(old), changes);
                 }

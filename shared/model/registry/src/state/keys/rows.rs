@@ -101,7 +101,7 @@ pub(in crate::state) struct KeyRows {
     /// The index at which all rows were loaded into memory. A database of an earlier state does not match them.
     pub loaded: Index,
     /// Whether the rows exist, but cannot be read through this state.
-    is_detached: bool,
+    pub is_detached: bool,
 }
 
 /// A row that differs from the one on disk.
@@ -130,13 +130,13 @@ impl ChangedKey {
 }
 
 impl KeyRows {
-    /// A replacement that refers to no rows. `None` if there are none anyway.
-    pub fn detached(&self) -> Option<Self> {
-        (self.stored.is_some() || !self.changed.is_empty()).then(|| Self { is_detached: true, ..Self::default() })
+    /// Drops the references to all rows.
+    pub fn detach(&mut self) {
+        let has_rows = self.stored.is_some() || !self.changed.is_empty();
+        *self = Self { is_detached: has_rows, ..Self::default() };
     }
 
     fn stored(&self) -> Option<&dyn StoredKeys> {
-        assert!(!self.is_detached, "this state has no keys: use Reader::read_keys");
         self.stored.as_deref()
     }
 

@@ -66,14 +66,14 @@ fn health(status: Status) -> Command {
 
 /// A log that starts with a healthy node and has one entry per second.
 struct Log {
-    state: State,
+    state: StateWithKeys,
     index: u64,
     now: Time,
 }
 
 impl Log {
     fn new() -> Self {
-        let mut log = Self { state: State::default(), index: 10, now: Time(0) };
+        let mut log = Self { state: StateWithKeys::default(), index: 10, now: Time(0) };
         log.apply(&health(Status::Passing));
         log
     }
@@ -434,14 +434,14 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn loaded(state: &State) -> State {
+fn loaded(state: &StateWithKeys) -> StateWithKeys {
     let mut loader = Loader::default();
     state.records().for_each(|record| loader.push(record));
     loader.finish(state.index())
 }
 
 /// The keys of a topic, and its index.
-fn observe(state: &State, topic: &Topic) -> (Vec<Arc<KeyValue>>, Index) {
+fn observe(state: &StateWithKeys, topic: &Topic) -> (Vec<Arc<KeyValue>>, Index) {
     let rows = match topic {
         Topic::Key(key) => state.key(key).into_iter().collect(),
         Topic::Prefix(prefix) => state.keys_below(prefix).collect(),

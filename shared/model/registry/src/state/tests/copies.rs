@@ -10,7 +10,7 @@ use super::{any_command, assert_addresses_are_indexed};
 use crate::{
     command::{Command, QueryCommand, Registration},
     model::{Index, Key, Node, PreparedQuery, Service},
-    state::{Loader, State, Topic},
+    state::{Loader, State, StateWithKeys, Topic},
 };
 
 #[derive(Clone, Debug)]
@@ -78,8 +78,8 @@ fn content(state: &State, topic: &Topic) -> String {
 proptest! {
     #[test]
     fn copied_topics_are_those_of_the_whole_state(events in prop::collection::vec(any_event(), 1..80)) {
-        let mut whole = State::default();
-        let mut sent = State::default();
+        let mut whole = StateWithKeys::default();
+        let mut sent = StateWithKeys::default();
         let mut copy = whole.restricted_to([]);
         let mut topics = BTreeSet::new();
         for event in events {
@@ -105,7 +105,7 @@ proptest! {
                 Event::Received => {}
             }
             let since = |topic: &Topic| (!copy.lacks(topic)).then_some(&sent);
-            let parts = topics.iter().filter_map(|topic| whole.part(topic, since(topic)));
+            let parts = topics.iter().filter_map(|topic| whole.part(topic, since(topic).map(|state| &**state)));
             let parts: Vec<_> = parts.chain(whole.common_part(Some(&sent)).map(crate::state::Part::Common)).collect();
             let before = copy.clone();
             let touched = copy.absorb_parts(&parts, whole.position(), whole.indexes());
@@ -135,7 +135,7 @@ proptest! {
 #[test]
 fn used_topics_are_marked_once() {
     let topic = Topic::Service(Key::new("web"));
-    let copy = State::default().restricted_to([topic.clone()]);
+    let copy = StateWithKeys::default().restricted_to([topic.clone()]);
     assert!(copy.covers(&topic) && copy.covers(&Topic::Access));
     assert!(!copy.covers(&Topic::Services) && !copy.covers(&Topic::Service(Key::new("other"))));
     assert_eq!(copy.index_of(&Topic::Service(Key::new("other"))), Index(0));
@@ -146,7 +146,7 @@ fn used_topics_are_marked_once() {
 
 #[test]
 fn uses_of_a_whole_state_are_recorded_on_request() {
-    let mut whole = State::default();
+    let mut whole = StateWithKeys::default();
     for (index, name) in (1..).zip(["web", "api"]) {
         let node = Node { name: "n".into(), ..Node::default() };
         let service = Some(Service { id: name.into(), name: name.into(), ..Service::default() });
@@ -164,7 +164,7 @@ fn uses_of_a_whole_state_are_recorded_on_request() {
 
 #[test]
 fn without_servers_a_node_knows_its_own_services() {
-    let mut whole = State::default();
+    let mut whole = StateWithKeys::default();
     for (index, node) in (10..).zip(["n1", "n2"]) {
         for (step, service) in (0..).zip(["web", "api"]) {
             let node = Node { name: node.into(), ..Node::default() };
@@ -187,7 +187,7 @@ fn without_servers_a_node_knows_its_own_services() {
 
 #[test]
 fn own_instances_have_a_lower_index_than_the_whole_service() {
-    let mut whole = State::default();
+    let mut whole = StateWithKeys::default();
     let instances = [("other", "a", "web"), ("own", "b", "web"), ("own", "c", "web"), ("other", "d", "db")];
     for (index, (node, id, name)) in (1..).zip(instances) {
         let node = Node { name: node.into(), ..Node::default() };
@@ -212,7 +212,7 @@ fn renamed_node_is_found_by_its_id() {
         Command::Register(Box::new(Registration { node, ..Registration::default() }))
     };
     let topics = ["new", "old"].map(|name| Topic::Node(Key::new(name)));
-    let mut whole = State::default();
+    let mut whole = StateWithKeys::default();
     whole.apply(Index(1), Time(0), &register("old"));
     let mut copy = whole.restricted_to(topics.clone());
     let sent = whole.clone();

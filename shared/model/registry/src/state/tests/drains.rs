@@ -37,7 +37,7 @@ fn log() -> Log {
     log
 }
 
-fn drained(state: &State) -> String {
+fn drained(state: &StateWithKeys) -> String {
     state.all_instances().filter(|own| own.is_in_maintenance()).map(|own| own.service.id.as_str()).collect()
 }
 
@@ -138,7 +138,7 @@ proptest! {
     #[test]
     fn the_catalog_always_shows_exactly_the_drains(commands in prop::collection::vec(any_step(), 1..60)) {
         let mut log = Log::new();
-        let mut copy = State::default();
+        let mut copy = StateWithKeys::default();
         let mut database = Database::default();
         for command in &commands {
             copy.absorb(&log.apply(command).change);

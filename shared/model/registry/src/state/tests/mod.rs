@@ -29,13 +29,13 @@ fn register(node: Node, service: Option<Service>, checks: Vec<Check>) -> Command
 }
 
 struct Log {
-    state: State,
+    state: StateWithKeys,
     next: u64,
 }
 
 impl Log {
     fn new() -> Self {
-        Self { state: State::default(), next: 10 }
+        Self { state: StateWithKeys::default(), next: 10 }
     }
 
     fn apply(&mut self, command: &Command) -> Applied {
@@ -199,7 +199,7 @@ fn proxy(id: &str, name: &str, destination: &str) -> Service {
     Service { mesh: mesh.into(), ..service(id, name) }
 }
 
-fn connected(state: &State, name: &str) -> Vec<String> {
+fn connected(state: &StateWithKeys, name: &str) -> Vec<String> {
     state.connect_instances(name).iter().map(|instance| instance.service.id.to_string()).collect()
 }
 
@@ -296,7 +296,7 @@ proptest! {
     #[test]
     fn copies_are_equal(commands in prop::collection::vec(any_command(), 1..60)) {
         let mut log = Log::new();
-        let mut copy = State::default();
+        let mut copy = StateWithKeys::default();
         let mut database = Database::default();
         for (number, command) in commands.iter().enumerate() {
             let before: Vec<_> = log.state.records().collect();
@@ -318,7 +318,7 @@ proptest! {
         }
         let loaded = loader.finish(log.state.index());
         prop_assert_eq!(&records, &loaded.records().collect::<Vec<_>>());
-        let join = |state: &State| state.all_instances()
+        let join = |state: &StateWithKeys| state.all_instances()
             .map(|i| (i.node.clone(), i.service.clone(), i.checks.to_vec())).collect::<Vec<_>>();
         prop_assert_eq!(join(&log.state), join(&loaded));
         prop_assert_eq!(join(&log.state), join(&copy));

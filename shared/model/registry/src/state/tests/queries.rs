@@ -37,9 +37,9 @@ fn delete(number: u128) -> Command {
 
 #[derive(Default)]
 struct Log {
-    state: State,
+    state: StateWithKeys,
     /// The state of a sidecar that has absorbed all changes.
-    copy: State,
+    copy: StateWithKeys,
 }
 
 impl Log {
@@ -140,7 +140,7 @@ fn a_query_goes_with_its_session_and_with_what_ends_that() {
         log.apply(&create(PreparedQuery { session: session.map(id), ..query(number, "") }));
     }
     log.apply(&update(query(2, "no longer bound")));
-    let left = |state: &State| state.queries().map(|query| query.id.as_u128()).collect::<Vec<_>>();
+    let left = |state: &StateWithKeys| state.queries().map(|query| query.id.as_u128()).collect::<Vec<_>>();
     let applied = log.apply(&Command::Session(SessionCommand::Destroy(id(11))));
     assert_eq!(applied.change.rows, [Row::QueryGone(id(1))]);
     assert_eq!(left(&log.state), [2, 3, 4]);

@@ -10,10 +10,10 @@ use crate::{
         Index, Key,
         timeline::{Entry, Event, Log, Place, Series},
     },
-    state::State,
+    state::StateWithKeys,
 };
 
-impl State {
+impl StateWithKeys {
     /// The wanted events from a place back to those after an index, the newest first.
     pub fn events<'a>(
         &'a self,

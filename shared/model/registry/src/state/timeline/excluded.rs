@@ -5,27 +5,10 @@
 use crate::{
     level::Feature,
     model::{Index, timeline::Scope},
-    state::State,
+    state::{State, StateWithKeys},
 };
 
-impl State {
-    /// Call it before the keys of a scope are deleted.
-    pub(in crate::state) fn note_deletion(&mut self, deleted: &Scope) {
-        let Some(exclusions) = &self.timeline.head.exclusions else { return };
-        if !self.level().has(Feature::ExcludedDeletions) {
-            return;
-        }
-        let loses_keys = |prefix: &str| deleted.has(prefix) && self.key_names_from(prefix, prefix).next().is_some();
-        let last = match exclusions.has(&deleted.key) || exclusions.prefixes.iter().any(|prefix| loses_keys(prefix)) {
-            true => self.index,
-            false => self.timeline.head.excluded_deleted.unwrap_or_else(|| {
-                let tombstones = exclusions.prefixes.iter().flat_map(|prefix| self.keys.gone.below(prefix));
-                tombstones.copied().fold(self.keys.forgotten, Index::max)
-            }),
-        };
-        self.timeline.head.excluded_deleted = Some(last);
-    }
-
+impl StateWithKeys {
     /// Whether no key below an excluded prefix was written or deleted after an index. False if that is unknown.
     #[must_use]
     pub fn is_excluded_prefix_unchanged(&self, prefix: &str, since: Index) -> bool {
@@ -34,5 +17,26 @@ impl State {
             None => self.keys.index_below(prefix),
         };
         changed <= since
+    }
+}
+
+impl State {
+    /// Call it before the keys of a scope are deleted.
+    pub(in crate::state) fn note_deletion(&mut self, deleted: &Scope) {
+        let Some(exclusions) = &self.timeline.head.exclusions else { return };
+        if !self.level().has(Feature::ExcludedDeletions) {
+            return;
+        }
+        let loses_keys = |prefix: &str| {
+            deleted.has(prefix) && self.keys.rows.scan::<smol_str::SmolStr>(prefix, prefix).next().is_some()
+        };
+        let last = match exclusions.has(&deleted.key) || exclusions.prefixes.iter().any(|prefix| loses_keys(prefix)) {
+            true => self.index,
+            false => self.timeline.head.excluded_deleted.unwrap_or_else(|| {
+                let tombstones = exclusions.prefixes.iter().flat_map(|prefix| self.keys.gone.below(prefix));
+                tombstones.copied().fold(self.keys.forgotten, Index::max)
+            }),
+        };
+        self.timeline.head.excluded_deleted = Some(last);
     }
 }

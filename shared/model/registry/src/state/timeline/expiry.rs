@@ -12,7 +12,7 @@ use crate::{
         Index,
         timeline::{Log, Mark, Place},
     },
-    state::State,
+    state::StateWithKeys,
 };
 
 /// Entries are kept for up to this part of their age limit longer.
@@ -28,7 +28,7 @@ pub struct Retention {
     pub max_bytes: u64,
 }
 
-impl State {
+impl StateWithKeys {
     /// The command that removes entries beyond the limits, if there are enough of them. Reads from the disk.
     #[must_use]
     pub fn expiry(&self, retention: Retention, now: Time) -> Option<TimelineCommand> {

@@ -10,7 +10,7 @@ use crate::{
         Key, Status,
         timeline::{Action, Event, EventKind, Log, Place},
     },
-    state::{Instance, State},
+    state::{Instance, StateWithKeys},
 };
 
 /// The worst state of an instance in a period.
@@ -68,7 +68,7 @@ impl Replay {
     }
 }
 
-impl State {
+impl StateWithKeys {
     /// The health of a service's present instances in `slots` equal parts of a period that ends now. `slots` must not be 0.
     ///
     /// # Errors

@@ -55,8 +55,6 @@ pub(in crate::state) struct Logs {
     recent_bytes: [usize; 2],
     /// The index at which all entries were loaded into memory. A database of an earlier state does not match them.
     pub loaded: Index,
-    /// Whether the entries exist, but cannot be read through this state.
-    is_detached: bool,
 }
 
 #[derive(Debug)]
@@ -110,14 +108,7 @@ impl Item {
 }
 
 impl Logs {
-    /// A replacement that refers to no entries. `None` if there are none anyway.
-    pub fn detached(&self) -> Option<Self> {
-        let has_entries = self.stored.is_some() || self.recent.iter().any(|items| !items.is_empty());
-        has_entries.then(|| Self { is_detached: true, stored_at: self.stored_at, ..Self::default() })
-    }
-
     pub(super) fn stored(&self) -> Option<&dyn StoredTimeline> {
-        assert!(!self.is_detached, "this state has no timeline: use Reader::base_with_keys");
         self.stored.as_deref()
     }
 

@@ -38,7 +38,7 @@ pub use self::{
     versions::{AllKeys, Gap, GapReason, Incomplete, KeyDifference, KeyPage, PageLimits, Point, VisibleKeys},
 };
 use super::{
-    Edit, Record, State, Table, Topic,
+    Edit, Record, State, StateWithKeys, Table, Topic,
     apply::Changes,
     common_prefix,
     keys::expiring::Expiring,
@@ -235,23 +235,25 @@ impl Timeline {
     }
 }
 
-impl State {
-    /// The settings and the bounds of the timeline.
-    #[must_use]
-    pub fn timeline(&self) -> &Head {
-        &self.timeline.head
-    }
-
+impl StateWithKeys {
     /// Whether the database still has what was deleted as a whole, purged or has expired, until its next commit.
     #[must_use]
     pub fn has_pending_removals(&self) -> bool {
         self.timeline.has_hidden_entries() || self.deleted_trees().next().is_some()
     }
 
-    /// Whether the timeline continues one in a database. Otherwise its [`State::edits`] are for empty tables.
+    /// Whether the timeline continues one in a database. Otherwise its [`StateWithKeys::edits`] are for empty tables.
     #[must_use]
     pub fn has_stored_timeline(&self) -> bool {
         self.timeline.logs.stored().is_some()
+    }
+}
+
+impl State {
+    /// The settings and the bounds of the timeline.
+    #[must_use]
+    pub fn timeline(&self) -> &Head {
+        &self.timeline.head
     }
 
     /// Executes a command.

@@ -25,14 +25,14 @@ const SESSION: Uuid = Uuid::from_u128(7);
 
 /// A server whose log has one entry per second, and that records a timeline.
 struct Server {
-    state: State,
+    state: StateWithKeys,
     database: Database,
     now: Time,
 }
 
 impl Server {
     fn new() -> Self {
-        let mut server = Self { state: State::default(), database: Database::default(), now: Time(0) };
+        let mut server = Self { state: StateWithKeys::default(), database: Database::default(), now: Time(0) };
         server.apply(&Command::Identify(ClusterId(Uuid::from_u128(1))));
         server.apply(&lead(Some(&["vault/"])));
         server.apply(&check("", SERF_HEALTH, Status::Passing));
@@ -55,7 +55,7 @@ impl Server {
         self.state = self.database.load();
     }
 
-    fn restore(&mut self, saved: &State) {
+    fn restore(&mut self, saved: &StateWithKeys) {
         let id = Uuid::from_u128(9);
         let records = saved.saved_records().collect();
         self.apply(&Command::Restore(RestoreCommand::Begin(id)));
@@ -245,7 +245,7 @@ impl Model {
     }
 }
 
-fn perform(step: &Step, server: &mut Server, model: &mut Model, saved: &State) {
+fn perform(step: &Step, server: &mut Server, model: &mut Model, saved: &StateWithKeys) {
     match step {
         Step::Apply(command) => {
             let before = server.state.timeline().exclusions.clone().unwrap();

@@ -13,7 +13,7 @@ use crate::{
         Index, KeyValue,
         timeline::{Entry, Exclusions, Log, Mark, Past, Place, Scope},
     },
-    state::State,
+    state::StateWithKeys,
 };
 
 /// A moment of the past.
@@ -158,7 +158,7 @@ fn row_at(past: Past, at: Index) -> Result<Option<Arc<KeyValue>>, GapReason> {
     }
 }
 
-impl State {
+impl StateWithKeys {
     fn exclusions(&self) -> Result<&Exclusions, Incomplete> {
         self.timeline.head.exclusions.as_deref().ok_or(Incomplete::NotRecorded)
     }
@@ -221,7 +221,7 @@ impl State {
         gaps.filter(|gap| scope.covers(&gap.scope)).flat_map(visible_parts).collect()
     }
 
-    /// The rows that keys had at an index, as [`State::keys_index_at`] returns it.
+    /// The rows that keys had at an index, as [`StateWithKeys::keys_index_at`] returns it.
     ///
     /// # Errors
     /// None of the keys is known at that index.
@@ -255,7 +255,7 @@ impl State {
         Ok(KeyPage { next: window.end, ..page })
     }
 
-    /// The keys that differ between two indexes, as [`State::keys_index_at`] returns them. `from` is the lower one.
+    /// The keys that differ between two indexes, as [`StateWithKeys::keys_index_at`] returns them. `from` is the lower one.
     ///
     /// # Errors
     /// None of the keys is known at these indexes.
