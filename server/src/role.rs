@@ -333,5 +333,6 @@ fn serve(
     let direct = DirectRaft::new(raft.clone(), service.direct(), tls, &config.datacenter);
     let raft = PeerAuthorization::new(service, tls, &config.datacenter);
     let router = grpc::server().add_service(registry).add_service(raft);
-    tasks.spawn("RPC", grpc::serve(router, Some(direct), listener, tls.clone(), config.rpc_limits, tasks.stopping()));
+    let incoming = grpc::accept(listener, direct, tls.clone(), config.rpc_limits, tasks.stopping());
+    tasks.spawn("RPC", grpc::serve(router, incoming, tasks.stopping()));
 }

@@ -18,7 +18,7 @@ use lictor_backend::{
     forward::{AskError, Timeouts},
 };
 use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
-use lictor_net::limits::Connections;
+use lictor_net::limits::{Acceptor, Connections, Port};
 use lictor_proto::client::Client;
 use lictor_registry::{
     command::{Command, Outcome, Written},
@@ -253,11 +253,10 @@ impl Server {
         let listener = TcpListener::bind(address).await.unwrap();
         let service = store.service(&tasks);
         let watchers = service.watchers();
+        let acceptor = Acceptor::new(Port::Rpc, 1000, Connections::default());
+        let incoming = lictor_proto::connection::accept(listener, None, Arc::new(acceptor));
         let router = grpc::server().add_service(service.into_server());
-        tasks.spawn(
-            "rpc",
-            grpc::serve(router, None, listener, Arc::default(), Connections::default(), tasks.stopping()),
-        );
+        tasks.spawn("rpc", grpc::serve(router, incoming, tasks.stopping()));
         Self { store, address, watchers, tasks }
     }
 

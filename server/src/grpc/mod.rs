@@ -31,7 +31,7 @@ mod watchers;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
-use futures_util::StreamExt;
+use futures_util::Stream;
 use lictor_acl::Credential;
 use lictor_backend::{self as backend, Backend, LocalInterface, forward::AskError};
 use lictor_base::{cluster::OwnCluster, error_phrases::SHED, tasks::Tasks};
@@ -200,31 +200,29 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     peers::listen(address, UNACKNOWLEDGED_LIMIT)
 }
 
-/// Serves the RPC port until `stopping`, with TLS if the node is configured for it: `raft` on direct connections, and
-/// `router` on those with gRPC. Then watch streams end immediately, and requests in progress have one second to finish.
-///
-/// # Errors
-/// None at present: a failed accept is retried.
-pub async fn serve(
-    router: Router,
-    raft: Option<DirectRaft>,
+/// Accepts connections at the RPC port, with TLS if the node is configured for it. Serves Raft's direct connections, and yields
+/// those with gRPC.
+pub(crate) fn accept(
     listener: TcpListener,
+    raft: DirectRaft,
     tls: Arc<Tls>,
     limits: Connections,
     stopping: CancellationToken,
-) -> Result<(), tonic::transport::Error> {
+) -> impl Stream<Item = io::Result<connection::Connection>> {
     let members = raft.clone();
-    let is_server = move |address| members.as_ref().is_some_and(|raft| raft.has_peer_at(address));
+    let is_server = move |address| members.has_peer_at(address);
     let acceptor = Arc::new(Acceptor::new(Port::Rpc, MAX_CONNECTIONS, limits).with_servers(is_server));
 
     let tls = tls.secures_rpc().then_some((tls, tls::Port::Rpc));
-    let incoming = match raft {
-        Some(raft) => {
-            let dispatcher = Dispatcher { raft, acceptor, tls, handshakes: Pacer::new(), stopping: stopping.clone() };
-            dispatcher.start(listener).left_stream()
-        }
-        None => connection::accept(listener, tls, acceptor).right_stream(),
-    };
+    Dispatcher { raft, acceptor, tls, handshakes: Pacer::new(), stopping }.start(listener)
+}
+
+/// Serves gRPC until `stopping`. Then watch streams end immediately, and requests in progress have one second to finish.
+pub async fn serve(
+    router: Router,
+    incoming: impl Stream<Item = io::Result<connection::Connection>>,
+    stopping: CancellationToken,
+) -> Result<(), tonic::transport::Error> {
     let drained = async {
         stopping.cancelled().await;
         tokio::time::sleep(DRAIN_LIMIT).await;
