@@ -40,7 +40,6 @@ const MAX_WRONG_STREAMS: usize = 256;
 const MAX_HEADERS_BYTES: u32 = 16 << 10;
 
 /// A server with limits for each connection. The caller sets the number of streams per connection.
-#[must_use]
 pub fn bounded_server() -> Server {
     Server::builder()
         .http2_max_pending_accept_reset_streams(Some(MAX_RESET_STREAMS))
@@ -82,7 +81,6 @@ pub struct ConnectInfo {
 
 impl ConnectInfo {
     /// The peer of a call. Nodes at one address are told apart by their certificates.
-    #[must_use]
     pub fn claimant(extensions: &http::Extensions) -> Claimant {
         let info = extensions.get::<Self>();
         let client = Claimant::client(info.and_then(|info| info.remote).map(|address| address.ip()));
@@ -104,7 +102,6 @@ pub fn accept(
 
 impl Connection {
     /// Wraps a connection that `acceptor` has accepted. The time limits for its handshake and its preface begin now.
-    #[must_use]
     pub fn new(stream: TcpStream, place: Place, tls: Option<&(Arc<Tls>, Port)>, acceptor: &Acceptor) -> Self {
         // Fails if the peer has already disconnected, which the connection will notice.
         let _ = stream.set_nodelay(true);

@@ -156,7 +156,6 @@ impl<R: Read> Frames<R> {
     }
 
     /// The header's bytes.
-    #[must_use]
     pub fn header(&self) -> &[u8] {
         &self.decoder.header
     }
@@ -224,7 +223,6 @@ enum Position {
 
 impl FrameDecoder {
     /// Expects the beginning of a file.
-    #[must_use]
     pub fn new(format: Format) -> Self {
         let buffer = BytesMut::new();
         let header = Bytes::new();
@@ -289,7 +287,6 @@ impl FrameDecoder {
     }
 
     /// Whether the last record has been taken and the checksum verified.
-    #[must_use]
     pub fn is_complete(&self) -> bool {
         self.position == Position::End
     }

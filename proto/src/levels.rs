@@ -8,13 +8,11 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::parse(include_str!("../levels.txt")));
 
 /// The level for the result of [`encode_command`](crate::encode_command).
-#[must_use]
 pub fn of_command(encoded: &[u8]) -> ClusterLevel {
     SCHEMA.level("Command", encoded).unwrap_or(ClusterLevel::SUPPORTED)
 }
 
 /// The level for the result of [`encode_record`](crate::encode_record).
-#[must_use]
 pub fn of_record(encoded: &[u8]) -> ClusterLevel {
     SCHEMA.level("Record", encoded).unwrap_or(ClusterLevel::SUPPORTED)
 }

@@ -94,7 +94,6 @@ struct Account {
 
 impl Meter {
     /// The meter of a call.
-    #[must_use]
     pub fn of(extensions: &Extensions) -> Self {
         extensions.get().cloned().unwrap_or_default()
     }
@@ -154,7 +153,6 @@ impl Meter {
 }
 
 /// The status for a caller whose share is used up.
-#[must_use]
 pub fn refusal(exhausted: Exhausted) -> Status {
     Status::resource_exhausted(exhausted.to_string())
 }

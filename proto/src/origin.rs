@@ -29,19 +29,16 @@ const POSITION: &str = "x-lictor-position";
 const RELAY: &str = "x-lictor-relay";
 
 /// Whether a follower may pass the request on to the leader.
-#[must_use]
 pub fn wants_relay(metadata: &MetadataMap) -> bool {
     metadata.contains_key(RELAY)
 }
 
 /// The cluster of the node that has sent a request, if it knows one.
-#[must_use]
 pub fn cluster(headers: &HeaderMap) -> Option<ClusterId> {
     headers.get(CLUSTER)?.to_str().ok()?.parse().ok()
 }
 
 /// The position of the view of the node that has sent a request.
-#[must_use]
 pub fn position(headers: &HeaderMap) -> Option<Position> {
     let (epoch, index) = headers.get(POSITION)?.to_str().ok()?.split_once('-')?;
     Some(Position { epoch: decode_epoch(epoch.parse().ok()?), index: Index(index.parse().ok()?) })

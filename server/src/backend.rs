@@ -38,7 +38,6 @@ pub struct LocalServer {
 }
 
 /// Creates the backend from the server's own parts, its view (`reader`), and a client for the other servers.
-#[must_use]
 pub fn server_backend(own: LocalServer, client: Client, reader: Reader, tasks: &Tasks) -> ServerBackend {
     let timeouts = own.timeouts;
     Forward::new(
@@ -59,7 +58,6 @@ pub struct ClusterServers {
 
 impl ClusterServers {
     /// Whether another server is known to lead.
-    #[must_use]
     pub fn follows(&self) -> bool {
         self.leader().is_some_and(|leader| leader != self.own.address)
     }

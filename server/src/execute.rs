@@ -93,7 +93,6 @@ impl Recipient for Proposals {
 
 impl Executor {
     /// Creates the executor of the server with this Raft node.
-    #[must_use]
     pub fn new(
         consensus: Arc<dyn Consensus>,
         sessions: Arc<SessionTimers>,

@@ -102,13 +102,11 @@ impl Default for Fanout {
 
 impl Fanout {
     /// An empty ring for a state with index 0.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
     /// An empty ring with other limits.
-    #[must_use]
     pub fn with_limits(max_changes: usize, max_bytes: usize) -> Self {
         Self { ring: Mutex::default(), newest: watch::Sender::new(Index(0)), max_changes, max_bytes }
     }
@@ -134,19 +132,16 @@ impl Fanout {
     }
 
     /// The next batch of changes after `cursor`, for the host of `node`.
-    #[must_use]
     pub fn after(&self, cursor: Index, node: &Key) -> ChangesAfter {
         self.ring().after(cursor, node)
     }
 
     /// The lowest cursor from which a watcher can continue.
-    #[must_use]
     pub fn floor(&self) -> Index {
         self.ring().floor
     }
 
     /// Watches the index of the newest change.
-    #[must_use]
     pub fn newest(&self) -> watch::Receiver<Index> {
         self.newest.subscribe()
     }

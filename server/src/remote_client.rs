@@ -27,7 +27,6 @@ pub struct RemoteDatacenterClient {
 
 impl RemoteDatacenterClient {
     /// Creates the client for the members of `wan`. It uses TLS if this node is configured for it.
-    #[must_use]
     pub fn new(tls: Arc<Tls>, wan: Option<Pool>) -> Self {
         Self { tls, wan, clients: Mutex::default() }
     }

@@ -32,7 +32,6 @@ pub struct KnownServers {
 
 impl KnownServers {
     /// Creates the list from the RPC addresses in `alive`. `connect` creates the clients.
-    #[must_use]
     pub fn new(
         alive: watch::Receiver<Vec<SocketAddr>>,
         contact: Arc<ServerContact>,

@@ -36,7 +36,6 @@ const MAX_PEERS: usize = 64;
 
 impl ServerContact {
     /// Creates an empty contact. After `silence_limit` without a heartbeat, no leader is known.
-    #[must_use]
     pub fn new(silence_limit: Duration) -> Self {
         let leader_at = Instant::now();
         let at = None;
@@ -67,7 +66,6 @@ impl ServerContact {
     }
 
     /// That server, if it knows a leader. Otherwise it may be cut off from the others.
-    #[must_use]
     pub fn followed(&self) -> Option<SocketAddr> {
         let heard = self.heard();
         heard.server.filter(|_| heard.known_leader)
@@ -99,7 +97,6 @@ impl ServerContact {
     }
 
     /// Whether a leader is known, and the age of the view.
-    #[must_use]
     pub fn contact(&self) -> Contact {
         let heard = self.heard();
         let lively = heard.at.is_some_and(|at| at.elapsed() < self.silence_limit);
@@ -110,25 +107,21 @@ impl ServerContact {
     }
 
     /// The leader's RPC address from the last heartbeat.
-    #[must_use]
     pub fn leader(&self) -> Option<String> {
         self.leader.borrow().clone()
     }
 
     /// Watches that address.
-    #[must_use]
     pub fn leader_changes(&self) -> watch::Receiver<Option<String>> {
         self.leader.subscribe()
     }
 
     /// The cluster's level at the last heartbeat.
-    #[must_use]
     pub fn level(&self) -> ClusterLevel {
         self.heard().level
     }
 
     /// The RPC addresses of the voters from the last heartbeat.
-    #[must_use]
     pub fn peers(&self) -> Vec<String> {
         self.heard().peers.clone()
     }

@@ -53,7 +53,6 @@ pub enum LastUse {
 
 impl LastUses {
     /// The uses in stored form.
-    #[must_use]
     pub fn to_stored(&self) -> Vec<LastUse> {
         let stored = |(topic, time): (&Topic, &Time)| match topic {
             Topic::Service(key) => Some(LastUse::Service(key.clone(), *time)),
@@ -94,7 +93,6 @@ pub struct CopyPolicy {
 }
 
 impl CopyPolicy {
-    #[must_use]
     pub fn new(node: &str, copy: &CatalogCopy, limits: CopyLimits, last_uses: LastUses) -> Self {
         let (prefixes, names): (Vec<&SmolStr>, _) = copy.prefetch.iter().partition(|name| name.ends_with('*'));
         let services = names.into_iter().map(SmolStr::as_str).chain([SERVER_SERVICE]);
@@ -110,7 +108,6 @@ impl CopyPolicy {
     }
 
     /// Whether to copy everything of a registry with this many instances.
-    #[must_use]
     pub fn wants_everything(&mut self, instances: u64) -> bool {
         self.is_large = instances > if self.is_large { EVERYTHING_AGAIN_INSTANCES } else { EVERYTHING_INSTANCES };
         match self.mode {
@@ -121,7 +118,6 @@ impl CopyPolicy {
     }
 
     /// Whether the sidecar may have to copy only what is used, now or later.
-    #[must_use]
     pub fn needs_uses(&self) -> bool {
         self.mode != CopyMode::All
     }
@@ -132,7 +128,6 @@ impl CopyPolicy {
     }
 
     /// All services and nodes to copy, without those that match a prefix.
-    #[must_use]
     pub fn topics(&self) -> Vec<Topic> {
         let mut topics = self.always.clone();
         topics.extend(self.last_uses.lock().keys().filter(|topic| !self.always.contains(topic)).cloned());
@@ -140,7 +135,6 @@ impl CopyPolicy {
     }
 
     /// Records that a client has asked for a topic. Returns false if there are too many copies for another one.
-    #[must_use]
     pub fn add(&self, topic: &Topic, now: Time) -> bool {
         let mut last_uses = self.last_uses.lock();
         let has_room = last_uses.len() < self.limits.topics || last_uses.contains_key(topic);
@@ -185,7 +179,6 @@ impl CopyPolicy {
     }
 
     /// Whether a service is copied because of a prefix.
-    #[must_use]
     pub fn has_prefix(&self, topic: &Topic) -> bool {
         let Topic::Service(key) = topic else { return false };
         self.prefixes.iter().any(|prefix| key.as_str().starts_with(prefix.as_str()))

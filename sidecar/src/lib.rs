@@ -99,7 +99,6 @@ pub struct SidecarSettings {
 
 impl SidecarSettings {
     /// The default settings for a node in a datacenter.
-    #[must_use]
     pub fn new(node: &str, datacenter: &str) -> Self {
         Self {
             node: node.into(),
@@ -130,7 +129,6 @@ pub struct Sidecar;
 impl Sidecar {
     /// Follows the servers whose RPC addresses are in `servers` and updates the view of `writer`, which contains
     /// the stored state on return. Returns the backend that forwards to the leader. Runs until `tasks` stop.
-    #[must_use]
     pub fn start(
         mut settings: SidecarSettings,
         servers: watch::Receiver<Vec<SocketAddr>>,

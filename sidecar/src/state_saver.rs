@@ -49,7 +49,6 @@ impl ServerIds {
     const MAX_FORMER: usize = 64;
 
     /// The Raft IDs.
-    #[must_use]
     pub fn ids(&self) -> Vec<u64> {
         self.0.lock().present.clone()
     }
@@ -62,7 +61,6 @@ impl ServerIds {
     }
 
     /// Whether one of these servers has left the cluster, or was excluded from it, since this process has started.
-    #[must_use]
     pub fn has_former(&self, ids: &[u64]) -> bool {
         self.0.lock().former.iter().any(|id| ids.contains(id))
     }
@@ -155,7 +153,6 @@ impl Written {
 
 impl StateSaver {
     /// Creates the task for the state of `reader`.
-    #[must_use]
     pub fn new(
         directory: PathBuf,
         settings: &SidecarSettings,

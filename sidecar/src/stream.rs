@@ -141,7 +141,6 @@ pub struct Follow {
 
 impl Follow {
     /// Creates the task for the servers in `servers` and the view of `decoder`.
-    #[must_use]
     pub fn new(
         settings: SidecarSettings,
         servers: watch::Receiver<Vec<SocketAddr>>,

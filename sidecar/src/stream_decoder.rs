@@ -84,13 +84,11 @@ pub struct StreamDecoder {
 
 impl StreamDecoder {
     /// Creates an absorber that updates the view of `writer`.
-    #[must_use]
     pub fn new(writer: Writer) -> Self {
         Self { writer, loading: None, replacement: None, may_lack_fields: false }
     }
 
     /// The index of the view.
-    #[must_use]
     pub fn index(&self) -> Index {
         self.writer.state().index()
     }

@@ -48,25 +48,21 @@ pub struct Agent {
 
 impl Agent {
     /// A single server without a data directory.
-    #[must_use]
     pub fn dev(name: &str) -> Self {
         Self::new(name).argument("-dev")
     }
 
     /// A server that forms a cluster with `expect` servers in all.
-    #[must_use]
     pub fn server(name: &str, expect: usize) -> Self {
         Self::new(name).with_data_directory().argument("-server").argument(format!("-bootstrap-expect={expect}"))
     }
 
     /// A sidecar.
-    #[must_use]
     pub fn sidecar(name: &str) -> Self {
         Self::new(name).with_data_directory()
     }
 
     /// A sidecar that runs the slim `lictor-sidecar` binary.
-    #[must_use]
     pub fn slim_sidecar(name: &str) -> Self {
         Self::sidecar(name).slim()
     }
@@ -89,7 +85,6 @@ impl Agent {
     }
 
     /// An agent configured by files alone, including its ports: its only argument is `-config-dir`.
-    #[must_use]
     pub fn of_files(name: &str) -> Self {
         let mut agent = Self::new(name);
         agent.arguments.truncate(1);
@@ -173,7 +168,6 @@ impl Agent {
     }
 
     /// The agent's address with this port.
-    #[must_use]
     pub fn address(&self, port: u16) -> SocketAddr {
         (self.address, port).into()
     }
@@ -265,19 +259,16 @@ impl Agent {
     }
 
     /// The path of the configuration directory. It may not exist.
-    #[must_use]
     pub fn config_directory(&self) -> PathBuf {
         self.directory.path().join("config")
     }
 
     /// The path of the data directory. It may not exist.
-    #[must_use]
     pub fn data_directory(&self) -> PathBuf {
         self.directory.path().join("data")
     }
 
     /// A temporary directory for the test's files, removed with the agent.
-    #[must_use]
     pub fn directory(&self) -> &Path {
         self.directory.path()
     }
@@ -371,7 +362,6 @@ impl Agent {
     }
 
     /// Whether the agent was started and not yet stopped by the test. Does not notice a crash.
-    #[must_use]
     pub fn is_running(&self) -> bool {
         self.process.is_some()
     }
@@ -380,7 +370,6 @@ impl Agent {
     ///
     /// # Panics
     /// The agent is not running.
-    #[must_use]
     pub fn pid(&self) -> u32 {
         self.running().id()
     }
@@ -398,7 +387,6 @@ impl Agent {
     ///
     /// # Panics
     /// The agent is not running.
-    #[must_use]
     pub fn memory(&self) -> Memory {
         self.running().memory()
     }
@@ -407,7 +395,6 @@ impl Agent {
     ///
     /// # Panics
     /// The agent is not running.
-    #[must_use]
     pub fn descriptors(&self) -> usize {
         self.running().descriptors()
     }
@@ -472,7 +459,6 @@ impl Agent {
     }
 
     /// The process's stderr and stdout since its start.
-    #[must_use]
     pub fn log(&self) -> String {
         self.process.as_ref().map(|process| process.log() + &process.output()).unwrap_or_default()
     }
@@ -490,7 +476,6 @@ impl Agent {
     ///
     /// # Panics
     /// The command cannot be started.
-    #[must_use]
     pub fn command(&self, arguments: &[&str]) -> Output {
         let address = format!("-http-addr={}", self.address(self.ports.http));
         let mut command = child::command(binary::path("lictor"));
@@ -499,13 +484,11 @@ impl Agent {
     }
 
     /// A client of the agent's HTTP API.
-    #[must_use]
     pub fn http(&self) -> http::Client {
         http::Client::at(self.address(self.ports.http)).showing(self.token)
     }
 
     /// A client of the agent's DNS server.
-    #[must_use]
     pub fn dns(&self) -> dns::Client {
         dns::Client::at(self.address(self.ports.dns))
     }
@@ -568,7 +551,6 @@ impl Drop for Agent {
 }
 
 /// The strings at `pointer` (RFC 6901) in each row of a JSON list, sorted.
-#[must_use]
 pub fn texts(rows: &Value, pointer: &str) -> Vec<String> {
     let rows = rows.as_array().into_iter().flatten();
     let mut texts: Vec<String> = rows.filter_map(|row| row.pointer(pointer)?.as_str()).map(str::to_owned).collect();

@@ -17,7 +17,6 @@ const BINARIES: [&str; 4] = ["lictor", "lictor-sidecar", "hello", "hello-client"
 const VARIABLES_OF_CARGO: [&str; 4] = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_", "CARGO_CRATE_"];
 
 /// The directory of this profile's binaries: `target/debug` or `target/release`.
-#[must_use]
 pub fn directory() -> PathBuf {
     let test = env::current_exe().unwrap_or_else(|error| panic!("the path of the test program: {error}"));
     // A test runs from target/PROFILE/deps, a binary of this package from target/PROFILE.
@@ -41,7 +40,6 @@ pub(crate) fn lock(directory: &Path) -> Result<File, String> {
 ///
 /// # Panics
 /// It has not been built.
-#[must_use]
 pub fn path(name: &str) -> PathBuf {
     prepared(directory().join(name))
 }
@@ -50,7 +48,6 @@ pub fn path(name: &str) -> PathBuf {
 ///
 /// # Panics
 /// It has not been built.
-#[must_use]
 pub fn optimized(profile: &str, name: &str) -> PathBuf {
     prepared(target().join(profile).join(name))
 }
@@ -73,14 +70,12 @@ pub fn build() {
 ///
 /// # Panics
 /// The build fails.
-#[must_use]
 pub fn build_slim() -> PathBuf {
     build_in(&target().join("slim"), &["lictor-sidecar"]);
     optimized("slim", "lictor-sidecar")
 }
 
 /// The `cargo` command, without the variables that would make it rebuild dependencies.
-#[must_use]
 pub fn cargo() -> Command {
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     for (variable, _) in env::vars_os() {

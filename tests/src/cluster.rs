@@ -31,7 +31,6 @@ impl Cluster {
     ///
     /// # Panics
     /// A command fails, or the cluster does not settle in time.
-    #[must_use]
     pub fn init(servers: usize, sidecars: usize) -> Self {
         Self::init_with(&binary::path("lictor"), servers, sidecars, |agent| agent)
     }
@@ -40,7 +39,6 @@ impl Cluster {
     ///
     /// # Panics
     /// As [`Cluster::init`].
-    #[must_use]
     pub fn init_with(program: &Path, servers: usize, sidecars: usize, configure: impl Fn(Agent) -> Agent) -> Self {
         Self::of_files(InitFiles::write(program, servers, &[]), sidecars, configure)
     }
@@ -49,7 +47,6 @@ impl Cluster {
     ///
     /// # Panics
     /// As [`Cluster::init`] and [`Cluster::files`].
-    #[must_use]
     pub fn add_datacenter(&self, name: &str, servers: usize, sidecars: usize) -> Self {
         let flags = [format!("-datacenter={name}"), format!("-primary={}", self.files().directory().display())];
         Self::of_files(InitFiles::write(&binary::path("lictor"), servers, &flags), sidecars, |agent| agent)
@@ -83,7 +80,6 @@ impl Cluster {
     ///
     /// # Panics
     /// The cluster was started in another way.
-    #[must_use]
     pub fn files(&self) -> &InitFiles {
         self.files.as_ref().expect("only `Cluster::init` writes files")
     }
@@ -92,7 +88,6 @@ impl Cluster {
     ///
     /// # Panics
     /// The cluster is not complete in time.
-    #[must_use]
     pub fn start(servers: usize, sidecars: usize) -> Self {
         Self::start_with(servers, sidecars, |agent| agent)
     }
@@ -101,7 +96,6 @@ impl Cluster {
     ///
     /// # Panics
     /// As [`Cluster::start`].
-    #[must_use]
     pub fn start_with(servers: usize, sidecars: usize, configure: impl Fn(Agent) -> Agent) -> Self {
         Self::start_on(&[], servers, sidecars, configure)
     }
@@ -111,7 +105,6 @@ impl Cluster {
     ///
     /// # Panics
     /// As [`Cluster::start`], and if there are too few hosts.
-    #[must_use]
     pub fn start_on(hosts: &[Host], servers: usize, sidecars: usize, configure: impl Fn(Agent) -> Agent) -> Self {
         let place = |agent: Agent, number: usize| if hosts.is_empty() { agent } else { agent.on(&hosts[number]) };
         let mut tier: Vec<Agent> =
@@ -185,7 +178,6 @@ impl Cluster {
     ///
     /// # Panics
     /// No leader is elected in time.
-    #[must_use]
     pub fn leader(&self) -> usize {
         wait::until("a leader", FORMATION_LIMIT, || {
             let asked = self.agents().find(|agent| agent.is_running()).ok_or("no agent is running")?;

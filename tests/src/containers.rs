@@ -15,7 +15,6 @@ use crate::{binary, skips::skip, source};
 const COMMAND_LIMIT: &str = "60";
 
 /// The `docker` command, killed after one minute.
-#[must_use]
 pub fn docker() -> Command {
     let mut command = Command::new("timeout");
     command.args(["--kill-after=5", COMMAND_LIMIT, "docker"]);
@@ -71,7 +70,6 @@ pub fn build_program() -> Result<(), String> {
 ///
 /// # Panics
 /// The program has not been built.
-#[must_use]
 pub fn program_image(name: &str, changes: &[&str]) -> bool {
     match attempt(docker().args(["version", "--format", "{{.Server.Version}}"])) {
         Ok(version) => eprintln!("Docker Engine {version}"),

@@ -52,7 +52,6 @@ impl Debian {
     ///
     /// # Panics
     /// The skip is not allowed.
-    #[must_use]
     pub fn started(shared: &Path) -> Option<Self> {
         Self::start(shared, &["--private-network"])
     }
@@ -61,7 +60,6 @@ impl Debian {
     ///
     /// # Panics
     /// The skip is not allowed.
-    #[must_use]
     pub fn started_in_this_network(shared: &Path) -> Option<Self> {
         Self::start(shared, &[])
     }
@@ -98,7 +96,6 @@ impl Debian {
     ///
     /// # Panics
     /// The script cannot be started.
-    #[must_use]
     pub fn run(&self, script: &str) -> Output {
         inside(self.init, script).output().unwrap_or_else(|error| panic!("nsenter: {error}"))
     }
@@ -107,7 +104,6 @@ impl Debian {
     ///
     /// # Panics
     /// The script fails.
-    #[must_use]
     pub fn printed(&self, script: &str) -> String {
         attempt(&mut inside(self.init, script)).unwrap_or_else(|error| panic!("{script}: {error}"))
     }

@@ -38,13 +38,11 @@ pub struct Client {
 
 impl Client {
     /// A client of the DNS server at this port of 127.0.0.1.
-    #[must_use]
     pub fn new(port: u16) -> Self {
         Self::at((Ipv4Addr::LOCALHOST, port).into())
     }
 
     /// A client of the DNS server at this address.
-    #[must_use]
     pub fn at(address: SocketAddr) -> Self {
         Self { address, transport: Transport::Udp }
     }

@@ -16,7 +16,6 @@ const JOIN_LIMIT: Duration = Duration::from_secs(120);
 ///
 /// # Panics
 /// The hosts do not join in time.
-#[must_use]
 pub fn plain(program: &Path, hosts: usize) -> Cluster {
     let servers = [(); 3].map(|()| ports::free_address());
     let agent = |name: String, address| {
@@ -47,7 +46,6 @@ pub fn plain(program: &Path, hosts: usize) -> Cluster {
 ///
 /// # Panics
 /// As [`plain`].
-#[must_use]
 pub fn behind_one_address(mut cluster: Cluster, hosts: usize) -> Cluster {
     let invite = |number| {
         let mut host = cluster.files().invite(&format!("sidecar-{number}"));

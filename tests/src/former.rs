@@ -18,7 +18,6 @@ const OVERRIDE: &str = "LICTOR_FORMER";
 ///
 /// # Panics
 /// The program has not been built, or the skip is not allowed.
-#[must_use]
 pub fn find() -> Option<PathBuf> {
     if let Err(reason) = check_available() {
         skip("history", &reason);

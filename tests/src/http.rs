@@ -55,13 +55,11 @@ impl fmt::Display for Failure {
 
 impl Client {
     /// A client of the HTTP API at this port of 127.0.0.1.
-    #[must_use]
     pub fn new(port: u16) -> Self {
         Self::at((Ipv4Addr::LOCALHOST, port).into())
     }
 
     /// A client of the HTTP API at this address.
-    #[must_use]
     pub fn at(address: SocketAddr) -> Self {
         Self { address, time_out: TIME_OUT, token: None }
     }
@@ -172,13 +170,11 @@ impl Client {
 
 impl Answer {
     /// The value of a header, by its lower-case name.
-    #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
     /// The body as text.
-    #[must_use]
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }

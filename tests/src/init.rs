@@ -41,7 +41,6 @@ impl InitFiles {
     }
 
     /// The folder that `init` has written.
-    #[must_use]
     pub fn directory(&self) -> &Path {
         self.directory.path()
     }
@@ -70,7 +69,6 @@ impl InitFiles {
     ///
     /// # Panics
     /// `lictor invite` fails.
-    #[must_use]
     pub fn invite(&self, name: &str) -> Agent {
         let invitation = succeeded(&mut self.admin(&["invite"]));
         let address = ports::free_address();
@@ -83,7 +81,6 @@ impl InitFiles {
     }
 
     /// The command `lictor` in a shell that has read `admin.env`. It talks to the first server.
-    #[must_use]
     pub fn admin(&self, arguments: &[&str]) -> Command {
         let mut shell = admin_shell(&self.directory);
         shell.arg(binary::path("lictor")).args(arguments);

@@ -12,7 +12,6 @@ const FOR_DAEMONS: [&str; 2] = ["/usr/sbin", "/sbin"];
 ///
 /// # Panics
 /// The program is missing and the skip is not allowed.
-#[must_use]
 pub fn find(program: &str, package: &str) -> Option<PathBuf> {
     find_or(program, &format!("Debian: apt-get install {package}"))
 }
@@ -21,7 +20,6 @@ pub fn find(program: &str, package: &str) -> Option<PathBuf> {
 ///
 /// # Panics
 /// As [`find`].
-#[must_use]
 pub fn find_or(program: &str, advice: &str) -> Option<PathBuf> {
     let found = path(program);
     if found.is_none() {

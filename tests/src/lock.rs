@@ -22,7 +22,6 @@ impl<'a> Lock<'a> {
     ///
     /// # Panics
     /// The request fails.
-    #[must_use]
     pub fn new(client: &'a Client, key: &str) -> Self {
         let created = client.put("/v1/session/create", &serde_json::json!({"Name": "Consul API Lock"}));
         let created: Value = created
@@ -36,7 +35,6 @@ impl<'a> Lock<'a> {
     ///
     /// # Panics
     /// A request fails, or the key has other flags.
-    #[must_use]
     pub fn acquire(&self) -> bool {
         let Some(row) = self.row("") else { return self.put("acquire") };
         assert_eq!(row["Flags"], FLAGS, "Existing key does not match lock use: {row}");
@@ -51,7 +49,6 @@ impl<'a> Lock<'a> {
     ///
     /// # Panics
     /// The request fails.
-    #[must_use]
     pub fn is_held(&self) -> bool {
         self.row("?consistent").is_some_and(|row| row["Session"] == self.session.as_str())
     }

@@ -27,7 +27,6 @@ impl Mirrored {
     ///
     /// # Panics
     /// A server does not start.
-    #[must_use]
     pub fn start() -> Self {
         Self::start_with(|server| server)
     }
@@ -36,7 +35,6 @@ impl Mirrored {
     ///
     /// # Panics
     /// A server does not start.
-    #[must_use]
     pub fn start_with(configure: impl Fn(Agent) -> Agent) -> Self {
         let directory = tempfile::Builder::new().prefix("lictor-test-").tempdir();
         Self {
@@ -48,13 +46,11 @@ impl Mirrored {
     }
 
     /// Clients of both registries, Consul first.
-    #[must_use]
     pub fn clients(&self) -> [http::Client; 2] {
         [self.consul.http(), self.lictor.http()]
     }
 
     /// The directory of the mirror's memory.
-    #[must_use]
     pub fn state(&self) -> PathBuf {
         self.directory.path().join("state")
     }
@@ -101,7 +97,6 @@ impl Mirrored {
     ///
     /// # Panics
     /// It was not started.
-    #[must_use]
     pub fn messages(&mut self) -> String {
         self.running().log()
     }
@@ -122,7 +117,6 @@ impl Mirrored {
     ///
     /// # Panics
     /// The command cannot be started.
-    #[must_use]
     pub fn command(&self, arguments: &[&str]) -> Output {
         let from = self.from();
         let mut all = vec!["mirror"];
@@ -137,7 +131,6 @@ impl Mirrored {
     ///
     /// # Panics
     /// It does not start.
-    #[must_use]
     pub fn host(&self, name: &str) -> Agent {
         Agent::sidecar(name).joining([&self.consul.ports]).started()
     }

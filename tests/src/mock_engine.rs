@@ -37,7 +37,6 @@ impl MockEngine {
     ///
     /// # Panics
     /// The socket cannot be created.
-    #[must_use]
     pub fn start() -> Self {
         let directory = TempDir::new().unwrap_or_else(|error| panic!("no temporary directory: {error}"));
         let engine = Self { directory, state: Arc::default() };
@@ -53,7 +52,6 @@ impl MockEngine {
     }
 
     /// The `docker` stanza for this engine, with further settings.
-    #[must_use]
     pub fn stanza(&self, settings: &str) -> String {
         format!("docker {{ enabled = true socket = {:?} {settings} }}", self.socket())
     }
@@ -94,7 +92,6 @@ impl MockEngine {
     }
 
     /// The running containers by name, as an inspection shows them.
-    #[must_use]
     pub fn containers(&self) -> BTreeMap<String, Value> {
         self.state().containers.clone()
     }
@@ -112,7 +109,6 @@ impl MockEngine {
     }
 
     /// The path for `docker.socket`.
-    #[must_use]
     pub fn socket(&self) -> PathBuf {
         self.directory.path().join("engine.sock")
     }

@@ -55,7 +55,6 @@ pub enum Entered {
 ///
 /// # Panics
 /// The program cannot be started.
-#[must_use]
 pub fn enter(arguments: impl IntoIterator<Item = OsString>) -> Entered {
     if env::var_os(INSIDE).is_some() {
         return Entered::Inside;
@@ -97,7 +96,6 @@ fn unshare(way: &[&str], script: &str) -> Command {
 ///
 /// # Panics
 /// The test fails inside, or this is not the thread of a test.
-#[must_use]
 pub fn enter_test() -> bool {
     let thread = thread::current();
     let name = thread.name().unwrap_or_default();
@@ -177,7 +175,6 @@ impl Network {
     ///
     /// # Panics
     /// A host cannot be created.
-    #[must_use]
     pub fn of(count: u8) -> Self {
         assert!(env::var_os(INSIDE).is_some(), "hosts are made inside namespaces only");
         // A filter of reverse paths would drop the responses of twins.

@@ -43,7 +43,6 @@ impl Programs {
     ///
     /// # Panics
     /// The installation is incomplete.
-    #[must_use]
     pub fn find() -> Option<Self> {
         let patroni = installed::find("patroni", "patroni python3-consul postgresql")?;
         let versions = fs::read_dir(VERSIONS).into_iter().flatten().filter_map(Result::ok);
@@ -118,7 +117,6 @@ impl<'a> Member<'a> {
     ///
     /// # Panics
     /// A file cannot be written.
-    #[must_use]
     pub fn new(programs: &'a Programs, name: &'static str, agent: &Agent) -> Self {
         let directory = programs.directory.path().join(name);
         let port = ports::free();
@@ -191,7 +189,6 @@ impl<'a> Member<'a> {
     }
 
     /// Its PostgreSQL server, also while it does not run.
-    #[must_use]
     pub fn database(&self) -> Database<'a> {
         Database { programs: self.programs, name: self.name, port: self.port }
     }

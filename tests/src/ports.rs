@@ -24,13 +24,11 @@ impl Ports {
     pub const DEFAULT: Self = Self { http: 8500, dns: 8600, serf_lan: 8301, serf_wan: 8302, server: 8300, grpc: 8502 };
 
     /// Finds six free ports.
-    #[must_use]
     pub fn free() -> Self {
         Self { http: free(), dns: free(), serf_lan: free(), serf_wan: free(), server: free(), grpc: free() }
     }
 
     /// Each port with its name in configuration files.
-    #[must_use]
     pub fn named(&self) -> [(&'static str, u16); 6] {
         [
             ("http", self.http),
@@ -43,7 +41,6 @@ impl Ports {
     }
 
     /// The command-line flags that set the ports.
-    #[must_use]
     pub fn flags(&self) -> Vec<String> {
         self.named().iter().map(|(name, port)| format!("-{}-port={port}", name.replace('_', "-"))).collect()
     }

@@ -55,7 +55,6 @@ impl Process {
     ///
     /// # Panics
     /// The command cannot be started.
-    #[must_use]
     pub fn start(name: &str, directory: &Path, command: &mut Command) -> Self {
         let output = directory.join(format!("{name}.out"));
         let log = directory.join(format!("{name}.log"));
@@ -65,13 +64,11 @@ impl Process {
     }
 
     /// The process ID.
-    #[must_use]
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
     /// The process's memory, or zeros if `/proc` has no entry for it.
-    #[must_use]
     pub fn memory(&self) -> Memory {
         let status = fs::read_to_string(format!("/proc/{}/status", self.id())).unwrap_or_default();
         let field = |name: &str| {
@@ -86,20 +83,17 @@ impl Process {
     ///
     /// # Panics
     /// The process has exited.
-    #[must_use]
     pub fn descriptors(&self) -> usize {
         let path = format!("/proc/{}/fd", self.id());
         fs::read_dir(&path).unwrap_or_else(|error| panic!("{path}: {error}")).count()
     }
 
     /// The process's stdout so far.
-    #[must_use]
     pub fn output(&self) -> String {
         read(&self.output)
     }
 
     /// The process's stderr so far.
-    #[must_use]
     pub fn log(&self) -> String {
         read(&self.log)
     }

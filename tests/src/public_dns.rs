@@ -44,7 +44,6 @@ impl Upstream {
     ///
     /// # Panics
     /// The port cannot be bound.
-    #[must_use]
     pub fn start() -> Self {
         let (port, tcp, udp) = crate::ports::bound();
         Self::serve((Ipv4Addr::LOCALHOST, port).into(), tcp, udp)
@@ -69,14 +68,12 @@ impl Upstream {
     }
 
     /// Number of such queries received.
-    #[must_use]
     pub fn times(&self, transport: Transport, name: &str, kind: RecordType) -> usize {
         let asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
         asked.iter().filter(|(by, of, with)| *by == transport && of == name && *with == kind).count()
     }
 
     /// Closes the connections that were accepted since the last call, and returns their number.
-    #[must_use]
     pub fn close_connections(&self) -> usize {
         let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
         // The client may have closed one already.

@@ -11,7 +11,6 @@ const FOLDERS: [&str; 4] = ["examples/watch-python", "tests/openapi", "tests/pag
 ///
 /// # Panics
 /// The packages are not installed.
-#[must_use]
 pub fn packages(folder: &str) -> PathBuf {
     binary::prepared(directory(folder))
 }

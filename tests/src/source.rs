@@ -6,7 +6,6 @@ use std::{
 };
 
 /// The root of the source tree.
-#[must_use]
 pub fn root() -> PathBuf {
     let mut root = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     root.pop();
@@ -17,7 +16,6 @@ pub fn root() -> PathBuf {
 ///
 /// # Panics
 /// A directory cannot be read.
-#[must_use]
 pub fn files(directory: &Path, ending: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let entries = fs::read_dir(directory).unwrap_or_else(|error| panic!("{}: {error}", directory.display()));

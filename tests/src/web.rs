@@ -32,7 +32,6 @@ impl Web {
     ///
     /// # Panics
     /// No port can be bound.
-    #[must_use]
     pub fn start(body: &str) -> Self {
         let (port, listener, _) = ports::bound();
         let health = Arc::new(AtomicU16::new(200));

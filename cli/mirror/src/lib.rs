@@ -43,7 +43,6 @@ const FAILED: u8 = 2;
 
 impl MirrorCommand {
     /// The exit code if the command fails.
-    #[must_use]
     pub fn error_code(&self) -> ExitCode {
         match self.command {
             Some(Subcommands::Diff(_) | Subcommands::Status(_)) => ExitCode::from(FAILED),

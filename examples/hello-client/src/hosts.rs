@@ -53,19 +53,16 @@ impl Hosts {
     }
 
     /// The number of hosts.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.hosts.len()
     }
 
     /// Whether the set is empty.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.hosts.is_empty()
     }
 
     /// Whether `host` is in the set.
-    #[must_use]
     pub fn contains(&self, host: SocketAddr) -> bool {
         self.hosts.contains(&host)
     }

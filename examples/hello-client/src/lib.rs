@@ -87,13 +87,11 @@ pub enum Event {
 
 impl Event {
     /// Whether the event is a result (stdout), not a problem (stderr).
-    #[must_use]
     pub fn is_result(&self) -> bool {
         matches!(self, Self::Added(_) | Self::Deleted(_) | Self::Answered(..))
     }
 
     /// Whether the event is reported only with `--verbose`.
-    #[must_use]
     pub fn is_detail(&self) -> bool {
         matches!(self, Self::Answered(..) | Self::AttemptFailed(..) | Self::CallFailed(_))
     }

@@ -48,7 +48,6 @@ struct Limits {
 
 impl Connector {
     /// Creates a connector whose caller paces its attempts, and detects a lost server.
-    #[must_use]
     pub fn new(tls: Arc<Tls>, datacenter: &str) -> Self {
         Self { tls, datacenter: datacenter.into(), limits: None }
     }

@@ -89,13 +89,11 @@ struct Connection {
 
 impl Client {
     /// Creates a client that connects without TLS.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
     /// Creates a client for the servers of this datacenter. It uses TLS if this node is configured for it.
-    #[must_use]
     pub fn secured(tls: Arc<Tls>, datacenter: &str) -> Self {
         Self { tls, datacenter: datacenter.to_owned(), ..Self::default() }
     }

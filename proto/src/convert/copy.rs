@@ -23,7 +23,6 @@ const NODE_PIECE_BYTES: usize = MAX_FRAME_BYTES as usize - PIECE_BYTES;
 const ROW_HEADER_BYTES: usize = 5;
 
 /// Encodes a part. A large part results in several messages, which must be applied in order.
-#[must_use]
 pub fn encode_part(part: &Part) -> Vec<Bytes> {
     match part {
         Part::Service(part) => service_pieces(part).encode(part::Part::Service),
@@ -203,7 +202,6 @@ impl TryFrom<internal::CommonPart> for CommonPart {
 impl internal::Subscription {
     /// The subscription to a topic of which the subscriber has a copy with this index. `None` for a topic that cannot be
     /// subscribed to.
-    #[must_use]
     pub fn new(topic: &Topic, index: Index) -> Option<Self> {
         let topic = match topic {
             Topic::Service(key) => subscription::Topic::Service(key.to_string()),

@@ -17,19 +17,16 @@ use super::{
 use crate::internal::{self, epoch::Cause};
 
 /// The number of an epoch in messages; 0 if there is none.
-#[must_use]
 pub fn encode_epoch(epoch: Option<EpochId>) -> u64 {
     epoch.map_or(0, |epoch| epoch.0.get())
 }
 
 /// Decodes a number from [`encode_epoch`].
-#[must_use]
 pub fn decode_epoch(number: u64) -> Option<EpochId> {
     NonZeroU64::new(number).map(EpochId)
 }
 
 /// The bytes of a cluster's ID in messages; empty if there is none.
-#[must_use]
 pub fn encode_cluster(cluster: Option<ClusterId>) -> Bytes {
     cluster.map(|cluster| id_bytes(cluster.0)).unwrap_or_default()
 }

@@ -79,7 +79,6 @@ pub enum DecodeError {
 }
 
 /// Encodes a command for the log.
-#[must_use]
 pub fn encode_command(command: &Command) -> Bytes {
     internal::Command::from(command).encode_to_vec().into()
 }
@@ -93,7 +92,6 @@ pub fn decode_command(bytes: &[u8]) -> Result<Command, DecodeError> {
 }
 
 /// Encodes a change for watch streams.
-#[must_use]
 pub fn encode_change(change: &Change) -> Bytes {
     internal::Change::from(change).encode_to_vec().into()
 }
@@ -107,7 +105,6 @@ pub fn decode_change(bytes: &[u8]) -> Result<Change, DecodeError> {
 }
 
 /// Encodes a record for snapshots.
-#[must_use]
 pub fn encode_record(record: &Record) -> Bytes {
     internal::Record::from(record).encode_to_vec().into()
 }
@@ -128,7 +125,6 @@ pub fn decode_known_record(bytes: &[u8]) -> Result<Option<Record>, DecodeError> 
 }
 
 /// Encodes a lineage for Raft's messages.
-#[must_use]
 pub fn encode_lineage(lineage: &Lineage) -> Vec<u8> {
     internal::History::from(lineage).encode_to_vec()
 }

@@ -55,7 +55,6 @@ impl From<&Instance> for v1::Instance {
 
 impl v1::Node {
     /// A node with its own checks.
-    #[must_use]
     pub fn new<'a>(node: &Node, checks: impl Iterator<Item = &'a Arc<Check>>) -> Self {
         let checks: Vec<&Arc<Check>> = checks.collect();
         let status = checks.iter().map(|check| check.status).max().unwrap_or(Status::Passing);

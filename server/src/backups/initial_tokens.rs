@@ -15,7 +15,6 @@ use lictor_registry::{
 pub struct InitialTokens(pub(super) Vec<SecretDigest>);
 
 impl InitialTokens {
-    #[must_use]
     pub fn new(acl: &Acl) -> Self {
         let secrets = [&acl.initial_management, &acl.initial_dns].into_iter();
         let in_use = secrets.filter(|secret| acl.settings.enabled && !secret.is_none());

@@ -47,7 +47,6 @@ pub struct ArchiveService {
 
 impl ArchiveService {
     /// `reader` reads the view of this server, and `dir` is its data directory.
-    #[must_use]
     pub fn new(
         consensus: Arc<dyn Consensus>,
         reader: Reader,

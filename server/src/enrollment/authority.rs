@@ -97,13 +97,11 @@ impl CertificateAuthority {
     }
 
     /// The CA's own certificate.
-    #[must_use]
     pub fn certificate(&self) -> &CertificateDer<'static> {
         &self.certificate
     }
 
     /// The fingerprint of that certificate, which every heartbeat to a sidecar carries.
-    #[must_use]
     pub fn fingerprint(&self) -> Bytes {
         self.fingerprint.clone()
     }

@@ -147,7 +147,6 @@ impl EnrollmentService {
     }
 
     /// The fingerprint of the current CA; empty until there is one.
-    #[must_use]
     pub fn fingerprint(&self) -> Bytes {
         let current = self.current.borrow();
         current.as_ref().map(|authority| authority.fingerprint()).unwrap_or_default()
@@ -244,7 +243,6 @@ impl EnrollmentService {
     }
 
     /// The fingerprint of the servers' CAs.
-    #[must_use]
     pub fn server_authorities_fingerprint(&self) -> u64 {
         self.tls.server_authorities_fingerprint()
     }

@@ -39,7 +39,6 @@ pub struct DirectRaft {
 
 impl DirectRaft {
     /// Creates the service of a server in this datacenter.
-    #[must_use]
     pub fn new(node: RaftNode, service: DirectService, tls: &Arc<Tls>, datacenter: &str) -> Self {
         Self { node, service, policy: PeerPolicy::new(tls, datacenter) }
     }

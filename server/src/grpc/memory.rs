@@ -26,7 +26,6 @@ pub struct CallMemory {
 }
 
 impl CallMemory {
-    #[must_use]
     pub fn new(bytes_per_client: usize) -> Self {
         Self {
             nodes: Capacity::memory(ExceededLimit::RpcMemory, bytes_per_client),

@@ -144,7 +144,6 @@ struct Inner {
 
 impl RegistryService {
     /// Creates the service for a server of `datacenter`.
-    #[must_use]
     pub fn new(parts: ServerParts, datacenter: &str, tasks: &Tasks) -> Self {
         let ServerParts { executor, backend, cluster, enrollment, interface, reader, fanout, pool } = parts;
         let inner = Inner {
@@ -169,7 +168,6 @@ impl RegistryService {
     }
 
     /// The nodes that hold a watch stream on this server.
-    #[must_use]
     pub fn watchers(&self) -> Arc<Watchers> {
         self.inner.watchers.clone()
     }
@@ -184,7 +182,6 @@ impl RegistryService {
 }
 
 /// The gRPC server for the RPC port. It closes dead connections and limits the requests of each connection.
-#[must_use]
 pub fn server() -> Server {
     connection::bounded_server()
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))

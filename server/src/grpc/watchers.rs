@@ -28,19 +28,16 @@ impl Watchers {
     }
 
     /// Whether `node` holds a stream here.
-    #[must_use]
     pub fn watching(&self, node: &NodeName) -> bool {
         self.streams().contains_key(&node.key())
     }
 
     /// The number of nodes that hold a stream here.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.streams().len()
     }
 
     /// Whether no node holds a stream here.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -58,19 +58,16 @@ pub enum Step {
 
 impl Agreement {
     /// A set of one server: `-bootstrap`, `-dev`, `-bootstrap-expect=1`.
-    #[must_use]
     pub fn alone(raft_id: u64, server: ServerAddress) -> Self {
         Self { servers: BTreeMap::from([(raft_id, server)]) }
     }
 
     /// The servers by Raft ID.
-    #[must_use]
     pub fn servers(&self) -> &BTreeMap<u64, ServerAddress> {
         &self.servers
     }
 
     /// A short text that identifies the set of Raft IDs. (The IDs are random, so a checksum is sufficient.)
-    #[must_use]
     pub fn digest(&self) -> String {
         let ids: Vec<u8> = self.servers.keys().flat_map(|id| id.to_be_bytes()).collect();
         format!("{}-{:08x}", self.servers.len(), crc32fast::hash(&ids))
@@ -102,7 +99,6 @@ fn file(data_dir: &Path) -> PathBuf {
 }
 
 /// The next step of a server that belongs to no cluster and expects `expect` servers.
-#[must_use]
 pub fn next(raft_id: u64, expect: usize, agreed: Option<&Agreement>, members: &[Member], datacenter: &str) -> Step {
     let servers: Vec<Candidate> = members.iter().filter_map(|member| Candidate::new(member, datacenter)).collect();
     let is_of_the_set = |id: &u64| *id == raft_id || agreed.is_some_and(|agreed| agreed.servers.contains_key(id));
@@ -177,13 +173,11 @@ impl Candidate {
 }
 
 /// The Raft ID from a server's tags.
-#[must_use]
 pub fn raft_id(member: &Member) -> Option<u64> {
     u64::from_str_radix(member.tags.get(RAFT_ID)?, 16).ok()
 }
 
 /// A server's address for Raft.
-#[must_use]
 pub fn address(member: &Member, rpc: SocketAddr) -> ServerAddress {
     let node_id = tags::id(member).unwrap_or_default();
     ServerAddress { rpc: rpc.to_string(), node_id, name: member.name.as_str().into() }

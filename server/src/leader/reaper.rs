@@ -12,7 +12,6 @@ use lictor_registry::{
 };
 
 /// The services to deregister at `now`, in the leader's time, which also sets `Check::since`.
-#[must_use]
 pub fn commands(state: &State, now: Time) -> Vec<Command> {
     let mut overdue = BTreeMap::new();
     for check in state.critical_checks().filter(|check| is_overdue(state, check, now)) {

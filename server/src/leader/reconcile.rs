@@ -42,7 +42,6 @@ pub type Trust<'a> = &'a dyn Fn(&Member, &str) -> bool;
 
 /// The nodes that would turn critical according to the pool: failed members, and `lost` nodes
 /// from [`MissingMembers`]. `watch_streams` may still confirm that they are alive.
-#[must_use]
 pub fn failing(
     members: &[Member],
     state: &State,
@@ -58,7 +57,6 @@ pub fn failing(
 
 /// The commands that make the catalog match the pool. `lost` are the nodes that [`MissingMembers`] has
 /// given up on. Only nodes for which `may_fail` returns true turn critical.
-#[must_use]
 pub fn commands(
     members: &[Member],
     state: &State,
@@ -84,7 +82,6 @@ pub fn commands(
 }
 
 /// Removes `lost` nodes that have been critical for longer than the pool remembers a failed member.
-#[must_use]
 pub fn forget(lost: &[NodeName], state: &State, now: Time, after: Duration) -> Vec<Command> {
     let checks = lost.iter().filter_map(|node| state.node_check(node, SERF_HEALTH));
     let long_ago = |check: &&Arc<Check>| Duration::from_millis(now.0.saturating_sub(check.since.0)) >= after;
@@ -131,7 +128,6 @@ fn contradicted<'a>(member: &'a Member, state: &'a State) -> impl Iterator<Item 
 }
 
 /// The next command that gives the node with this ID a new name. `None` if it has that name.
-#[must_use]
 pub fn rename_step(name: &str, id: Uuid, state: &State) -> Option<Command> {
     let former = state.node_by_id(id).filter(|former| former.name.key() != Key::new(name))?;
     if let Some(gone) = state.node(name).filter(|node| node.id.is_some()) {

@@ -151,7 +151,6 @@ fn quorum(voters: usize) -> usize {
 /// The server to remove, if any. The pool must report it as failed, and the others must keep a
 /// majority and at least [`Autopilot::min_quorum`] voters. In addition, its removal must improve fault
 /// tolerance, or it must have been gone for ten minutes. A non-voter is removed after ten minutes.
-#[must_use]
 pub fn dead(report: &ServersReport, members: &[Member], autopilot: &Autopilot, now: Time) -> Option<Uuid> {
     if !autopilot.cleanup_dead_servers {
         return None;

@@ -46,7 +46,6 @@ struct Deadlines {
 
 impl SessionTimers {
     /// Creates the timers for a server with this view.
-    #[must_use]
     pub fn new(reader: Reader) -> Arc<Self> {
         Arc::new(Self { reader, deadlines: Mutex::default() })
     }
@@ -56,7 +55,6 @@ impl SessionTimers {
     }
 
     /// Renews a session. Returns whether it exists, or `None` if this server does not keep the deadlines.
-    #[must_use]
     pub fn renew(&self, id: Uuid) -> Option<bool> {
         let mut deadlines = self.deadlines();
         let deadlines = deadlines.as_mut()?;

@@ -25,7 +25,6 @@ const BUSY_PAUSE: Duration = Duration::from_millis(50);
 const BUSY_COMMANDS: u64 = 8;
 
 /// What this server does not record; `None`: everything.
-#[must_use]
 pub fn exclusions(config: &Config) -> Option<Arc<Exclusions>> {
     let values = &config.values;
     let prefixes = values.history_exclude_prefixes.clone();

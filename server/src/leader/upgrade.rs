@@ -27,7 +27,6 @@ pub struct Upgrades {
 }
 
 impl Upgrades {
-    #[must_use]
     pub fn new(consensus: Arc<dyn Consensus>, archives: Arc<ArchiveService>) -> Arc<Self> {
         Arc::new(Self { consensus, archives, attempt: Mutex::default() })
     }

@@ -39,7 +39,6 @@ pub struct WatchStreamMonitor {
 
 impl WatchStreamMonitor {
     /// Uses the streams of this server, and `client` for the other servers.
-    #[must_use]
     pub fn new(watchers: Arc<Watchers>, client: Client) -> Self {
         Self { watchers, client }
     }

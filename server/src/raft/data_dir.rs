@@ -231,7 +231,6 @@ impl DataDir {
         Ok(Self { path: path.to_owned(), identity, _lock: lock })
     }
 
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -248,13 +247,11 @@ impl DataDir {
     }
 
     /// The identity of the server that owns the directory.
-    #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
     /// The file that stores the directory's level.
-    #[must_use]
     pub fn level_file(&self) -> LevelFile {
         LevelFile { path: self.path.join(IDENTITY), identity: self.identity.clone() }
     }
@@ -280,7 +277,6 @@ impl LevelFile {
 }
 
 /// A random Raft ID, for a new directory or a server without one. Never 0.
-#[must_use]
 pub fn new_raft_id() -> u64 {
     rand::random_range(1..=u64::MAX)
 }

@@ -64,7 +64,6 @@ impl Proposal {
     }
 
     /// The time at which the leader proposed it.
-    #[must_use]
     pub fn time(&self) -> Time {
         self.time
     }
@@ -79,13 +78,11 @@ impl Proposal {
     }
 
     /// The level that a server needs in order to read all fields of the command.
-    #[must_use]
     pub fn level(&self) -> ClusterLevel {
         lictor_proto::levels::of_command(&self.encoded[size_of::<u64>()..])
     }
 
     /// The encoded bytes, as stored in the log.
-    #[must_use]
     pub fn encoded(&self) -> &Bytes {
         &self.encoded
     }

@@ -78,13 +78,11 @@ fn is_zero(number: &u32) -> bool {
 
 impl Manifest {
     /// Whether Consul has written the archive.
-    #[must_use]
     pub fn is_consul(&self) -> bool {
         self.format.is_empty()
     }
 
     /// The datacenter in which the archive was saved, if it shows that.
-    #[must_use]
     pub fn origin(&self) -> Option<&str> {
         [&self.datacenter, &self.nodes_datacenter].into_iter().map(String::as_str).find(|name| !name.is_empty())
     }
@@ -114,7 +112,6 @@ impl UnusedRecords {
     }
 
     /// Whether every record has an effect.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

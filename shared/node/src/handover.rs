@@ -15,7 +15,6 @@ use super::notify::Notifier;
 const NAME: &str = "lictor-handover";
 
 /// Takes the sockets that systemd has passed to this process. Call it before the configuration is loaded.
-#[must_use]
 pub fn inherit_sockets() -> Listeners {
     let mut listeners = Listeners::default();
     let number = |variable| env::var(variable).ok()?.parse::<u32>().ok();

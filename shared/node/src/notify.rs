@@ -42,7 +42,6 @@ pub struct Notifier {
 
 impl Notifier {
     /// Creates a notifier from the environment. Without `$NOTIFY_SOCKET`, it does nothing.
-    #[must_use]
     pub fn from_environment() -> Self {
         Self::to(env::var_os("NOTIFY_SOCKET"))
     }

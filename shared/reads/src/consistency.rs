@@ -126,7 +126,6 @@ impl Reads {
 
     /// Uses the current view if the mode allows that; `None` if the servers must be asked. An empty view is no answer: a
     /// node knows a leader shortly before it has the first state.
-    #[must_use]
     pub fn without_servers(&self, mode: Mode) -> Option<Result<Freshness, BackendError>> {
         let contact = self.backend.contact();
         let is_filling = contact.known_leader && self.reader.load().index() == Index(0);
@@ -134,7 +133,6 @@ impl Reads {
     }
 
     /// Whether the view is too old for an answer that cannot state its age. Reads the clock.
-    #[must_use]
     pub fn is_too_old(&self) -> bool {
         self.backend.contact().is_lost_for(self.settings.max_stale)
     }

@@ -23,7 +23,6 @@ pub struct CopyTerms {
 
 impl CopyTerms {
     /// The terms for a request about `name`.
-    #[must_use]
     pub fn new(caller: &AuthenticatedCaller, name: &str, settings: &Settings) -> Self {
         let rights = &caller.rights;
         Self {
@@ -35,7 +34,6 @@ impl CopyTerms {
     }
 
     /// The value of [`HEADER`].
-    #[must_use]
     pub fn header(&self) -> HeaderValue {
         let Self { caller, sees_all, allows } = self;
         HeaderValue::try_from(format!("{caller} {sees_all} {allows}")).expect("letters, digits and spaces")

@@ -43,7 +43,6 @@ pub struct FailoverRequest {
 
 impl FailoverRequest {
     /// A stale read of a query, without parameters.
-    #[must_use]
     pub fn stale(query: &PreparedQuery) -> Self {
         let service = query.service.clone();
         let dns_ttl = query.dns_ttl.clone();

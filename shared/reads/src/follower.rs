@@ -77,14 +77,12 @@ pub struct Follower {
 impl Follower {
     /// Follows what `first` reads, whose path must have a query string. It is sent whenever the position is unknown. The
     /// blocking queries after it go to any server.
-    #[must_use]
     pub fn new(backend: Arc<dyn Backend>, first: Fetch, pace: Pace) -> Self {
         let backoff = Backoff::new(pace.shortest_pause, pace.longest_pause);
         Self { backend, first, pace, index: 0, backoff, not_before: Instant::now() }
     }
 
     /// The token of the queries.
-    #[must_use]
     pub fn token(&self) -> &Credential {
         &self.first.token
     }

@@ -71,7 +71,6 @@ pub struct Settings {
 
 impl Settings {
     /// The settings of a sidecar that answers without a leader for any time.
-    #[must_use]
     pub fn new(node_name: &str, datacenter: &str) -> Self {
         Self {
             datacenter: datacenter.into(),
@@ -108,7 +107,6 @@ pub struct Reads {
 
 impl Reads {
     /// Starts to follow the configured services of other datacenters, until `tasks` stop.
-    #[must_use]
     pub fn start(
         settings: Settings,
         reader: Reader,
@@ -136,7 +134,6 @@ impl Reads {
     }
 
     /// Whether a request that names this datacenter is for this node's own. An empty name is.
-    #[must_use]
     pub fn is_local(&self, datacenter: &str) -> bool {
         datacenter.is_empty() || datacenter.eq_ignore_ascii_case(&self.settings.datacenter)
     }

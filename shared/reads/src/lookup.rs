@@ -54,7 +54,6 @@ pub enum LookupSubject {
 
 impl LookupSubject {
     /// What a view must have to answer this itself.
-    #[must_use]
     pub fn topic(&self) -> Topic {
         match self {
             Self::Service(name) => Topic::Service(Key::new(name)),
@@ -136,7 +135,6 @@ impl Reads {
     }
 
     /// The datacenters that this node knows itself, by distance. A sidecar knows only its own.
-    #[must_use]
     pub fn known_datacenters(&self) -> Vec<String> {
         self.wan.as_ref().map_or_else(|| vec![self.settings.datacenter.clone()], by_distance)
     }
@@ -197,7 +195,6 @@ impl Reads {
     }
 
     /// Translates the result of a prepared query that has failed over, if this node is configured to.
-    #[must_use]
     pub fn with_wan_addresses_of_others(&self, body: Bytes) -> Bytes {
         if self.settings.translates_wan { translate_of_others(body, &self.settings.datacenter) } else { body }
     }

@@ -161,7 +161,6 @@ pub(crate) fn start(
 
 impl Reads {
     /// The service, if this node keeps it.
-    #[must_use]
     pub fn cached_service(&self, datacenter: &str, service: &str) -> Option<&CachedService> {
         self.cached_services.iter().find(|CachedService { name, .. }| {
             name.datacenter.eq_ignore_ascii_case(datacenter) && name.service.eq_ignore_ascii_case(service)
@@ -171,7 +170,6 @@ impl Reads {
 
 impl CachedService {
     /// Whether a read with this mode gets the kept instances without asking the datacenter.
-    #[must_use]
     pub fn comes_first(&self, mode: Mode) -> bool {
         let content = self.content.borrow();
         content.rows.is_some() && mode.accepts(content.contact())

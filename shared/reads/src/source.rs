@@ -20,7 +20,6 @@ pub enum Source {
 
 impl Source {
     /// The source of these topics for a caller. `None` stands for all permissions. Marks the topics as used.
-    #[must_use]
     pub fn of(state: &State, topics: &[Topic], rights: Option<&Rights>) -> Self {
         // No short circuit, so that all are marked.
         let is_covered = topics.iter().fold(true, |all, topic| state.covers(topic) & all);

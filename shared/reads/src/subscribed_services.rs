@@ -36,7 +36,6 @@ pub(crate) type SubscribedServices = Arc<Mutex<HashMap<(RemoteService, String), 
 
 impl Reads {
     /// Follows a service until the receiver is dropped. `None` if the node has reached [`MAX_SUBSCRIBED_SERVICES`].
-    #[must_use]
     pub fn subscribe(&self, name: RemoteService, token: &Credential) -> Option<watch::Receiver<SubscribedInstances>> {
         let key = (name.clone(), token.expose().to_owned());
         let mut services = self.subscribed_services.lock();

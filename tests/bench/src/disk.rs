@@ -11,7 +11,6 @@ const SECTOR_BYTES: u64 = 512;
 ///
 /// # Panics
 /// The directory is not on a disk of its own, for example in memory or in an overlay.
-#[must_use]
 pub fn written_bytes(directory: &Path) -> u64 {
     let device = fs::metadata(directory).map(|found| found.dev());
     let device = device.unwrap_or_else(|error| panic!("{}: {error}", directory.display()));

@@ -41,7 +41,6 @@ pub struct Figure {
 
 impl Figure {
     /// Creates a figure without a budget.
-    #[must_use]
     pub fn new(what: impl Into<String>, value: f64, unit: &str) -> Self {
         Self { what: what.into(), value, unit: unit.into(), budget: None, reference: None, note: String::new() }
     }
@@ -66,7 +65,6 @@ impl Figure {
 }
 
 /// The value at `share` (0 to 1) of the sorted values, or 0 if there are no values.
-#[must_use]
 pub fn quantile(values: &[f64], share: f64) -> f64 {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);

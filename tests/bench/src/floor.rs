@@ -72,7 +72,6 @@ impl Running {
     ///
     /// # Panics
     /// The process does not start.
-    #[must_use]
     pub fn start(floor: Floor, directory: &Path) -> Self {
         let port = ports::free();
         let place = match floor {
@@ -89,7 +88,6 @@ impl Running {
     }
 
     /// The process, to measure its processor time.
-    #[must_use]
     pub fn processes(&self) -> Processes {
         Processes::one("floor", self.process.id())
     }

@@ -20,7 +20,6 @@ pub struct Memory {
 ///
 /// # Panics
 /// The file cannot be read.
-#[must_use]
 pub fn memory(pid: u32) -> Memory {
     let path = format!("/proc/{pid}/smaps_rollup");
     let text = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
@@ -36,7 +35,6 @@ pub fn memory(pid: u32) -> Memory {
 ///
 /// # Panics
 /// The binary cannot be stripped.
-#[must_use]
 pub fn stripped_mb(binary: &Path) -> f64 {
     let stripped = NamedTempFile::new().unwrap_or_else(|error| panic!("a temporary file: {error}"));
     let mut strip = Command::new("strip");

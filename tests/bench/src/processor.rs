@@ -38,19 +38,16 @@ pub struct Work {
 
 impl Processes {
     /// All agents of a cluster.
-    #[must_use]
     pub fn of(cluster: &Cluster) -> Self {
         Self { named: cluster.agents().map(|agent| (agent.name.clone(), agent.pid())).collect() }
     }
 
     /// These processes, each with a name.
-    #[must_use]
     pub fn all(named: &[(&str, u32)]) -> Self {
         Self { named: named.iter().map(|(name, pid)| ((*name).into(), *pid)).collect() }
     }
 
     /// A single process.
-    #[must_use]
     pub fn one(name: &str, pid: u32) -> Self {
         Self::all(&[(name, pid)])
     }
@@ -89,39 +86,33 @@ fn idle(time: Duration) -> f64 {
 
 impl Work {
     /// Total processor time.
-    #[must_use]
     pub fn cost(&self) -> Duration {
         // A cost below the resolution counts as one tick, to avoid a division by zero.
         self.spent.iter().map(|(_, time)| *time).sum::<Duration>().max(TICK)
     }
 
     /// Operations per second of processor time.
-    #[must_use]
     pub fn per_cpu_second(&self) -> f64 {
         self.done / self.cost().as_secs_f64()
     }
 
     /// Operations per second of elapsed time.
-    #[must_use]
     pub fn per_second(&self) -> f64 {
         self.done / self.elapsed.as_secs_f64()
     }
 
     /// Total processor time as a share of one core.
-    #[must_use]
     pub fn share(&self) -> f64 {
         self.cost().as_secs_f64() / self.elapsed.as_secs_f64()
     }
 
     /// Processor time of the processes whose name begins with `prefix`, as a share of one core.
-    #[must_use]
     pub fn share_of(&self, prefix: &str) -> f64 {
         let spent = self.spent.iter().filter(|(name, _)| name.starts_with(prefix));
         spent.map(|(_, time)| time.as_secs_f64()).sum::<f64>() / self.elapsed.as_secs_f64()
     }
 
     /// Each process's share of the total, as text.
-    #[must_use]
     pub fn shares(&self) -> String {
         let all = self.cost().as_secs_f64();
         let named = self.spent.iter().map(|(name, time)| (name, time.as_secs_f64() / all));
@@ -133,7 +124,6 @@ impl Work {
     ///
     /// # Panics
     /// `runs` is empty.
-    #[must_use]
     pub fn median(mut runs: Vec<Self>) -> Self {
         assert!(!runs.is_empty(), "a median of no runs");
         runs.sort_by(|left, right| left.per_cpu_second().total_cmp(&right.per_cpu_second()));

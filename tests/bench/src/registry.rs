@@ -13,7 +13,6 @@ const CALLERS: usize = 32;
 const SEEN_LIMIT: Duration = Duration::from_secs(30);
 
 /// The request body that registers the instance of `service` on host number `host`, at `port`.
-#[must_use]
 pub fn instance(service: &str, host: usize, port: usize) -> Value {
     let id = format!("{service}-{host}");
     json!({
@@ -25,7 +24,6 @@ pub fn instance(service: &str, host: usize, port: usize) -> Value {
 }
 
 /// The address of host number `host`.
-#[must_use]
 pub fn address(host: usize) -> String {
     format!("10.9.{}.{}", host / 250, host % 250 + 1)
 }

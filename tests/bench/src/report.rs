@@ -31,7 +31,6 @@ pub fn complain(problem: &str) {
 
 impl Report {
     /// Creates a report and prints the machine's description.
-    #[must_use]
     pub fn begin(effort: Effort) -> Self {
         let machine = machine(effort);
         println!("{machine}");
@@ -65,7 +64,6 @@ impl Report {
     }
 
     /// Whether every section has completed.
-    #[must_use]
     pub fn is_whole(&self) -> bool {
         self.sections.iter().all(|found| found.failure.is_none())
     }

@@ -54,7 +54,6 @@ pub fn can_run(sections: &[&Section]) -> Result<(), String> {
 }
 
 /// The path of a program.
-#[must_use]
 pub fn program(name: &str) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
     let directories = env::split_paths(&path).chain(OTHER_DIRECTORIES.map(PathBuf::from));

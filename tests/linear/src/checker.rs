@@ -34,7 +34,6 @@ pub enum Verdict {
 }
 
 /// Checks the operations on one key, which does not exist at the start.
-#[must_use]
 pub fn check(operations: &[Operation]) -> Verdict {
     let mut known: Vec<&Operation> = operations.iter().filter(|operation| operation.is_known()).collect();
     known.sort_by_key(|operation| operation.invoked);

@@ -65,13 +65,11 @@ pub struct Operation {
 
 impl Operation {
     /// Whether the outcome is known, so that the operation must have a place in the order.
-    #[must_use]
     pub fn is_known(&self) -> bool {
         self.outcome != Outcome::Unknown
     }
 
     /// Whether this operation returned before `other` was invoked.
-    #[must_use]
     pub fn precedes(&self, other: &Self) -> bool {
         self.is_known() && self.returned < other.invoked
     }
@@ -84,7 +82,6 @@ impl Operation {
 }
 
 /// Groups the operations by key, in the order of their invocation.
-#[must_use]
 pub fn by_key(operations: Vec<Operation>) -> Vec<(u64, Vec<Operation>)> {
     let mut keys: HashMap<u64, Vec<Operation>> = HashMap::new();
     for operation in operations {

@@ -57,7 +57,6 @@ pub type Answers = BTreeMap<String, BTreeMap<String, BTreeMap<String, Value>>>;
 ///
 /// # Panics
 /// `requests.toml` cannot be read.
-#[must_use]
 pub fn requests() -> Vec<Request> {
     #[derive(Deserialize)]
     struct File {
@@ -72,7 +71,6 @@ pub fn requests() -> Vec<Request> {
 ///
 /// # Panics
 /// An agent does not start, or rejects a valid body.
-#[must_use]
 pub fn ask(program: Option<&Path>) -> (Answers, String) {
     let waiting = Mutex::new(requests());
     let answers = Mutex::new(Answers::new());

@@ -24,7 +24,6 @@ impl Recorded {
     ///
     /// # Panics
     /// The file is missing or invalid.
-    #[must_use]
     pub fn load() -> Self {
         serde_json::from_str(&read(FILE)).unwrap_or_else(|error| panic!("{FILE}: {error}"))
     }
@@ -50,7 +49,6 @@ impl Recorded {
     ///
     /// # Panics
     /// The responses are to other requests.
-    #[must_use]
     pub fn compared(&self, answers: &Answers) -> Vec<Found> {
         let rows = |answers: &Answers| -> Vec<(String, String, Value)> {
             let mut rows = Vec::new();

@@ -18,7 +18,6 @@ pub struct Variant {
 
 /// Returns every field of `body` with a zero, an empty value and values of the wrong
 /// type, and with other spellings of its name. Also adds an unknown field to each object.
-#[must_use]
 pub fn of(body: &Value) -> Vec<Variant> {
     let mut variants = Vec::new();
     let mut add = |field: &str, change: String, body: Value| {

@@ -42,20 +42,17 @@ impl Accepted {
     ///
     /// # Panics
     /// The file is missing or invalid.
-    #[must_use]
     pub fn load() -> Self {
         basic_toml::from_str(&read("accepted.toml")).unwrap_or_else(|error| panic!("accepted.toml: {error}"))
     }
 
     /// The scenarios in the file.
-    #[must_use]
     pub fn scenarios(&self) -> BTreeSet<&str> {
         let entries = self.reason.iter().flat_map(|reason| &reason.differences);
         entries.filter_map(|entry| entry.first()).map(String::as_str).collect()
     }
 
     /// Returns the problems: differences that are not listed, and entries of played scenarios that no longer differ.
-    #[must_use]
     pub fn problems(&self, found: &[Found], is_played: &dyn Fn(&str) -> bool) -> Vec<String> {
         let mut entries = Vec::new();
         for reason in &self.reason {

@@ -28,13 +28,11 @@ pub struct Mask {
 
 impl Mask {
     /// Creates a mask for an agent with these ports.
-    #[must_use]
     pub fn new(ports: impl IntoIterator<Item = (&'static str, u16)>) -> Self {
         Self { seen: Vec::new(), ports: ports.into_iter().map(|(name, port)| (port.to_string(), name)).collect() }
     }
 
     /// Masks UUIDs and ports in a text.
-    #[must_use]
     pub fn text(&mut self, text: &str) -> String {
         // Most texts have neither, and this check is faster than the patterns.
         if !text.contains(|letter: char| letter == '-' || letter.is_ascii_digit()) {
@@ -60,7 +58,6 @@ impl Mask {
     }
 
     /// Masks a JSON value. `key` is the name of its field.
-    #[must_use]
     pub fn value(&mut self, value: &Value, key: &str) -> Value {
         match value {
             Value::Object(fields) => {

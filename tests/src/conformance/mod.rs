@@ -38,7 +38,6 @@ use self::{accepted::Found, compare::Comparison, settle::settled};
 ///
 /// # Panics
 /// The directory cannot be read.
-#[must_use]
 pub fn scenarios() -> Vec<String> {
     let directory = path("scenarios");
     let files = fs::read_dir(&directory).unwrap_or_else(|error| panic!("{}: {error}", directory.display()));
@@ -52,7 +51,6 @@ pub fn scenarios() -> Vec<String> {
 ///
 /// # Panics
 /// The scenario or its recording cannot be read, or the agent does not start.
-#[must_use]
 pub fn replay(name: &str) -> Vec<Found> {
     let text = read(&format!("scenarios/{name}.txt"));
     let (config, steps) = scenario::parse(&text);

@@ -31,7 +31,6 @@ const ANONYMOUS: &str = "00000000-0000";
 ///
 /// # Panics
 /// The agent does not start.
-#[must_use]
 pub fn play(config: &Value, steps: &[Step], is_used: &dyn Fn(&str) -> bool) -> Vec<(String, Value)> {
     let agent = start(config, None, is_used);
     let closed = ports::free();

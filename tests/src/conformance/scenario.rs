@@ -19,7 +19,6 @@ pub struct Step {
 ///
 /// # Panics
 /// `@config` is not JSON.
-#[must_use]
 pub fn parse(text: &str) -> (Value, Vec<Step>) {
     let mut config = json!({});
     let mut steps = Vec::new();

@@ -18,7 +18,6 @@ fn pattern(text: &str) -> Regex {
 
 /// Returns the response to the request `head` (such as `GET
 /// /v1/agent/self`) without values that differ between agents. Idempotent.
-#[must_use]
 pub fn settled(head: &str, mut answer: Value) -> Value {
     let path = head.split(' ').nth(1).unwrap_or_default();
     for name in ["json", "text"] {

@@ -20,7 +20,6 @@ pub struct Connection {
 
 impl Connection {
     /// A connection to the HTTP API at this address.
-    #[must_use]
     pub fn new(address: SocketAddr) -> Self {
         Self { address, stream: None }
     }

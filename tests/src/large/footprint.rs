@@ -36,7 +36,6 @@ pub struct Footprint {
 
 impl Footprint {
     /// The current footprint of a server.
-    #[must_use]
     pub fn of(server: &Agent) -> Self {
         let Memory { resident, peak } = server.memory();
         let raft = server.data_directory().join("raft");
@@ -55,7 +54,6 @@ fn files(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// When a server last wrote to its stored state.
-#[must_use]
 pub fn state_written(server: &Agent) -> Option<SystemTime> {
     written(&server.data_directory().join("raft").join(STATE))
 }
@@ -73,7 +71,6 @@ pub struct Watch {
 
 impl Watch {
     /// Starts watching these servers.
-    #[must_use]
     pub fn start<'a>(servers: impl IntoIterator<Item = &'a Agent>) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let start = |server: &Agent| {

@@ -45,7 +45,6 @@ pub struct Load {
 
 impl Load {
     /// Starts a writer for each of these servers. Writers are numbered from `first`; numbers must not repeat.
-    #[must_use]
     pub fn start(servers: &[SocketAddr], first: usize) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let start = |(number, &address): (usize, &SocketAddr)| {

@@ -23,13 +23,11 @@ pub struct Pauses {
 
 impl Pauses {
     /// Statistics of the writes that overlap one of the spans.
-    #[must_use]
     pub fn within(written: &[Written], spans: &[Span]) -> Self {
         Self::of(written, |from, to| spans.iter().any(|span| from <= span.1 && span.0 <= to))
     }
 
     /// Statistics of the writes that overlap none of the spans.
-    #[must_use]
     pub fn outside(written: &[Written], spans: &[Span]) -> Self {
         Self::of(written, |from, to| !spans.iter().any(|span| from <= span.1 && span.0 <= to))
     }

@@ -59,7 +59,6 @@ impl Iterator for Leases {
 ///
 /// # Panics
 /// All ports are in use.
-#[must_use]
 pub fn free() -> u16 {
     bound().0
 }
@@ -69,7 +68,6 @@ pub fn free() -> u16 {
 ///
 /// # Panics
 /// All ports are in use.
-#[must_use]
 pub fn bound() -> (u16, TcpListener, UdpSocket) {
     static LEASES: Mutex<Leases> = Mutex::new(Leases::new());
     let mut leases = LEASES.lock().unwrap_or_else(PoisonError::into_inner);
@@ -81,14 +79,12 @@ pub fn bound() -> (u16, TcpListener, UdpSocket) {
 ///
 /// # Panics
 /// All ports are in use.
-#[must_use]
 pub fn free_address() -> Ipv4Addr {
     let [high, low] = free().to_be_bytes();
     Ipv4Addr::new(127, 77, high, low)
 }
 
 /// Whether `port` can be bound on loopback by TCP and by UDP.
-#[must_use]
 pub fn is_free(port: u16) -> bool {
     bind(port).is_some()
 }

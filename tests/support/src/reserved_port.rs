@@ -26,7 +26,6 @@ impl ReservedPort {
     ///
     /// # Panics
     /// No port is free.
-    #[must_use]
     pub fn free() -> Self {
         let reserved = TcpSocket::new_v4().and_then(|socket| {
             socket.set_reuseaddr(true)?;
@@ -40,7 +39,6 @@ impl ReservedPort {
     ///
     /// # Panics
     /// No such port is free.
-    #[must_use]
     pub fn with_udp_socket() -> (Self, UdpSocket) {
         let mut ports = (0..UDP_ATTEMPTS).map(|_| Self::free());
         let found = ports.find_map(|port| UdpSocket::bind(port.address).ok().map(|socket| (port, socket)));

@@ -69,7 +69,6 @@ impl From<RequestError> for BucketError {
 
 impl BucketError {
     /// Whether the bucket exists and lacks the requested file.
-    #[must_use]
     pub fn is_missing_file(&self) -> bool {
         matches!(self, Self::Refused(refusal) if refusal.code == "NoSuchKey")
     }

@@ -66,7 +66,6 @@ impl Method {
 
 /// Decodes bytes as a server does with a received message. For the fuzzer.
 #[doc(hidden)]
-#[must_use]
 pub fn is_readable(kind: u8, bytes: &[u8]) -> bool {
     match kind % 4 {
         0 => decode_request::<format::AppendRequest>(bytes)

@@ -111,7 +111,6 @@ impl RaftService {
     }
 
     /// The same service for direct connections.
-    #[must_use]
     pub fn direct(&self) -> DirectService {
         DirectService { server: self.server.clone() }
     }

@@ -139,7 +139,6 @@ pub enum RaiseError {
 
 impl RaiseError {
     /// Whether a data directory may have got the new level.
-    #[must_use]
     pub fn has_begun(&self) -> bool {
         match self {
             Self::Unconfirmed(_) | Self::Held | Self::Membership(_) => false,

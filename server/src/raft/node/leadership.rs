@@ -21,7 +21,6 @@ use crate::raft::{ServerAddress, TypeConfig};
 
 impl RaftNode {
     /// The Raft ID and address of the current leader, if one was confirmed recently (see the module).
-    #[must_use]
     pub fn leader(&self) -> Option<(u64, ServerAddress)> {
         let id = self.leader_id()?;
         let metrics = self.inner.raft.server_metrics();
@@ -30,20 +29,17 @@ impl RaftNode {
     }
 
     /// Whether this server is the leader and a majority has confirmed it recently.
-    #[must_use]
     pub fn is_leader(&self) -> bool {
         self.leader_id() == Some(self.id())
     }
 
     /// Watches the leader's Raft ID; `None` while no leader has been confirmed recently.
-    #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Option<u64>> {
         self.inner.leader.subscribe()
     }
 
     /// The time since the last contact with the leader: zero on a confirmed leader,
     /// [`Duration::MAX`] before the first contact.
-    #[must_use]
     pub fn last_contact(&self) -> Duration {
         self.contact().1
     }
@@ -81,7 +77,6 @@ impl RaftNode {
 
     /// Whether there is a confirmed leader, and the time since the last contact
     /// ([`Self::last_contact`]). Both are computed together because every catalog read needs them.
-    #[must_use]
     pub fn contact(&self) -> (bool, Duration) {
         let (heard, age) = self.leader_heard();
         let leader = self.if_it_counts(heard, age);

@@ -59,7 +59,6 @@ impl MembershipLock<'_> {
 
 impl RaftNode {
     /// All servers, ordered by Raft ID. Empty before the cluster is formed.
-    #[must_use]
     pub fn servers(&self) -> Vec<ServerInfo> {
         let leader = self.leader().map(|(id, _)| id);
         let metrics = self.inner.raft.server_metrics();

@@ -91,19 +91,16 @@ impl fmt::Debug for RaftNode {
 
 impl RaftNode {
     /// This server's Raft ID.
-    #[must_use]
     pub fn id(&self) -> u64 {
         self.inner.settings.raft_id
     }
 
     /// The runtime on which this node was started.
-    #[must_use]
     pub fn runtime(&self) -> &Handle {
         &self.inner.peers.runtime
     }
 
     /// The gRPC service for the other servers. Add it to the RPC port.
-    #[must_use]
     pub fn service(&self) -> RaftService {
         let inner = &self.inner;
         RaftService::new(Server {
@@ -192,7 +189,6 @@ impl RaftNode {
     }
 
     /// The index of the first entry in this server's log. Followers that need earlier entries receive a snapshot.
-    #[must_use]
     pub fn first_index(&self) -> Index {
         let metrics = self.inner.raft.data_metrics();
         let purged = metrics.borrow_watched().purged;
@@ -200,13 +196,11 @@ impl RaftNode {
     }
 
     /// The number of log commits (one fsync each) since the start. Concurrent writes share a commit.
-    #[must_use]
     pub fn log_commits(&self) -> u64 {
         self.inner.log.commits()
     }
 
     /// The current term.
-    #[must_use]
     pub fn term(&self) -> u64 {
         self.inner.raft.metrics().borrow_watched().current_term
     }

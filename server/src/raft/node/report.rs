@@ -42,13 +42,11 @@ impl Stability {
 
 impl RaftNode {
     /// The report on all servers; `None` unless this server is the leader.
-    #[must_use]
     pub fn report(&self) -> Option<ServersReport> {
         self.is_leader().then(|| self.known())
     }
 
     /// The report regardless of leadership. Only a leader knows the log position of other servers.
-    #[must_use]
     pub fn known(&self) -> ServersReport {
         let contacts = self.contacts();
         let metrics = self.inner.raft.data_metrics().borrow_watched().clone();

@@ -59,7 +59,6 @@ pub struct RaftSettings {
 
 impl RaftSettings {
     /// The default settings, without a data directory.
-    #[must_use]
     pub fn new(raft_id: u64, server: ServerAddress) -> Self {
         Self {
             data_dir: None,

@@ -79,7 +79,6 @@ const NAMES: [&str; 44] = [
 ];
 
 /// Consul's name for records of this type.
-#[must_use]
 pub fn name(kind: u8) -> Cow<'static, str> {
     match NAMES.get(usize::from(kind)) {
         Some(name) => Cow::Borrowed(name),

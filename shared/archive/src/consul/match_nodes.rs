@@ -13,7 +13,6 @@ use lictor_registry::{
 };
 
 /// Adapts the record to a registry whose state is `present`.
-#[must_use]
 pub fn fit(record: Record, present: &State) -> Record {
     let is_member =
         |node: &str| present.node_check(node, SERF_HEALTH).is_some_and(|check| check.status != Status::Critical);

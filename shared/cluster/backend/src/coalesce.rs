@@ -57,7 +57,6 @@ struct Queue<A> {
 
 impl<Q: SharedRequest> Coalesce<Q> {
     /// Creates a coalescer for `question`, which runs in short tasks of `tasks`.
-    #[must_use]
     pub fn new(question: Q, tasks: Tasks) -> Arc<Self> {
         let queue = Mutex::new(Queue { waiting: Vec::new(), under_way: false, expected: 0 });
         Arc::new(Self { tasks, question, queue, gathered: Notify::new() })

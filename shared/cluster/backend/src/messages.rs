@@ -85,7 +85,6 @@ pub struct Fetch {
 
 impl Fetch {
     /// Whether it is a blocking query, which a working server may hold for minutes.
-    #[must_use]
     pub fn is_blocking(&self) -> bool {
         let mut parameters = self.path_and_query.split(['?', '&']).skip(1);
         parameters.any(|parameter| parameter.strip_prefix("index=").is_some_and(|index| index != "0"))
@@ -128,7 +127,6 @@ pub struct ByteStream(BoxStream<'static, Result<Bytes, BackendError>>);
 
 impl ByteStream {
     /// Wraps a stream.
-    #[must_use]
     pub fn new(pieces: impl Stream<Item = Result<Bytes, BackendError>> + Send + 'static) -> Self {
         Self(pieces.boxed())
     }

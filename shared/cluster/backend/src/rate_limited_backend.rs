@@ -19,7 +19,6 @@ pub struct RateLimitedBackend {
 
 impl RateLimitedBackend {
     /// Wraps `backend`.
-    #[must_use]
     pub fn new(backend: Arc<dyn Backend>, rate: Rate) -> Self {
         Self { backend, pace: RateLimiter::new(rate) }
     }

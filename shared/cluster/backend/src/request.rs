@@ -122,7 +122,6 @@ impl Delivery {
 
 impl Request {
     /// Returns how the request is sent.
-    #[must_use]
     pub fn delivery(&self) -> Delivery {
         match self {
             Self::Write(command) => Delivery::Write { idempotent: command.is_idempotent() },
@@ -141,7 +140,6 @@ impl Request {
 
     /// Whether the request may take long or transfer much data. A sidecar sends such requests over separate
     /// connections, so that they do not use up the streams for writes.
-    #[must_use]
     pub fn is_long(&self) -> bool {
         match self {
             // The agent's own reports are few and short, so an idle host needs no connection for them.

@@ -32,7 +32,6 @@ pub enum Progress {
 
 impl ServersReport {
     /// The highest level of all servers; `None` unless all of them answer.
-    #[must_use]
     pub fn common_level(&self) -> Option<ClusterLevel> {
         self.servers.iter().map(|server| server.support.map(|support| support.program)).min().flatten()
     }
@@ -43,7 +42,6 @@ impl ServersReport {
     }
 
     /// `None` for the report of a server before 0.3.0.
-    #[must_use]
     pub fn progress(&self) -> Option<Progress> {
         let present = self.level.as_ref()?.level;
         if self.supports().all(|support| support.program <= present) {

@@ -76,7 +76,6 @@ struct Waiting<W> {
 
 impl<R: Recipient> WriteBatches<R> {
     /// Creates an empty queue.
-    #[must_use]
     pub fn new(recipient: R) -> Arc<Self> {
         let queue = Mutex::new(Queue { waiting: VecDeque::new(), sending: false, wanted: None });
         Arc::new(Self { recipient, queue, gathered: Notify::new() })

@@ -111,7 +111,6 @@ pub struct Source {
 
 impl Source {
     /// Whether an entry of `retry_join` has a provider. Other entries are addresses.
-    #[must_use]
     pub fn is_source(entry: &str) -> bool {
         entry.contains("provider=")
     }
@@ -143,7 +142,6 @@ impl Source {
     }
 
     /// The provider's name.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         self.name
     }

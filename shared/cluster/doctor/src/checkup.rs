@@ -101,7 +101,6 @@ impl Records {
     }
 
     /// The checkup of a node, unless it is too old.
-    #[must_use]
     pub fn of(&self, node: &str, now: Instant) -> Option<Arc<Checkup>> {
         let found = self.0.lock().checkups.get(&node.to_lowercase()).cloned();
         found.filter(|(taken, checkup)| now.duration_since(*taken) <= checkup.lifetime()).map(|(_, checkup)| checkup)

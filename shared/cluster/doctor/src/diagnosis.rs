@@ -45,7 +45,6 @@ pub struct Levels {
 }
 
 /// Says what is wrong.
-#[must_use]
 pub fn diagnose(cluster: &Cluster<'_>) -> Diagnosis {
     let mut findings = Findings::default();
     let (alive, failed): (Vec<_>, Vec<_>) = cluster.members.iter().partition(|member| member.is_alive);

@@ -66,12 +66,10 @@ pub struct Symptom {
 }
 
 impl Symptom {
-    #[must_use]
     pub fn error(kind: Kind, summary: &str, remedy: &str) -> Self {
         Self { severity: Severity::Error, ..Self::warning(kind, summary, remedy) }
     }
 
-    #[must_use]
     pub fn warning(kind: Kind, summary: &str, remedy: &str) -> Self {
         Self {
             severity: Severity::Warning,
@@ -108,7 +106,6 @@ impl Notices {
         };
     }
 
-    #[must_use]
     pub fn all(&self) -> Vec<Symptom> {
         self.0.lock().values().cloned().collect()
     }

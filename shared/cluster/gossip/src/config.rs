@@ -45,7 +45,6 @@ pub struct PoolConfig {
 
 impl PoolConfig {
     /// Creates a configuration without tags, with LAN timing.
-    #[must_use]
     pub fn new(name: impl Into<String>, bind: SocketAddr) -> Self {
         Self {
             name: name.into(),
@@ -93,7 +92,6 @@ impl Timing {
     /// For one datacenter: in a pool of ten, a killed process is reported as failed after 4 to 5
     /// seconds. Consul probes every second and has a longer suspicion timeout. Frequent probes detect a
     /// crash earlier without a shorter timeout.
-    #[must_use]
     pub const fn lan() -> Self {
         Self {
             probe_period: Duration::from_millis(600),
@@ -109,7 +107,6 @@ impl Timing {
     }
 
     /// For the servers of all datacenters, with longer round trips and more packet loss.
-    #[must_use]
     pub const fn wan() -> Self {
         Self {
             probe_period: Duration::from_secs(2),
@@ -123,7 +120,6 @@ impl Timing {
 
     /// For processes on one host (tests, `lictor demo`): a killed process is
     /// reported as failed after about 1.5 seconds.
-    #[must_use]
     pub const fn local() -> Self {
         Self {
             probe_period: Duration::from_millis(250),

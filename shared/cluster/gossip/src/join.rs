@@ -73,13 +73,11 @@ impl Pool {
     }
 
     /// Whether a server of a cluster is alive in the pool, other than this node.
-    #[must_use]
     pub fn knows_server(&self) -> bool {
         self.shared.lock().knows_server()
     }
 
     /// The nodes that this one has rejected within `period` because their name or ID is in use, with the reasons.
-    #[must_use]
     pub fn rejections(&self, period: Duration) -> Vec<(SocketAddr, String)> {
         self.shared.with(|protocol, now| protocol.rejections(now, period))
     }

@@ -67,7 +67,6 @@ impl GossipKey {
     }
 
     /// The secret key in base64. Never log it.
-    #[must_use]
     pub fn reveal(&self) -> String {
         STANDARD.encode(&self.0)
     }
@@ -178,7 +177,6 @@ impl Keyring {
     }
 
     /// Creates a keyring without a file. The first key encrypts. Without keys, the pool is not encrypted.
-    #[must_use]
     pub fn in_memory(keys: Vec<GossipKey>) -> Self {
         Self::of(Keys::new(keys), None)
     }
@@ -224,13 +222,11 @@ impl Keyring {
     }
 
     /// Whether the keyring has a key.
-    #[must_use]
     pub fn is_encrypted(&self) -> bool {
         !self.held.keys.load().keys.is_empty()
     }
 
     /// The keys in base64, with the encryption key first.
-    #[must_use]
     pub fn reveal(&self) -> Vec<String> {
         self.held.keys.load().keys.iter().map(GossipKey::reveal).collect()
     }

@@ -123,19 +123,16 @@ impl Pool {
     }
 
     /// The address that the pool listens on, with the bound port.
-    #[must_use]
     pub fn local_address(&self) -> SocketAddr {
         self.shared.local_address
     }
 
     /// The keys of this node alone.
-    #[must_use]
     pub fn own_keyring(&self) -> &Keyring {
         &self.shared.envelope.keyring
     }
 
     /// The key that encrypts messages, in base64; `None` without encryption.
-    #[must_use]
     pub fn encryption_key(&self) -> Option<String> {
         self.shared.envelope.keyring.reveal().into_iter().next()
     }
@@ -172,13 +169,11 @@ impl Pool {
     }
 
     /// A snapshot of all known members, including this one, sorted by name.
-    #[must_use]
     pub fn members(&self) -> Vec<Member> {
         self.shared.lock().members()
     }
 
     /// Those of [`Pool::members`] that announce themselves as servers.
-    #[must_use]
     pub fn servers(&self) -> Vec<Member> {
         let protocol = self.shared.lock();
         let servers = protocol.table.all().filter(|record| !record.facts.pruned && tags::has_server_role(&record.tags));
@@ -186,25 +181,21 @@ impl Pool {
     }
 
     /// The number of [`Pool::members`], without copying them.
-    #[must_use]
     pub fn member_count(&self) -> usize {
         self.shared.lock().table.all().filter(|record| !record.facts.pruned).count()
     }
 
     /// The number of members that are alive, with this one.
-    #[must_use]
     pub fn alive_count(&self) -> usize {
         self.shared.lock().foca.num_members() + 1
     }
 
     /// As [`Pool::members`], including members hidden by [`Pool::force_leave`], which have the status `left`.
-    #[must_use]
     pub fn known(&self) -> Vec<Member> {
         self.shared.lock().table.known().collect()
     }
 
     /// This node, as the other members see it.
-    #[must_use]
     pub fn own(&self) -> Member {
         self.shared.lock().own().member()
     }
@@ -226,32 +217,27 @@ impl Pool {
     }
 
     /// Subscribes to future events. A receiver that is more than 256 events behind loses the oldest ones.
-    #[must_use]
     pub fn events(&self) -> channel::Receiver<Arc<UserEvent>> {
         self.shared.events.subscribe()
     }
 
     /// This node's network coordinate, computed from the round trips to other members.
-    #[must_use]
     pub fn coordinate(&self) -> Coordinate {
         self.shared.lock().round_trips.own()
     }
 
     /// The last known coordinates of the members by name, including this one. Members that
     /// have not sent a coordinate are missing.
-    #[must_use]
     pub fn coordinates(&self) -> Vec<(String, Coordinate)> {
         self.shared.lock().coordinates()
     }
 
     /// This node's health score, which extends its probe timeouts; 0 is healthy.
-    #[must_use]
     pub fn health_score(&self) -> u32 {
         self.shared.lock().health.points()
     }
 
     /// Returns a counter that increases with every change of [`Pool::members`].
-    #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.shared.revision.subscribe()
     }

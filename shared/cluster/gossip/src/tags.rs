@@ -34,7 +34,6 @@ pub const WAN_PORT: &str = "wan_join_port";
 pub const ACCESS_CONTROL: &str = "acls";
 
 /// The tags of a node with default settings. `server` has the RPC port and the WAN pool's port of a server.
-#[must_use]
 pub fn own(datacenter: &str, id: Uuid, server: Option<(u16, u16)>) -> BTreeMap<String, String> {
     let role = if server.is_some() { SERVER } else { CLIENT };
     let build = build(ConsulVersion::default());
@@ -65,31 +64,26 @@ pub fn own(datacenter: &str, id: Uuid, server: Option<(u16, u16)>) -> BTreeMap<S
 }
 
 /// The value of [`BUILD`].
-#[must_use]
 pub fn build(version: ConsulVersion) -> String {
     format!("{}:lictor-{}", version.number(), env!("CARGO_PKG_VERSION"))
 }
 
 /// Whether the tag is internal to Lictor.
-#[must_use]
 pub fn is_internal(tag: &str) -> bool {
     tag.starts_with('_')
 }
 
 /// Whether the member belongs to this datacenter.
-#[must_use]
 pub fn is_of(member: &Member, datacenter: &str) -> bool {
     self::datacenter(member) == Some(datacenter)
 }
 
 /// The member's datacenter.
-#[must_use]
 pub fn datacenter(member: &Member) -> Option<&str> {
     member.tags.get(DATACENTER).map(String::as_str)
 }
 
 /// Whether the member is a server.
-#[must_use]
 pub fn is_server(member: &Member) -> bool {
     has_server_role(&member.tags)
 }
@@ -104,19 +98,16 @@ pub(crate) fn has_server_role(tags: &BTreeMap<String, String>) -> bool {
 }
 
 /// The member's cluster, if it knows one.
-#[must_use]
 pub fn cluster(member: &Member) -> Option<ClusterId> {
     member.tags.get(CLUSTER)?.parse().ok()
 }
 
 /// The value of [`HOLD`].
-#[must_use]
 pub fn hold(member: &Member) -> Option<bool> {
     member.tags.get(HOLD)?.parse().ok()
 }
 
 /// The RPC address of a member, if it is a server of this datacenter.
-#[must_use]
 pub fn server_address(member: &Member, datacenter: &str) -> Option<SocketAddr> {
     if !is_server(member) || !is_of(member, datacenter) {
         return None;
@@ -126,25 +117,21 @@ pub fn server_address(member: &Member, datacenter: &str) -> Option<SocketAddr> {
 }
 
 /// The member's API level, which is its `build` tag without Lictor's version.
-#[must_use]
 pub fn version(member: &Member) -> &str {
     member.tags.get(BUILD).map_or("", |build| build.split(':').next().unwrap_or(build))
 }
 
 /// Lictor's version on a member; empty if its `build` tag has none.
-#[must_use]
 pub fn own_version(member: &Member) -> &str {
     member.tags.get(BUILD).and_then(|build| build.split_once(":lictor-")).map_or("", |(_, version)| version)
 }
 
 /// The node ID of a member.
-#[must_use]
 pub fn id(member: &Member) -> Option<Uuid> {
     member.tags.get("id").and_then(|id| Uuid::parse_str(id).ok())
 }
 
 /// The member of the node with this ID. Any member can claim an ID, so the one with the node's name comes first.
-#[must_use]
 pub fn member_of<'a>(members: &'a [Member], node_id: Uuid, name: &str) -> Option<&'a Member> {
     members.iter().filter(|member| id(member) == Some(node_id)).min_by_key(|member| member.name != name)
 }

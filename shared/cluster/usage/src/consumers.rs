@@ -141,7 +141,6 @@ struct Strength<'a> {
 
 impl Reports<'_> {
     /// `shows_tokens` says whether the caller may see the descriptions of tokens.
-    #[must_use]
     pub fn consumers(&self, service: &str, shows_tokens: bool) -> Consumers {
         let name = Key::new(service);
         let all = Key::new(ALL_SERVICES);
@@ -173,7 +172,6 @@ impl Reports<'_> {
     }
 
     /// The services without a lookup in this time; `None`: all remembered lookups count.
-    #[must_use]
     pub fn unused(&self, period: Option<Duration>) -> Unused {
         let mut last_uses: HashMap<&Key, Time> = HashMap::new();
         for (lookup, row) in self.hosts().flat_map(|host| self.uses(host, None)) {
@@ -196,7 +194,6 @@ impl Reports<'_> {
     }
 
     /// The names without a service that were looked up in this time.
-    #[must_use]
     pub fn missing(&self, period: Duration) -> Missing {
         let mut found: BTreeMap<&str, (MissingName, &str, Time)> = BTreeMap::new();
         for host in self.hosts() {
@@ -230,7 +227,6 @@ impl Reports<'_> {
     }
 
     /// The strongest edges; with a `focus`, only those from and to this service.
-    #[must_use]
     pub fn map(&self, focus: Option<&str>, limit: usize) -> Map {
         let is_focus = |name: &str| focus.is_none_or(|focus| Key::compare(focus, name).is_eq());
         let mut sums: HashMap<(CallerKind, &str, &str), Strength<'_>> = HashMap::new();

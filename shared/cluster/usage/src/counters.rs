@@ -48,7 +48,6 @@ pub struct Usage {
 
 impl Usage {
     /// Creates the counters of the agent with this view. Unless enabled, they count nothing.
-    #[must_use]
     pub fn new(is_enabled: bool, reader: Reader) -> Arc<Self> {
         let started = Instant::now();
         Arc::new(Self {
@@ -62,7 +61,6 @@ impl Usage {
         })
     }
 
-    #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.is_enabled
     }
@@ -73,7 +71,6 @@ impl Usage {
     }
 
     /// Counts a lookup whose client then waits for changes, until the result is dropped.
-    #[must_use]
     pub fn watch(&self, service: &str, interface: Interface, token: Option<Uuid>) -> Watching {
         Watching(self.counter(service, interface, token).inspect(|counter| {
             counter.add([1]);
@@ -181,7 +178,6 @@ pub struct Tally {
 }
 
 impl Tally {
-    #[must_use]
     pub fn new(service: SmolStr) -> Self {
         Self { service, counter: None }
     }

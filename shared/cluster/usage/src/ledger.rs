@@ -169,7 +169,6 @@ impl Ledger {
     }
 
     /// The reports so far, for questions about this state.
-    #[must_use]
     pub fn reports<'a>(&self, state: &'a State, now: Time) -> Reports<'a> {
         let inner = self.inner.lock();
         let since = if inner.hosts.is_empty() { now } else { inner.since };
@@ -260,7 +259,6 @@ impl Reports<'_> {
         })
     }
 
-    #[must_use]
     pub fn coverage(&self) -> Coverage {
         let is_alive =
             |node: &str| self.state.node_check(node, SERF_HEALTH).is_some_and(|check| check.status == Status::Passing);

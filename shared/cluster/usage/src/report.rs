@@ -92,7 +92,6 @@ pub struct Report {
 
 impl Report {
     /// Whether nothing has happened lately.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.lookups.is_empty() && self.costs.is_empty()
     }

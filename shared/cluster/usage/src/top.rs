@@ -40,7 +40,6 @@ type Sums<'a, K> = BTreeMap<K, BTreeMap<&'a str, Cost>>;
 
 impl Reports<'_> {
     /// Each list has at most `limit` entries. `shows_tokens` says whether the caller may see the descriptions of tokens.
-    #[must_use]
     pub fn top(&self, limit: usize, shows_tokens: bool) -> Top {
         let mut hosts = Sums::<&str>::new();
         let mut tokens = Sums::<Uuid>::new();

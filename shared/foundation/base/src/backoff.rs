@@ -8,7 +8,6 @@ const MEMBERS_PER_STEP: usize = 10;
 const MAX_SLOWDOWN: usize = 10;
 
 /// By how much each member of a pool slows down its attempts to reach a server, if they keep failing. 1 below 20 members.
-#[must_use]
 pub fn slowdown(members: usize) -> u32 {
     (members / MEMBERS_PER_STEP).clamp(1, MAX_SLOWDOWN) as u32
 }
@@ -23,14 +22,12 @@ pub struct Backoff {
 
 impl Backoff {
     /// Starts with `first`. No pause exceeds `longest`.
-    #[must_use]
     pub fn new(first: Duration, longest: Duration) -> Self {
         let first = first.min(longest);
         Self { first, longest, next: first }
     }
 
     /// For attempts that all `members` of a pool make at the same servers. The pauses grow by at most their [`slowdown`].
-    #[must_use]
     pub fn in_pool(first: Duration, members: usize) -> Self {
         Self::new(first, first.saturating_mul(slowdown(members)))
     }
@@ -43,13 +40,11 @@ impl Backoff {
     }
 
     /// The pause after this many failures in a row, for callers that count them.
-    #[must_use]
     pub fn after(&self, failures: u32) -> Duration {
         self.first.saturating_mul(1 << failures.saturating_sub(1).min(16)).min(self.longest)
     }
 
     /// As [`Backoff::after`], shortened by up to half, but not below the first pause. `random` is between 0 and 1.
-    #[must_use]
     pub fn jittered(&self, failures: u32, random: f64) -> Duration {
         self.after(failures).mul_f64(1.0 - random / 2.0).max(self.first)
     }
@@ -60,7 +55,6 @@ impl Backoff {
     }
 
     /// Whether the next pause is the first one.
-    #[must_use]
     pub fn is_first(&self) -> bool {
         self.next == self.first
     }

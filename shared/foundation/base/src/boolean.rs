@@ -1,7 +1,6 @@
 //! Booleans as Go's `strconv.ParseBool` accepts them, in flags, variables and parameters.
 
 /// Parses a boolean. `None` for any other text.
-#[must_use]
 pub fn parse(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),

@@ -14,7 +14,6 @@ use crate::durable_files;
 pub struct ClusterId(pub Uuid);
 
 impl ClusterId {
-    #[must_use]
     pub fn random() -> Self {
         Self(Uuid::new_v4())
     }
@@ -61,7 +60,6 @@ pub struct OwnCluster(watch::Sender<Option<ClusterId>>);
 
 impl OwnCluster {
     /// The ID; `None` at a new node, and in a cluster that still has servers of 0.1.0.
-    #[must_use]
     pub fn get(&self) -> Option<ClusterId> {
         *self.0.borrow()
     }
@@ -72,7 +70,6 @@ impl OwnCluster {
     }
 
     /// Watches the ID.
-    #[must_use]
     pub fn changes(&self) -> watch::Receiver<Option<ClusterId>> {
         self.0.subscribe()
     }

@@ -87,14 +87,12 @@ impl FromStr for ConsulVersion {
 pub struct UnknownVersion(String);
 
 /// The major and minor number of a version such as `1.21.4+ent`.
-#[must_use]
 pub fn release(version: &str) -> Option<(u32, u32)> {
     let mut numbers = version.split(|c: char| !c.is_ascii_digit()).map(str::parse);
     Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
 
 /// Advice for an operator who moves data of the release `theirs` to servers that report `ours`, if clients would notice.
-#[must_use]
 pub fn advice(theirs: (u32, u32), ours: (u32, u32)) -> Option<String> {
     let (major, minor) = theirs;
     (ours <= (1, 10) && theirs > ours).then(|| {

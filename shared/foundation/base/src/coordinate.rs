@@ -50,20 +50,17 @@ impl Coordinate {
     }
 
     /// Whether all numbers are finite.
-    #[must_use]
     pub fn is_valid(&self) -> bool {
         self.numbers().all(f64::is_finite)
     }
 
     /// The estimated round-trip time to `other` in seconds, without the adjustments.
-    #[must_use]
     pub fn raw_distance_s(&self, other: &Self) -> f64 {
         let squares = self.position.iter().zip(&other.position).map(|(a, b)| (a - b) * (a - b));
         squares.sum::<f64>().sqrt() + self.height + other.height
     }
 
     /// The estimated round-trip time to `other`, in seconds.
-    #[must_use]
     pub fn distance_s(&self, other: &Self) -> f64 {
         let raw = self.raw_distance_s(other);
         let adjusted = raw + self.adjustment + other.adjustment;

@@ -37,7 +37,6 @@ pub enum DurationError {
 
 impl DurationError {
     /// Go's error message, which programs search for, with a suggestion.
-    #[must_use]
     pub fn explain(&self) -> String {
         match self {
             Self::Invalid(_) => format!("{self} (try \"10s\")"),
@@ -106,7 +105,6 @@ fn digits(text: &str) -> (&str, &str) {
 }
 
 /// Formats a duration as Go does: `1m30s`, `250ms`, `1.5s`, `0s`.
-#[must_use]
 pub fn show(duration: Duration) -> String {
     let nanoseconds = duration.as_nanos();
     let (unit, size) = match nanoseconds {

@@ -32,7 +32,6 @@ impl Network {
     ///
     /// # Panics
     /// An address of this family has fewer bits.
-    #[must_use]
     pub const fn new(address: IpAddr, bits: u8) -> Self {
         Self(IpNet::new_assert(address, bits))
     }
@@ -50,7 +49,6 @@ impl Network {
     }
 
     /// Whether the network contains the address. An IPv4-mapped IPv6 address counts as IPv4.
-    #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
         self.0.contains(&address.to_canonical())
     }

@@ -156,7 +156,6 @@ impl Running {
     }
 
     /// The output so far.
-    #[must_use]
     pub fn output(&self) -> String {
         self.tail.report()
     }
@@ -287,20 +286,17 @@ impl Tail {
     }
 
     /// Number of bytes received, kept or not.
-    #[must_use]
     pub fn total(&self) -> u64 {
         self.total
     }
 
     /// The bytes kept, as text. Invalid UTF-8 becomes U+FFFD.
-    #[must_use]
     pub fn text(&self) -> String {
         let (first, second) = self.kept.as_slices();
         String::from_utf8_lossy(&[first, second].concat()).into_owned()
     }
 
     /// As [`Tail::text`]. If bytes were dropped, the first line reports how many were kept, in Consul's format.
-    #[must_use]
     pub fn report(&self) -> String {
         let kept = self.kept.len();
         if self.total == kept as u64 {

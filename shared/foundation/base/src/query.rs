@@ -14,7 +14,6 @@ pub struct Query {
 
 impl Query {
     /// Parses the text after the `?` (form encoding: `+` is a space).
-    #[must_use]
     pub fn parse(text: &str) -> Self {
         let pairs = text.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -29,19 +28,16 @@ impl Query {
     }
 
     /// Whether the parameter is present, with or without a value.
-    #[must_use]
     pub fn has(&self, name: &str) -> bool {
         self.pairs.iter().any(|(n, _)| n == name)
     }
 
     /// The first value of the parameter: empty if it has no value, `None` if it is missing.
-    #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.pairs.iter().find(|(n, _)| n == name).map(|(_, value)| value.as_str())
     }
 
     /// The first value of the parameter, unless it is empty.
-    #[must_use]
     pub fn filled(&self, name: &str) -> Option<&str> {
         self.get(name).filter(|value| !value.is_empty())
     }
@@ -56,19 +52,16 @@ impl Query {
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b':');
 
 /// Percent-encodes a path segment or a parameter.
-#[must_use]
 pub fn encode(text: &str) -> String {
     utf8_percent_encode(text, ENCODED).to_string()
 }
 
 /// Decodes percent-encoding in a path segment. A `+` is not changed.
-#[must_use]
 pub fn decode_path(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 /// As [`decode_path`], for data that may not be UTF-8.
-#[must_use]
 pub fn decode_bytes(text: &str) -> Vec<u8> {
     percent_decode_str(text).collect()
 }

@@ -3,7 +3,6 @@
 use std::io;
 
 /// Formats a system error like Go: without its number and in lower case.
-#[must_use]
 pub fn system_reason(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or_default();

@@ -25,7 +25,6 @@ pub struct Tasks {
 
 /// The number of threads for long computations of one kind: half of the processors, so that Raft, gossip and requests keep
 /// running.
-#[must_use]
 pub fn background_threads() -> usize {
     thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2))
 }
@@ -75,7 +74,6 @@ impl Default for Tasks {
 
 impl Tasks {
     /// Creates an empty group.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -120,7 +118,6 @@ impl Tasks {
     }
 
     /// The token that is cancelled when the group stops.
-    #[must_use]
     pub fn stopping(&self) -> CancellationToken {
         self.shutdown.clone()
     }

@@ -7,7 +7,6 @@ use tokio::time::{Instant, sleep_until};
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// The last multiple of `tick` that is not after `time`. Each process counts from its own start.
-#[must_use]
 pub fn aligned(time: Instant, tick: Duration) -> Instant {
     let excess = time.duration_since(*START).as_nanos() % tick.as_nanos().max(1);
     time - Duration::from_nanos(excess as u64)

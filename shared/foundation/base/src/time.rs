@@ -11,7 +11,6 @@ pub struct Time(pub u64);
 
 impl Time {
     /// The current wall-clock time. Never called by the catalog.
-    #[must_use]
     pub fn now() -> Self {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
@@ -39,7 +38,6 @@ pub fn precise_moment(time: Time, nanoseconds: u32) -> String {
 }
 
 /// Parses a time; `None` if it is not in the format of RFC 3339, section 5.6, or not between 1970 and 9999.
-#[must_use]
 pub fn parse_moment(text: &str) -> Option<Time> {
     let nanoseconds = OffsetDateTime::parse(text, &Rfc3339).ok()?.unix_timestamp_nanos();
     u64::try_from(nanoseconds.div_euclid(1_000_000)).ok().map(Time)

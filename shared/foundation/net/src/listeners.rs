@@ -113,7 +113,6 @@ impl Listeners {
         self.sockets.push(Socket { address: Address::of(&descriptor), descriptor, owner, is_used: false });
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.sockets.is_empty()
     }
@@ -149,7 +148,6 @@ impl Listeners {
     }
 
     /// The owner of an inherited socket at this path, if one is available.
-    #[must_use]
     pub fn inherited(&self, path: &Path) -> Option<Owner> {
         let is_available = |socket: &&Socket| !socket.is_used && socket.address == Address::Unix(path.into());
         self.sockets.iter().find(is_available).map(|socket| socket.owner)

@@ -10,7 +10,6 @@ pub const FIRST: RawFd = 3;
 
 /// Takes ownership of an inherited descriptor, and keeps it from child processes. `None` if the descriptor is not open, was
 /// opened by this process, or was claimed before.
-#[must_use]
 pub fn claim(number: RawFd) -> Option<OwnedFd> {
     static CLAIMING: Mutex<()> = Mutex::new(());
     let _turn = CLAIMING.lock().unwrap_or_else(PoisonError::into_inner);

@@ -14,7 +14,6 @@ pub struct LocalTime {
 }
 
 /// Converts seconds since 1970. `None` if the year does not fit into the C library's type.
-#[must_use]
 pub fn local_time(seconds: i64) -> Option<LocalTime> {
     let mut fields = MaybeUninit::<libc::tm>::uninit();
     // SAFETY: both pointers are valid for the call. A result other than null means that `fields` is initialised.

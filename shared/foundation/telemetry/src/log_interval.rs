@@ -13,7 +13,6 @@ pub struct LogInterval {
 
 impl LogInterval {
     /// Allows one line in this many seconds.
-    #[must_use]
     pub const fn seconds(seconds: u64) -> Self {
         Self { last_ms: AtomicU64::new(0), interval_ms: seconds * 1000 }
     }

@@ -40,7 +40,6 @@ const PARTS: [&str; 8] = ["acl", "agent", "config", "dns", "gossip", "http", "no
 const LEVELS: [Level; 5] = [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG, Level::TRACE];
 
 /// Parses the name of a log level, as Consul spells it, in any letter case.
-#[must_use]
 pub fn level(name: &str) -> Option<Level> {
     let names = [["err", "error"], ["warn", "warn"], ["info", "info"], ["debug", "debug"], ["trace", "trace"]];
     let place = names.iter().position(|names| names.iter().any(|own| own.eq_ignore_ascii_case(name)))?;
@@ -94,7 +93,6 @@ impl Monitor {
     }
 
     /// Subscribes to future events of this level and more severe ones.
-    #[must_use]
     pub fn watch(&self, level: Level) -> Watch {
         let records = self.shared.records.subscribe();
         self.shared.change(level, |count| *count += 1);
@@ -145,7 +143,6 @@ pub struct Record {
 
 impl Record {
     /// Copies an event.
-    #[must_use]
     pub fn of(event: &Event<'_>) -> Self {
         let mut collected = Collected::default();
         event.record(&mut collected);
@@ -158,19 +155,16 @@ impl Record {
     }
 
     /// One line of text: time, level, module, message, fields.
-    #[must_use]
     pub fn line(&self) -> String {
         format!("{} {}", self.time, self.untimed_line())
     }
 
     /// As [`Record::line`], without the time.
-    #[must_use]
     pub fn untimed_line(&self) -> String {
         self.line_with("", "")
     }
 
     /// As [`Record::line`], with the level in colour for a terminal.
-    #[must_use]
     pub fn coloured_line(&self) -> String {
         let colour = match self.level {
             Level::ERROR => "\x1b[31m",
@@ -195,7 +189,6 @@ impl Record {
     }
 
     /// One line of JSON, with the same keys as Consul's log.
-    #[must_use]
     pub fn json(&self) -> String {
         let mut object = self.fields.clone();
         let own = [

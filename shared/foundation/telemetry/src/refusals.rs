@@ -63,7 +63,6 @@ pub fn report(protocol: Protocol, peer: impl Display, reason: impl Display) {
 }
 
 /// The latest refusal with each peer that was [reported](report), sorted by peer.
-#[must_use]
 pub fn latest() -> Vec<Refusal> {
     LATEST.lock().values().cloned().collect()
 }

@@ -86,7 +86,6 @@ impl fmt::Debug for SpanContext {
 impl SpanContext {
     /// Parses a `traceparent` header. Also returns whether the trace is recorded. Returns `None` for an invalid header;
     /// the specification then requires a new trace.
-    #[must_use]
     pub fn read(text: &str) -> Option<(Self, bool)> {
         let mut parts = text.split('-');
         let mut next = |digits| parts.next().filter(|part| part.len() == digits && part.bytes().all(is_digit));
@@ -246,13 +245,11 @@ impl Span {
     }
 
     /// Its position; `None` if the span is empty.
-    #[must_use]
     pub fn span_context(&self) -> Option<SpanContext> {
         self.0.as_ref().map(|open| open.so_far.span_context)
     }
 
     /// Whether the span is recorded. Check this before computing expensive attributes.
-    #[must_use]
     pub fn is_recorded(&self) -> bool {
         self.0.is_some()
     }
@@ -314,7 +311,6 @@ impl Drop for Span {
 }
 
 /// The position of the current span. Pass it to other tasks that do work for this request.
-#[must_use]
 pub fn current() -> Option<SpanContext> {
     RECORDER.get().and(CURRENT.try_with(|current| *current).ok().flatten())
 }

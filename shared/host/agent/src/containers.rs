@@ -56,7 +56,6 @@ pub enum ContainerError {
 }
 
 /// The metadata that marks a service as that of a container.
-#[must_use]
 pub fn ownership<'a>(container: &'a str, service_id: &'a str) -> [(&'static str, &'a str); 2] {
     [(CONTAINER_KEY, container), (SERVICE_KEY, service_id)]
 }

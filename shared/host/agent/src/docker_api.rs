@@ -34,7 +34,6 @@ impl EngineError {
     }
 
     /// Whether the engine does not know the object of the request.
-    #[must_use]
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused { status: StatusCode::NOT_FOUND, .. })
     }

@@ -54,7 +54,6 @@ struct Inner {
 
 impl Events {
     /// Starts to collect the events that are addressed to the node of `agent`.
-    #[must_use]
     pub fn start(pool: &Pool, agent: &Agent, tasks: &Tasks) -> Self {
         let inner =
             Inner { pool: pool.clone(), agent: agent.clone(), recent: Mutex::default(), taken: watch::Sender::new(0) };
@@ -100,13 +99,11 @@ impl Events {
     }
 
     /// The latest events for this node in order of arrival, at most [`MAX_EVENTS`].
-    #[must_use]
     pub fn recent(&self) -> Vec<Arc<UserEvent>> {
         self.lock().iter().cloned().collect()
     }
 
     /// Returns a counter that grows with each accepted event.
-    #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.inner.taken.subscribe()
     }

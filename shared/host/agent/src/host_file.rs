@@ -47,7 +47,6 @@ pub(super) struct HostFile {
 }
 
 /// Whether an agent of any version has run with this data directory. Call it before anything is written there. Blocks.
-#[must_use]
 pub fn was_used(directory: &Path) -> bool {
     SIGNS_OF_USE.iter().any(|name| directory.join(name).exists())
 }

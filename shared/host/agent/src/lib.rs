@@ -224,7 +224,6 @@ impl Inner {
 impl Agent {
     /// Creates an agent that accepts registrations but does not
     /// run checks or write to the registry until [`Agent::start`].
-    #[must_use]
     pub fn new(settings: AgentSettings, reader: Reader, backend: Arc<dyn Backend>, authority: Arc<Authority>) -> Self {
         Self::with_outbound(settings, reader, backend, authority, Outbound::default())
     }
@@ -311,54 +310,45 @@ impl Agent {
     }
 
     /// This node's row, with the default tagged addresses and meta.
-    #[must_use]
     pub fn node(&self) -> &Node {
         &self.inner.node
     }
 
-    #[must_use]
     pub fn datacenter(&self) -> &str {
         &self.inner.datacenter
     }
 
     /// The client for connections to other hosts. The agent's parts share it.
-    #[must_use]
     pub fn outbound(&self) -> Arc<Outbound> {
         self.inner.outbound.clone()
     }
 
     /// The services registered here, by ID. Their indexes are 0 or outdated.
-    #[must_use]
     pub fn services(&self) -> Vec<Arc<Service>> {
         self.inner.local().services.values().cloned().collect()
     }
 
     /// The service registered here with that ID, in any letter case.
-    #[must_use]
     pub fn service(&self, id: &str) -> Option<Arc<Service>> {
         self.inner.local().services.get(&Key::new(id)).cloned()
     }
 
     /// The check registered here with that ID, in any letter case.
-    #[must_use]
     pub fn check(&self, id: &str) -> Option<Arc<Check>> {
         self.inner.local().checks.get(&Key::new(id)).map(|check| check.row.clone())
     }
 
     /// The checks registered here, by ID, with their current status and output. Their indexes are 0 or outdated.
-    #[must_use]
     pub fn checks(&self) -> Vec<Arc<Check>> {
         self.inner.local().checks.values().map(|check| check.row.clone()).collect()
     }
 
     /// Why the servers have rejected the last write of the service with this ID, with the remedy.
-    #[must_use]
     pub fn rejection(&self, id: &ServiceId) -> Option<String> {
         self.inner.local().rejections.get(&id.key()).cloned()
     }
 
     /// All rejected writes: the ID of the service, which is empty for the node and its own checks, and the reason.
-    #[must_use]
     pub fn rejections(&self) -> Vec<(String, String)> {
         self.inner.local().rejections.iter().map(|(id, reason)| (id.as_str().into(), reason.clone())).collect()
     }

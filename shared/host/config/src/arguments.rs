@@ -37,7 +37,6 @@ fn is_go_flag(text: &str) -> bool {
 
 /// Gives all boolean flags of a command and its subcommands Go's rules: `-flag` is true, and a value follows an equals
 /// sign. A flag that declares `num_args` also takes the next word.
-#[must_use]
 pub fn with_go_booleans(command: Command) -> Command {
     command.mut_args(go_boolean).mut_subcommands(with_go_booleans)
 }

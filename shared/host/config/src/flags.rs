@@ -250,7 +250,6 @@ impl AgentFlags {
     }
 
     /// The files that would be read now. One that cannot be examined stands for itself.
-    #[must_use]
     pub fn present_files(&self) -> Vec<PathBuf> {
         let listed = |path| match file::list(path, self.format()) {
             Ok(files) => files.into_iter().map(|(file, _)| file).collect(),
@@ -260,7 +259,6 @@ impl AgentFlags {
     }
 
     /// The problem of the first file that is named but ignored because of its extension.
-    #[must_use]
     pub fn unread_file(&self) -> Option<String> {
         self.files().find_map(|path| file::unread(path, self.format()))
     }

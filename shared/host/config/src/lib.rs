@@ -345,7 +345,6 @@ impl Config {
     }
 
     /// Whether this node is a server.
-    #[must_use]
     pub fn is_server(&self) -> bool {
         matches!(self.role, RoleConfig::Server { .. })
     }

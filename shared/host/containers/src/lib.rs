@@ -28,7 +28,6 @@ pub struct Containers {
 impl Containers {
     /// Starts to follow the engine. If that is disabled, it only removes the containers that an earlier process has
     /// registered.
-    #[must_use]
     pub fn start(agent: Agent, settings: Docker, notices: Notices, tasks: &Tasks) -> Self {
         let settings = watch::Sender::new(settings);
         tasks.spawn_loop("containers", run(agent, settings.clone(), notices));

@@ -61,7 +61,6 @@ pub enum HandlerError {
 }
 
 /// The program and arguments that run a command in the user's shell.
-#[must_use]
 pub fn shell(line: String) -> Vec<String> {
     let shell = env::var("SHELL").ok().filter(|shell| !shell.is_empty());
     vec![shell.unwrap_or_else(|| DEFAULT_SHELL.into()), "-c".into(), line]

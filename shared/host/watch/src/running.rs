@@ -24,7 +24,6 @@ pub struct Watches<S> {
 
 impl<S: Source + 'static> Watches<S> {
     /// Creates an empty set of watches.
-    #[must_use]
     pub fn new(source: S, outbound: Arc<Outbound>, tasks: Tasks) -> Self {
         Self { source: Arc::new(source), outbound, tasks, running: Vec::new() }
     }

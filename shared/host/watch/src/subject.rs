@@ -102,7 +102,6 @@ impl Subject {
     }
 
     /// Whether a response that the resource does not exist is valid.
-    #[must_use]
     pub fn may_be_absent(&self) -> bool {
         matches!(self.kind.as_str(), "key" | "keyprefix")
     }

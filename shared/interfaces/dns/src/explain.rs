@@ -31,7 +31,6 @@ use super::{
 };
 
 /// Creates the explainer of a DNS interface.
-#[must_use]
 pub fn explainer(responder: Arc<Responder>) -> Arc<dyn Explainer> {
     Arc::new(DnsExplainer(responder))
 }

@@ -121,7 +121,6 @@ pub(super) struct Forward {
 
 /// Answers a packet without recursors: a query that needs one fails, and records that only a recursor has are omitted.
 /// Returns `None` if the packet must not be answered, because it is a response itself or shorter than a header.
-#[must_use]
 pub fn answer_packet(
     packet: &[u8],
     transport: Transport,

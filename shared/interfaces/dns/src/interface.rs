@@ -45,7 +45,6 @@ pub struct DnsInterface {
 
 impl DnsInterface {
     /// `listeners` are the addresses at which it will serve plain DNS.
-    #[must_use]
     pub fn start(settings: LoadedSettings, listeners: Vec<SocketAddr>, tasks: &Tasks) -> Arc<Self> {
         let setup = ArcSwap::from_pointee(Setup::new(settings, None, &listeners, tasks));
         let interface = Arc::new(Self { setup, tasks: tasks.clone(), listeners, responder: OnceLock::new() });

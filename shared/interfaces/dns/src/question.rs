@@ -77,7 +77,6 @@ pub enum Subject {
 }
 
 /// Parses `name`.
-#[must_use]
 pub fn parse<'s>(name: &Name, settings: &'s Settings) -> ParsedName<'s> {
     let labels: Vec<&[u8]> = name.iter().collect();
     let domains = || std::iter::once(&settings.domain).chain(&settings.alt_domain);

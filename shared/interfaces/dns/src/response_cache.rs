@@ -186,7 +186,6 @@ impl Default for DnsResponseCache {
 
 impl DnsResponseCache {
     /// Creates a cache whose random orders depend on the seed only.
-    #[must_use]
     pub fn seeded(seed: u64) -> Self {
         Self {
             entries: HashMap::new(),

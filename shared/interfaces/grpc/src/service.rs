@@ -73,7 +73,6 @@ struct Inner {
 
 impl RegistryService {
     /// Creates the service of a node.
-    #[must_use]
     pub fn new(reads: &Reads, streams_per_client: usize, tasks: &Tasks) -> Self {
         let per_client = streams_per_client.min(MAX_STREAMS);
         // A client gets its configured limit, although it must leave a quarter to others.
@@ -130,7 +129,6 @@ impl RegistryService {
     }
 
     /// The number of watches.
-    #[must_use]
     pub fn streams(&self) -> usize {
         self.inner.places.used()
     }

@@ -56,20 +56,17 @@ impl fmt::Debug for Content {
 
 impl Answer {
     /// 200 without a body.
-    #[must_use]
     pub fn empty() -> Self {
         Self { status: StatusCode::OK, headers: HeaderMap::new(), body: Content::whole(Bytes::new()), repeat: None }
     }
 
     /// 200 with a text.
-    #[must_use]
     pub fn text(text: impl Into<String>) -> Self {
         Self::with_body(Content::whole(text.into().into()), TEXT)
     }
 
     /// 200 with a text stream that lasts until `pieces` ends. It is polled only when
     /// the client has read the previous data.
-    #[must_use]
     pub fn stream(pieces: impl Stream<Item = Bytes> + Send + 'static) -> Self {
         Self::with_body(Content::Stream(pieces.map(Ok).boxed()), TEXT)
     }
@@ -85,7 +82,6 @@ impl Answer {
     }
 
     /// 200 with encoded JSON.
-    #[must_use]
     pub fn json(encoded: Bytes) -> Self {
         Self::with_body(Content::whole(encoded), JSON)
     }
@@ -191,7 +187,6 @@ impl Answer {
         matches!(&self.body, Content::Whole(body) if **body.plain() == *b"[]")
     }
 
-    #[must_use]
     pub fn status(&self) -> StatusCode {
         self.status
     }
@@ -280,7 +275,6 @@ impl From<Bytes> for Answer {
 }
 
 /// Encodes a value as JSON; with `pretty`, indented by four spaces.
-#[must_use]
 pub fn encode(value: &impl Serialize, pretty: bool) -> Bytes {
     let mut bytes = Vec::with_capacity(1024);
     let encoded = if pretty {

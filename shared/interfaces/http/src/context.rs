@@ -172,7 +172,6 @@ pub struct Host {
 
 impl Context {
     /// Creates the context, whose tasks end with `tasks`.
-    #[must_use]
     pub fn new(settings: Settings, reads: Arc<Reads>, host: Host, tasks: &Tasks) -> Arc<Self> {
         let Host { agent, members, control, monitor, profiler, audit, explainer, inviting } = host;
         Arc::new(Self {

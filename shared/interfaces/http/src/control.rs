@@ -50,7 +50,6 @@ pub struct Control {
 }
 
 /// Creates the channel between the senders and the main loop.
-#[must_use]
 pub fn channel() -> (Control, mpsc::Receiver<Request>) {
     let (requests, receiver) = mpsc::channel(WAITING_REQUESTS);
     (Control { requests }, receiver)

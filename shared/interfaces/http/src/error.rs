@@ -136,7 +136,6 @@ pub enum Failure {
 
 impl Failure {
     /// The HTTP status.
-    #[must_use]
     pub fn status(&self) -> StatusCode {
         match self {
             Self::BadRequest(_)

@@ -35,7 +35,6 @@ pub struct HttpInterface {
 
 impl HttpInterface {
     /// Creates the interface. Blocking queries return when `stopping` is cancelled.
-    #[must_use]
     pub fn new(context: Arc<Context>, stopping: CancellationToken) -> Self {
         Self { context, router: Router::new(), stopping }
     }

@@ -110,7 +110,6 @@ pub struct NodeMeta(Vec<(String, String)>);
 
 impl NodeMeta {
     /// Parses the parameters. A pair without a colon requires an empty value.
-    #[must_use]
     pub fn parse(query: &Query) -> Self {
         let pair = |text: &str| {
             let (key, value) = text.split_once(':').unwrap_or((text, ""));
@@ -120,13 +119,11 @@ impl NodeMeta {
     }
 
     /// Whether no metadata is required.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Whether the node has all of these pairs.
-    #[must_use]
     pub fn matches(&self, node: &Node) -> bool {
         self.0.iter().all(|(key, value)| node.meta.get(key.as_str()).is_some_and(|v| v == value))
     }
@@ -138,13 +135,11 @@ pub struct Near(Option<String>);
 
 impl Near {
     /// Parses the parameter. `own` is this node's name.
-    #[must_use]
     pub fn parse(query: &Query, own: &str) -> Self {
         Self(query.filled("near").map(|name| if name == OWN_NODE { own } else { name }.to_string()))
     }
 
     /// Whether the parameter is missing.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_none()
     }

@@ -50,14 +50,12 @@ pub struct HostToken<'a> {
 
 impl<'a> HostToken<'a> {
     /// `None` if the token was not issued to a host.
-    #[must_use]
     pub fn of(token: &'a AccessToken) -> Option<Self> {
         // A caller who logs in chooses a part of the description.
         Self::parse(&token.description).filter(|_| token.auth_method.is_empty())
     }
 
     /// The same for the token of a credential.
-    #[must_use]
     pub fn presented(state: &'a State, credential: &Credential) -> Option<Self> {
         Self::of(state.access_token_by_secret(SecretDigest::of(credential.expose()))?)
     }
@@ -74,7 +72,6 @@ impl<'a> HostToken<'a> {
         Some(Self { node, purpose, absent_since })
     }
 
-    #[must_use]
     pub fn description(&self) -> SmolStr {
         let note = self.absent_since.map(|time| format!("{ABSENT}{}", moment(time))).unwrap_or_default();
         format_smolstr!("{}{}{ISSUED}{note}", self.purpose.prefix(), self.node)
@@ -92,13 +89,11 @@ pub fn all<'a>(
 }
 
 /// The tokens of one host.
-#[must_use]
 pub fn of_node<'a>(state: &'a State, settings: &Settings, node: &str) -> Vec<&'a Arc<AccessToken>> {
     all(state, settings).filter(|(host, _)| host.node.eq_ignore_ascii_case(node)).map(|(_, token)| token).collect()
 }
 
 /// The command that deletes the tokens of a host; `None` if it has none.
-#[must_use]
 pub fn removal(state: &State, settings: &Settings, node: &str) -> Option<AccessCommand> {
     let tokens = of_node(state, settings, node);
     let rows: Vec<_> = tokens.iter().map(|token| AccessRow::TokenGone(token.accessor)).collect();
@@ -115,7 +110,6 @@ impl AuthoritiesProof {
     pub const NONCE_BYTES: usize = 16;
 
     /// The host chooses `nonce`, so that nobody can replay the proof of a CA that was removed since.
-    #[must_use]
     pub fn new(secret: &str, nonce: &[u8], authorities: &[impl AsRef<[u8]>]) -> Self {
         let mut message = PROOF_PURPOSE.to_vec();
         for part in std::iter::once(nonce).chain(authorities.iter().map(AsRef::as_ref)) {
@@ -125,12 +119,10 @@ impl AuthoritiesProof {
         Self { key: hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), message }
     }
 
-    #[must_use]
     pub fn sign(&self) -> Vec<u8> {
         hmac::sign(&self.key, &self.message).as_ref().to_vec()
     }
 
-    #[must_use]
     pub fn accepts(&self, signature: &[u8]) -> bool {
         hmac::verify(&self.key, &self.message, signature).is_ok()
     }

@@ -42,19 +42,16 @@ pub(super) fn node(name: &str) -> Rules {
 }
 
 /// Whether the name is valid for a service identity: lower-case letters, digits, and inner `-` and `_`.
-#[must_use]
 pub fn is_service_identity_name(name: &str) -> bool {
     is_name(name, |byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
 }
 
 /// Whether the name is valid for a node identity: lower-case letters, digits, and inner `-` and `_`.
-#[must_use]
 pub fn is_node_identity_name(name: &str) -> bool {
     is_service_identity_name(name)
 }
 
 /// Whether the name is valid for a policy: letters, digits, `-` and `_`, and one `/` that is not at the start.
-#[must_use]
 pub fn is_policy_name(name: &str) -> bool {
     let plain = name.replacen('/', "", 1);
     (1..=MAX_POLICY_NAME_BYTES).contains(&name.len())

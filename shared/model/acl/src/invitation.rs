@@ -53,7 +53,6 @@ pub enum InvitationError {
 
 impl Invitation {
     /// The text, with the secret. It needs no quotes in a shell.
-    #[must_use]
     pub fn reveal(&self) -> String {
         let fields = serde_json::json!([self.secret.expose(), self.node, self.datacenter, self.domain, self.servers]);
         let parts = std::iter::once(fields.to_string().into_bytes()).chain(self.authorities.iter().cloned());
@@ -98,7 +97,6 @@ pub enum Invitee<'a> {
 
 impl<'a> Invitee<'a> {
     /// Whom a token invites; `None` if it is no invitation.
-    #[must_use]
     pub fn of(token: &'a AccessToken) -> Option<Self> {
         let is_bare = token.grants == Grants::default() && token.auth_method.is_empty();
         let description = (is_bare && token.is_local && token.expires.is_some()).then_some(&token.description)?;

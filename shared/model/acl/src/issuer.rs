@@ -57,7 +57,6 @@ impl Issuer {
     }
 
     /// Creates an issuer for `ES256` with this private key (PKCS #8).
-    #[must_use]
     pub fn with_key(key: &[u8]) -> Self {
         let pair = EcdsaKeyPair::from_pkcs8(&signature::ECDSA_P256_SHA256_FIXED_SIGNING, key, &SystemRandom::new());
         Self { pair: Pair::P256(pair.unwrap()), algorithm: "ES256" }

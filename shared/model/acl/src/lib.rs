@@ -53,31 +53,26 @@ pub struct Credential(SmolStr);
 
 impl Credential {
     /// Creates a credential from a secret; empty: no credential.
-    #[must_use]
     pub fn new(secret: &str) -> Self {
         Self(secret.into())
     }
 
     /// The empty credential.
-    #[must_use]
     pub fn none() -> Self {
         Self::default()
     }
 
     /// The secret, for sending it to another node.
-    #[must_use]
     pub fn expose(&self) -> &str {
         &self.0
     }
 
     /// Whether the credential is empty.
-    #[must_use]
     pub fn is_none(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns this credential or, if it is empty, the other one.
-    #[must_use]
     pub fn or(&self, other: &Self) -> Self {
         if self.is_none() { other.clone() } else { self.clone() }
     }
@@ -112,7 +107,6 @@ pub enum Denial {
 
 impl Denial {
     /// Creates the error for a missing permission.
-    #[must_use]
     pub fn missing(resource: Resource, level: Level, name: &str) -> Self {
         Self::Missing { resource, level, name: name.into() }
     }

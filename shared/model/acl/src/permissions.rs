@@ -88,7 +88,6 @@ pub struct Rights {
 
 impl Rights {
     /// Compiles rules. `allowed_otherwise` is the default policy for names without a rule.
-    #[must_use]
     pub fn new<'a>(rules: impl IntoIterator<Item = &'a Rules>, allowed_otherwise: bool) -> Self {
         let otherwise = if allowed_otherwise { Level::Write } else { Level::Deny };
         let mut names: [Names; Resource::NAMED.len()] =
@@ -114,19 +113,16 @@ impl Rights {
     }
 
     /// Allows everything.
-    #[must_use]
     pub fn all() -> Self {
         Self::new([&Rules::management()], true)
     }
 
     /// Allows nothing.
-    #[must_use]
     pub fn none() -> Self {
         Self::new([], false)
     }
 
     /// Identifies the permissions: equal ones have the same fingerprint, different ones do not.
-    #[must_use]
     pub fn fingerprint(&self) -> &[u8] {
         &self.fingerprint
     }
@@ -143,28 +139,24 @@ impl Rights {
     }
 
     /// Whether this level is allowed for a name, which is empty for resources without names.
-    #[must_use]
     pub fn allow(&self, resource: Resource, level: Level, name: &str) -> bool {
         let has = self.level(resource, name);
         suffices(has, level)
     }
 
     /// Whether this level is allowed for all names with this prefix.
-    #[must_use]
     pub fn allow_all_below(&self, resource: Resource, level: Level, start: &str) -> bool {
         let has = self.names[resource_index(resource)].least(&folded(resource, start));
         suffices(has, level)
     }
 
     /// Whether this level is allowed for any name with this prefix.
-    #[must_use]
     pub fn allow_any_below(&self, resource: Resource, level: Level, start: &str) -> bool {
         self.names[resource_index(resource)].levels_below(&folded(resource, start)).any(|has| suffices(has, level))
     }
 
     /// The scope if this level is allowed for it, or else its largest parts for which a rule allows it. So the result has no name that
     /// the caller may not know.
-    #[must_use]
     pub fn granted_keys(&self, level: Level, scope: &Scope) -> Vec<Scope> {
         let keys = &self.names[resource_index(Resource::Key)];
         let has = if scope.is_prefix { keys.below(&scope.key) } else { keys.level(&scope.key) };
@@ -191,20 +183,17 @@ impl Rights {
     }
 
     /// Whether the caller may see a service on a node.
-    #[must_use]
     pub fn sees_instance(&self, node: &str, service: &str) -> bool {
         self.allow(Resource::Node, Level::Read, node) && self.allow(Resource::Service, Level::Read, service)
     }
 
     /// Whether the caller may see a check of a node or, if `service` is not empty, of a service on it.
-    #[must_use]
     pub fn sees_check(&self, node: &str, service: &str) -> bool {
         self.allow(Resource::Node, Level::Read, node)
             && (service.is_empty() || self.allow(Resource::Service, Level::Read, service))
     }
 
     /// Whether the caller may see the service or the node that a topic is about. True for all other topics.
-    #[must_use]
     pub fn sees_topic(&self, topic: &Topic) -> bool {
         match topic {
             Topic::Service(name) => self.allow(Resource::Service, Level::Read, name.as_str()),
@@ -214,20 +203,17 @@ impl Rights {
     }
 
     /// Whether there is a name under which the caller may see a service.
-    #[must_use]
     pub fn sees_any_service(&self) -> bool {
         let names = &self.names[resource_index(Resource::Service)];
         names.uniform != Some(Level::Deny)
     }
 
     /// Whether there is a name under which the caller may see a node.
-    #[must_use]
     pub fn sees_any_node(&self) -> bool {
         self.names[resource_index(Resource::Node)].uniform != Some(Level::Deny)
     }
 
     /// Whether the caller may see all nodes and all services.
-    #[must_use]
     pub fn sees_all_instances(&self) -> bool {
         let sees = |resource| self.names[resource_index(resource)].uniform.is_some_and(|level| level >= Level::Read);
         sees(Resource::Node) && sees(Resource::Service)

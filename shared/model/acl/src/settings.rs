@@ -56,7 +56,6 @@ impl DownPolicy {
 
 impl Settings {
     /// Whether another datacenter manages policies, roles and global tokens.
-    #[must_use]
     pub fn has_other_primary(&self) -> bool {
         !self.primary_datacenter.is_empty() && !self.primary_datacenter.eq_ignore_ascii_case(&self.datacenter)
     }
@@ -78,7 +77,6 @@ pub struct ServerSettings {
 
 impl Settings {
     /// What a server with these settings tells its sidecars.
-    #[must_use]
     pub fn for_sidecars(&self) -> ServerSettings {
         ServerSettings {
             enabled: self.enabled,
@@ -92,7 +90,6 @@ impl Settings {
     }
 
     /// The stricter of a sidecar's own settings and those of its servers.
-    #[must_use]
     pub fn restricted_by(&self, servers: &ServerSettings) -> Self {
         if !servers.enabled {
             return self.clone();
@@ -117,7 +114,6 @@ impl Settings {
     }
 
     /// The names of the settings in which a sidecar's own differ from those of its servers.
-    #[must_use]
     pub fn differences(&self, servers: &ServerSettings) -> Vec<&'static str> {
         if self.enabled != servers.enabled {
             return vec!["acl.enabled"];

@@ -40,13 +40,11 @@ pub const TEMPLATES: [Template; 7] = [
 
 impl Template {
     /// The template with this name.
-    #[must_use]
     pub fn named(name: &str) -> Option<&'static Self> {
         TEMPLATES.iter().find(|template| template.name == name)
     }
 
     /// The policy that the template stands for with this value of `Name`.
-    #[must_use]
     pub fn policy(&self, name: &str, datacenters: &[SmolStr]) -> Policy {
         let filled = TemplatedPolicy { template: self.name.into(), name: name.into(), datacenters: Vec::new() };
         let label = if self.has_name { format!("{} of {name}", self.name) } else { self.name.to_owned() };
@@ -62,7 +60,6 @@ impl Template {
 }
 
 /// The permissions of a token that only answers DNS.
-#[must_use]
 pub fn dns_grants() -> Grants {
     let dns = TemplatedPolicy { template: "builtin/dns".into(), name: SmolStr::default(), datacenters: Vec::new() };
     Grants { templated: vec![dns], ..Grants::default() }

@@ -42,7 +42,6 @@ pub struct NodeCoordinateRow<'a> {
 }
 
 impl<'a> NodeCoordinateRow<'a> {
-    #[must_use]
     pub fn new(node: &'a str, coordinate: Coordinate) -> Self {
         Self { node, segment: "", coord: coordinate.into() }
     }

@@ -22,7 +22,6 @@ impl InstanceFilter {
     }
 
     /// Whether the filter matches the instance.
-    #[must_use]
     pub fn keeps(&self, instance: &Instance) -> bool {
         self.filter.matches(&InstanceRow::new(instance, &self.datacenter))
     }

@@ -33,7 +33,6 @@ pub struct KeyRow<'a> {
 }
 
 impl<'a> KeyRow<'a> {
-    #[must_use]
     pub fn new(row: &'a KeyValue) -> Self {
         Self {
             lock_index: row.lock_index,

@@ -62,7 +62,6 @@ pub struct AuthMethodListRow<'a> {
 }
 
 impl<'a> AuthMethodListRow<'a> {
-    #[must_use]
     pub fn new(method: &'a AuthMethod) -> Self {
         Self {
             name: &method.name,
@@ -88,7 +87,6 @@ pub struct AuthMethodRow<'a> {
 }
 
 impl<'a> AuthMethodRow<'a> {
-    #[must_use]
     pub fn new(method: &'a AuthMethod) -> Self {
         let config = serde_json::from_str(&method.config).unwrap_or_default();
         Self { row: AuthMethodListRow::new(method), config }
@@ -113,7 +111,6 @@ pub struct BindingRuleRow<'a> {
 }
 
 impl<'a> BindingRuleRow<'a> {
-    #[must_use]
     pub fn new(rule: &'a BindingRule) -> Self {
         Self {
             id: rule.id,

@@ -16,13 +16,11 @@ pub struct ConnectRow {
 
 impl ConnectRow {
     /// Creates the object for the catalog.
-    #[must_use]
     pub fn new(mesh: &MeshFields) -> Self {
         Self { native: mesh.is_native }
     }
 
     /// Creates the object for an agent, which omits it if nothing is set.
-    #[must_use]
     pub fn of_agent(mesh: &MeshFields) -> Option<Self> {
         mesh.is_native.then(|| Self::new(mesh))
     }
@@ -38,13 +36,11 @@ pub struct ProxyRow<'a> {
 
 impl<'a> ProxyRow<'a> {
     /// Creates the object for the catalog.
-    #[must_use]
     pub fn new(mesh: &'a MeshFields) -> Self {
         Self { mesh, by_agent: false }
     }
 
     /// Creates the object for an agent, which has it only for proxies and gateways.
-    #[must_use]
     pub fn of_agent(mesh: &'a MeshFields) -> Option<Self> {
         let has_proxy = mesh.kind == lictor_registry::model::mesh::CONNECT_PROXY || mesh.is_gateway();
         has_proxy.then_some(Self { mesh, by_agent: true })

@@ -127,7 +127,6 @@ pub struct QueryRow<'a> {
 
 impl<'a> QueryRow<'a> {
     /// Creates the row of a query. If `shows_token` is false, a placeholder replaces its token.
-    #[must_use]
     pub fn new(query: &'a PreparedQuery, shows_token: bool) -> Self {
         let template = query.template.as_ref().map(|template| TemplateRow {
             kind: TEMPLATE_TYPE,
@@ -166,7 +165,6 @@ pub struct FreshnessRow {
 
 impl FreshnessRow {
     /// Creates the object for a response at `index`. `contact` is this node's last contact with a leader.
-    #[must_use]
     pub fn new(index: Index, contact: Contact, consistency_level: &'static str) -> Self {
         let last_contact = u64::try_from(contact.last.as_nanos()).unwrap_or(u64::MAX);
         let known_leader = contact.known_leader;
@@ -190,7 +188,6 @@ pub struct ExecutionRow<'a> {
 
 impl<'a> ExecutionRow<'a> {
     /// Creates the result of a query in this datacenter.
-    #[must_use]
     pub fn new(
         query: &'a PreparedQuery,
         instances: impl Iterator<Item = &'a Instance>,

@@ -124,13 +124,11 @@ pub struct RemoteRows {
 
 impl RemoteRows {
     /// A state without rows, which differs from one that has not been loaded.
-    #[must_use]
     pub fn empty() -> Self {
         remote_rows(Vec::new(), false)
     }
 
     /// A state with a query that has this name and returns these instances. They are created in this order.
-    #[must_use]
     pub fn of_query(
         name: &str,
         service: &SmolStr,
@@ -152,7 +150,6 @@ impl RemoteRows {
     }
 
     /// Whether the state has no node.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.state.nodes().next().is_none()
     }

@@ -28,7 +28,6 @@ use crate::{
 pub type Texts<'a> = Option<&'a BTreeMap<SmolStr, SmolStr>>;
 
 /// A map, or `None` if it is empty and the client did not send it.
-#[must_use]
 pub fn filled(map: &BTreeMap<SmolStr, SmolStr>, was_sent: bool) -> Texts<'_> {
     (was_sent || !map.is_empty()).then_some(map)
 }
@@ -72,7 +71,6 @@ pub struct PortRow<'a> {
 
 impl<'a> PortRow<'a> {
     /// The named ports of an instance.
-    #[must_use]
     pub fn of(service: &'a Service) -> Vec<Self> {
         let row = |port: &'a NamedPort| Self { name: &port.name, port: port.port, default: port.is_default };
         service.ports.iter().map(row).collect()
@@ -98,7 +96,6 @@ pub struct NodeRow<'a> {
 
 impl<'a> NodeRow<'a> {
     /// Creates the row of a node in this datacenter.
-    #[must_use]
     pub fn new(node: &'a Node, datacenter: &'a str) -> Self {
         Self {
             id: NodeId(node.id),
@@ -143,13 +140,11 @@ pub struct ServiceAddresses<'a>(&'a BTreeMap<SmolStr, ServiceAddress>);
 
 impl<'a> ServiceAddresses<'a> {
     /// The addresses of a service.
-    #[must_use]
     pub fn of(service: &'a Service) -> Self {
         Self(&service.tagged_addresses)
     }
 
     /// Whether there are no addresses.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -204,7 +199,6 @@ pub struct ServiceRow<'a> {
 
 impl<'a> ServiceRow<'a> {
     /// Creates the row of an instance.
-    #[must_use]
     pub fn new(service: &'a Service) -> Self {
         Self {
             kind: &service.mesh.kind,
@@ -271,7 +265,6 @@ pub struct ServiceOnNodeRow<'a> {
 
 impl<'a> ServiceOnNodeRow<'a> {
     /// Creates the row of an instance in this datacenter.
-    #[must_use]
     pub fn new(instance: &'a Instance, datacenter: &'a str) -> Self {
         let node = &*instance.node;
         let service = &*instance.service;
@@ -336,7 +329,6 @@ pub struct CheckRow<'a> {
 
 impl<'a> CheckRow<'a> {
     /// Creates the row of a check. `service_tags` are the tags of its service; empty for a check of the node.
-    #[must_use]
     pub fn new(check: &'a Check, service_tags: &'a [SmolStr]) -> Self {
         Self {
             node: &check.node,
@@ -360,14 +352,12 @@ impl<'a> CheckRow<'a> {
     }
 
     /// Creates the row of a check in the catalog.
-    #[must_use]
     pub fn in_state(check: &'a Check, state: &'a State) -> Self {
         let service = (!check.service_id.is_empty()).then(|| state.node_service(&check.node, &check.service_id));
         Self::new(check, service.flatten().map_or(&[], |service| &service.tags))
     }
 
     /// Creates the row of a check in an agent, which has no indexes.
-    #[must_use]
     pub fn of_agent(check: &'a Check, service_tags: &'a [SmolStr]) -> Self {
         Self { create_index: 0, modify_index: 0, ..Self::new(check, service_tags) }
     }
@@ -479,7 +469,6 @@ pub struct InstanceRow<'a> {
 
 impl<'a> InstanceRow<'a> {
     /// Creates the row of an instance in this datacenter.
-    #[must_use]
     pub fn new(instance: &'a Instance, datacenter: &'a str) -> Self {
         let service = &*instance.service;
         let row = |check: &'a std::sync::Arc<Check>| {
@@ -521,7 +510,6 @@ pub struct NodeServicesRow<'a> {
 
 impl<'a> NodeServicesRow<'a> {
     /// Creates the row of a node with these services.
-    #[must_use]
     pub fn new(node: &'a Node, services: impl Iterator<Item = &'a Service>, datacenter: &'a str) -> Self {
         let services = services.map(|service| (service.id.as_str(), ServiceRow::new(service))).collect();
         Self { node: NodeRow::new(node, datacenter), services }
@@ -538,7 +526,6 @@ pub struct NodeServiceListRow<'a> {
 
 impl<'a> NodeServiceListRow<'a> {
     /// Creates the row of a node with these services.
-    #[must_use]
     pub fn new(node: &'a Node, services: impl Iterator<Item = &'a Service>, datacenter: &'a str) -> Self {
         Self { node: Some(NodeRow::new(node, datacenter)), services: Some(services.map(ServiceRow::new).collect()) }
     }

@@ -33,7 +33,6 @@ pub struct Created {
 }
 
 /// Creates that response.
-#[must_use]
 pub fn created(id: Uuid) -> Created {
     Created { id }
 }
@@ -72,7 +71,6 @@ pub struct SessionRow<'a> {
 }
 
 impl<'a> SessionRow<'a> {
-    #[must_use]
     pub fn new(session: &'a Session) -> Self {
         let service_checks = session.service_checks.iter().map(|id| ServiceCheckRow { id, namespace: "" });
         Self {

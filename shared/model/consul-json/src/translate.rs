@@ -14,13 +14,11 @@ const WITH_ADDRESSES: [&str; 3] = ["/v1/catalog/", "/v1/health/", "/v1/query/"];
 const NESTED: [&str; 4] = ["Node", "Nodes", "Service", "Services"];
 
 /// Whether the response to this request may contain addresses.
-#[must_use]
 pub fn has_addresses(target: &str) -> bool {
     WITH_ADDRESSES.iter().any(|prefix| target.starts_with(prefix))
 }
 
 /// Replaces the addresses in a response. A body that is not JSON is not changed.
-#[must_use]
 pub fn translate(body: Bytes) -> Bytes {
     let Ok(mut value) = serde_json::from_slice(&body) else { return body };
     walk(&mut value);
@@ -28,7 +26,6 @@ pub fn translate(body: Bytes) -> Bytes {
 }
 
 /// As [`translate`], for a response that names its datacenter. That of the local datacenter is not changed.
-#[must_use]
 pub fn translate_of_others(body: Bytes, own: &str) -> Bytes {
     #[derive(Deserialize)]
     struct Of {

@@ -43,7 +43,6 @@ struct DatacenterUsage<'a> {
 
 impl<'a> UsageRow<'a> {
     /// Creates the response for one datacenter at `index`.
-    #[must_use]
     pub fn new(datacenter: &'a str, state: &'a State, index: Index, known_leader: bool, level: &'static str) -> Self {
         let service_instances = state.services().map(|service| service.instances).sum::<usize>();
         let own = state.service(SERVER_SERVICE).map_or(0, |servers| servers.instances);

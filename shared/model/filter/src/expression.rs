@@ -55,7 +55,6 @@ pub struct Selector {
 
 impl Selector {
     /// The parts joined by dots, as in error messages. The user may have written it differently.
-    #[must_use]
     pub fn dotted(&self) -> String {
         self.path.join(".")
     }

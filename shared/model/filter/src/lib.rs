@@ -71,13 +71,11 @@ impl Filter {
     }
 
     /// Whether a row matches. `row` is one element of the response.
-    #[must_use]
     pub fn matches(&self, row: &impl serde::Serialize) -> bool {
         projection::project(row, &self.fields).is_ok_and(|row| self.condition.holds(&row))
     }
 
     /// The text that this field has in every matching row, if the filter requires one. Callers can then use an index.
-    #[must_use]
     pub fn required_text(&self, field: &str) -> Option<&str> {
         self.condition.required_text(field)
     }

@@ -104,7 +104,6 @@ pub struct LevelRise {
 }
 
 impl LevelRise {
-    #[must_use]
     pub fn without_archive(level: ClusterLevel) -> Self {
         Self { level, server: NodeName::default(), archive: SmolStr::default() }
     }

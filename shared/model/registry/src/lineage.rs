@@ -27,7 +27,6 @@ pub struct EpochId(pub NonZeroU64);
 
 impl EpochId {
     /// The ID that these numbers determine. The result is stored and compared between versions, so it must never change.
-    #[must_use]
     pub fn derive(numbers: &[u64]) -> Self {
         let mut digest = Context::new(&SHA256);
         numbers.iter().for_each(|number| digest.update(&number.to_be_bytes()));
@@ -131,13 +130,11 @@ pub enum Continuity {
 
 impl Lineage {
     /// The position of the state.
-    #[must_use]
     pub fn position(&self) -> Position {
         Position { epoch: self.epochs.last().map(|epoch| epoch.id), index: self.index }
     }
 
     /// Compares a position with this lineage. Only [`Continuity::Continues`] allows resuming from it.
-    #[must_use]
     pub fn continuity(&self, position: Position) -> Continuity {
         if position.index > self.index {
             let has_ended = self.epochs.iter().rev().skip(1).any(|epoch| Some(epoch.id) == position.epoch);
@@ -153,7 +150,6 @@ impl Lineage {
     }
 
     /// Whether neither of two lineages is the beginning of the other.
-    #[must_use]
     pub fn diverges_from(&self, other: &Self) -> bool {
         [self.continuity(other.position()), other.continuity(self.position())].contains(&Continuity::Diverged)
     }

@@ -49,7 +49,6 @@ pub struct Level {
 
 impl Level {
     /// Streams log events to HTTP clients, at any level.
-    #[must_use]
     pub fn monitor(&self) -> Monitor {
         self.monitor.clone()
     }

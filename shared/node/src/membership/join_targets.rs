@@ -20,7 +20,6 @@ pub struct JoinTargets {
 }
 
 impl JoinTargets {
-    #[must_use]
     pub fn new(config: Arc<Config>, pool: Pool) -> Self {
         Self { config, pool }
     }

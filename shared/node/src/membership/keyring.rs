@@ -9,7 +9,6 @@ use lictor_gossip::{Keyring, KeyringError};
 pub(crate) const DIRECTORY: &str = "gossip";
 
 /// The file with the keys of the pool `lan` or `wan`.
-#[must_use]
 pub fn file(data_dir: &Path, pool: &str) -> PathBuf {
     data_dir.join(DIRECTORY).join(format!("{pool}.keyring"))
 }

@@ -48,7 +48,6 @@ impl Callers {
     ///
     /// # Panics
     /// A connection is refused.
-    #[must_use]
     pub fn connect(port: u16, paths: impl Iterator<Item = String>) -> Self {
         let epoll = epoll::create(CreateFlags::CLOEXEC).unwrap_or_else(|error| panic!("epoll: {error}"));
         let all: Vec<Caller> = paths.map(|path| Caller::connect(port, path)).collect();
@@ -60,7 +59,6 @@ impl Callers {
     }
 
     /// The number of clients.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.all.len()
     }
@@ -105,7 +103,6 @@ impl Callers {
     ///
     /// # Panics
     /// As [`Callers::answered`], and if this takes too long.
-    #[must_use]
     pub fn all_answered(&mut self) -> Vec<Instant> {
         let start = Instant::now();
         let mut times = Vec::with_capacity(self.count());

@@ -64,7 +64,6 @@ pub fn response_bytes(port: u16, question: Question<'_>) -> io::Result<usize> {
 ///
 /// # Panics
 /// Responses are lost or invalid.
-#[must_use]
 pub fn answers(port: u16, question: Question<'_>, seconds: u64, directory: &Path) -> f64 {
     answers_by("udp", port, question, seconds, directory)
 }
@@ -73,7 +72,6 @@ pub fn answers(port: u16, question: Question<'_>, seconds: u64, directory: &Path
 ///
 /// # Panics
 /// Responses are lost or invalid.
-#[must_use]
 pub fn answers_by(protocol: &str, port: u16, question: Question<'_>, seconds: u64, directory: &Path) -> f64 {
     let file = directory.join("questions");
     let written = fs::write(&file, question.encode());

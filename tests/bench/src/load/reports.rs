@@ -36,7 +36,6 @@ struct Counts {
 
 impl Reports {
     /// Starts the hosts `host-0`, ... at the server with this RPC port. They look up some of the services `service-0`, ...
-    #[must_use]
     pub fn start(port: u16, hosts: usize, connections: usize, services: usize) -> Self {
         let runtime = runtime();
         let counts = Arc::<Counts>::default();
@@ -62,13 +61,11 @@ impl Reports {
     }
 
     /// The number of reports that the server has accepted.
-    #[must_use]
     pub fn accepted(&self) -> usize {
         self.counts.accepted.load(Relaxed)
     }
 
     /// The number of hosts whose last report was accepted.
-    #[must_use]
     pub fn hosts(&self) -> usize {
         self.counts.hosts.load(Relaxed)
     }

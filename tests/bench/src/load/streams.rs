@@ -53,7 +53,6 @@ impl Streams {
     ///
     /// # Panics
     /// A stream cannot be opened, or does not receive the state in time.
-    #[must_use]
     pub fn open(port: u16, count: usize) -> Self {
         Self::start(count, |number, seen| follow(port, request(number), seen))
     }
@@ -62,7 +61,6 @@ impl Streams {
     ///
     /// # Panics
     /// As [`Streams::open`].
-    #[must_use]
     pub fn resume(port: u16, count: usize) -> Self {
         let Heartbeat { index, server_ids, .. } = runtime().block_on(heartbeat(port));
         let resumed = |number| WatchRequest { resume_index: index, server_ids: server_ids.clone(), ..request(number) };
@@ -73,7 +71,6 @@ impl Streams {
     ///
     /// # Panics
     /// As [`Streams::open`].
-    #[must_use]
     pub fn subscribe(port: u16, count: usize, services: impl Fn(usize) -> Vec<String>) -> Self {
         Self::start(count, |number, seen| subscribe(port, number, services(number), seen))
     }
@@ -82,7 +79,6 @@ impl Streams {
     ///
     /// # Panics
     /// As [`Streams::open`].
-    #[must_use]
     pub fn discover(port: u16, count: usize, services: usize) -> Self {
         Self::start(count, move |number, seen| discover(port, number, services, seen))
     }
@@ -102,7 +98,6 @@ impl Streams {
     }
 
     /// Number of changes received so far, over all streams.
-    #[must_use]
     pub fn changes(&self) -> usize {
         self.seen.changes.load(Ordering::Relaxed)
     }
@@ -121,7 +116,6 @@ impl Streams {
     ///
     /// # Panics
     /// A stream does not receive the change in time.
-    #[must_use]
     pub fn times_of(&self, change: impl FnOnce()) -> Vec<Instant> {
         self.times().clear();
         change();

@@ -20,7 +20,6 @@ impl Unbound {
     ///
     /// # Panics
     /// The process does not start.
-    #[must_use]
     pub fn start(directory: &Path, services: &[(String, usize)]) -> Self {
         let port = ports::free();
         let file = directory.join("unbound.conf");
@@ -32,7 +31,6 @@ impl Unbound {
     }
 
     /// The process ID.
-    #[must_use]
     pub fn pid(&self) -> u32 {
         self.process.id()
     }

@@ -42,7 +42,6 @@ pub struct Answers {
 ///
 /// # Panics
 /// A request fails.
-#[must_use]
 pub fn run(port: u16, requests: Requests<'_>, seconds: u64, directory: &Path) -> Answers {
     let script = directory.join("requests.lua");
     let written = fs::write(&script, format!("{}{SUMMARY}", requests.script));

@@ -43,7 +43,6 @@ impl ZooKeeper {
     ///
     /// # Panics
     /// A server does not start.
-    #[must_use]
     pub fn start(directory: &Path) -> Self {
         let [ports, peers, elections] =
             std::array::from_fn(|_| std::array::from_fn::<_, SERVERS, _>(|_| ports::free()));
@@ -101,7 +100,6 @@ impl ZooKeeper {
     ///
     /// # Panics
     /// A request fails.
-    #[must_use]
     pub fn write(&self, callers: usize, seconds: u64) -> Answers {
         let end = Instant::now() + Duration::from_secs(seconds);
         let latencies = self.clients(callers, async |client, caller| {

@@ -23,7 +23,6 @@ const MAX_REQUESTS: usize = 64;
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 
 /// Whether a connection with this first byte uses the protocol.
-#[must_use]
 pub fn is_direct(first: u8) -> bool {
     first == HELLO[0]
 }

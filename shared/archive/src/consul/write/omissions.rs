@@ -28,7 +28,6 @@ pub enum Omission {
 }
 
 /// Lists what [`write`](super::write) leaves out of this state.
-#[must_use]
 pub fn omissions(state: &State) -> Vec<Omission> {
     let tokens = state.access_tokens().filter(|token| access::secret(token).is_none());
     let tokens: Vec<_> = tokens.map(|token| token.accessor.to_string()).collect();
@@ -57,7 +56,6 @@ fn has_thresholds(check: &Check) -> bool {
 
 impl Omission {
     /// The accessor IDs of tokens, `NODE/ID` of services and checks, or the services of drains.
-    #[must_use]
     pub fn rows(&self) -> &[String] {
         match self {
             Self::Tokens(rows) | Self::MeshSettings(rows) | Self::Thresholds(rows) | Self::Drains(rows) => rows,

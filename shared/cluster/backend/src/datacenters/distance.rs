@@ -8,7 +8,6 @@ use lictor_gossip::{Member, MemberStatus, Pool, tags};
 /// The names of all datacenters with at least one server that has not left, nearest first. The distance is the
 /// median of the estimated round trips to servers with a known coordinate. Datacenters without one come last;
 /// equal distances are sorted by name.
-#[must_use]
 pub fn by_distance(pool: &Pool) -> Vec<String> {
     sorted(&pool.members(), &pool.coordinates(), pool.coordinate(), pool.own().tags.get("dc"))
 }

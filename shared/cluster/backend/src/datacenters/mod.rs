@@ -79,7 +79,6 @@ struct Inner {
 
 impl Datacenters {
     /// Creates connections to the datacenters in this WAN pool. Without a pool, no other datacenter is known.
-    #[must_use]
     pub fn new(wan: Option<Pool>, ask: impl RemoteServers, tasks: &Tasks) -> Self {
         Self::of(Directory::of_pool(wan), ask, tasks)
     }

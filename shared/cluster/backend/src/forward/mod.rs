@@ -183,7 +183,6 @@ pub struct Forward<S: Servers> {
 
 impl<S: Servers> Forward<S> {
     /// Creates a backend for the node whose view `reader` reads.
-    #[must_use]
     pub fn new(servers: S, timeouts: Timeouts, reader: Reader, tasks: &Tasks) -> Self {
         let route = Arc::new(Route::new(servers, timeouts));
         let routing = route.clone();
@@ -193,7 +192,6 @@ impl<S: Servers> Forward<S> {
     }
 
     /// Decides which server gets requests.
-    #[must_use]
     pub fn router(&self) -> Arc<Router> {
         self.route.router.clone()
     }
@@ -211,7 +209,6 @@ impl<S: Servers> Forward<S> {
     }
 
     /// The servers that requests are forwarded to.
-    #[must_use]
     pub fn servers(&self) -> &S {
         &self.route.servers
     }

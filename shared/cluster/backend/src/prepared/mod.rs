@@ -46,7 +46,6 @@ pub struct ExecutionOptions<'a> {
 }
 
 /// Returns the instances that match the query, in order.
-#[must_use]
 pub fn execute<'s>(
     state: &'s State,
     query: &PreparedQuery,
@@ -75,19 +74,16 @@ pub fn execute<'s>(
 }
 
 /// The TTL of DNS records for this query, if it sets one.
-#[must_use]
 pub fn dns_ttl(query: &PreparedQuery) -> Option<Duration> {
     if query.dns_ttl.is_empty() { None } else { duration::parse(&query.dns_ttl).ok() }
 }
 
 /// Whether the result depends on the client's address.
-#[must_use]
 pub fn depends_on_asker(query: &PreparedQuery) -> bool {
     query.service.near == ASKER
 }
 
 /// The value of `near` that stands for [`ASKER`] in a forwarded request, whose receiver does not know the client.
-#[must_use]
 pub fn near_address(asker: IpAddr) -> String {
     format!("{ADDRESS}{asker}")
 }

@@ -133,13 +133,11 @@ impl BucketAccess {
     }
 
     /// The path in the bucket, without a slash at either end.
-    #[must_use]
     pub fn path(&self) -> &str {
         &self.path
     }
 
     /// The URL of the bucket if it is in this region, without a slash at the end.
-    #[must_use]
     pub fn url(&self, region: &str) -> String {
         let service = self.endpoint.clone().unwrap_or_else(|| self.client.endpoints.aws("s3", region));
         match self.addressing_style {

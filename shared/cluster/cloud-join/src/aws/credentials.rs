@@ -35,7 +35,6 @@ pub struct Credentials {
 
 impl Credentials {
     /// Hides the secrets in a response.
-    #[must_use]
     pub fn hide(&self, text: &str) -> String {
         without_secrets(text.into(), self.session_token.as_deref().into_iter().chain([self.secret_key.as_str()]))
     }

@@ -21,7 +21,6 @@ use std::{
 use self::recorder::{Operation, note};
 
 /// Options that give a new file mode 0600. An existing file keeps its mode: an operator may have let a group read it.
-#[must_use]
 pub fn options() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.mode(0o600);

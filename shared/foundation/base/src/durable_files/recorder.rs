@@ -32,7 +32,6 @@ pub fn operations(work: impl FnOnce()) -> Vec<Operation> {
 }
 
 /// The paths that a power loss after these operations could remove, restore, or leave without content.
-#[must_use]
 pub fn unsynced(operations: &[Operation]) -> BTreeSet<PathBuf> {
     let mut names = BTreeSet::new();
     let mut contents = BTreeSet::new();

@@ -50,7 +50,6 @@ pub struct Proof {
 
 impl Acceptor {
     /// Creates an acceptor for at most `most` connections, or fewer if the process has fewer file descriptors.
-    #[must_use]
     pub fn new(port: Port, most: usize, limits: Connections) -> Self {
         let Connections { per_client, first_words } = limits;
         let limit = if port == Port::Rpc { ExceededLimit::RpcConnections } else { ExceededLimit::GrpcConnections };
@@ -72,13 +71,11 @@ impl Acceptor {
     }
 
     /// Timeout for the first data of a peer.
-    #[must_use]
     pub fn first_words(&self) -> Duration {
         self.first_words
     }
 
     /// Whether the peers are other nodes, and not applications.
-    #[must_use]
     pub fn is_for_nodes(&self) -> bool {
         self.port == Port::Rpc
     }
@@ -101,7 +98,6 @@ impl Acceptor {
     }
 
     /// Counts a connection for the peer that it has proven to be. Returns `None` if that one has no room.
-    #[must_use]
     pub fn identify(&self, place: Place, proof: Proof) -> Option<Place> {
         let is_proven = proof.identity.is_some() || (proof.is_server && (self.is_server_address)(place.peer));
         if !is_proven && !place.is_reserved {

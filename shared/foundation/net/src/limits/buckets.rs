@@ -58,7 +58,6 @@ struct Bucket {
 
 impl Buckets {
     /// Creates a table in which all buckets are full.
-    #[must_use]
     pub fn new(rate: Rate) -> Self {
         Self { terms: BucketRate::new(rate), hashing: RandomState::new(), sets: OnceLock::new() }
     }
@@ -87,7 +86,6 @@ impl Buckets {
 
 impl RateLimiter {
     /// Creates a full bucket.
-    #[must_use]
     pub fn new(rate: Rate) -> Self {
         Self { terms: BucketRate::new(rate), bucket: Mutex::default() }
     }

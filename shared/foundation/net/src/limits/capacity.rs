@@ -55,19 +55,16 @@ impl fmt::Display for Exhausted {
 
 impl Capacity {
     /// Creates a resource whose refusals are reported as `limit`.
-    #[must_use]
     pub fn new(limit: ExceededLimit, total: usize, per_client: usize) -> Self {
         Self(Arc::new(Pool { limit, total, per_client, sizes: None, ledger: Mutex::default() }))
     }
 
     /// As [`Capacity::new`], and exports how much each claimant holds.
-    #[must_use]
     pub fn measured(limit: ExceededLimit, total: usize, per_client: usize, sizes: &'static Sizes) -> Self {
         Self(Arc::new(Pool { limit, total, per_client, sizes: Some(sizes), ledger: Mutex::default() }))
     }
 
     /// Creates the memory for the open requests of an interface.
-    #[must_use]
     pub fn memory(limit: ExceededLimit, bytes_per_client: usize) -> Self {
         Self::new(limit, bytes_per_client.saturating_mul(MEMORY_SHARES), bytes_per_client)
     }
@@ -88,14 +85,12 @@ impl Capacity {
     }
 
     /// As [`Capacity::take`], for a caller that can do without. Nothing is reported.
-    #[must_use]
     pub fn take_if_free(&self, claimant: Claimant, amount: usize) -> Option<Lease> {
         self.0.add(claimant, amount, false, self.0.limit).ok()?;
         Some(Lease { pool: self.0.clone(), claimant, amount, waits: false })
     }
 
     /// The amount of all leases.
-    #[must_use]
     pub fn used(&self) -> usize {
         self.0.ledger.lock().used.iter().sum()
     }

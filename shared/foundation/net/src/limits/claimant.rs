@@ -40,13 +40,11 @@ impl Claimant {
     pub const AGENT: Self = Self { address: None, key: 0, duty: None };
 
     /// The client at an address. All callers without one, as on unix sockets, are one client.
-    #[must_use]
     pub fn client(address: impl Into<Option<IpAddr>>) -> Self {
         Self { address: address.into().map(super::client), key: 1, duty: None }
     }
 
     /// The node at an address. Unlike clients, the nodes of one IPv6 network are counted apart.
-    #[must_use]
     pub fn node(address: IpAddr) -> Self {
         Self { address: Some(address.to_canonical()), ..Self::client(None) }
     }

@@ -28,13 +28,11 @@ pub enum Port {
 }
 
 /// The limit on open file descriptors of this process; `u64::MAX` means no limit.
-#[must_use]
 pub fn open_files() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
 /// The limit on concurrent connections of a port: its share of the descriptors, and at most `most`.
-#[must_use]
 pub fn share(port: Port, most: usize) -> usize {
     share_of(getrlimit(Resource::Nofile).current, port).min(most)
 }

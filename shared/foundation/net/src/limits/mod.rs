@@ -40,7 +40,6 @@ pub struct Rate {
 impl Rate {
     /// Creates a limit of `per_second` events, of which `burst` may occur without delay. Returns `None`, meaning no
     /// limit, if the rate is not positive.
-    #[must_use]
     pub fn per_second(per_second: f64, burst: u32) -> Option<Self> {
         if !per_second.is_finite() || per_second <= 0.0 {
             return None;
@@ -68,13 +67,11 @@ impl Default for Connections {
 
 /// The address under which a client is counted: for IPv4 the address itself, also if it is mapped to IPv6; for IPv6 the
 /// first 64 bits, because a host can use all addresses of its /64 network (RFC 4291, section 2.5.4).
-#[must_use]
 pub fn client(address: IpAddr) -> IpAddr {
     masked(address, 32, 64)
 }
 
 /// Masks an address to its first bits, whose number depends on the address family.
-#[must_use]
 pub fn masked(address: IpAddr, v4_bits: u32, v6_bits: u32) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(v4) => {

@@ -37,13 +37,11 @@ pub struct Turn<'a> {
 
 impl Turns {
     /// Creates a queue with `total` concurrent turns, of which one claimant gets at most `per_client`.
-    #[must_use]
     pub fn new(total: usize, per_client: usize) -> Self {
         Self { common: Semaphore::new(total), per_client, queues: Mutex::default() }
     }
 
     /// The most requests that one claimant has waiting or running.
-    #[must_use]
     pub fn longest_queue(&self) -> usize {
         self.queues.lock().values().map(|queue| queue.requests).max().unwrap_or(0)
     }

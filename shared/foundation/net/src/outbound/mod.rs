@@ -69,7 +69,6 @@ impl Default for Outbound {
 
 impl Outbound {
     /// Creates an instance that trusts only these root certificates.
-    #[must_use]
     pub fn trusting(roots: rustls::RootCertStore) -> Self {
         Self { tls: Tls::trusting(roots), ..Self::default() }
     }

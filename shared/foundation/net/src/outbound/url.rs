@@ -242,7 +242,6 @@ fn without_dots(path: &str) -> String {
 
 /// Replaces the passwords of all URLs in a text: `http://user:***@host/`, as in error messages of Go's client. If a URL
 /// is malformed, this may hide more than the password.
-#[must_use]
 pub fn without_passwords(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     let mut rest = text;

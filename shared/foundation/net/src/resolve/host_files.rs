@@ -56,7 +56,6 @@ fn has_modules(switch: &str) -> bool {
 }
 
 /// The name servers in the text of a `resolv.conf`, except those with an interface (`fe80::1%eth0`).
-#[must_use]
 pub fn listed_servers(text: &str) -> Vec<IpAddr> {
     let server = |line: &str| {
         let value = line.trim_start().strip_prefix("nameserver")?.split(['#', ';']).next()?;

@@ -24,7 +24,6 @@ pub struct InvalidHostsLine {
 
 impl Hosts {
     /// Reads the valid lines. Also returns the first invalid line.
-    #[must_use]
     pub fn parse(text: &str) -> (Self, Option<InvalidHostsLine>) {
         let mut hosts = Self::default();
         let mut invalid = None;
@@ -49,13 +48,11 @@ impl Hosts {
     }
 
     /// The addresses of a name in any letter case, in the order of the file.
-    #[must_use]
     pub fn addresses(&self, name: &str) -> Option<&[IpAddr]> {
         self.addresses.get(&key(name)).map(Vec::as_slice)
     }
 
     /// The first name of an address.
-    #[must_use]
     pub fn name(&self, address: IpAddr) -> Option<&str> {
         self.names.get(&address).map(SmolStr::as_str)
     }

@@ -44,7 +44,6 @@ pub enum ClientTlsError {
 
 impl Source {
     /// A file that a flag or an environment variable names.
-    #[must_use]
     pub fn new(key: &str, path: impl Into<PathBuf>) -> Self {
         Self { key: key.into(), path: path.into() }
     }

@@ -50,7 +50,6 @@ enum State {
 
 impl IncomingConnection {
     /// Wraps a newly accepted connection.
-    #[must_use]
     pub fn new(stream: TcpStream, tls: Arc<Tls>, port: Port) -> Self {
         let from = stream.peer_addr().ok();
         let state = State::New(stream, Box::pin(sleep(HANDSHAKE_LIMIT)));
@@ -58,7 +57,6 @@ impl IncomingConnection {
     }
 
     /// A handle that provides the peer after the handshake.
-    #[must_use]
     pub fn seen(&self) -> PeerCell {
         self.seen.clone()
     }

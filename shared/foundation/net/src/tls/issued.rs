@@ -51,14 +51,12 @@ impl OwnCertificate {
 }
 
 /// Tells the CAs of sidecars apart. It is a hint, not a proof.
-#[must_use]
 pub fn fingerprint(authority: &[u8]) -> [u8; 8] {
     let digest = ring::digest::digest(&ring::digest::SHA256, authority);
     std::array::from_fn(|place| digest.as_ref()[place])
 }
 
 /// The same for several CAs, in any order. 0 for none.
-#[must_use]
 pub fn set_fingerprint(authorities: &[impl AsRef<[u8]>]) -> u64 {
     authorities.iter().map(|authority| u64::from_be_bytes(fingerprint(authority.as_ref()))).fold(0, u64::wrapping_add)
 }

@@ -174,7 +174,6 @@ impl Tls {
     }
 
     /// How often this node has got another issued certificate.
-    #[must_use]
     pub fn renewals(&self) -> u64 {
         self.renewals.load(Ordering::Acquire)
     }
@@ -226,7 +225,6 @@ impl Tls {
     }
 
     /// Whether any interface uses TLS.
-    #[must_use]
     pub fn is_on(&self) -> bool {
         let material = self.material.load();
         material.rpc.is_some()
@@ -237,37 +235,31 @@ impl Tls {
     }
 
     /// Whether the servers' port accepts TLS.
-    #[must_use]
     pub fn secures_rpc(&self) -> bool {
         self.material.load().rpc.is_some()
     }
 
     /// Whether the servers' port requires a client certificate.
-    #[must_use]
     pub fn rpc_verifies(&self) -> bool {
         self.material.load().rpc_verifies
     }
 
     /// Whether connections to servers use TLS.
-    #[must_use]
     pub fn asks_by_tls(&self) -> bool {
         self.material.load().asking.is_some()
     }
 
     /// The CAs of the certificates of servers, from the files.
-    #[must_use]
     pub fn server_authorities(&self) -> Vec<CertificateDer<'static>> {
         self.material.load().rpc_authorities.clone()
     }
 
     /// The [`set_fingerprint`] of these CAs.
-    #[must_use]
     pub fn server_authorities_fingerprint(&self) -> u64 {
         self.material.load().rpc_fingerprint
     }
 
     /// The name in the certificates of a datacenter's servers.
-    #[must_use]
     pub fn server_name(&self, datacenter: &str) -> String {
         self.names.server(datacenter)
     }
@@ -291,7 +283,6 @@ impl Tls {
     }
 
     /// The configuration for DNS over QUIC, which has its own handshake; `None`: disabled.
-    #[must_use]
     pub fn dns_quic(&self) -> Option<Arc<ServerConfig>> {
         self.material.load().dns_quic.clone()
     }

@@ -32,19 +32,16 @@ pub enum Peer {
 
 impl Peer {
     /// Whether the peer is verified as a server or client of any datacenter.
-    #[must_use]
     pub fn is_node(&self) -> bool {
         matches!(self, Self::Server { .. } | Self::Client { .. })
     }
 
     /// Whether the peer is verified as a server of this datacenter.
-    #[must_use]
     pub fn is_server_of(&self, datacenter: &str) -> bool {
         matches!(self, Self::Server { datacenter: own } if own.eq_ignore_ascii_case(datacenter))
     }
 
     /// Whether the peer is verified as a client of this datacenter.
-    #[must_use]
     pub fn is_client_of(&self, datacenter: &str) -> bool {
         matches!(self, Self::Client { datacenter: own } if own.eq_ignore_ascii_case(datacenter))
     }
@@ -56,13 +53,11 @@ pub struct PeerCell(Arc<OnceLock<(Peer, Option<u64>)>>);
 
 impl PeerCell {
     /// The peer; [`Peer::Plain`] before the handshake.
-    #[must_use]
     pub fn peer(&self) -> Peer {
         self.0.get().map(|(peer, _)| peer.clone()).unwrap_or_default()
     }
 
     /// Tells verified nodes with their own certificates apart, within this process.
-    #[must_use]
     pub fn identity(&self) -> Option<u64> {
         self.0.get()?.1
     }

@@ -71,7 +71,6 @@ pub enum MinVersion {
 
 impl Interface {
     /// Whether a CA is configured, which is required to verify certificates.
-    #[must_use]
     pub fn has_ca(&self) -> bool {
         self.ca_file.is_some() || self.ca_path.is_some()
     }
@@ -79,7 +78,6 @@ impl Interface {
 
 impl Settings {
     /// Whether the RPC port accepts TLS, or connections to servers use it.
-    #[must_use]
     pub fn secures_rpc(&self) -> bool {
         self.internal_rpc.pair.is_some() || self.asks_by_tls()
     }
@@ -95,7 +93,6 @@ impl Settings {
     }
 
     /// Whether changing these settings to `other` requires a restart.
-    #[must_use]
     pub fn needs_restart(&self, other: &Self) -> bool {
         let ways = |settings: &Self| (settings.internal_rpc.pair.is_some(), settings.asks_by_tls());
         ways(self) != ways(other)
@@ -103,7 +100,6 @@ impl Settings {
 
     /// Whether connections to servers use TLS. A node that verifies incoming
     /// connections expects the same of other servers.
-    #[must_use]
     pub fn asks_by_tls(&self) -> bool {
         self.internal_rpc.verify_outgoing
             || self.internal_rpc.verify_incoming

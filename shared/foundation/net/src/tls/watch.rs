@@ -54,7 +54,6 @@ fn ends_soon(certificate: &CertificateInUse, now: i64) -> bool {
 
 impl Tls {
     /// The files of the certificates that have expired or will soon, each with its earliest end.
-    #[must_use]
     pub fn expiring(&self) -> BTreeMap<PathBuf, Time> {
         let mut expiring = BTreeMap::new();
         for dated in self.certificates().into_iter().filter(|dated| ends_soon(dated, now())) {

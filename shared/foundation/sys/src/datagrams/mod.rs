@@ -80,7 +80,6 @@ pub struct Exchange<'b> {
 impl Batch {
     /// Creates a batch for datagrams of up to `question_bytes`. Each answer longer than
     /// `answer_bytes` costs an allocation.
-    #[must_use]
     pub fn new(question_bytes: usize, answer_bytes: usize) -> Self {
         Self {
             questions: vec![0; BATCH * question_bytes].into_boxed_slice(),

@@ -43,7 +43,6 @@ impl fmt::Debug for Peer {
 
 impl Peer {
     /// The sender's address, or `None` if it is not an IP address.
-    #[must_use]
     pub fn address(&self) -> Option<SocketAddr> {
         let storage = &raw const self.address;
         match i32::from(self.address.ss_family) {

@@ -42,13 +42,11 @@ pub struct System {
 }
 
 /// Reads the host's name.
-#[must_use]
 pub fn name() -> String {
     read("/proc/sys/kernel/hostname").trim().into()
 }
 
 /// Reads the system information.
-#[must_use]
 pub fn system() -> System {
     let release = read("/etc/os-release");
     let field = |name| parse::assignment(&release, name);
@@ -77,13 +75,11 @@ fn processes() -> u64 {
 }
 
 /// Reads the host's memory usage.
-#[must_use]
 pub fn memory() -> Memory {
     Memory::parse(&read("/proc/meminfo"))
 }
 
 /// Reads the host's processors.
-#[must_use]
 pub fn cpus() -> Vec<Cpu> {
     Cpu::parse_all(&read("/proc/cpuinfo"))
 }
@@ -130,14 +126,12 @@ pub struct Process {
 
 impl Process {
     /// The time since its start.
-    #[must_use]
     pub fn uptime(&self) -> Duration {
         SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(self.started)
     }
 }
 
 /// Reads the information about this process.
-#[must_use]
 pub fn process() -> Process {
     let [processor, started] = parse::process_ticks(&read("/proc/self/stat"))
         .map(|ticks| Duration::try_from_secs_f64(crate::metrics::as_f64(ticks) / TICKS).unwrap_or_default());

@@ -38,7 +38,6 @@ pub struct Memory {
 
 impl Memory {
     /// Parses the file.
-    #[must_use]
     pub fn parse(text: &str) -> Self {
         let line = |line: &str| {
             let (name, rest) = line.split_once(':')?;
@@ -53,7 +52,6 @@ impl Memory {
     }
 
     /// The value of a line; 0 if it is missing.
-    #[must_use]
     pub fn line(&self, name: &str) -> u64 {
         self.lines.get(name).copied().unwrap_or_default()
     }
@@ -67,7 +65,6 @@ pub struct Cpu {
 
 impl Cpu {
     /// Parses the file, which has a block of `name : value` lines for each processor.
-    #[must_use]
     pub fn parse_all(text: &str) -> Vec<Self> {
         let block = |block: &str| {
             let lines = block.lines().filter_map(|line| line.split_once(':'));
@@ -77,13 +74,11 @@ impl Cpu {
     }
 
     /// The value of a line; empty if it is missing, since the lines depend on the machine.
-    #[must_use]
     pub fn text(&self, name: &str) -> &str {
         self.lines.get(name).map_or("", String::as_str)
     }
 
     /// The number at the start of a line's value, or 0.
-    #[must_use]
     pub fn number(&self, name: &str) -> f64 {
         self.text(name).split_whitespace().next().and_then(|number| number.parse().ok()).unwrap_or_default()
     }

@@ -26,7 +26,6 @@ pub struct Counter<const N: usize> {
 
 impl<const N: usize> Counter<N> {
     /// Creates a counter with one label, whose values are the kinds.
-    #[must_use]
     pub const fn labelled(
         name: &'static str,
         help: &'static str,
@@ -49,7 +48,6 @@ impl<const N: usize> Counter<N> {
     }
 
     /// Returns one series for each kind.
-    #[must_use]
     pub fn read(&self) -> Vec<Series> {
         let series = |(value, count): (&&'static str, &AtomicU64)| {
             let series = Series::counter(self.name, self.help, as_f64(count.load(Relaxed)));
@@ -61,7 +59,6 @@ impl<const N: usize> Counter<N> {
 
 impl Counter<1> {
     /// Creates a counter without a label.
-    #[must_use]
     pub const fn new(name: &'static str, help: &'static str) -> Self {
         Self::labelled(name, help, "", [""])
     }
@@ -94,7 +91,6 @@ pub struct Gauge {
 
 impl Gauge {
     /// Creates a gauge with the value 0.
-    #[must_use]
     pub const fn new(name: &'static str, help: &'static str) -> Self {
         Self { name, help, value: AtomicI64::new(0) }
     }
@@ -116,7 +112,6 @@ impl Gauge {
     }
 
     /// Returns the current value.
-    #[must_use]
     #[allow(clippy::cast_precision_loss, reason = "the values are far below 2^52")]
     pub fn read(&self) -> Series {
         Series::gauge(self.name, self.help, self.value.load(Relaxed) as f64)
@@ -148,7 +143,6 @@ const MAGNITUDES: [&str; 4] = ["1-9", "10-99", "100-999", "1000 and more"];
 
 impl Sizes {
     /// Creates an empty distribution.
-    #[must_use]
     pub const fn new(name: &'static str, help: &'static str) -> Self {
         Self { name, help, holders: [const { AtomicI64::new(0) }; MAGNITUDES.len()] }
     }
@@ -169,7 +163,6 @@ impl Sizes {
     }
 
     /// Returns one series per order of magnitude.
-    #[must_use]
     #[allow(clippy::cast_precision_loss, reason = "the values are far below 2^52")]
     pub fn read(&self) -> Vec<Series> {
         let series = |(holds, holders): (&&'static str, &AtomicI64)| {
@@ -190,7 +183,6 @@ pub struct Histogram {
 
 impl Histogram {
     /// Creates an empty histogram.
-    #[must_use]
     pub const fn new(name: &'static str, help: &'static str) -> Self {
         Self { name, help, label: None, durations: Durations::new() }
     }
@@ -217,7 +209,6 @@ impl Histogram {
     }
 
     /// Returns the current distribution.
-    #[must_use]
     pub fn read(&self) -> Series {
         let labels = self.label.iter().map(|(label, value)| (*label, (*value).into())).collect();
         let reading = Reading::Histogram(self.durations.read());
@@ -243,7 +234,6 @@ pub struct Durations {
 
 impl Durations {
     /// Creates an empty distribution.
-    #[must_use]
     pub const fn new() -> Self {
         Self {
             buckets: [const { AtomicU64::new(0) }; BOUNDS.len() + 1],
@@ -276,7 +266,6 @@ impl Durations {
     }
 
     /// Returns the current distribution.
-    #[must_use]
     pub fn read(&self) -> Distribution {
         let mut count = 0;
         let mut at_most = Vec::with_capacity(BOUNDS.len());
@@ -324,7 +313,6 @@ impl Drop for Timer {
 }
 
 /// Converts a count for use in a series.
-#[must_use]
 #[allow(clippy::cast_precision_loss, reason = "a count beyond 2^52 may be off by one")]
 pub fn as_f64(count: u64) -> f64 {
     count as f64

@@ -11,7 +11,6 @@ pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 
 /// Formats the series, grouped by name. Dots and dashes in names become underscores.
-#[must_use]
 pub fn exposition(series: &[Series]) -> String {
     let mut text = String::with_capacity(series.len() * 96);
     let mut last = "";

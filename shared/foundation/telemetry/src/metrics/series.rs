@@ -50,7 +50,6 @@ pub struct Distribution {
 
 impl Distribution {
     /// The quantile (0 to 1) of the most recent measurements; `None` without any.
-    #[must_use]
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a rank")]
     pub fn quantile(&self, quantile: f64) -> Option<f64> {
         let mut sorted = self.recent.clone();
@@ -74,13 +73,11 @@ impl Distribution {
 
 impl Series {
     /// Creates a gauge without labels.
-    #[must_use]
     pub fn gauge(name: impl Into<Cow<'static, str>>, help: &'static str, value: f64) -> Self {
         Self { name: name.into(), help, labels: Vec::new(), reading: Reading::Gauge(value) }
     }
 
     /// Creates a counter without labels.
-    #[must_use]
     pub fn counter(name: impl Into<Cow<'static, str>>, help: &'static str, value: f64) -> Self {
         Self { name: name.into(), help, labels: Vec::new(), reading: Reading::Counter(value) }
     }

@@ -427,7 +427,6 @@ fn raft() -> Vec<Series> {
 }
 
 /// Reads all metrics of this table.
-#[must_use]
 pub fn read() -> Vec<Series> {
     let counters = [DNS_QUESTIONS.read(), CHECK_RUNS.read(), WRITES.read(), BARRIERS.read(), LEADERLESS_ANSWERS.read()];
     let reads =

@@ -82,7 +82,6 @@ pub(super) fn kind(definition: &CheckDefinition) -> &'static dyn CheckKind {
 }
 
 /// Consul's name for the kind of check that the definition describes; `ttl` if it selects none.
-#[must_use]
 pub fn kind_name(definition: &CheckDefinition) -> &'static str {
     kind(definition).name()
 }

@@ -130,27 +130,23 @@ impl Default for Settings {
 
 impl Settings {
     /// The settings after a reload: `new`, except for those that need a restart.
-    #[must_use]
     pub fn reloaded(&self, new: &Self) -> Self {
         let Self { domain, alt_domain, datacenter, node_name, asker, protection, consul_version, .. } = self.clone();
         Self { domain, alt_domain, datacenter, node_name, asker, protection, consul_version, ..new.clone() }
     }
 
     /// Whether recursors or files answer for names outside our domains.
-    #[must_use]
     pub fn has_other_names(&self) -> bool {
         !self.recursors.is_empty() || !self.zone_files.is_empty() || self.hosts_file.is_some()
     }
 
     /// The settings for the names of another datacenter. Its rows do not say when a node vanished, so it has already applied its
     /// own protection.
-    #[must_use]
     pub fn of_datacenter(&self, datacenter: &str) -> Self {
         Self { datacenter: datacenter.into(), protection: None, asker: None, ..self.clone() }
     }
 
     /// The TTL of a service's records, in seconds.
-    #[must_use]
     pub fn service_ttl(&self, service: &str) -> u32 {
         if self.service_ttl.is_empty() {
             return 0;
@@ -165,7 +161,6 @@ impl Settings {
 }
 
 /// A TTL in seconds.
-#[must_use]
 pub fn seconds(ttl: &Duration) -> u32 {
     // RFC 2181, section 8: at most 2^31 - 1.
     u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX).min(i32::MAX as u32)

@@ -172,7 +172,6 @@ impl DnsAnswer {
 }
 
 /// Answers a question for `name` and `record_type`.
-#[must_use]
 pub fn answer(
     state: &State,
     settings: &Settings,

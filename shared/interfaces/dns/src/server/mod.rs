@@ -41,7 +41,6 @@ enum Sockets {
 
 impl Bound {
     /// The address of the sockets.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }

@@ -89,7 +89,6 @@ struct Content {
 
 impl KeyCopies {
     /// Creates an empty set of copies, which are updated by tasks of this group.
-    #[must_use]
     pub fn new(tasks: Tasks) -> Self {
         Self { tasks, copies: Arc::default() }
     }

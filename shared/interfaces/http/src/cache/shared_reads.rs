@@ -42,7 +42,6 @@ fn read_key(target: &str, token: &Credential) -> ReadKey {
 
 impl SharedReads {
     /// Creates an empty set of reads, whose requests run in tasks of this group.
-    #[must_use]
     pub fn new(tasks: Tasks) -> Self {
         Self { tasks, in_progress: Arc::default() }
     }

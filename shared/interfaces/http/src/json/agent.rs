@@ -54,7 +54,6 @@ pub struct AgentServiceRow<'a> {
 
 impl<'a> AgentServiceRow<'a> {
     /// Creates the row of a service in this datacenter.
-    #[must_use]
     pub fn new(service: &'a Service, datacenter: &'a str) -> Self {
         Self {
             kind: &service.mesh.kind,
@@ -102,7 +101,6 @@ pub enum AgentHealth {
 
 impl AgentHealth {
     /// Computes the health from these checks.
-    #[must_use]
     pub fn of(checks: &[&Check]) -> Self {
         if checks.iter().any(|check| check.is_maintenance()) {
             return Self::Maintenance;
@@ -134,7 +132,6 @@ impl<'a> AgentHealthRow<'a> {
     pub const UNKNOWN: Self = Self { aggregated_status: "critical", service: None, checks: None };
 
     /// Creates the row of a service in this datacenter. `checks` has the service's and the node's checks.
-    #[must_use]
     pub fn new(service: &'a Service, checks: &[&'a Check], datacenter: &'a str) -> Self {
         let row = |check: &&'a Check| {
             let tags = if check.service_id.is_empty() { &[][..] } else { &service.tags };
@@ -214,7 +211,6 @@ pub struct MemberRow<'a> {
 }
 
 impl<'a> MemberRow<'a> {
-    #[must_use]
     pub fn new(member: &'a Member) -> Self {
         let shown = member.tags.iter().filter(|(tag, _)| !tags::is_internal(tag));
         let [protocol_min, protocol_max, protocol_cur] = PROTOCOL;

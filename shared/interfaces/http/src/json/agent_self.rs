@@ -75,7 +75,6 @@ type Section = BTreeMap<&'static str, String>;
 
 impl AgentSelf<'_> {
     /// Creates the response.
-    #[must_use]
     pub fn row(&self) -> Value {
         let identity = &self.settings.identity;
         let versions = &self.settings.versions;

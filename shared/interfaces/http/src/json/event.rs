@@ -27,7 +27,6 @@ pub struct EventRow<'a> {
 
 impl<'a> EventRow<'a> {
     /// Creates the row of an event, as in lists.
-    #[must_use]
     pub fn new(event: &'a UserEvent) -> Self {
         Self {
             id: event.id,

@@ -15,7 +15,6 @@ use serde::Serialize;
 use uuid::Uuid;
 
 /// A time in RFC 3339, with milliseconds.
-#[must_use]
 pub fn time(time: Time) -> String {
     precise_moment(time, 0)
 }
@@ -82,7 +81,6 @@ pub struct GapRow<'a> {
 
 impl<'a> GapRow<'a> {
     /// A key that a restore does not write.
-    #[must_use]
     pub fn skipped(key: &'a str, reason: &'static str, summary: &str) -> Self {
         Self { key, recurse: false, reason, summary: summary.into() }
     }
@@ -146,7 +144,6 @@ pub struct KeyChangeRow<'a> {
 }
 
 impl<'a> KeyChangeRow<'a> {
-    #[must_use]
     pub fn new(stamp: &'a Stamp, version: &'a Version, rights: &Rights) -> Self {
         let may_write = rights.allow(Resource::Key, Level::Write, &version.key);
         let (former, former_state) = match &version.former {
@@ -232,7 +229,6 @@ pub struct TimelineRow<'a> {
 }
 
 /// The resource whose permission protects events of a kind. Those of a node may also be about a service on it.
-#[must_use]
 pub fn subject_of(kind: EventKind) -> Resource {
     match kind {
         EventKind::Node | EventKind::Service | EventKind::Health | EventKind::Maintenance | EventKind::Leader => {
@@ -246,7 +242,6 @@ pub fn subject_of(kind: EventKind) -> Resource {
 }
 
 /// Whether the caller has this level of access to the subject of an event.
-#[must_use]
 pub fn allows(rights: &Rights, level: Level, event: &Event) -> bool {
     match subject_of(event.kind) {
         Resource::Node if event.service.is_empty() => rights.allow(Resource::Node, level, &event.node),
@@ -259,7 +254,6 @@ pub fn allows(rights: &Rights, level: Level, event: &Event) -> bool {
 }
 
 impl<'a> TimelineRow<'a> {
-    #[must_use]
     pub fn new(stamp: &'a Stamp, event: &'a Event, rights: &Rights) -> Self {
         let flapping = event.series.filter(|series| series.is_flapping());
         let mut summary = summary(event, stamp.author.cause);

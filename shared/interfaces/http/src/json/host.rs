@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 
 /// Creates the response. `collected_ns` is the current time in nanoseconds
 /// since 1970. If the disk cannot be read, the response has the error.
-#[must_use]
 pub fn host(
     memory: &Memory,
     cpus: &[Cpu],

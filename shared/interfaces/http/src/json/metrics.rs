@@ -10,7 +10,6 @@ use lictor_telemetry::metrics::{Distribution, Reading, Series, as_f64};
 use serde_json::{Map, Value, json};
 
 /// Creates the response. `timestamp` is in Consul's format, `uptime` is the age of the process.
-#[must_use]
 pub fn summary(series: &[Series], timestamp: &str, uptime: Duration) -> Value {
     let mut gauges = Vec::new();
     let mut counters = Vec::new();

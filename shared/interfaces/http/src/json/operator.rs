@@ -45,7 +45,6 @@ struct RaftServerRow<'a> {
 
 impl<'a> RaftConfigurationRow<'a> {
     /// Creates the row of a set of servers.
-    #[must_use]
     pub fn new(report: &'a ServersReport) -> Self {
         let row = |server: &'a ServerReport| RaftServerRow {
             id: server.node_id.to_string(),
@@ -78,7 +77,6 @@ pub struct AutopilotRow<'a> {
 
 impl<'a> AutopilotRow<'a> {
     /// Creates the row of a configuration.
-    #[must_use]
     pub fn new(autopilot: &'a Autopilot) -> Self {
         Self {
             cleanup_dead_servers: autopilot.cleanup_dead_servers,
@@ -156,7 +154,6 @@ struct ServerHealthRow<'a> {
 
 impl<'a> HealthRow<'a> {
     /// Creates the response. `members` are the known members of the pool.
-    #[must_use]
     pub fn new(report: &'a ServersReport, members: &'a [Member], autopilot: &Autopilot) -> Self {
         let leader_term = report.servers.iter().find(|server| server.leader).map_or(0, |leader| leader.last_term);
         let row = |server: &'a ServerReport| {
@@ -191,7 +188,6 @@ impl<'a> HealthRow<'a> {
         }
     }
 
-    #[must_use]
     pub fn for_doctor(&self) -> lictor_doctor::Servers<'a> {
         lictor_doctor::Servers {
             voters: self.servers.iter().filter(|server| server.voter).count(),
@@ -237,7 +233,6 @@ struct ServerStateRow<'a> {
 
 impl<'a> StateRow<'a> {
     /// Creates the response from the servers' health. `state` has the meta of their nodes.
-    #[must_use]
     pub fn new(health: &'a HealthRow<'a>, report: &ServersReport, state: &'a State) -> Self {
         // A partial state has these, too.
         let server_nodes = || state.instances(SERVER_SERVICE).map(|instance| &instance.node);

@@ -301,7 +301,6 @@ pub struct TransactionRow<'a> {
 
 impl<'a> TransactionRow<'a> {
     /// Creates the response from the results or errors.
-    #[must_use]
     pub fn new(
         results: &'a [OperationResult],
         errors: &'a [OperationError],
@@ -342,7 +341,6 @@ pub struct ReadTransactionRow<'a> {
 
 impl<'a> ReadTransactionRow<'a> {
     /// Creates the response for a read at `index`.
-    #[must_use]
     pub fn new(transaction: TransactionRow<'a>, index: Index, contact: Contact) -> Self {
         Self {
             transaction,

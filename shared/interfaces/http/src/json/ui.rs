@@ -42,7 +42,6 @@ pub struct NodeDumpRow<'a> {
 impl<'a> NodeDumpRow<'a> {
     /// Creates the row of a node, with the services and checks that `rights`
     /// allow. If `since`, the checks have the times of their last status changes.
-    #[must_use]
     pub fn new(node: &'a Node, state: &'a State, rights: &Rights, since: bool) -> Self {
         let services = state.node_services(&node.name);
         let services = services.filter(|service| rights.allow(Resource::Service, Level::Read, &service.name));
@@ -78,7 +77,6 @@ pub struct NodeSummaryRow<'a> {
 
 impl<'a> NodeSummaryRow<'a> {
     /// Creates the row of a node, with the services and checks that `rights` allow.
-    #[must_use]
     pub fn new(node: &'a Node, state: &State, rights: &Rights) -> Self {
         let services = state.node_services(&node.name);
         let checks = state.node_checks(&node.name).filter(|check| rights.sees_check(&check.node, &check.service_name));
@@ -133,7 +131,6 @@ pub struct Overview {
 
 impl Overview {
     /// Counts what the client may see in this state.
-    #[must_use]
     pub(crate) fn new(state: &State, rows: &Rows) -> Self {
         let rights = rows.rights();
         let sees = |instance: &&Instance| rows.sees(rights.sees_instance(&instance.node.name, &instance.service.name));
@@ -178,7 +175,6 @@ pub struct ServiceSummaryRow<'a> {
 
 impl<'a> ServiceSummaryRow<'a> {
     /// Creates one row per service from these instances, ordered by name.
-    #[must_use]
     pub fn all(instances: impl Iterator<Item = &'a Instance>, state: &'a State, datacenter: &'a str) -> Vec<Self> {
         let mut rows: BTreeMap<&str, Self> = BTreeMap::new();
         for instance in instances {

@@ -16,7 +16,6 @@ pub struct Upgrade {
 
 impl Upgrade {
     /// A leader of 0.2.0 reports no levels. Then the upgrade waits for it, and for the servers with its version.
-    #[must_use]
     pub fn progress(&self) -> Progress {
         self.report.progress().unwrap_or_else(|| {
             let older = self.report.servers.iter().filter(|server| server.leader || self.runs(server, "0.2.0"));
@@ -84,7 +83,6 @@ impl Upgrade {
 }
 
 /// What `lictor doctor` needs to know about levels.
-#[must_use]
 pub fn for_doctor(report: &ServersReport) -> lictor_doctor::Levels {
     let holding = match report.progress() {
         Some(Progress::Held { by, .. }) => by.iter().map(ToString::to_string).collect(),
@@ -153,7 +151,6 @@ enum Role {
 }
 
 impl<'a> UpgradeRow<'a> {
-    #[must_use]
     pub fn new(upgrade: &'a Upgrade) -> Self {
         let progress = upgrade.progress();
         let state = match progress {

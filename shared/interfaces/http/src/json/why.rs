@@ -87,7 +87,6 @@ const SERVERS: &str = "Look at the servers: lictor members";
 const DNS_TOKEN: &str = "Give this agent a token for DNS that may read services and nodes (acl.tokens.dns)";
 
 impl WhyRow {
-    #[must_use]
     pub fn new(facts: Explanation, agent: &Circumstances<'_>) -> Self {
         let blocks = |finding: &Finding| matches!(finding, Finding::NoState | Finding::TooOld);
         let can_serve = agent.has_dns_port && !facts.findings.iter().any(blocks);

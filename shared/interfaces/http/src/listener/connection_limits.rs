@@ -33,7 +33,6 @@ pub struct ConnectionLimiter {
 
 impl ConnectionLimiter {
     /// Creates the permits and rate limits, with nothing in use yet.
-    #[must_use]
     pub fn new(limits: &Limits) -> Self {
         let connections = share(Port::Http, limits.connections);
         let watches_per_client = limits.watches_per_client.unwrap_or(usize::MAX);

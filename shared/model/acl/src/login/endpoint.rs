@@ -29,7 +29,6 @@ impl Endpoint {
     }
 
     /// The accepted root certificates; `None`: those of the system.
-    #[must_use]
     pub fn roots(&self) -> Option<RootCertStore> {
         // `parse` has read the same text, so there is no error.
         (!self.authorities.is_empty()).then(|| roots(&self.authorities).unwrap_or_else(|_| RootCertStore::empty()))

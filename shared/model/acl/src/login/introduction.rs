@@ -45,7 +45,6 @@ impl Introductions {
     }
 
     /// How the JWTs are validated.
-    #[must_use]
     pub fn jwt(&self) -> &Jwt {
         &self.jwt
     }

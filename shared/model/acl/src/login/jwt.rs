@@ -90,7 +90,6 @@ impl Jwt {
     }
 
     /// Where the keys come from.
-    #[must_use]
     pub fn source(&self) -> &KeySource {
         &self.source
     }

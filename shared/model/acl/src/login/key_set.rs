@@ -30,7 +30,6 @@ impl KeySet {
     }
 
     /// Whether the set has no usable key.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -67,7 +67,6 @@ impl KeySource {
     }
 
     /// The first address to request; `None` if the configuration contains the keys.
-    #[must_use]
     pub fn endpoint(&self) -> Option<&Endpoint> {
         match self {
             Self::Fixed(_) => None,

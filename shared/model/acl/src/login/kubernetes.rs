@@ -64,13 +64,11 @@ impl Kubernetes {
     }
 
     /// The API server. Its URL ends with a slash.
-    #[must_use]
     pub fn api(&self) -> &Endpoint {
         &self.api
     }
 
     /// The bearer token for requests to the API server.
-    #[must_use]
     pub fn own_token(&self) -> &Credential {
         &self.own_token
     }
@@ -112,7 +110,6 @@ impl ServiceAccount {
     }
 
     /// The path of the request for the account itself.
-    #[must_use]
     pub fn path(&self) -> String {
         format!("api/v1/namespaces/{}/serviceaccounts/{}", self.namespace, self.name)
     }

@@ -114,7 +114,6 @@ pub enum LoginError {
 
 impl LoginError {
     /// Whether other keys of the issuer could change the result.
-    #[must_use]
     pub fn depends_on_keys(&self) -> bool {
         matches!(self, Self::NoKey | Self::Signature)
     }

@@ -39,7 +39,6 @@ use super::{
 const SERVERS_SECRET_BYTES: usize = 72;
 
 /// Creates a secret for the servers to share.
-#[must_use]
 pub fn new_servers_secret() -> Secret {
     Secret::new(format!("{}{}", Uuid::new_v4(), Uuid::new_v4()))
 }
@@ -93,13 +92,11 @@ pub struct AuthenticatedCaller {
 
 impl AuthenticatedCaller {
     /// Whether the caller presented no token.
-    #[must_use]
     pub fn is_anonymous(&self) -> bool {
         self.accessor == Some(ANONYMOUS)
     }
 
     /// Everything about the caller that influences a response. Callers with equal keys may share responses.
-    #[must_use]
     pub fn sharing_key(&self) -> [u8; 17] {
         let mut key = [u8::from(self.is_anonymous()); 17];
         key[1..].copy_from_slice(self.rights.fingerprint());
@@ -131,7 +128,6 @@ pub struct Authority {
 
 impl Authority {
     /// Creates an authority for the node whose view `reader` reads.
-    #[must_use]
     pub fn new(settings: Settings, own: OwnTokens, reader: Reader) -> Self {
         let nobody = |rights| Arc::new(AuthenticatedCaller { accessor: None, rights: Arc::new(rights) });
         let mut recovery = Rules::default();
@@ -156,7 +152,6 @@ impl Authority {
     }
 
     /// Creates an authority that allows everything, for a node without access control.
-    #[must_use]
     pub fn open(reader: Reader) -> Self {
         Self::new(Settings::default(), OwnTokens::default(), reader)
     }
@@ -173,7 +168,6 @@ impl Authority {
     }
 
     /// The settings of the servers, if this sidecar knows them.
-    #[must_use]
     pub fn server_settings(&self) -> Option<Arc<ServerSettings>> {
         self.of_servers.load_full()
     }
@@ -198,7 +192,6 @@ impl Authority {
     }
 
     /// The node's own tokens.
-    #[must_use]
     pub fn own(&self) -> Arc<OwnTokens> {
         self.own.load_full()
     }
@@ -210,7 +203,6 @@ impl Authority {
     }
 
     /// The state of the replication from the primary datacenter.
-    #[must_use]
     pub fn replication(&self) -> Replication {
         self.replication.lock().clone()
     }
@@ -221,13 +213,11 @@ impl Authority {
     }
 
     /// Whether access control is enabled.
-    #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.settings().enabled
     }
 
     /// A caller without any permissions.
-    #[must_use]
     pub fn nobody(&self) -> Arc<AuthenticatedCaller> {
         self.none.clone()
     }
@@ -254,7 +244,6 @@ impl Authority {
     }
 
     /// The permissions of a credential, if this node knows them. `None` does not mean that the token does not exist.
-    #[must_use]
     pub fn recall(&self, credential: &Credential) -> Option<Arc<AuthenticatedCaller>> {
         let settings = self.settings();
         if !settings.enabled {
@@ -291,7 +280,6 @@ impl Authority {
 
     /// The permissions of a credential in another datacenter, whose default policy may deny more than this one's. `None` if
     /// this node does not know them, or the token is local.
-    #[must_use]
     pub fn recall_in(
         &self,
         datacenter: &str,
@@ -312,13 +300,11 @@ impl Authority {
     }
 
     /// The accessor ID of a credential that was just authorized. `None` without access control, and for the servers' secret.
-    #[must_use]
     pub fn accessor(&self, credential: &Credential) -> Option<Uuid> {
         self.recall(credential)?.accessor
     }
 
     /// The permissions of the token with this accessor ID, if the view has it.
-    #[must_use]
     pub fn rights_of(&self, accessor: Uuid) -> Option<Rights> {
         let state = self.reader.load();
         let settings = self.settings();
@@ -340,7 +326,6 @@ impl Authority {
     }
 
     /// Whether access control lets any caller send this command, and the sender is no server.
-    #[must_use]
     pub fn is_unguarded(&self, credential: &Credential, command: &Command) -> bool {
         self.is_enabled()
             && super::authorize(&self.none.rights, &self.reader.load(), command).is_ok()
@@ -373,7 +358,6 @@ impl Authority {
     }
 
     /// Whether the credential still has exactly these permissions.
-    #[must_use]
     pub fn still_has(&self, credential: &Credential, rights: &Rights) -> bool {
         self.recall(credential).is_some_and(|known| known.rights.fingerprint() == rights.fingerprint())
     }
@@ -388,7 +372,6 @@ impl Authority {
     }
 
     /// The credential that this node presents to servers: the servers' shared secret, the agent's token, or the default one.
-    #[must_use]
     pub fn own_credential(&self) -> Credential {
         let state = self.reader.load();
         let secret = state.servers_secret().and_then(|secret| secret.text());

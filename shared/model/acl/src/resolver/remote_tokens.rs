@@ -99,7 +99,6 @@ impl TokenRows {
     }
 
     /// A state with only these rows.
-    #[must_use]
     pub fn state(&self) -> State {
         let mut loader = Loader::default();
         self.0.iter().for_each(|row| loader.push(Record::Access(row.clone())));
@@ -280,14 +279,12 @@ impl Authority {
     }
 
     /// The credential of DNS queries, which carry no token.
-    #[must_use]
     pub fn dns_credential(&self) -> Credential {
         let own = self.own.load();
         own.dns.or(&own.default)
     }
 
     /// The caller of DNS queries. It has no permissions if its token does not exist. `None` if that is not known.
-    #[must_use]
     pub fn dns_caller(&self) -> Option<Arc<AuthenticatedCaller>> {
         let credential = self.dns_credential();
         self.recall(&credential).or_else(|| {

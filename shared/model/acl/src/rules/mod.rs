@@ -163,13 +163,11 @@ impl fmt::Display for Rules {
 
 impl Rules {
     /// Allows everything.
-    #[must_use]
     pub fn management() -> Self {
         Self::about_all(Level::Write)
     }
 
     /// Denies everything, even if other rules allow all names.
-    #[must_use]
     pub fn denial() -> Self {
         Self::about_all(Level::Deny)
     }
@@ -201,7 +199,6 @@ impl Rules {
     }
 
     /// Whether release 0.2.0 reads the same rules from a stored policy.
-    #[must_use]
     pub fn is_portable(text: &str) -> bool {
         Dialect::Portable.parse_stored(&text.replace('\r', " ")).ok() == Self::of_stored(text).ok()
     }

@@ -176,7 +176,6 @@ pub struct Authorization {
 
 impl Authorization {
     /// The permission that the operation needs, if this version knows it.
-    #[must_use]
     pub fn right(&self) -> Option<(Resource, Level)> {
         let resource =
             Resource::NAMED.into_iter().chain(Resource::SINGLE).find(|known| known.as_str() == self.resource)?;

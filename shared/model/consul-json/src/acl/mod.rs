@@ -151,7 +151,6 @@ pub struct TokenRow<'a> {
 
 impl<'a> TokenRow<'a> {
     /// Creates the row of a token. If `shows_secret` is false, a placeholder replaces the secret.
-    #[must_use]
     pub fn new(token: &'a AccessToken, state: &'a State, shows_secret: bool) -> Self {
         Self {
             accessor: token.accessor_capitals.spell(token.accessor),
@@ -171,7 +170,6 @@ impl<'a> TokenRow<'a> {
 
     /// As [`Self::new`], for the list from which other datacenters replicate. If the secret may be shown but is unknown,
     /// as after a restore, the row has its digest.
-    #[must_use]
     pub fn listed(token: &'a AccessToken, state: &'a State, shows_secret: bool) -> Self {
         let needs_digest = shows_secret && token.secret.text().is_none();
         let secret_digest = needs_digest.then(|| STANDARD.encode(token.secret.digest().0));
@@ -180,7 +178,6 @@ impl<'a> TokenRow<'a> {
 }
 
 /// Decodes the secret in a row of [`TokenRow::listed`]; `None` if the row has neither the secret nor its digest.
-#[must_use]
 pub fn listed_secret(row: &Value) -> Option<Secret> {
     if let Some(text) = row["SecretID"].as_str().filter(|text| !["", Token::HIDDEN].contains(text)) {
         return Some(Secret::new(text));
@@ -201,7 +198,6 @@ pub struct FirstTokenRow<'a> {
 
 impl<'a> FirstTokenRow<'a> {
     /// Creates the row of the bootstrap token.
-    #[must_use]
     pub fn new(token: TokenRow<'a>) -> Self {
         Self { id: token.secret, token }
     }
@@ -224,7 +220,6 @@ pub struct ExpandedTokenRow<'a> {
 
 impl<'a> ExpandedTokenRow<'a> {
     /// Creates the row of a token, with the agent's ACL settings.
-    #[must_use]
     pub fn new(token: TokenRow<'a>, of: &'a AccessToken, state: &'a State, settings: &'a Settings) -> Self {
         let roles: Vec<&Arc<Role>> = of.grants.roles.iter().filter_map(|id| state.access_role(*id)).collect();
         let mut policies: Vec<Uuid> = of.grants.policies.clone();
@@ -265,7 +260,6 @@ pub struct PolicyRow {
 }
 
 impl PolicyRow {
-    #[must_use]
     pub fn new(policy: &Policy) -> Self {
         Self {
             id: policy.id,
@@ -291,7 +285,6 @@ pub struct TemplateRow {
 }
 
 impl TemplateRow {
-    #[must_use]
     pub fn new(template: &Template) -> Self {
         const NAME: &str =
             r#"{"type": "object", "properties": {"name": {"type": "string", "minLength": 1}}, "required": ["name"]}"#;
@@ -319,7 +312,6 @@ pub struct PolicyListRow<'a> {
 }
 
 impl<'a> PolicyListRow<'a> {
-    #[must_use]
     pub fn new(policy: &'a Policy) -> Self {
         Self {
             id: policy.id,
@@ -349,7 +341,6 @@ pub struct RoleRow<'a> {
 }
 
 impl<'a> RoleRow<'a> {
-    #[must_use]
     pub fn new(role: &'a Role, state: &'a State) -> Self {
         Self {
             id: role.id,
@@ -376,7 +367,6 @@ pub struct AuthorizationRow<'a> {
 
 impl<'a> AuthorizationRow<'a> {
     /// Creates the row for a client with these permissions. Unknown resources, such as the mesh's, are not allowed.
-    #[must_use]
     pub fn new(question: &'a Authorization, rights: &Rights) -> Self {
         let Authorization { resource, access, segment } = question;
         let allow = question.right().is_some_and(|(resource, level)| rights.allow(resource, level, segment));
@@ -404,7 +394,6 @@ pub struct ReplicationRow<'a> {
 
 impl<'a> ReplicationRow<'a> {
     /// Creates the row of a node with these settings.
-    #[must_use]
     pub fn new(settings: &'a Settings, report: &'a Replication) -> Self {
         Self {
             enabled: settings.has_other_primary(),

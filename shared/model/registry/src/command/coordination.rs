@@ -37,7 +37,6 @@ pub enum KeyCommand {
 
 impl KeyCommand {
     /// The key, or the prefix of a tree.
-    #[must_use]
     pub fn key(&self) -> &str {
         match self {
             Self::Set(entry) | Self::Cas(entry, _) | Self::Acquire(entry, _) | Self::Release(entry, _) => &entry.key,
@@ -46,7 +45,6 @@ impl KeyCommand {
     }
 
     /// The size of the value that it writes.
-    #[must_use]
     pub fn value_bytes(&self) -> usize {
         match self {
             Self::Set(entry) | Self::Cas(entry, _) | Self::Acquire(entry, _) | Self::Release(entry, _) => {
@@ -117,7 +115,6 @@ pub enum CatalogName {
 
 impl CatalogRow {
     /// The identifier of this row.
-    #[must_use]
     pub fn name(&self) -> CatalogName {
         match self {
             Self::Node(node) => CatalogName::Node(node.name.clone()),
@@ -127,7 +124,6 @@ impl CatalogRow {
     }
 
     /// A registration that writes only this row.
-    #[must_use]
     pub fn registration(&self) -> Registration {
         let on = |node: &NodeName| Node { name: node.clone(), ..Node::default() };
         match self {

@@ -119,13 +119,11 @@ pub enum Deregistration {
 
 impl Command {
     /// The command without its [`WriteId`] and its author.
-    #[must_use]
     pub fn plain(&self) -> &Self {
         if let Self::Once(_, command) | Self::By(_, command) = self { command.plain() } else { self }
     }
 
     /// The feature that the command needs although all of its fields are older.
-    #[must_use]
     pub fn feature(&self) -> Option<Feature> {
         match self.plain() {
             Self::Access(AccessCommand::Put { row: AccessRow::Servers(_), .. }) => Some(Feature::SecretRotation),
@@ -152,7 +150,6 @@ impl Command {
     }
 
     /// Whether the command is refused unless the node `name` is registered.
-    #[must_use]
     pub fn needs_node(&self, name: &str) -> bool {
         match self {
             Self::Session(SessionCommand::Create(session)) => session.node.eq_ignore_ascii_case(name),
@@ -167,7 +164,6 @@ impl Command {
 
     /// Whether applying the command twice has the same effect as applying it once. Such a
     /// command may be retried after a timeout.
-    #[must_use]
     pub fn is_idempotent(&self) -> bool {
         match self {
             Self::Register(_) | Self::Deregister(_) | Self::UpdateCoordinates(_) => true,
@@ -205,7 +201,6 @@ pub enum Outcome {
 
 impl Outcome {
     /// Whether the command succeeded.
-    #[must_use]
     pub fn is_done(&self) -> bool {
         matches!(self, Self::Done | Self::Committed(_))
     }

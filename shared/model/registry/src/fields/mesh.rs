@@ -94,7 +94,6 @@ pub fn read<'a>(fields: &mut Fields<'a>) -> Result<(MeshFields, Option<&'a Value
 }
 
 /// The stored form of a proxy's settings.
-#[must_use]
 pub fn written(members: &Map<String, Value>) -> SmolStr {
     if members.is_empty() { SmolStr::default() } else { Value::Object(members.clone()).to_smolstr() }
 }
@@ -149,7 +148,6 @@ fn is_empty(value: &Value) -> bool {
 }
 
 /// The stored settings of a proxy.
-#[must_use]
 pub fn settings(mesh: &MeshFields) -> Map<String, Value> {
     serde_json::from_str(&mesh.proxy).unwrap_or_default()
 }

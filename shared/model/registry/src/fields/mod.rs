@@ -71,13 +71,11 @@ enum Problem {
 
 impl DefinitionError {
     /// An error for an invalid definition whose fields could be decoded.
-    #[must_use]
     pub fn invalid(sentence: impl Into<String>) -> Self {
         Self { path: Vec::new(), problem: Problem::Invalid(sentence.into()) }
     }
 
     /// Whether the definition could not be decoded (`Request decode failed: ...`), rather than decoded and rejected.
-    #[must_use]
     pub fn is_decoding(&self) -> bool {
         !matches!(self.problem, Problem::Invalid(_))
     }
@@ -90,7 +88,6 @@ impl DefinitionError {
     }
 
     /// The message for a configuration file: the location, the problem and a suggestion.
-    #[must_use]
     pub fn explain(&self) -> String {
         let mut text = String::new();
         for place in &self.path {
@@ -105,7 +102,6 @@ impl DefinitionError {
 }
 
 /// Folds a key: converts it to lower case and removes underscores.
-#[must_use]
 pub fn fold(key: &str) -> String {
     key.chars().filter(|c| *c != '_').flat_map(char::to_lowercase).collect()
 }
@@ -144,32 +140,27 @@ impl<'a> Fields<'a> {
         }
     }
 
-    #[must_use]
     pub fn of_map(map: &'a Map<String, Value>, strictness: Strictness) -> Self {
         let left = map.iter().map(|(key, value)| (fold(key), (key.as_str(), value))).collect();
         Self { left, known: Vec::new(), strictness }
     }
 
     /// How strictly this object is decoded.
-    #[must_use]
     pub fn strictness(&self) -> Strictness {
         self.strictness
     }
 
     /// Whether a field is present and not null. Does not take it.
-    #[must_use]
     pub fn has(&self, name: &str) -> bool {
         self.left.get(name).is_some_and(|(_, value)| !value.is_null())
     }
 
     /// Whether a field is present, even if it is null. Does not take it.
-    #[must_use]
     pub fn is_written(&self, name: &str) -> bool {
         self.left.contains_key(name)
     }
 
     /// Which of these lists and maps are present but empty. Does not take them.
-    #[must_use]
     pub fn sent_empty<const N: usize>(&self, fields: [(&str, SentEmpty); N]) -> SentEmpty {
         let is_empty = |name: &str| match self.left.get(name) {
             Some((_, Value::Array(list))) => list.is_empty(),

@@ -40,7 +40,6 @@ pub struct SecretDigest(pub [u8; 32]);
 
 impl SecretDigest {
     /// Computes the digest of a secret.
-    #[must_use]
     pub fn of(secret: &str) -> Self {
         let mut bytes = [0; 32];
         bytes.copy_from_slice(digest::digest(&digest::SHA256, secret.as_bytes()).as_ref());
@@ -48,7 +47,6 @@ impl SecretDigest {
     }
 
     /// Whether this is the digest of `secret`. Runs in constant time.
-    #[must_use]
     pub fn is_of(&self, secret: &str) -> bool {
         self.0.ct_eq(&Self::of(secret).0).into()
     }
@@ -70,25 +68,21 @@ pub struct Secret {
 
 impl Secret {
     /// Creates a secret from its text.
-    #[must_use]
     pub fn new(text: impl Into<SmolStr>) -> Self {
         let text = text.into();
         Self { digest: SecretDigest::of(&text), text: Some(text) }
     }
 
     /// Creates a secret of which only the digest is known.
-    #[must_use]
     pub fn digested(digest: SecretDigest) -> Self {
         Self { text: None, digest }
     }
 
     /// The secret itself, if known.
-    #[must_use]
     pub fn text(&self) -> Option<&str> {
         self.text.as_deref()
     }
 
-    #[must_use]
     pub fn digest(&self) -> SecretDigest {
         self.digest
     }
@@ -185,7 +179,6 @@ pub struct AccessToken {
 
 impl AccessToken {
     /// Creates a token without permissions that is valid in all datacenters and does not expire.
-    #[must_use]
     pub fn new(accessor: Uuid, secret: Secret) -> Self {
         Self {
             accessor,
@@ -219,7 +212,6 @@ impl AccessToken {
     }
 
     /// Whether the token has not expired.
-    #[must_use]
     pub fn is_valid_at(&self, now: Time) -> bool {
         self.expires.is_none_or(|expires| now < expires)
     }
@@ -334,7 +326,6 @@ impl Bind {
     ];
 
     /// The type with this name (`BindType`).
-    #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::NAMES.iter().find(|(known, _)| *known == name).map(|(_, bind)| *bind)
     }
@@ -346,7 +337,6 @@ impl Bind {
     }
 
     /// The names of all types, separated by commas.
-    #[must_use]
     pub fn names() -> String {
         Self::NAMES.map(|(name, _)| name).join(", ")
     }

@@ -10,7 +10,6 @@ pub struct Capitals(pub u64);
 impl Capitals {
     pub const NONE: Self = Self(0);
 
-    #[must_use]
     pub fn of(id: &str) -> Self {
         Self(id.bytes().zip(0..u64::BITS).map(|(byte, bit)| u64::from(byte.is_ascii_uppercase()) << bit).sum())
     }

@@ -19,7 +19,6 @@ const WITH_SECRETS: [u8; 5] = [4, 14, 15, 17, 40];
 
 impl ConsulRecord {
     /// Whether it may hold a secret, which archives of Lictor do not have.
-    #[must_use]
     pub fn may_have_secrets(&self) -> bool {
         WITH_SECRETS.contains(&self.kind)
     }

@@ -27,18 +27,15 @@ pub struct Selector {
 
 impl Selector {
     /// The folded service, node and ID.
-    #[must_use]
     pub fn key(&self) -> (Key, Key, Key) {
         (self.service.key(), self.node.key(), self.id.key())
     }
 
-    #[must_use]
     pub fn selects(&self, service: &Service) -> bool {
         self.has(&service.name, &service.node, &service.id)
     }
 
     /// Whether it selects all that the other one does.
-    #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         self.has(&other.service, &other.node, &other.id)
     }
@@ -73,7 +70,6 @@ pub struct Drain {
 
 impl Drain {
     /// The ID of the check by which a drain takes this instance out of traffic.
-    #[must_use]
     pub fn check_id(service_id: &str) -> CheckId {
         CheckId(format_smolstr!("{SERVICE_MAINTENANCE}{service_id}{DRAIN_SUFFIX}"))
     }
@@ -81,13 +77,11 @@ impl Drain {
 
 impl Check {
     /// Whether it stands for maintenance mode or a drain.
-    #[must_use]
     pub fn is_maintenance(&self) -> bool {
         self.kind == MAINTENANCE || self.id.as_str() == NODE_MAINTENANCE || self.id.starts_with(SERVICE_MAINTENANCE)
     }
 
     /// Whether it stands for a drain. The servers keep such a check, not the node's agent.
-    #[must_use]
     pub fn is_drain(&self) -> bool {
         let service_id = self.id.strip_prefix(SERVICE_MAINTENANCE).and_then(|rest| rest.strip_suffix(DRAIN_SUFFIX));
         service_id.is_some_and(|id| Key::compare(id, &self.service_id).is_eq())
@@ -96,7 +90,6 @@ impl Check {
 
 impl Service {
     /// The weights that clients see. A drain never gives an instance with a warning more weight than it has registered.
-    #[must_use]
     pub fn effective_weights(&self) -> Weights {
         let drained = |passing: u32| Weights { passing, warning: self.weights.warning.min(passing) };
         self.drain_weight.map_or(self.weights, drained)

@@ -34,7 +34,6 @@ pub struct MeshFields {
 }
 
 impl MeshFields {
-    #[must_use]
     pub fn is_gateway(&self) -> bool {
         GATEWAYS.contains(&self.kind.as_str())
     }
@@ -47,7 +46,6 @@ pub struct Mesh(Option<Box<MeshFields>>);
 
 impl Mesh {
     /// The fields, unless all are empty.
-    #[must_use]
     pub fn get(&self) -> Option<&MeshFields> {
         self.0.as_deref()
     }
@@ -70,14 +68,12 @@ static EMPTY: LazyLock<MeshFields> = LazyLock::new(MeshFields::default);
 
 impl Service {
     /// The service that this proxy forwards to, if it is a proxy.
-    #[must_use]
     pub fn proxied(&self) -> Option<Key> {
         let mesh = self.mesh.get().filter(|mesh| mesh.kind == CONNECT_PROXY && !mesh.destination.is_empty())?;
         Some(mesh.destination.key())
     }
 
     /// The ID of the service with which an agent registered this proxy.
-    #[must_use]
     pub fn sidecar_of(&self) -> Option<Key> {
         self.mesh.get().filter(|mesh| mesh.is_sidecar)?;
         self.id.strip_suffix(SIDECAR_SUFFIX).map(Key::new)

@@ -56,13 +56,11 @@ macro_rules! names {
 
         impl $name {
             /// The text as written.
-            #[must_use]
             pub fn as_str(&self) -> &str {
                 &self.0
             }
 
             /// The folded form, for lookups.
-            #[must_use]
             pub fn key(&self) -> Key {
                 Key::from_name(&self.0)
             }
@@ -107,7 +105,6 @@ pub struct Key(SmolStr);
 
 impl Key {
     /// Folds `name`.
-    #[must_use]
     pub fn new(name: &str) -> Self {
         if is_folded(name) { Self(SmolStr::new(name)) } else { Self(name.to_lowercase().into()) }
     }
@@ -117,13 +114,11 @@ impl Key {
     }
 
     /// The folded text.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
     /// Compares two names by their keys, without creating these.
-    #[must_use]
     pub fn compare(name: &str, other: &str) -> Ordering {
         let mut rest = name.as_bytes();
         let mut other_rest = other.as_bytes();
@@ -328,7 +323,6 @@ impl Status {
     }
 
     /// Parses a status, in any letter case.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|s| s.as_str().eq_ignore_ascii_case(text))
     }
@@ -411,7 +405,6 @@ const REMOVAL_DELAY_MIN: Duration = Duration::from_secs(60);
 
 impl CheckDefinition {
     /// How long the check must be critical before the service is deregistered; at least one minute. `None`: never.
-    #[must_use]
     pub fn removes_service_after(&self) -> Option<Duration> {
         let after = self.deregister_critical_service_after;
         (!after.is_zero()).then(|| after.max(REMOVAL_DELAY_MIN))
@@ -425,7 +418,6 @@ pub struct ShownDefinition(Option<Box<CheckDefinition>>);
 
 impl ShownDefinition {
     /// The definition, unless it is empty.
-    #[must_use]
     pub fn get(&self) -> Option<&CheckDefinition> {
         self.0.as_deref()
     }

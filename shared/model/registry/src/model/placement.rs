@@ -15,14 +15,12 @@ pub struct Locality {
 
 impl Locality {
     /// `None` if both are empty.
-    #[must_use]
     pub fn new(region: impl Into<SmolStr>, zone: impl Into<SmolStr>) -> Option<Box<Self>> {
         let locality = Self { region: region.into(), zone: zone.into() };
         (locality != Self::default()).then(|| Box::new(locality))
     }
 
     /// The region and the zone. Without a locality, they are `region` and `zone` in the node's metadata.
-    #[must_use]
     pub fn or_in_meta<'a>(locality: Option<&'a Self>, node_meta: &'a Meta) -> [&'a str; 2] {
         let in_meta = || ["region", "zone"].map(|key| node_meta.get(key).map_or("", SmolStr::as_str));
         locality.map_or_else(in_meta, |locality| [&locality.region, &locality.zone])
@@ -42,7 +40,6 @@ pub struct NamedPort {
 
 impl NamedPort {
     /// The number of the default port: the marked one, or else the first.
-    #[must_use]
     pub fn default_of(ports: &[Self]) -> Option<u16> {
         ports.iter().find(|port| port.is_default).or(ports.first()).map(|port| port.port)
     }
@@ -50,7 +47,6 @@ impl NamedPort {
 
 impl Service {
     /// The port with this name in any letter case, or without a name the default port.
-    #[must_use]
     pub fn port_named(&self, name: Option<&str>) -> Option<u16> {
         let Some(name) = name else { return Some(self.port) };
         self.ports.iter().find(|port| port.name.eq_ignore_ascii_case(name)).map(|port| port.port)

@@ -34,7 +34,6 @@ pub struct PreparedQuery {
 impl PreparedQuery {
     /// Whether there is no name to which a permission could apply. In that case, any client that
     /// knows the ID may read and change the query. A template without a name applies to all names.
-    #[must_use]
     pub fn is_only_known_by_id(&self) -> bool {
         self.name.is_empty() && self.template.is_none()
     }
@@ -98,7 +97,6 @@ pub struct Failover {
 
 impl Failover {
     /// Whether any other datacenter is configured.
-    #[must_use]
     pub fn names_others(&self) -> bool {
         self.nearest > 0 || !self.datacenters.is_empty() || !self.targets.is_empty()
     }
@@ -128,7 +126,6 @@ impl Token {
     }
 
     /// The text to show for the token.
-    #[must_use]
     pub fn shown(&self) -> &'static str {
         if self.0.is_empty() { "" } else { Self::HIDDEN }
     }

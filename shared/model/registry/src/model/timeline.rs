@@ -33,7 +33,6 @@ macro_rules! numbered {
             }
 
             /// The variant with this number.
-            #[must_use]
             pub fn from_number(number: u32) -> Option<Self> {
                 Self::ALL.iter().copied().find(|variant| *variant as u32 == number)
             }
@@ -149,7 +148,6 @@ pub struct Stamp {
 
 impl Stamp {
     /// Whether both have the same author and description.
-    #[must_use]
     pub fn has_author_of(&self, other: &Self) -> bool {
         self.author == other.author && self.description == other.description
     }
@@ -168,7 +166,6 @@ impl Place {
     pub const END: Self = Self::end_of(Index(u64::MAX));
 
     /// After all entries with this index.
-    #[must_use]
     pub const fn end_of(index: Index) -> Self {
         Self { index, number: u64::MAX }
     }
@@ -180,7 +177,6 @@ impl Place {
     }
 
     /// The inverse of [`Place::to_bytes`].
-    #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (index, number) = bytes.split_first_chunk()?;
         Some(Self { index: Index(u64::from_be_bytes(*index)), number: u64::from_be_bytes(number.try_into().ok()?) })
@@ -197,12 +193,10 @@ pub struct Entry {
 }
 
 impl Entry {
-    #[must_use]
     pub fn place(&self) -> Place {
         Place { index: self.stamp.at.index, number: self.number }
     }
 
-    #[must_use]
     pub fn log(&self) -> Log {
         match self.content {
             Content::Version(_) => Log::Versions,
@@ -210,12 +204,10 @@ impl Entry {
         }
     }
 
-    #[must_use]
     pub fn version(&self) -> Option<&Version> {
         if let Content::Version(version) = &self.content { Some(version) } else { None }
     }
 
-    #[must_use]
     pub fn event(&self) -> Option<&Event> {
         if let Content::Event(event) = &self.content { Some(event) } else { None }
     }
@@ -239,7 +231,6 @@ pub struct Version {
 
 impl Version {
     /// Whether it records a purge, which has no former value and outlasts later purges.
-    #[must_use]
     pub fn is_purge(&self) -> bool {
         matches!(self.operation, KeyOperation::Purge | KeyOperation::PurgeTree)
     }
@@ -303,23 +294,19 @@ pub struct Scope {
 }
 
 impl Scope {
-    #[must_use]
     pub fn key(key: impl Into<SmolStr>) -> Self {
         Self { is_prefix: false, key: key.into() }
     }
 
-    #[must_use]
     pub fn prefix(prefix: impl Into<SmolStr>) -> Self {
         Self { is_prefix: true, key: prefix.into() }
     }
 
-    #[must_use]
     pub fn has(&self, key: &str) -> bool {
         if self.is_prefix { key.starts_with(self.key.as_str()) } else { key == self.key }
     }
 
     /// Whether it has all keys of the other one.
-    #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         self.has(&other.key) && (self.is_prefix || !other.is_prefix)
     }
@@ -335,13 +322,11 @@ pub struct Exclusions {
 
 impl Exclusions {
     /// Whether the key has one of the prefixes.
-    #[must_use]
     pub fn has(&self, key: &str) -> bool {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix.as_str()))
     }
 
     /// What is kept of a key's former row.
-    #[must_use]
     pub fn past(&self, row: Option<Arc<KeyValue>>) -> Past {
         match row {
             Some(row) if self.locked && row.session.is_some() => Past::Locked,
@@ -374,24 +359,20 @@ pub struct Block(Arc<[Entry]>);
 
 impl Block {
     /// `None` without entries, or with entries of both logs.
-    #[must_use]
     pub fn new(entries: Vec<Entry>) -> Option<Self> {
         let log = entries.first()?.log();
         entries.iter().all(|entry| entry.log() == log).then(|| Self(entries.into()))
     }
 
-    #[must_use]
     pub fn entries(&self) -> &[Entry] {
         &self.0
     }
 
-    #[must_use]
     pub fn log(&self) -> Log {
         self.0[0].log()
     }
 
     /// The place of its oldest entry, which is its key in the database.
-    #[must_use]
     pub fn place(&self) -> Place {
         self.0[self.0.len() - 1].place()
     }

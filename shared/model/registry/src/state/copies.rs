@@ -29,7 +29,6 @@ pub(super) type CopiedTopics = OrdMap<Topic, Arc<AtomicBool>>;
 /// Updating copies.
 impl State {
     /// A copy of only these topics of this state.
-    #[must_use]
     pub fn restricted_to(&self, topics: impl IntoIterator<Item = Topic>) -> Self {
         let parts = topics.into_iter().filter_map(|topic| self.part(&topic, None));
         let parts: Vec<Part> = parts.chain(self.common_part(None).map(Part::Common)).collect();
@@ -201,7 +200,6 @@ impl State {
     }
 
     /// This state as if nothing existed besides its copies, for a search that no server can answer.
-    #[must_use]
     pub fn assume_whole(&self) -> Self {
         Self { copied: None, use_marks: None, ..self.clone() }
     }
@@ -215,13 +213,11 @@ impl State {
 /// Coverage and use of topics.
 impl State {
     /// Whether this state has only some services and nodes.
-    #[must_use]
     pub fn is_partial(&self) -> bool {
         self.copied.is_some()
     }
 
     /// Whether this state has everything about a topic, to answer a question. Marks the topic as used.
-    #[must_use]
     pub fn covers(&self, topic: &Topic) -> bool {
         let Some(copied) = &self.copied else {
             self.use_marks.iter().for_each(|marks| marks.set(topic));
@@ -263,7 +259,6 @@ impl State {
     }
 
     /// The services and nodes that were used since the last call.
-    #[must_use]
     pub fn take_used(&self) -> Vec<Topic> {
         let Some(copied) = &self.copied else {
             return self.use_marks.iter().flat_map(|marks| marks.take(self)).collect();

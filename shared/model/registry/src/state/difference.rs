@@ -22,7 +22,6 @@ impl<'a, R> Difference<'a, R> {
     ///
     /// # Panics
     /// Both are missing, which `between` never returns.
-    #[must_use]
     pub fn latest(&self) -> &'a R {
         self.after.or(self.before).expect("a difference has a row")
     }

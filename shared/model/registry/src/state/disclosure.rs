@@ -10,7 +10,6 @@ use crate::model::{Check, Key};
 
 impl AccessRow {
     /// The row as sidecars get it; `None` if they do not.
-    #[must_use]
     pub fn for_sidecars(&self) -> Option<Self> {
         match self {
             Self::Token(token) => Some(Self::Token(token.without_secret())),
@@ -98,7 +97,6 @@ impl Change {
     }
 
     /// The change for the host of `node`, or for every host if that is empty.
-    #[must_use]
     pub fn for_host(&self, node: &Key) -> Self {
         let row =
             |row: &Row| if let Row::Check(check) = row { Row::Check(check_for(check, node)) } else { row.clone() };

@@ -8,7 +8,6 @@ use crate::model::NodeName;
 impl State {
     /// Sorts rows by the estimated round trip from node `from` to the row's node. Rows without a coordinate come last.
     /// The sort is stable. If `from` has no coordinate, the order does not change.
-    #[must_use]
     pub fn nearest_first<T>(&self, from: &str, rows: Vec<T>, node: fn(&T) -> &NodeName) -> Vec<T> {
         let Some(from) = self.coordinate(from) else { return rows };
         let distance_s = |row: &T| {

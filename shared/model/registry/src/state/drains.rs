@@ -143,7 +143,6 @@ impl State {
     }
 
     /// The check by which a drain keeps an instance out of traffic.
-    #[must_use]
     pub fn drain_check(&self, service: &Service) -> Option<&Arc<Check>> {
         self.node_check(&service.node, &Drain::check_id(&service.id)).filter(|check| check.is_drain())
     }

@@ -7,7 +7,6 @@ use crate::level::{ClusterLevel, LevelRise};
 
 impl State {
     /// The cluster's level. A sidecar knows at most level 2 before its first heartbeat.
-    #[must_use]
     pub fn level(&self) -> ClusterLevel {
         match (&self.rise, self.cluster()) {
             (Some(rise), _) => rise.level,
@@ -17,7 +16,6 @@ impl State {
     }
 
     /// The latest rise of the level.
-    #[must_use]
     pub fn level_rise(&self) -> Option<&LevelRise> {
         self.rise.as_deref()
     }

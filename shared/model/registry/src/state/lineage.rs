@@ -9,20 +9,17 @@ use crate::lineage::{Epoch, EpochCause, EpochId, Lineage, Position};
 
 impl State {
     /// Identifies this state.
-    #[must_use]
     pub fn position(&self) -> Position {
         Position { index: self.index, ..self.lineage.position() }
     }
 
     /// How this state came about.
-    #[must_use]
     pub fn lineage(&self) -> Lineage {
         Lineage { index: self.index, restored: self.indexes.restored, ..self.lineage.clone() }
     }
 
     /// How often a restore or another lineage has replaced the view that this state comes from. While the number stays the
     /// same, later states of the view have higher indexes and contain the changes of earlier ones.
-    #[must_use]
     pub fn replacements(&self) -> u64 {
         self.replacements
     }
@@ -42,7 +39,6 @@ impl State {
     }
 
     /// The cluster's ID, from level 2 on.
-    #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {
         self.lineage.cluster
     }

@@ -50,13 +50,11 @@ impl Floors {
 impl State {
     /// The highest index that this state or a previously shown one has returned. A client that waits for a higher one
     /// must have got it from another node.
-    #[must_use]
     pub fn highest_index(&self) -> Index {
         self.floors.as_ref().map_or(self.index, |floors| self.index.max(floors.highest))
     }
 
     /// Whether any index may be higher than that of its rows.
-    #[must_use]
     pub fn has_floors(&self) -> bool {
         self.floors.is_some()
     }

@@ -184,25 +184,21 @@ pub struct Instance {
 
 impl Instance {
     /// The worst status of its checks; passing without checks.
-    #[must_use]
     pub fn status(&self) -> Status {
         self.checks.iter().map(|c| c.status).max().unwrap_or(Status::Passing)
     }
 
     /// The service's address or, if that is empty, the node's.
-    #[must_use]
     pub fn address(&self) -> &str {
         if self.service.address.is_empty() { &self.node.address } else { &self.service.address }
     }
 
     /// The service's locality or, if it has none, the node's.
-    #[must_use]
     pub fn locality(&self) -> Option<&crate::model::Locality> {
         self.service.locality.as_deref().or(self.node.locality.as_deref())
     }
 
     /// The weight for the current status.
-    #[must_use]
     pub fn weight(&self) -> u32 {
         match self.status() {
             Status::Passing => self.service.effective_weights().passing,
@@ -212,7 +208,6 @@ impl Instance {
     }
 
     /// Whether the instance has this tag, in any letter case.
-    #[must_use]
     pub fn has_tag(&self, tag: &str) -> bool {
         self.service.tags.iter().any(|t| t.eq_ignore_ascii_case(tag))
     }
@@ -220,7 +215,6 @@ impl Instance {
 
 impl State {
     /// The index of the last command or change applied.
-    #[must_use]
     pub fn index(&self) -> Index {
         self.index
     }
@@ -241,13 +235,11 @@ impl State {
     }
 
     /// The node with this name, in any letter case.
-    #[must_use]
     pub fn node(&self, name: &str) -> Option<&Arc<Node>> {
         self.nodes.get(&Key::new(name)).map(|entry| &entry.node)
     }
 
     /// The node with this ID.
-    #[must_use]
     pub fn node_by_id(&self, id: Uuid) -> Option<&Arc<Node>> {
         self.ids.get(&id).and_then(|key| self.nodes.get(key)).map(|entry| &entry.node)
     }
@@ -257,7 +249,6 @@ impl State {
         self.services.below([node])
     }
 
-    #[must_use]
     pub fn node_service(&self, node: &str, id: &str) -> Option<&Arc<Service>> {
         self.services.get(&[node, id])
     }
@@ -267,7 +258,6 @@ impl State {
         self.checks.below([node])
     }
 
-    #[must_use]
     pub fn node_check(&self, node: &str, id: &str) -> Option<&Arc<Check>> {
         self.checks.get(&[node, id])
     }
@@ -288,7 +278,6 @@ impl State {
     }
 
     /// The service with this name, in any letter case; `None` if it has no instance.
-    #[must_use]
     pub fn service(&self, name: &str) -> Option<&ServiceEntry> {
         self.names.get(&Key::new(name))
     }
@@ -315,13 +304,11 @@ impl State {
     }
 
     /// The number of nodes.
-    #[must_use]
     pub fn node_count(&self) -> usize {
         self.nodes.len()
     }
 
     /// The number of instances of all services.
-    #[must_use]
     pub fn instance_count(&self) -> usize {
         self.instances.len()
     }
@@ -339,13 +326,11 @@ impl State {
     }
 
     /// The coordinate of the node with this name, in any letter case.
-    #[must_use]
     pub fn coordinate(&self, node: &str) -> Option<&Arc<NodeCoordinate>> {
         self.coordinates.get(&Key::new(node))
     }
 
     /// The autopilot configuration; `None` until the first leader has written it.
-    #[must_use]
     pub fn autopilot(&self) -> Option<&Arc<Autopilot>> {
         self.autopilot.as_ref()
     }
@@ -353,7 +338,6 @@ impl State {
     /// The index of the topic's last change. It is never 0, so that clients can pass it to a blocking query, and never
     /// decreases among the states that a view shows (see `minimum_index`). Only if a partial state does not have the
     /// topic, it is 0.
-    #[must_use]
     pub fn index_of(&self, topic: &Topic) -> Index {
         if self.lacks(topic) { Index(0) } else { self.index_of_rows(topic).max(self.floor_of(topic)) }
     }

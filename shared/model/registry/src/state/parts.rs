@@ -62,7 +62,6 @@ pub struct CommonPart {
 
 impl Part {
     /// The topic that the part is about; `None` for the common tables.
-    #[must_use]
     pub fn topic(&self) -> Option<Topic> {
         match self {
             Self::Service(part) => Some(Topic::Service(part.key.clone())),
@@ -72,7 +71,6 @@ impl Part {
     }
 
     /// Whether the part replaces a copy, instead of changing it.
-    #[must_use]
     pub fn is_whole(&self) -> bool {
         match self {
             Self::Service(part) => part.is_whole,
@@ -84,7 +82,6 @@ impl Part {
 
 impl Instance {
     /// Identifies the instance within its service.
-    #[must_use]
     pub fn node_and_id(&self) -> (Key, Key) {
         (self.node.name.key(), self.service.id.key())
     }
@@ -92,7 +89,6 @@ impl Instance {
 
 impl Topic {
     /// Whether a partial state can have this topic without others of its kind.
-    #[must_use]
     pub fn can_be_copied(&self) -> bool {
         matches!(self, Self::Service(_) | Self::Node(_))
     }
@@ -100,14 +96,12 @@ impl Topic {
 
 impl State {
     /// Whether no restore lies between an earlier state and this one. Only then do equal indexes mean equal rows.
-    #[must_use]
     pub fn continues(&self, earlier: &Self) -> bool {
         earlier.indexes.restored == self.indexes.restored
     }
 
     /// The changes of a service or a node since an earlier state, or its whole content. `None` if nothing has
     /// changed, and for other topics.
-    #[must_use]
     pub fn part(&self, topic: &Topic, since: Option<&Self>) -> Option<Part> {
         let since = since.filter(|since| self.continues(since));
         match topic {
@@ -144,7 +138,6 @@ impl State {
 
     /// The changes of the common tables since an earlier state, or all their rows. `None` if nothing has
     /// changed.
-    #[must_use]
     pub fn common_part(&self, since: Option<&Self>) -> Option<CommonPart> {
         let since = since.filter(|since| self.continues(since));
         if since.is_some_and(|since| since.common_index() == self.common_index()) {
@@ -168,7 +161,6 @@ impl State {
     }
 
     /// An index that grows with every change of the common tables.
-    #[must_use]
     pub fn common_index(&self) -> Index {
         let index = |group| match group {
             CommonTables::Queries => self.indexes.queries.max(self.indexes.queries_gone),
@@ -181,7 +173,6 @@ impl State {
     }
 
     /// The indexes that do not belong to a row.
-    #[must_use]
     pub fn indexes(&self) -> Indexes {
         self.indexes
     }

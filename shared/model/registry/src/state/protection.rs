@@ -31,7 +31,6 @@ impl Eq for Protection {}
 
 impl Instance {
     /// Whether the instance is served only because of protection, given the worst accepted status `worst`.
-    #[must_use]
     pub fn is_protected(&self, worst: Status) -> bool {
         self.status() > worst
     }
@@ -52,7 +51,6 @@ impl Instance {
 
 impl State {
     /// The instances of a service whose status is `worst` or better, and the protected ones, by node and ID.
-    #[must_use]
     pub fn served(&self, name: &str, worst: Status, protection: Option<Protection>) -> Vec<&Arc<Instance>> {
         let mut vanished = Vec::new();
         let mut kept: Vec<&Arc<Instance>> = self.instances(name).collect();

@@ -12,7 +12,6 @@ use crate::model::{Index, Key, Service};
 impl State {
     /// The instances through which mesh clients reach a service, by node and ID: its proxies, and its own instances
     /// that do not need a proxy.
-    #[must_use]
     pub fn connect_instances(&self, name: &str) -> Vec<&Arc<Instance>> {
         let service = Key::new(name);
         let mut found: Vec<_> = self.instances(name).filter(|instance| instance.service.mesh.is_native).collect();

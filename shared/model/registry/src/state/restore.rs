@@ -39,19 +39,16 @@ pub(super) struct Staged {
 
 impl State {
     /// The registry's index for the command at this log index.
-    #[must_use]
     pub fn next_index(&self, log_index: u64) -> Index {
         Index(log_index.saturating_add(self.ahead))
     }
 
     /// The log index of the last applied command, on a server.
-    #[must_use]
     pub fn log_index(&self) -> u64 {
         self.index.0.saturating_sub(self.ahead)
     }
 
     /// The index at which the state was last replaced by a saved one; 0: never.
-    #[must_use]
     pub fn restored(&self) -> Index {
         self.indexes.restored
     }

@@ -63,7 +63,6 @@ impl Sessions {
 
 impl State {
     /// The session with this ID.
-    #[must_use]
     pub fn session(&self, id: Uuid) -> Option<&Arc<Session>> {
         self.sessions.rows.get(&id)
     }
@@ -74,7 +73,6 @@ impl State {
     }
 
     /// The sessions bound to a node, by ID.
-    #[must_use]
     pub fn node_sessions(&self, node: &str) -> Vec<Arc<Session>> {
         self.sessions.on_node(&Key::new(node)).cloned().collect()
     }

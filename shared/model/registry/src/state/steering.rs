@@ -23,12 +23,10 @@ pub struct Asker {
 
 impl Asker {
     /// The agent of a node with this locality and metadata.
-    #[must_use]
     pub fn new(node: &str, locality: Option<&Locality>, meta: &Meta) -> Self {
         Self { node: node.into(), place: Locality::or_in_meta(locality, meta).map(SmolStr::new) }
     }
 
-    #[must_use]
     pub fn has_zone(&self) -> bool {
         !self.place[1].is_empty()
     }
@@ -119,7 +117,6 @@ impl<'a> Steering<'a> {
     }
 
     /// The verdict on one of the candidates.
-    #[must_use]
     pub fn verdict(&self, instance: &Instance, is_healthy: bool) -> Verdict {
         match is_healthy {
             true if self.is_distant(instance) => Verdict::Distant,
@@ -136,13 +133,11 @@ impl<'a> Steering<'a> {
 
 impl Instance {
     /// The region and the zone; see [`Locality::or_in_meta`].
-    #[must_use]
     pub fn place(&self) -> [&str; 2] {
         Locality::or_in_meta(self.locality(), &self.node.meta)
     }
 
     /// Whether it is drained, or it or its node is in maintenance mode.
-    #[must_use]
     pub fn is_in_maintenance(&self) -> bool {
         self.checks.iter().any(|check| check.status == Status::Critical && check.is_maintenance())
     }

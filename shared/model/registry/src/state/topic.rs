@@ -143,7 +143,6 @@ fn next_below<'a, W>(
 }
 
 /// The longest common prefix.
-#[must_use]
 pub fn common_prefix<'a>(one: &'a str, other: &str) -> &'a str {
     let same = one.char_indices().zip(other.chars()).take_while(|((_, a), b)| a == b);
     let end = same.last().map_or(0, |((at, letter), _)| at + letter.len_utf8());

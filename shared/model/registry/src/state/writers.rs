@@ -80,7 +80,6 @@ const UNKNOWN: Outcome = Outcome::Refused(Refusal::Forgotten);
 
 impl State {
     /// The outcome of a write that must not be applied, because it was or may have been.
-    #[must_use]
     pub fn earlier_outcome(&self, id: WriteId) -> Option<Outcome> {
         match self.writers.rows.get(&id.writer) {
             Some(last) if last.sequence == id.sequence => Some(last.outcome.clone()),

@@ -73,7 +73,6 @@ pub struct ChangeTracker {
 
 impl ChangeTracker {
     /// Creates a tracker without topics.
-    #[must_use]
     pub fn new(reader: &Reader) -> Self {
         let changed = Arc::new(Notify::new());
         let trackers = &mut reader.shared.layers.lock().trackers;
@@ -83,7 +82,6 @@ impl ChangeTracker {
     }
 
     /// The tracked topics.
-    #[must_use]
     pub fn topics(&self) -> &BTreeSet<Topic> {
         &self.topics
     }

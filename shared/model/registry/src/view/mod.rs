@@ -59,14 +59,12 @@ pub struct Contact {
 impl Contact {
     /// Whether there is no leader and the last contact is at least `limit` ago. With `discovery_max_stale` as the
     /// limit, the view is then too old to answer lookups.
-    #[must_use]
     pub fn is_lost_for(&self, limit: Duration) -> bool {
         !self.known_leader && self.last >= limit
     }
 }
 
 /// Creates an empty view.
-#[must_use]
 pub fn new() -> (Writer, Reader) {
     let shared = Arc::new(Shared::default());
     (Writer { shared: shared.clone() }, Reader { shared })
@@ -125,13 +123,11 @@ pub struct Writer {
 
 impl Writer {
     /// The base as last published, with its keys and without this node's pending commands.
-    #[must_use]
     pub fn state(&self) -> Arc<StateWithKeys> {
         self.shared.layers.lock().base_with_keys.clone()
     }
 
     /// Creates a reader of this view.
-    #[must_use]
     pub fn reader(&self) -> Reader {
         Reader { shared: self.shared.clone() }
     }
@@ -148,7 +144,6 @@ impl Writer {
     }
 
     /// Whether a reader needs the whole registry.
-    #[must_use]
     pub fn is_whole_required(&self) -> bool {
         self.shared.whole_readers.load(Relaxed) > 0
     }
@@ -284,13 +279,11 @@ pub struct Reader {
 
 impl Reader {
     /// The state received from the servers, without this node's pending commands.
-    #[must_use]
     pub fn base(&self) -> Arc<State> {
         self.shared.layers.lock().base.clone()
     }
 
     /// As [`Reader::base`], with the keys. The caller must limit how long it keeps the state.
-    #[must_use]
     pub fn base_with_keys(&self) -> Arc<StateWithKeys> {
         self.shared.layers.lock().base_with_keys.clone()
     }
@@ -315,14 +308,12 @@ impl Reader {
     }
 
     /// The current snapshot, without keys.
-    #[must_use]
     pub fn load(&self) -> arc_swap::Guard<Arc<State>> {
         self.shared.state.load()
     }
 
     /// Whether the servers answer, but refuse to send their state to this node. The view is then empty or outdated, and
     /// questions go to them.
-    #[must_use]
     pub fn is_withheld(&self) -> bool {
         self.shared.is_withheld.load(Relaxed)
     }
@@ -333,7 +324,6 @@ impl Reader {
     }
 
     /// The current snapshot without keys, for long-term use.
-    #[must_use]
     pub fn load_full(&self) -> Arc<State> {
         self.shared.state.load_full()
     }
@@ -417,19 +407,16 @@ impl Reader {
     }
 
     /// Whether a topic has subscribers.
-    #[must_use]
     pub fn is_waited_for(&self, topic: &Topic) -> bool {
         self.shared.topics.lock().contains_key(topic)
     }
 
     /// The services and nodes with subscribers.
-    #[must_use]
     pub fn copies_waited_for(&self) -> Vec<Topic> {
         self.shared.topics.lock().keys().filter(|topic| topic.can_be_copied()).cloned().collect()
     }
 
     /// The number of topics with subscribers, for metrics and tests.
-    #[must_use]
     pub fn topics_waited_for(&self) -> usize {
         self.shared.topics.lock().len()
     }

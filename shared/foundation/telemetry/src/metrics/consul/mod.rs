@@ -28,7 +28,6 @@ impl Default for Naming {
 impl Naming {
     /// The metrics under Consul's names, without the host's name. `series` are Lictor's own metrics, and `computed` has
     /// further ones under Consul's names without the prefix.
-    #[must_use]
     pub fn translate(&self, series: &[Series], computed: Vec<Series>) -> Vec<Series> {
         let is_server = series.iter().any(|series| is_labelled(series, &[("role", "server")]));
         let leads = series.iter().any(|series| series.name == "lictor_raft_leader" && value(series) > 0.0);
@@ -63,7 +62,6 @@ impl Naming {
 
     /// The name of a gauge with the host's name, which Consul inserts after the prefix; `None` for other metrics, and
     /// with `disable_hostname`.
-    #[must_use]
     pub fn with_host(&self, series: &Series) -> Option<String> {
         let host = self.host.as_ref().filter(|_| matches!(series.reading, Reading::Gauge(_)))?;
         Some(format!("{}.{host}{}", self.prefix, series.name.strip_prefix(&*self.prefix)?))

@@ -44,7 +44,6 @@ pub struct Profiler {
 
 impl Profiler {
     /// Creates a profiler. `None` means that this program cannot take profiles.
-    #[must_use]
     pub fn new(take: Option<TakeProfile>) -> Self {
         Self { take, place: Arc::new(Semaphore::new(1)) }
     }

@@ -22,7 +22,6 @@ pub struct IntroductionVerifier {
 
 impl IntroductionVerifier {
     /// Creates a verifier. It sends requests only when a node presents an introduction.
-    #[must_use]
     pub fn new(introductions: Introductions) -> Self {
         let outbound = Arc::new(Outbound::default());
         let keys = published_keys(&NAME.into(), introductions.jwt().source(), outbound).map(Arc::new);

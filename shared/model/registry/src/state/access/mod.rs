@@ -49,7 +49,6 @@ pub enum AccessRow {
 
 impl AccessRow {
     /// The row as archives have it; `None` if they do not.
-    #[must_use]
     pub fn without_secret(&self) -> Option<Self> {
         match self {
             Self::Token(token) => Some(Self::Token(token.without_secret())),
@@ -178,13 +177,11 @@ impl State {
     }
 
     /// The token with this accessor ID.
-    #[must_use]
     pub fn access_token(&self, accessor: Uuid) -> Option<&Arc<AccessToken>> {
         self.access.tokens.get(&accessor)
     }
 
     /// The token whose secret has this digest.
-    #[must_use]
     pub fn access_token_by_secret(&self, digest: SecretDigest) -> Option<&Arc<AccessToken>> {
         self.access.by_secret.get(&digest).and_then(|accessor| self.access_token(*accessor))
     }
@@ -195,13 +192,11 @@ impl State {
     }
 
     /// The policy with this ID.
-    #[must_use]
     pub fn access_policy(&self, id: Uuid) -> Option<&Arc<Policy>> {
         self.access.policies.get(&id)
     }
 
     /// The policy with this name.
-    #[must_use]
     pub fn access_policy_named(&self, name: &str) -> Option<&Arc<Policy>> {
         self.access.policy_names.get(name).and_then(|id| self.access_policy(*id))
     }
@@ -212,13 +207,11 @@ impl State {
     }
 
     /// The role with this ID.
-    #[must_use]
     pub fn access_role(&self, id: Uuid) -> Option<&Arc<Role>> {
         self.access.roles.get(&id)
     }
 
     /// The role with this name.
-    #[must_use]
     pub fn access_role_named(&self, name: &str) -> Option<&Arc<Role>> {
         self.access.role_names.get(name).and_then(|id| self.access_role(*id))
     }
@@ -229,7 +222,6 @@ impl State {
     }
 
     /// The auth method with this name.
-    #[must_use]
     pub fn auth_method(&self, name: &str) -> Option<&Arc<AuthMethod>> {
         self.access.auth_methods.get(name)
     }
@@ -240,32 +232,27 @@ impl State {
     }
 
     /// The binding rule with this ID.
-    #[must_use]
     pub fn binding_rule(&self, id: Uuid) -> Option<&Arc<BindingRule>> {
         self.access.binding_rules.get(&id)
     }
 
     /// The secret that authenticates servers to each other. `None` before access
     /// control is initialised, and on sidecars.
-    #[must_use]
     pub fn servers_secret(&self) -> Option<&Secret> {
         self.access.servers.as_ref()
     }
 
     /// The index of the bootstrap; 0: not bootstrapped.
-    #[must_use]
     pub fn access_bootstrapped(&self) -> Index {
         self.access.bootstrapped
     }
 
     /// A state with only these tables, which shares their memory.
-    #[must_use]
     pub fn only_access(&self) -> Self {
         Self { access: self.access.clone(), ..Self::default() }
     }
 
     /// Whether a token, a policy or a role of an earlier state was changed or deleted. New ones take no permission away.
-    #[must_use]
     pub fn revokes_access_since(&self, earlier: &Self) -> bool {
         self.access.changes(&earlier.access).any(|row| match row {
             AccessRow::Token(token) => earlier.access.tokens.contains_key(&token.accessor),

@@ -120,7 +120,6 @@ impl Keys {
 
 impl StateWithKeys {
     /// The key with exactly this name.
-    #[must_use]
     pub fn key(&self, key: &str) -> Option<Arc<KeyValue>> {
         self.keys.rows.get(key)
     }
@@ -152,7 +151,6 @@ impl StateWithKeys {
     }
 
     /// The estimated memory of the keys and entries of the timeline that are newer than the last [`StateWithKeys::store_keys`], in bytes.
-    #[must_use]
     pub fn changed_key_bytes(&self) -> usize {
         self.keys.rows.changed_bytes + self.timeline.logs.memory()
     }

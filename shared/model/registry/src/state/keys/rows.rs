@@ -39,7 +39,6 @@ pub trait StoredKeys: StoredTimeline {
 }
 
 /// The first text that sorts after all texts with this prefix. `None` if there is none.
-#[must_use]
 pub fn after_prefix(prefix: &str) -> Option<String> {
     prefix.char_indices().rev().find_map(|(at, last)| {
         let next = (last..=char::MAX).nth(1)?;

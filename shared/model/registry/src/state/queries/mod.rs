@@ -90,7 +90,6 @@ impl State {
     }
 
     /// The prepared query with this ID.
-    #[must_use]
     pub fn query(&self, id: Uuid) -> Option<&Arc<PreparedQuery>> {
         self.queries.rows.get(&id)
     }

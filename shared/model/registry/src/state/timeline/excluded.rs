@@ -10,7 +10,6 @@ use crate::{
 
 impl StateWithKeys {
     /// Whether no key below an excluded prefix was written or deleted after an index. False if that is unknown.
-    #[must_use]
     pub fn is_excluded_prefix_unchanged(&self, prefix: &str, since: Index) -> bool {
         let changed = match self.timeline.head.excluded_deleted.filter(|deleted| *deleted <= since) {
             Some(deleted) => self.keys.rows.index_below(prefix, deleted),

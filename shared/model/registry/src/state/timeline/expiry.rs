@@ -30,7 +30,6 @@ pub struct Retention {
 
 impl StateWithKeys {
     /// The command that removes entries beyond the limits, if there are enough of them. Reads from the disk.
-    #[must_use]
     pub fn expiry(&self, retention: Retention, now: Time) -> Option<TimelineCommand> {
         self.timeline.head.exclusions.as_ref()?;
         let by_age = Log::ALL.iter().filter_map(|log| Some((*log, self.too_old(*log, retention.max_age, now)?)));

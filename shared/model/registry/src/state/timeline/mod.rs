@@ -237,13 +237,11 @@ impl Timeline {
 
 impl StateWithKeys {
     /// Whether the database still has what was deleted as a whole, purged or has expired, until its next commit.
-    #[must_use]
     pub fn has_pending_removals(&self) -> bool {
         self.timeline.has_hidden_entries() || self.deleted_trees().next().is_some()
     }
 
     /// Whether the timeline continues one in a database. Otherwise its [`StateWithKeys::edits`] are for empty tables.
-    #[must_use]
     pub fn has_stored_timeline(&self) -> bool {
         self.timeline.logs.stored().is_some()
     }
@@ -251,7 +249,6 @@ impl StateWithKeys {
 
 impl State {
     /// The settings and the bounds of the timeline.
-    #[must_use]
     pub fn timeline(&self) -> &Head {
         &self.timeline.head
     }

@@ -204,7 +204,6 @@ impl StateWithKeys {
     }
 
     /// The keys of a scope whose changes after an index are not all there, as far as the caller may know of them.
-    #[must_use]
     pub fn gaps(&self, scope: &Scope, after: Index, visible: &dyn VisibleKeys) -> Vec<Gap> {
         let excluded = self.timeline.head.exclusions.iter().flat_map(|exclusions| &exclusions.prefixes);
         let excluded = excluded.map(|prefix| Gap { scope: Scope::prefix(prefix.clone()), reason: GapReason::Excluded });
