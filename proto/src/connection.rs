@@ -122,7 +122,7 @@ impl Connection {
             stream.trust();
         }
 
-        let awaited = Some((PREFACE_BYTES, Box::pin(sleep(acceptor.first_words()))));
+        let awaited = Some((PREFACE_BYTES, Box::pin(sleep(acceptor.first_data_timeout()))));
         let closed = CancellationToken::new();
         let _closes = closed.clone().drop_guard();
         Self { stream, seen, expiry, remote, ahead: None, awaited, closed, _closes, place }

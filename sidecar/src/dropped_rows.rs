@@ -33,7 +33,7 @@ impl DroppedRows {
         self.dropped = 0;
         tokio::spawn(async {
             sleep(READERS).await;
-            spawn_blocking(lictor_sys::heap::give_back).await
+            spawn_blocking(lictor_sys::heap::release_free_memory).await
         });
     }
 }

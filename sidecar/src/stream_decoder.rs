@@ -153,7 +153,7 @@ impl StreamDecoder {
             }
             Some(Replacement::NewCluster) => warn!("switched to the registry of a newly formed cluster"),
         }
-        self.writer.begin_anew(state);
+        self.writer.replace_lineage(state);
     }
 
     fn absorb(&mut self, changes: &Changes) -> Result<(), AbsorbError> {

@@ -122,8 +122,8 @@ pub async fn put(host: &Host, path: &str, body: String) -> Result<(), ConditionP
 
 /// Looks up the service in the DNS of `host`.
 pub async fn lookup(host: &Host, kind: RecordType) -> Result<Message, ConditionPending> {
-    let asker = DnsClient::new(host.dns()).await.map_err(|error| ConditionPending::new(&host.name, error))?;
-    asker.ask(QUESTION, kind).await.map_err(|error| ConditionPending::new(&host.name, format!("DNS: {error}")))
+    let requester = DnsClient::new(host.dns()).await.map_err(|error| ConditionPending::new(&host.name, error))?;
+    requester.ask(QUESTION, kind).await.map_err(|error| ConditionPending::new(&host.name, format!("DNS: {error}")))
 }
 
 /// Calls an instance and returns its response line.

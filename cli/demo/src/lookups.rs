@@ -71,14 +71,14 @@ async fn ask_on(
     counts: watch::Sender<Counts>,
     stop: CancellationToken,
 ) {
-    let asker = DnsClient::new(server).await;
+    let requester = DnsClient::new(server).await;
     let mut ticks = interval(PACE);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     while !stop.is_cancelled() {
         ticks.tick().await;
         let started = Instant::now();
-        let answer = match &asker {
-            Ok(asker) => asker.ask(&name, RecordType::SRV).await.map(|_| ()),
+        let answer = match &requester {
+            Ok(requester) => requester.ask(&name, RecordType::SRV).await.map(|_| ()),
             Err(error) => Err(error.to_string()),
         };
         let took = started.elapsed();

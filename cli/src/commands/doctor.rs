@@ -10,7 +10,7 @@ use lictor_api_client::{
     target::{self, HttpFlags},
 };
 use lictor_base::error_phrases::NO_LEADER;
-use lictor_doctor::{Cluster, Diagnosis, Finding, Kind, Severity, diagnose};
+use lictor_doctor::{Cluster, Diagnosis, Finding, Severity, SymptomKind, diagnose};
 use lictor_terminal::{
     format::{self, FormatFlags},
     text::one_line,
@@ -32,7 +32,8 @@ const ERRORS: u8 = 3;
 /// How long it waits for agents that have just started, or have a new leader.
 const PATIENCE: Duration = Duration::from_secs(6);
 /// The findings that end by themselves soon after that.
-const TRANSIENT: [Kind; 5] = [Kind::Silent, Kind::Connection, Kind::Write, Kind::Lookup, Kind::RemoteLookup];
+const TRANSIENT: [SymptomKind; 5] =
+    [SymptomKind::Silent, SymptomKind::Connection, SymptomKind::Write, SymptomKind::Lookup, SymptomKind::RemoteLookup];
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Flags of `doctor`.

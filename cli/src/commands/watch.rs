@@ -14,7 +14,8 @@ use lictor_api_client::{
 use lictor_net::outbound::Outbound;
 use lictor_terminal::{format::indented, warning::warn};
 use lictor_watch::{
-    Changes, Handler, HandlerError, Post, QueryError, Seen, Source, Subject, WAIT_MINUTES, Wanted, shell,
+    Changes, Handler, HandlerError, Post, QueryError, QueryResponse, Source, Subject, WAIT_MINUTES, WatchParameters,
+    shell,
 };
 use serde_json::Value;
 
@@ -86,9 +87,9 @@ pub struct WatchFlags {
 struct WatchSource(Agent);
 
 impl Source for WatchSource {
-    async fn get(&self, path: &str) -> Result<Seen, QueryError> {
+    async fn get(&self, path: &str) -> Result<QueryResponse, QueryError> {
         let answer = self.0.find(path).await.map_err(|error| QueryError::Request(error.into()))?;
-        Ok(Seen { found: answer.found, index: answer.index, body: answer.body })
+        Ok(QueryResponse { found: answer.found, index: answer.index, body: answer.body })
     }
 }
 
@@ -128,8 +129,8 @@ fn complain(sentence: String) {
     warn(&sentence);
 }
 
-fn wanted(flags: &WatchFlags) -> Wanted {
-    Wanted {
+fn wanted(flags: &WatchFlags) -> WatchParameters {
+    WatchParameters {
         kind: flags.kind.clone(),
         service: flags.service.clone(),
         tags: flags.tag.clone(),

@@ -103,7 +103,7 @@ impl Service<Uri> for Connector {
         Box::pin(async move {
             let server = server.authority().map_or("", |authority| authority.as_str());
             let stream = connector.open(server).await?;
-            Ok(TokioIo::new(match connector.tls.asks_by_tls() {
+            Ok(TokioIo::new(match connector.tls.connects_with_tls() {
                 true => Either::Right(connector.secure(server, stream).await?),
                 false => Either::Left(stream),
             }))

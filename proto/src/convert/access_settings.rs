@@ -15,7 +15,7 @@ impl From<ServerSettings> for AccessSettings {
         };
         Self {
             enabled: settings.enabled,
-            allows_by_default: settings.allowed_otherwise,
+            allows_by_default: settings.allows_by_default,
             down_policy: down_policy.into(),
             policy_ttl_ms: u64::try_from(settings.policy_ttl.as_millis()).unwrap_or(u64::MAX),
             key_list_policy: settings.key_list_policy,
@@ -34,7 +34,7 @@ impl From<AccessSettings> for ServerSettings {
         };
         Self {
             enabled: settings.enabled,
-            allowed_otherwise: settings.allows_by_default,
+            allows_by_default: settings.allows_by_default,
             down_policy,
             policy_ttl: Duration::from_millis(settings.policy_ttl_ms),
             key_list_policy: settings.key_list_policy,

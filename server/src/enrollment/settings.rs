@@ -43,7 +43,7 @@ impl EnrollmentService {
             encrypt_verify_outgoing: gossip.verify_outgoing,
             verify_server_hostname: tls.verify_server_hostname,
             acl_enabled: acl.settings.enabled,
-            acl_allows_by_default: acl.settings.allowed_otherwise,
+            acl_allows_by_default: acl.settings.allows_by_default,
             acl_key_list_policy: acl.settings.key_list_policy,
             ..NodeSettings::default()
         }

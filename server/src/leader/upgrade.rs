@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use lictor_backend::{forward::AskError, upgrade::Progress};
 use lictor_base::{backoff::Backoff, tasks::Tasks};
-use lictor_doctor::{Kind, Notices, Symptom};
+use lictor_doctor::{Notices, Symptom, SymptomKind};
 use lictor_registry::{
     level::{ClusterLevel, LevelRise},
     view::Reader,
@@ -42,12 +42,12 @@ impl Upgrades {
                 let finished = if is_due { self.finish(Initiator::Leader).await } else { Ok(()) };
                 match finished {
                     Ok(()) => {
-                        notices.set(Kind::Upgrade, None);
+                        notices.set(SymptomKind::Upgrade, None);
                         backoff.reset();
                     }
                     Err(error) => {
                         tracing::warn!(%error, "cannot raise the cluster's level; retrying");
-                        notices.set(Kind::Upgrade, Some(failure(&error)));
+                        notices.set(SymptomKind::Upgrade, Some(failure(&error)));
                     }
                 }
                 sleep(backoff.pause()).await;
@@ -95,5 +95,5 @@ impl Upgrades {
 
 fn failure(error: &AskError) -> Symptom {
     let remedy = "Remove the cause. The leader tries again within a minute";
-    Symptom::warning(Kind::Upgrade, "The leader cannot finish the upgrade", remedy).with(error.to_string())
+    Symptom::warning(SymptomKind::Upgrade, "The leader cannot finish the upgrade", remedy).with(error.to_string())
 }

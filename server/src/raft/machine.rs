@@ -189,7 +189,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 let is_large = former.changed_key_bytes() > RETURNED_BYTES;
                 drop(former);
                 if is_large {
-                    lictor_sys::heap::give_back();
+                    lictor_sys::heap::release_free_memory();
                 }
             });
         }

@@ -89,7 +89,7 @@ pub(super) fn read_settings(config: &Config) -> lictor_reads::Settings {
         translates_wan: config.http_access.translates_wan,
         protection: config.protection,
         cached_services: config.remote_copies.clone(),
-        asker: config.dns.asker.clone().unwrap_or_default(),
+        requester: config.dns.requester.clone().unwrap_or_default(),
     }
 }
 

@@ -29,7 +29,7 @@ impl CopyTerms {
             caller: hex(caller.sharing_key()),
             sees_all: rights.allow_all_below(Resource::Node, Level::Read, "")
                 && rights.allow(Resource::Service, Level::Read, name),
-            allows: !settings.enabled || settings.allowed_otherwise,
+            allows: !settings.enabled || settings.allows_by_default,
         }
     }
 

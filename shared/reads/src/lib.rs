@@ -30,7 +30,7 @@ use lictor_backend::{Backend, forward::Timeouts};
 use lictor_base::tasks::Tasks;
 use lictor_gossip::Pool;
 use lictor_registry::{
-    state::{Asker, Protection},
+    state::{Protection, Requester},
     view::Reader,
 };
 pub use lictor_usage::Usage;
@@ -66,7 +66,7 @@ pub struct Settings {
     /// The services of other datacenters that are always kept (`cache.remote`).
     pub cached_services: Vec<RemoteService>,
     /// This agent, for services that prefer nearby instances.
-    pub asker: Asker,
+    pub requester: Requester,
 }
 
 impl Settings {
@@ -81,7 +81,7 @@ impl Settings {
             translates_wan: false,
             protection: None,
             cached_services: Vec::new(),
-            asker: Asker { node: node_name.into(), ..Asker::default() },
+            requester: Requester { node: node_name.into(), ..Requester::default() },
         }
     }
 }

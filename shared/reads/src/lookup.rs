@@ -104,7 +104,7 @@ impl Lookup {
             LookupSubject::NodesBelow(name) => ("filter", format!("Node matches `(?i).[.]{}$`", regex::escape(name))),
             LookupSubject::Address(ip) => ("filter", format!("Address == `{ip}`")),
             LookupSubject::ServicesAt(ip) => ("filter", format!("ServiceAddress == `{ip}`")),
-            LookupSubject::Query(_, Some(asker)) => ("near", near_address(*asker)),
+            LookupSubject::Query(_, Some(requester)) => ("near", near_address(*requester)),
             LookupSubject::Query(_, None) if near.is_some() => ("near", near.unwrap_or_default().to_owned()),
             _ => return format!("{path}?stale{datacenter}"),
         };
@@ -142,8 +142,8 @@ impl Reads {
     async fn rows(&self, lookup: &Lookup, token: &Credential) -> Found {
         match &lookup.subject {
             LookupSubject::Datacenter if self.settings.is_server => Ok(exists(&self.known_datacenters(), lookup)),
-            LookupSubject::Query(name, asker) if self.is_local(&lookup.datacenter) => {
-                self.execute_query(lookup, name, *asker, token).await
+            LookupSubject::Query(name, requester) if self.is_local(&lookup.datacenter) => {
+                self.execute_query(lookup, name, *requester, token).await
             }
             LookupSubject::Service(name) => match self.cached_service(&lookup.datacenter, name) {
                 Some(cached) => self.rows_of_cached(lookup, cached, token).await,

@@ -22,14 +22,14 @@ impl Reads {
         &self,
         lookup: &Lookup,
         name: &str,
-        asker: Option<IpAddr>,
+        requester: Option<IpAddr>,
         token: &Credential,
     ) -> Found {
         if self.reader.is_withheld() {
             return self.ask_server(lookup, None, token).await;
         }
         let Ok(Some(query)) = self.reader.load().find_query(name) else { return Ok(None) };
-        let from_view = async || self.execute_in_view(&query, name, asker, token).await;
+        let from_view = async || self.execute_in_view(&query, name, requester, token).await;
         if self.settings.is_server {
             let local = from_view().await?;
             if local.as_ref().is_some_and(RemoteRows::is_empty)
@@ -67,7 +67,7 @@ impl Reads {
         &self,
         query: &PreparedQuery,
         name: &str,
-        asker: Option<IpAddr>,
+        requester: Option<IpAddr>,
         token: &Credential,
     ) -> Result<Option<RemoteRows>, LookupError> {
         let has_token = !query.token.0.is_empty() && self.authority.is_enabled();
@@ -87,7 +87,7 @@ impl Reads {
         };
         let options = ExecutionOptions {
             own_node: &self.settings.node_name,
-            asker,
+            requester,
             protection: self.settings.protection,
             rights: Some(&caller.rights),
             ..ExecutionOptions::default()

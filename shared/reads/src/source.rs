@@ -49,7 +49,7 @@ mod tests {
         let whole = State::default();
         let partial = State::default().restricted_to([]);
         let web = Topic::Service(Key::new("web"));
-        let nobody = Authority::open(view::new().1).nobody();
+        let nobody = Authority::open(view::new().1).denied_caller();
         for (state, topics, rights, expected) in [
             (&whole, vec![Topic::Nodes, web.clone()], Some(&*nobody.rights), Source::View),
             (&partial, vec![Topic::Queries], None, Source::View),

@@ -150,7 +150,7 @@ fn survive(mode: &str, questions: u32) {
             })
             .collect();
         live_on(host);
-        askers.into_iter().flat_map(|asker| asker.join().unwrap()).collect()
+        askers.into_iter().flat_map(|requester| requester.join().unwrap()).collect()
     });
     wait::until("it is said", LIMIT, || says(host, "no leader is known"));
     assert!(

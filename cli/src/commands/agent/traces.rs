@@ -17,7 +17,7 @@ use lictor_config::{Config, Traces};
 use lictor_net::outbound::{Outbound, Protocol, Stream, Trust};
 use lictor_telemetry::{
     metrics::SpanExport,
-    traces::{self, Ended, Kind, Record, SpanContext, Value},
+    traces::{self, FinishedSpan, Kind, Record, SpanContext, Value},
 };
 use opentelemetry_proto::tonic::{
     collector::trace::v1::{ExportTraceServiceRequest, trace_service_client::TraceServiceClient},
@@ -64,10 +64,10 @@ pub struct Exporter {
 }
 
 /// The queue of finished spans.
-struct Queue(mpsc::Sender<Ended>);
+struct Queue(mpsc::Sender<FinishedSpan>);
 
 impl Record for Queue {
-    fn record(&self, span: Ended) {
+    fn record(&self, span: FinishedSpan) {
         if self.0.try_send(span).is_err() {
             SpanExport::Lost.count();
         }
@@ -112,7 +112,7 @@ struct Collector {
 }
 
 impl Collector {
-    async fn run(mut self, mut spans: mpsc::Receiver<Ended>, stopping: CancellationToken) {
+    async fn run(mut self, mut spans: mpsc::Receiver<FinishedSpan>, stopping: CancellationToken) {
         let mut batch = Vec::with_capacity(BATCH);
         while let Some(1..) = stopping.run_until_cancelled(spans.recv_many(&mut batch, BATCH)).await {
             // After the timeout a partial batch is sent.
@@ -125,7 +125,7 @@ impl Collector {
         }
     }
 
-    async fn send(&mut self, batch: Vec<Ended>) {
+    async fn send(&mut self, batch: Vec<FinishedSpan>) {
         let count = batch.len() as u64;
         let request = self.request(batch);
         let mut pauses = PAUSES.iter();
@@ -166,7 +166,7 @@ impl Collector {
         }
     }
 
-    fn request(&self, batch: Vec<Ended>) -> ExportTraceServiceRequest {
+    fn request(&self, batch: Vec<FinishedSpan>) -> ExportTraceServiceRequest {
         let scope = InstrumentationScope {
             name: "lictor".into(),
             version: env!("CARGO_PKG_VERSION").into(),
@@ -181,7 +181,7 @@ impl Collector {
 }
 
 /// Receives spans until the batch is full.
-async fn fill(spans: &mut mpsc::Receiver<Ended>, batch: &mut Vec<Ended>) {
+async fn fill(spans: &mut mpsc::Receiver<FinishedSpan>, batch: &mut Vec<FinishedSpan>) {
     while batch.len() < BATCH && spans.recv_many(batch, BATCH - batch.len()).await > 0 {}
 }
 
@@ -224,7 +224,7 @@ fn attribute(key: &str, value: Value) -> KeyValue {
     KeyValue { key: key.into(), value: Some(AnyValue { value: Some(value) }), ..KeyValue::default() }
 }
 
-fn encode(ended: Ended) -> Span {
+fn encode(ended: FinishedSpan) -> Span {
     let kind = match ended.kind {
         Kind::Server => span::SpanKind::Server,
         Kind::Client => span::SpanKind::Client,

@@ -16,7 +16,7 @@ use lictor_base::{
     time::{Time, moment},
 };
 use lictor_config::{Backup, BackupPlace, Config};
-use lictor_doctor::{Kind, Notices, Symptom};
+use lictor_doctor::{Notices, Symptom, SymptomKind};
 use lictor_telemetry::metrics::{BACKUP_INTERVAL, LAST_BACKUP};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -89,7 +89,7 @@ impl Schedule {
             sleep(PAUSE).await;
             self.watch_space().await;
             let Some(cluster) = self.archives.reader.base().cluster().filter(|_| self.raft.is_leader()) else {
-                self.notices.set(Kind::Backup, None);
+                self.notices.set(SymptomKind::Backup, None);
                 due = Instant::now();
                 continue;
             };
@@ -120,7 +120,7 @@ impl Schedule {
                 Failure::Backup(error) => self.symptom(&error),
                 Failure::Cleanup(error) => failed_cleanup(error),
             });
-            self.notices.set(Kind::Backup, symptom.or_else(|| self.fitting.map(lack_of_space)));
+            self.notices.set(SymptomKind::Backup, symptom.or_else(|| self.fitting.map(lack_of_space)));
         }
     }
 
@@ -224,9 +224,9 @@ impl Schedule {
     fn symptom(&self, error: &str) -> Symptom {
         let remedy = "Remove the cause that the leader names. It tries again within a minute";
         let symptom = if self.age() > self.settings.interval.saturating_mul(2) {
-            Symptom::error(Kind::Backup, "Backups fail, and there is no recent one", remedy)
+            Symptom::error(SymptomKind::Backup, "Backups fail, and there is no recent one", remedy)
         } else {
-            Symptom::warning(Kind::Backup, "The last backup has failed", remedy)
+            Symptom::warning(SymptomKind::Backup, "The last backup has failed", remedy)
         };
         symptom.with(format!("{error}; the last good one: {}", self.newest.map_or_else(|| "none known".into(), moment)))
     }
@@ -234,11 +234,11 @@ impl Schedule {
 
 fn failed_cleanup(error: String) -> Symptom {
     let remedy = "Remove the cause that the leader names, or set backup.retain to 0";
-    Symptom::warning(Kind::Backup, "Old backups cannot be removed", remedy).with(error)
+    Symptom::warning(SymptomKind::Backup, "Old backups cannot be removed", remedy).with(error)
 }
 
 fn lack_of_space(fitting: usize) -> Symptom {
     let remedy = "Free some space, lower backup.retain, or set backup.path";
-    Symptom::warning(Kind::Backup, "The disk is too small for all backups", remedy)
+    Symptom::warning(SymptomKind::Backup, "The disk is too small for all backups", remedy)
         .with(format!("it has room for {fitting}"))
 }

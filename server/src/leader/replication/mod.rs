@@ -18,7 +18,7 @@ use std::{sync::Arc, time::Duration};
 use lictor_acl::{Authority, Replication};
 use lictor_backend::Backend;
 use lictor_base::{tasks::Tasks, time::Time};
-use lictor_doctor::{Kind, Notices, Symptom};
+use lictor_doctor::{Notices, Symptom, SymptomKind};
 use lictor_registry::{model::Index, state::Topic, view::Reader};
 
 use self::{memory::Memory, primary::Primary, round::Round};
@@ -62,7 +62,7 @@ impl Replicator {
         let leads = |leader: &Option<u64>| *leader == Some(self.raft.id());
         loop {
             report.running = false;
-            self.notices.set(Kind::Replication, None);
+            self.notices.set(SymptomKind::Replication, None);
             self.authority.set_replication(report.clone());
             if leadership.wait_for(leads).await.is_err() {
                 // Raft has stopped, and this task ends with the node.
@@ -130,8 +130,9 @@ impl Replicator {
         let repeated = problem.clone().filter(|_| !report.error.is_empty());
         let summary = "Tokens and policies are not replicated from the primary datacenter";
         let remedy = "Remove the cause that the leader names. Until then, deleted tokens may stay valid here";
-        let symptom = repeated.clone().map(|reason| Symptom::warning(Kind::Replication, summary, remedy).with(reason));
-        self.notices.set(Kind::Replication, symptom);
+        let symptom =
+            repeated.clone().map(|reason| Symptom::warning(SymptomKind::Replication, summary, remedy).with(reason));
+        self.notices.set(SymptomKind::Replication, symptom);
 
         if let Some(reason) = problem {
             report.last_error = Time::now();

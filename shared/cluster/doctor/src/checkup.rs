@@ -110,7 +110,7 @@ impl Records {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Kind, Severity};
+    use crate::{Severity, SymptomKind};
 
     #[test]
     fn a_checkup_expires_by_the_interval_of_its_agent() {
@@ -128,8 +128,8 @@ mod tests {
         let records = Records::default();
         let now = Instant::now();
         let long = "é".repeat(1000);
-        let mut symptoms = vec![Symptom::warning(Kind::Disk, &long, &long).with(&long); 100];
-        symptoms.push(Symptom::error(Kind::Clock, "late", ""));
+        let mut symptoms = vec![Symptom::warning(SymptomKind::Disk, &long, &long).with(&long); 100];
+        symptoms.push(Symptom::error(SymptomKind::Clock, "late", ""));
         let settings = (0..100).map(|number| (number.to_string(), long.clone())).collect();
         records.take(Checkup { node: "Host".into(), symptoms, settings, ..Checkup::default() }, now);
         let kept = records.of("hosT", now + AGE_MAX).unwrap();

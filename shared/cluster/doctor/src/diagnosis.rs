@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use crate::{Checkup, Diagnosis, Kind, Symptom, findings::Findings};
+use crate::{Checkup, Diagnosis, Symptom, SymptomKind, findings::Findings};
 
 /// What the answering agent knows about its datacenter.
 #[derive(Default)]
@@ -51,15 +51,17 @@ pub fn diagnose(cluster: &Cluster<'_>) -> Diagnosis {
     servers(cluster, &mut findings);
     for member in failed {
         let remedy = "Start them, or check the network. Remove a host that is gone with `lictor force-leave NAME`";
-        findings.add(Some(member.name), Symptom::warning(Kind::Failed, "Agents have failed", remedy));
+        findings.add(Some(member.name), Symptom::warning(SymptomKind::Failed, "Agents have failed", remedy));
     }
     for member in &alive {
         let symptoms = member.checkup.iter().flat_map(|checkup| checkup.symptoms.iter().cloned());
         symptoms.for_each(|symptom| findings.add(Some(member.name), symptom));
         if member.checkup.is_none() && cluster.servers.is_some() {
             let remedy = "Look at their logs. They run an earlier release, cannot connect to the servers (check the network, their CA and their clock), or lack a token that may write their node (`lictor invite -node=NAME` gives one)";
-            findings
-                .add(Some(member.name), Symptom::warning(Kind::Silent, "Agents do not report to the leader", remedy));
+            findings.add(
+                Some(member.name),
+                Symptom::warning(SymptomKind::Silent, "Agents do not report to the leader", remedy),
+            );
         }
     }
     cluster.symptoms.iter().for_each(|symptom| findings.add(None, symptom.clone()));
@@ -85,17 +87,18 @@ fn servers(cluster: &Cluster<'_>, findings: &mut Findings) {
         };
         let summary = format!("No leader answers, so writes fail{seen}");
         let remedy = "Check that the servers run and reach each other: a leader needs more than half of the voters. On a running server, `lictor operator raft list-peers -stale` lists them";
-        return findings.add(None, Symptom::error(Kind::Leader, &summary, remedy));
+        return findings.add(None, Symptom::error(SymptomKind::Leader, &summary, remedy));
     };
     let left = if *tolerance == 0 { "no further one may fail".into() } else { format!("{tolerance} more may fail") };
     for name in unhealthy {
         let remedy = "Start them, or check their disks and the network. `lictor operator autopilot state` shows how far they are behind";
-        let symptom = Symptom::warning(Kind::Server, &format!("Servers do not follow the leader, and {left}"), remedy);
+        let symptom =
+            Symptom::warning(SymptomKind::Server, &format!("Servers do not follow the leader, and {left}"), remedy);
         findings.add(Some(name), symptom.urgent_if(*tolerance == 0));
     }
     if *tolerance == 0 && unhealthy.is_empty() {
         let summary = format!("Writes stop if one server fails, because only {voters} can vote");
-        findings.add(None, Symptom::warning(Kind::Tolerance, &summary, "Run three or five servers"));
+        findings.add(None, Symptom::warning(SymptomKind::Tolerance, &summary, "Run three or five servers"));
     }
 }
 
@@ -106,11 +109,11 @@ fn levels(cluster: &Cluster<'_>, alive: &[&Member<'_>], findings: &mut Findings)
         let remedy = format!(
             "When you no longer need the way back, run `lictor operator upgrade finish -datacenter={datacenter}`"
         );
-        findings.add(Some(name), Symptom::warning(Kind::Upgrade, summary, &remedy));
+        findings.add(Some(name), Symptom::warning(SymptomKind::Upgrade, summary, &remedy));
     }
     for member in alive.iter().filter(|member| member.is_server && levels.refused_releases.contains(&member.version)) {
         let summary = "Servers are too old for the cluster's level, so the others refuse them";
-        let symptom = Symptom::warning(Kind::Upgrade, summary, "Give them the release of the other servers");
+        let symptom = Symptom::warning(SymptomKind::Upgrade, summary, "Give them the release of the other servers");
         findings.add(Some(member.name), symptom.with(member.version));
     }
 }
@@ -123,7 +126,7 @@ fn differences(alive: &[&Member<'_>], findings: &mut Findings) {
         let summary = format!("Agents run another version than {usual}");
         findings.add(
             Some(member.name),
-            Symptom::warning(Kind::Versions, &summary, "Give all agents the same release").with(version),
+            Symptom::warning(SymptomKind::Versions, &summary, "Give all agents the same release").with(version),
         );
     }
     let mut settings: BTreeMap<&str, Vec<(&Member<'_>, &str)>> = BTreeMap::new();
@@ -137,7 +140,7 @@ fn differences(alive: &[&Member<'_>], findings: &mut Findings) {
         for (member, value) in values.into_iter().filter(|(_, value)| *value != usual) {
             let summary = format!("Agents differ from {key} = {usual}");
             let remedy = "Give all agents the same value, and restart them";
-            findings.add(Some(member.name), Symptom::warning(Kind::Settings, &summary, remedy).with(value));
+            findings.add(Some(member.name), Symptom::warning(SymptomKind::Settings, &summary, remedy).with(value));
         }
     }
 }
@@ -171,38 +174,38 @@ mod tests {
 
     #[test]
     fn each_fault_has_one_finding() {
-        type Row = (fn(&mut Cluster<'static>), Severity, Kind, &'static str);
+        type Row = (fn(&mut Cluster<'static>), Severity, SymptomKind, &'static str);
         let rows: [Row; 10] = [
-            (|cluster| (cluster.servers, cluster.members[0].checkup) = (None, None), Error, Kind::Leader, ""),
+            (|cluster| (cluster.servers, cluster.members[0].checkup) = (None, None), Error, SymptomKind::Leader, ""),
             (
                 |cluster| cluster.servers = Some(Servers { voters: 2, tolerance: 0, unhealthy: vec![] }),
                 Warning,
-                Kind::Tolerance,
+                SymptomKind::Tolerance,
                 "",
             ),
             (
                 |cluster| cluster.servers = Some(Servers { voters: 3, tolerance: 0, unhealthy: vec!["s1"] }),
                 Error,
-                Kind::Server,
+                SymptomKind::Server,
                 "s1",
             ),
             (
                 |cluster| cluster.servers = Some(Servers { voters: 5, tolerance: 1, unhealthy: vec!["s1"] }),
                 Warning,
-                Kind::Server,
+                SymptomKind::Server,
                 "s1",
             ),
             (
                 |cluster| cluster.members[1] = Member { is_alive: false, version: "1", ..member("h2", "x") },
                 Warning,
-                Kind::Failed,
+                SymptomKind::Failed,
                 "h2",
             ),
-            (|cluster| cluster.members[0].checkup = None, Warning, Kind::Silent, "h1"),
-            (|cluster| cluster.members[0].version = "1", Warning, Kind::Versions, "h1"),
-            (|cluster| cluster.levels.holding = vec!["s1".into()], Warning, Kind::Upgrade, "s1"),
-            (|cluster| cluster.levels.refused_releases = vec!["2"], Warning, Kind::Upgrade, "s1"),
-            (|cluster| cluster.members[2] = member("s1", "other"), Warning, Kind::Settings, "h1 h2"),
+            (|cluster| cluster.members[0].checkup = None, Warning, SymptomKind::Silent, "h1"),
+            (|cluster| cluster.members[0].version = "1", Warning, SymptomKind::Versions, "h1"),
+            (|cluster| cluster.levels.holding = vec!["s1".into()], Warning, SymptomKind::Upgrade, "s1"),
+            (|cluster| cluster.levels.refused_releases = vec!["2"], Warning, SymptomKind::Upgrade, "s1"),
+            (|cluster| cluster.members[2] = member("s1", "other"), Warning, SymptomKind::Settings, "h1 h2"),
         ];
         assert_eq!(diagnose(&healthy()).findings, []);
         for (fault, severity, kind, nodes) in rows {
@@ -220,7 +223,7 @@ mod tests {
     #[test]
     fn a_symptom_of_many_agents_is_one_finding() {
         let checkup =
-            Arc::new(Checkup { symptoms: vec![Symptom::warning(Kind::Disk, "full", "")], ..Checkup::default() });
+            Arc::new(Checkup { symptoms: vec![Symptom::warning(SymptomKind::Disk, "full", "")], ..Checkup::default() });
         let members = (0..5000).map(|_| Member { checkup: Some(checkup.clone()), ..member("h", "") }).collect();
         let findings = diagnose(&Cluster { members, ..healthy() }).findings;
         assert_eq!((findings.len(), findings[0].count, findings[0].nodes.len()), (1, 5000, 20));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Kind, Severity, Symptom};
+use crate::{Severity, Symptom, SymptomKind};
 
 /// Limit on the agents that a finding names.
 const NAMED_MAX: usize = 20;
@@ -30,7 +30,7 @@ pub struct Diagnosis {
 #[serde(rename_all = "PascalCase")]
 pub struct Finding {
     pub severity: Severity,
-    pub kind: Kind,
+    pub kind: SymptomKind,
     pub summary: String,
     pub remedy: String,
     /// The number of affected agents; 0 if it concerns the cluster as a whole.
@@ -49,7 +49,7 @@ pub struct Affected {
 
 /// Collects symptoms. The remedy is part of the key, so that no agent gives the advice for another.
 #[derive(Default)]
-pub(crate) struct Findings(BTreeMap<(Severity, Kind, String, String), Finding>);
+pub(crate) struct Findings(BTreeMap<(Severity, SymptomKind, String, String), Finding>);
 
 impl Findings {
     /// Adds a symptom of an agent, or of the whole cluster.
@@ -69,7 +69,7 @@ impl Findings {
         let mut shown = Self(self.0.into_iter().take(FINDINGS_MAX).collect());
         if omitted > 0 {
             let summary = format!("{omitted} further findings are omitted");
-            shown.add(None, Symptom::warning(Kind::Other, &summary, "Remove the causes of the others first"));
+            shown.add(None, Symptom::warning(SymptomKind::Other, &summary, "Remove the causes of the others first"));
         }
         shown.0.into_values().collect()
     }

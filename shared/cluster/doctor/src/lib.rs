@@ -13,5 +13,5 @@ pub use self::{
     checkup::{CHECKUP_PATH, Checkup, REPEAT, Receipt, Records},
     diagnosis::{Cluster, Levels, Member, Servers, diagnose},
     findings::{Affected, Diagnosis, Finding},
-    symptom::{Kind, Notices, Severity, Symptom},
+    symptom::{Notices, Severity, Symptom, SymptomKind},
 };

@@ -20,7 +20,7 @@ pub enum Severity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 #[schemars(rename = "FindingKind")]
-pub enum Kind {
+pub enum SymptomKind {
     Leader,
     Server,
     Tolerance,
@@ -58,7 +58,7 @@ pub enum Kind {
 #[serde(rename_all = "PascalCase")]
 pub struct Symptom {
     pub severity: Severity,
-    pub kind: Kind,
+    pub kind: SymptomKind,
     pub summary: String,
     pub remedy: String,
     /// The value, file or address at this agent.
@@ -66,11 +66,11 @@ pub struct Symptom {
 }
 
 impl Symptom {
-    pub fn error(kind: Kind, summary: &str, remedy: &str) -> Self {
+    pub fn error(kind: SymptomKind, summary: &str, remedy: &str) -> Self {
         Self { severity: Severity::Error, ..Self::warning(kind, summary, remedy) }
     }
 
-    pub fn warning(kind: Kind, summary: &str, remedy: &str) -> Self {
+    pub fn warning(kind: SymptomKind, summary: &str, remedy: &str) -> Self {
         Self {
             severity: Severity::Warning,
             kind,
@@ -95,11 +95,11 @@ impl Symptom {
 
 /// The symptoms that an agent's tasks have noticed, one of each kind. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Notices(Arc<Mutex<BTreeMap<Kind, Symptom>>>);
+pub struct Notices(Arc<Mutex<BTreeMap<SymptomKind, Symptom>>>);
 
 impl Notices {
     /// Replaces or removes the symptom of a kind.
-    pub fn set(&self, kind: Kind, symptom: Option<Symptom>) {
+    pub fn set(&self, kind: SymptomKind, symptom: Option<Symptom>) {
         match symptom {
             Some(symptom) => self.0.lock().insert(kind, symptom),
             None => self.0.lock().remove(&kind),
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn a_kind_of_a_later_release_is_accepted() {
-        let kinds: Vec<Kind> = serde_json::from_str(r#"["open-port", "weather"]"#).unwrap();
-        assert_eq!(kinds, [Kind::OpenPort, Kind::Other]);
+        let kinds: Vec<SymptomKind> = serde_json::from_str(r#"["open-port", "weather"]"#).unwrap();
+        assert_eq!(kinds, [SymptomKind::OpenPort, SymptomKind::Other]);
     }
 }

@@ -27,7 +27,7 @@ macro_rules! jemalloc_purge {
 
 /// Returns all free whole pages to the system. Call it after large amounts of memory were
 /// freed; it takes about a millisecond per few MiB of heap.
-pub fn give_back() {
+pub fn release_free_memory() {
     if let Some(purge) = PURGE.get() {
         purge();
     }

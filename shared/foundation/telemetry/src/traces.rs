@@ -47,7 +47,7 @@ struct Recorder {
 /// Receives finished spans. It must not block.
 pub trait Record: Send + Sync + 'static {
     /// Receives one span.
-    fn record(&self, span: Ended);
+    fn record(&self, span: FinishedSpan);
 }
 
 /// Enables tracing: finished spans are given to `record`. `ratio` (0 to 1) is the share of traces starting here that
@@ -157,7 +157,7 @@ impl From<usize> for Value {
 
 /// A finished span.
 #[derive(Clone, Debug)]
-pub struct Ended {
+pub struct FinishedSpan {
     /// Its position.
     pub span_context: SpanContext,
     /// The ID of its parent span.
@@ -186,7 +186,7 @@ pub struct Span(Option<Box<Open>>);
 #[derive(Debug)]
 struct Open {
     clock: Instant,
-    so_far: Ended,
+    so_far: FinishedSpan,
 }
 
 impl Span {
@@ -229,7 +229,7 @@ impl Span {
     fn begin(kind: Kind, name: &'static str, trace: u128, parent: Option<u64>, has_remote_parent: bool) -> Self {
         let span_context = SpanContext { trace, span: not_zero(rand::random) };
         let now = SystemTime::now();
-        let so_far = Ended {
+        let so_far = FinishedSpan {
             span_context,
             parent,
             has_remote_parent,
@@ -305,7 +305,7 @@ impl Drop for Span {
         if let (Some(open), Some(recorder)) = (self.0.take(), RECORDER.get()) {
             let Open { clock, so_far } = *open;
             // Not the wall clock, which may have been set in the meantime.
-            recorder.record.record(Ended { ended: so_far.began + clock.elapsed(), ..so_far });
+            recorder.record.record(FinishedSpan { ended: so_far.began + clock.elapsed(), ..so_far });
         }
     }
 }
@@ -332,12 +332,12 @@ mod tests {
     use super::*;
 
     /// The spans recorded by the tests in this process.
-    static SEEN: Mutex<Vec<Ended>> = Mutex::new(Vec::new());
+    static SEEN: Mutex<Vec<FinishedSpan>> = Mutex::new(Vec::new());
 
     struct Keep;
 
     impl Record for Keep {
-        fn record(&self, span: Ended) {
+        fn record(&self, span: FinishedSpan) {
             SEEN.lock().push(span);
         }
     }
@@ -356,7 +356,7 @@ mod tests {
         }
 
         /// Its spans, in the order in which they ended.
-        fn spans(&self) -> Vec<Ended> {
+        fn spans(&self) -> Vec<FinishedSpan> {
             let seen = SEEN.lock();
             seen.iter().filter(|span| span.span_context.trace == self.0.trace).cloned().collect()
         }

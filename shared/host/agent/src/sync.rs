@@ -12,7 +12,7 @@
 //! the wanted state. Callers that wait for the commit are then notified (`acknowledgement`).
 //!
 //! **While the servers cannot be reached**, the agent tries to write one group at a time. This node's view shows the
-//! pending writes of all groups as if they were committed ([`Reader::show`](lictor_registry::view::Reader::show)), so
+//! pending writes of all groups as if they were committed ([`Reader::set_pending`](lictor_registry::view::Reader::set_pending)), so
 //! that lookups on this node include the results of its checks. The view also shows a change that is acknowledged while
 //! the servers are slow. A group's pending writes are removed from the view when the servers have sent the same state.
 //! If a node starts without servers but has a stored state, it restores its registrations from that until a leader responds.
@@ -386,7 +386,7 @@ impl Sync {
         let unsent: BTreeMap<Key, Vec<Command>> = unsent.filter(|(_, commands)| !commands.is_empty()).collect();
         self.agent.inner.unsent.store(unsent.len(), Ordering::Relaxed);
         if unsent != self.shown {
-            self.agent.inner.reader.show(unsent.values().flatten().cloned().collect(), Time::now());
+            self.agent.inner.reader.set_pending(unsent.values().flatten().cloned().collect(), Time::now());
             self.shown = unsent;
         }
     }
@@ -395,7 +395,7 @@ impl Sync {
     fn show_with_first_state(&mut self, acknowledged: BTreeSet<Key>, local: &Local, now: Instant) {
         let inner = &self.agent.inner;
         self.shown.extend(acknowledged.into_iter().map(|group| (group.clone(), local.whole_commands(&group, now))));
-        inner.reader.show(self.shown.values().flatten().cloned().collect(), Time::now());
+        inner.reader.set_pending(self.shown.values().flatten().cloned().collect(), Time::now());
         inner.reader.wake(Topic::Node(inner.node.name.key()));
     }
 

@@ -335,7 +335,7 @@ impl Config {
         for reason in &self.warnings {
             tracing::warn!(%reason, "configuration warning");
         }
-        let denies_by_default = self.acl.settings.enabled && !self.acl.settings.allowed_otherwise;
+        let denies_by_default = self.acl.settings.enabled && !self.acl.settings.allows_by_default;
         if self.script_checks == ScriptChecks::Everywhere && !denies_by_default {
             tracing::warn!(
                 "script checks are enabled without access control: every HTTP client can run programs on this host (use \

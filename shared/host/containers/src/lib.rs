@@ -17,7 +17,7 @@ use std::{collections::BTreeSet, future::pending};
 use lictor_agent::Agent;
 use lictor_base::tasks::Tasks;
 use lictor_config::Docker;
-use lictor_doctor::{Kind, Notices};
+use lictor_doctor::{Notices, SymptomKind};
 use tokio::sync::watch;
 
 /// The registration of this host's containers. It runs until its tasks stop.
@@ -51,7 +51,7 @@ async fn run(agent: Agent, settings: watch::Sender<Docker>, notices: Notices) {
         let current = changes.borrow_and_update().clone();
         tokio::select! {
             () = apply(&agent, current, &notices) => {}
-            _ = changes.changed() => notices.set(Kind::Containers, None),
+            _ = changes.changed() => notices.set(SymptomKind::Containers, None),
         }
     }
 }

@@ -18,7 +18,7 @@ use lictor_agent::{
 };
 use lictor_base::backoff::Backoff;
 use lictor_config::Docker;
-use lictor_doctor::{Kind, Notices, Symptom};
+use lictor_doctor::{Notices, Symptom, SymptomKind};
 use tokio::{
     task::JoinSet,
     time::{Instant, MissedTickBehavior, interval, sleep},
@@ -58,8 +58,8 @@ pub async fn run(agent: &Agent, settings: &Docker, notices: &Notices) {
             tracing::warn!(%error, "cannot follow the container engine; keeping its services and retrying");
         }
         let remedy = "Start the engine, and let the agent's user use its socket";
-        let symptom = Symptom::error(Kind::Containers, "Agents cannot follow their container engine", remedy);
-        notices.set(Kind::Containers, Some(symptom.with(error)));
+        let symptom = Symptom::error(SymptomKind::Containers, "Agents cannot follow their container engine", remedy);
+        notices.set(SymptomKind::Containers, Some(symptom.with(error)));
         if began.elapsed() > RECONNECT_MAX {
             backoff.reset();
         }
@@ -235,11 +235,11 @@ impl Reconciler<'_> {
             }
         }
         let symptom = Symptom::error(
-            Kind::Containers,
+            SymptomKind::Containers,
             "Containers are not registered",
             "Correct their labels, or docker.token. The agent's log names each of them",
         );
         let more = if problems.len() > 1 { format!("{} containers, such as ", problems.len()) } else { String::new() };
-        self.notices.set(Kind::Containers, problems.pop_first().map(|(_, first)| symptom.with(more + &first)));
+        self.notices.set(SymptomKind::Containers, problems.pop_first().map(|(_, first)| symptom.with(more + &first)));
     }
 }

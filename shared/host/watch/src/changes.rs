@@ -36,18 +36,18 @@ pub trait Source: Send + Sync {
     ///
     /// # Errors
     /// The request failed. A missing resource (404) is a regular response.
-    fn get(&self, path: &str) -> impl Future<Output = Result<Seen, QueryError>> + Send;
+    fn get(&self, path: &str) -> impl Future<Output = Result<QueryResponse, QueryError>> + Send;
 }
 
 impl<S: Source> Source for std::sync::Arc<S> {
-    fn get(&self, path: &str) -> impl Future<Output = Result<Seen, QueryError>> + Send {
+    fn get(&self, path: &str) -> impl Future<Output = Result<QueryResponse, QueryError>> + Send {
         S::get(self, path)
     }
 }
 
 /// A response.
 #[derive(Clone, Debug)]
-pub struct Seen {
+pub struct QueryResponse {
     /// Whether the resource exists.
     pub found: bool,
     /// Its index, if it has one.

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::{
     handler::{Handler, Post, shell},
-    subject::{Subject, Wanted},
+    subject::{Subject, WatchParameters},
 };
 
 /// A watch of an agent.
@@ -34,7 +34,7 @@ impl Definition {
     }
 }
 
-fn wanted(fields: &mut Fields<'_>) -> Result<Wanted, DefinitionError> {
+fn wanted(fields: &mut Fields<'_>) -> Result<WatchParameters, DefinitionError> {
     let text = |fields: &mut Fields<'_>, name| {
         fields.text(name).map(|text| Some(text.to_string()).filter(|text| !text.is_empty()))
     };
@@ -47,7 +47,7 @@ fn wanted(fields: &mut Fields<'_>) -> Result<Wanted, DefinitionError> {
         }
         Some((key, _)) => return Err(DefinitionError::invalid(format!("{key}: expected a tag or a list of tags"))),
     };
-    Ok(Wanted {
+    Ok(WatchParameters {
         kind: text(fields, "type")?.unwrap_or_default(),
         service: text(fields, "service")?,
         tags,

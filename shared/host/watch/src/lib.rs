@@ -15,9 +15,9 @@ mod running;
 mod subject;
 
 pub use self::{
-    changes::{Change, Changes, QueryError, Seen, Source, WAIT_MINUTES},
+    changes::{Change, Changes, QueryError, QueryResponse, Source, WAIT_MINUTES},
     definition::Definition,
     handler::{Handler, HandlerError, Post, shell},
     running::Watches,
-    subject::{Subject, Wanted},
+    subject::{Subject, WatchParameters},
 };

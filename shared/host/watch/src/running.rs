@@ -69,20 +69,20 @@ mod tests {
     use tokio::{sync::watch, time::Instant};
 
     use super::*;
-    use crate::{QueryError, Seen};
+    use crate::{QueryError, QueryResponse};
 
     /// Responds with the current index. If the query already has that index, waits for the next one.
     struct Counter(watch::Receiver<u64>);
 
     impl Source for Counter {
-        async fn get(&self, path: &str) -> Result<Seen, QueryError> {
+        async fn get(&self, path: &str) -> Result<QueryResponse, QueryError> {
             let known = path.split("index=").nth(1).and_then(|rest| rest.split('&').next()?.parse().ok());
             let mut number = self.0.clone();
             let changed = number
                 .wait_for(|number| Some(*number) != known)
                 .await
                 .map_err(|error| QueryError::Request(error.into()))?;
-            Ok(Seen { found: true, index: Some(*changed), body: format!("[{}]", *changed).into() })
+            Ok(QueryResponse { found: true, index: Some(*changed), body: format!("[{}]", *changed).into() })
         }
     }
 

@@ -13,7 +13,7 @@ const NOTHING: &str = "null";
 
 /// The parameters of a watch, by Consul's names. Which of them are valid depends on the type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wanted {
+pub struct WatchParameters {
     /// `service`, `services`, `nodes`, `checks`, `key`, `keyprefix` or `event`.
     pub kind: String,
     /// The service (for `service`, `checks`).
@@ -57,7 +57,7 @@ impl Subject {
     ///
     /// # Errors
     /// The type is unknown, or a parameter does not apply to it. Such a parameter is never ignored silently.
-    pub fn of(wanted: &Wanted) -> Result<Self, String> {
+    pub fn of(wanted: &WatchParameters) -> Result<Self, String> {
         let kind = wanted.kind.as_str();
         let known: &[&str] = match kind {
             "" => return Err(format!("Watch type must be specified: {KINDS}")),
@@ -132,7 +132,7 @@ fn key_rows(list: &[u8]) -> Result<Vec<String>, serde_json::Error> {
     rows.into_iter().map(with_session).collect()
 }
 
-impl Wanted {
+impl WatchParameters {
     fn refuse_others(&self, known: &[&str]) -> Result<(), String> {
         let given = [
             ("service", self.service.is_some()),
@@ -204,8 +204,8 @@ fn index_of(id: &str) -> Option<u64> {
 mod tests {
     use super::*;
 
-    fn of(kind: &str) -> Wanted {
-        Wanted { kind: kind.into(), ..Wanted::default() }
+    fn of(kind: &str) -> WatchParameters {
+        WatchParameters { kind: kind.into(), ..WatchParameters::default() }
     }
 
     #[test]
@@ -214,19 +214,22 @@ mod tests {
         for (wanted, expected) in [
             (of("services"), "/v1/catalog/services"),
             (
-                Wanted { filter: some("a==b"), datacenter: some("dc2"), stale: true, ..of("nodes") },
+                WatchParameters { filter: some("a==b"), datacenter: some("dc2"), stale: true, ..of("nodes") },
                 "/v1/catalog/nodes?filter=a%3D%3Db&dc=dc2&stale=",
             ),
             (
-                Wanted { service: some("web"), tags: vec!["x".into()], passing_only: true, ..of("service") },
+                WatchParameters { service: some("web"), tags: vec!["x".into()], passing_only: true, ..of("service") },
                 "/v1/health/service/web?tag=x&passing=1",
             ),
             (of("checks"), "/v1/health/state/any"),
-            (Wanted { state: some("critical"), ..of("checks") }, "/v1/health/state/critical"),
-            (Wanted { service: some("a/b"), ..of("checks") }, "/v1/health/checks/a%2Fb"),
-            (Wanted { key: some("a/b c"), ..of("key") }, "/v1/kv/a%2Fb%20c"),
-            (Wanted { prefix: some("a/"), stale: true, ..of("keyprefix") }, "/v1/kv/a%2F?recurse=&stale="),
-            (Wanted { name: some("deploy"), datacenter: some("dc2"), ..of("event") }, "/v1/event/list?name=deploy"),
+            (WatchParameters { state: some("critical"), ..of("checks") }, "/v1/health/state/critical"),
+            (WatchParameters { service: some("a/b"), ..of("checks") }, "/v1/health/checks/a%2Fb"),
+            (WatchParameters { key: some("a/b c"), ..of("key") }, "/v1/kv/a%2Fb%20c"),
+            (WatchParameters { prefix: some("a/"), stale: true, ..of("keyprefix") }, "/v1/kv/a%2F?recurse=&stale="),
+            (
+                WatchParameters { name: some("deploy"), datacenter: some("dc2"), ..of("event") },
+                "/v1/event/list?name=deploy",
+            ),
         ] {
             assert_eq!(Subject::of(&wanted).unwrap().path, expected);
         }
@@ -238,11 +241,11 @@ mod tests {
         for (wanted, part) in [
             (of(""), "Watch type must be specified"),
             (of("key"), "no key given"),
-            (Wanted { key: some("a"), ..of("keyprefix") }, "key is not valid"),
+            (WatchParameters { key: some("a"), ..of("keyprefix") }, "key is not valid"),
             (of("nods"), "Unsupported watch type: nods"),
             (of("service"), "no service given"),
-            (Wanted { state: some("any"), service: some("web"), ..of("checks") }, "Cannot specify"),
-            (Wanted { service: some("web"), ..of("nodes") }, "service is not valid for a watch of type nodes"),
+            (WatchParameters { state: some("any"), service: some("web"), ..of("checks") }, "Cannot specify"),
+            (WatchParameters { service: some("web"), ..of("nodes") }, "service is not valid for a watch of type nodes"),
         ] {
             let error = Subject::of(&wanted).unwrap_err();
             assert!(error.contains(part), "{error}");
@@ -258,7 +261,7 @@ mod tests {
             ("keyprefix", r#"[{"Key":"a"},{"Key":"b"}]"#, r#"[{"Key":"a","Session":""},{"Key":"b","Session":""}]"#),
             ("keyprefix", "", "null"),
         ] {
-            let wanted = Wanted { key: Some("a".into()), ..of("key") };
+            let wanted = WatchParameters { key: Some("a".into()), ..of("key") };
             let subject = Subject { kind: kind.into(), ..Subject::of(&wanted).unwrap() };
             assert_eq!(subject.news(Bytes::from(answer), 1).unwrap(), document);
             assert!(subject.may_be_absent());

@@ -58,20 +58,20 @@ impl QueryLimiter {
     }
 
     /// Decides how to handle a UDP query.
-    pub fn datagram(&self, asker: IpAddr, now: Instant) -> QueryAction {
-        let Some(buckets) = self.buckets.as_ref().filter(|_| !asker.to_canonical().is_loopback()) else {
+    pub fn datagram(&self, requester: IpAddr, now: Instant) -> QueryAction {
+        let Some(buckets) = self.buckets.as_ref().filter(|_| !requester.to_canonical().is_loopback()) else {
             return QueryAction::Yes;
         };
-        if buckets.take(&masked(asker, V4_BITS, V6_BITS), now).is_ok() {
+        if buckets.take(&masked(requester, V4_BITS, V6_BITS), now).is_ok() {
             return QueryAction::Yes;
         }
-        ExceededLimit::DnsResponses.report(Some(asker));
+        ExceededLimit::DnsResponses.report(Some(requester));
         if self.has_slipped.fetch_xor(true, Relaxed) { QueryAction::No } else { QueryAction::ByTcp }
     }
 
     /// Whether recursion is allowed for this client. A client without an address is on this host.
-    pub fn recurses_for(&self, asker: Option<IpAddr>) -> bool {
-        asker.is_none_or(|asker| self.networks.iter().any(|network| network.contains(asker)))
+    pub fn recurses_for(&self, requester: Option<IpAddr>) -> bool {
+        requester.is_none_or(|requester| self.networks.iter().any(|network| network.contains(requester)))
     }
 }
 

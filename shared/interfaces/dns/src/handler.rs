@@ -104,7 +104,7 @@ pub(super) struct PendingRemoteQuery {
     /// The answer if the name does not exist there.
     answer: DnsAnswer,
     limit: Limit,
-    asker: Option<IpAddr>,
+    requester: Option<IpAddr>,
     is_stub: bool,
 }
 
@@ -161,7 +161,7 @@ pub(super) fn evaluate_query(
     let limit = limit(transport, edns.as_ref(), settings);
     order.most = limit.most_answers() + 1;
     let subnet = edns.as_ref().and_then(client_subnet);
-    order.asker = subnet.map(|subnet| subnet.addr());
+    order.requester = subnet.map(|subnet| subnet.addr());
     let is_for_address = matches!(query.query_type, RecordType::A | RecordType::AAAA);
     order.is_stub = is_for_address && header.metadata.recursion_desired && edns.is_none();
     let evaluated = match &edns {
@@ -177,7 +177,7 @@ pub(super) fn evaluate_query(
         edns.set_max_payload(QUESTION_BYTES).set_dnssec_ok(asked.flags().dnssec_ok);
         edns
     });
-    if let (Some(edns), Some(subnet), Ok(DnsAnswer { is_for_asker: true, .. })) =
+    if let (Some(edns), Some(subnet), Ok(DnsAnswer { is_for_requester: true, .. })) =
         (&mut envelope.edns, subnet, &evaluated)
     {
         let answered = ClientSubnet::new(subnet.addr(), subnet.source_prefix(), subnet.source_prefix());
@@ -199,8 +199,14 @@ pub(super) fn evaluate_query(
         Ok(answer) if !answer.unresolved.is_empty() => envelope.complete(answer, limit),
         Ok(mut answer) => {
             if let Some(lookup) = answer.lookup.take() {
-                let pending =
-                    PendingRemoteQuery { lookup, envelope, answer, limit, asker: order.asker, is_stub: order.is_stub };
+                let pending = PendingRemoteQuery {
+                    lookup,
+                    envelope,
+                    answer,
+                    limit,
+                    requester: order.requester,
+                    is_stub: order.is_stub,
+                };
                 return Some(Step::Wait(Wait::RemoteQuery(Box::new(pending))));
             }
             let message = envelope.send(&answer, limit)?;
@@ -314,7 +320,7 @@ impl PendingRemoteQuery {
         let query = self.envelope.query.as_ref()?;
         let mut order = Order {
             most: self.limit.most_answers() + 1,
-            asker: self.asker,
+            requester: self.requester,
             is_stub: self.is_stub,
             has_only_subject: true,
             ..Order::new(rand::rng(), None)

@@ -85,10 +85,10 @@ impl Responder {
         }
     }
 
-    /// Answers a packet that came by a connection from `asker`.
-    pub(crate) fn answer_packet(self: &Arc<Self>, packet: &[u8], transport: Transport, asker: IpAddr) -> Outcome {
+    /// Answers a packet that came by a connection from `requester`.
+    pub(crate) fn answer_packet(self: &Arc<Self>, packet: &[u8], transport: Transport, requester: IpAddr) -> Outcome {
         let began = Instant::now();
-        let mut outcome = self.answer(packet, Client::new(transport, Some(asker)));
+        let mut outcome = self.answer(packet, Client::new(transport, Some(requester)));
         if transport == Transport::Encrypted && options::has(packet, EdnsCode::Padding) {
             match &mut outcome {
                 Outcome::Now(answer) => *answer = answer.take().map(options::padded),
@@ -124,7 +124,7 @@ impl Responder {
         if !authority.is_enabled() {
             return None;
         }
-        let caller = authority.dns_caller().unwrap_or_else(|| authority.nobody());
+        let caller = authority.dns_caller().unwrap_or_else(|| authority.denied_caller());
         (!caller.rights.sees_all_instances()).then(|| caller.rights.clone())
     }
 

@@ -10,7 +10,7 @@ use lictor_proto::v1::{
 };
 use lictor_registry::{
     model::{Key, Status as Health},
-    state::{Asker, Instance, Steering, Verdict},
+    state::{Instance, Requester, Steering, Verdict},
 };
 use tonic::Status;
 
@@ -76,7 +76,7 @@ pub struct ServiceSelection {
     tags: Vec<String>,
     filter: Option<InstanceFilter>,
     rights: Arc<Rights>,
-    asker: Asker,
+    requester: Requester,
 }
 
 impl ServiceSelection {
@@ -85,7 +85,7 @@ impl ServiceSelection {
         wanted: i32,
         tags: Vec<String>,
         filter: &str,
-        (datacenter, asker): (&str, &Asker),
+        (datacenter, requester): (&str, &Requester),
         rights: Arc<Rights>,
     ) -> Result<Self, Status> {
         let wanted = Wanted::try_from(wanted)
@@ -108,7 +108,7 @@ impl ServiceSelection {
                     .map_err(|error| Status::invalid_argument(format!("filter: {error}")))?,
             ),
         };
-        Ok(Self { wanted, tags, filter, rights, asker: asker.clone() })
+        Ok(Self { wanted, tags, filter, rights, requester: requester.clone() })
     }
 
     /// Applies the service's lookup policies to the standings of its instances.
@@ -120,7 +120,7 @@ impl ServiceSelection {
         let candidates: Vec<_> =
             candidates.map(|(own, standing)| (own, *standing == RowMatch::Selected, standing)).collect();
         let steering =
-            Steering::of(candidates.iter().map(|(own, is_healthy, _)| (*own, *is_healthy)), Some(&self.asker));
+            Steering::of(candidates.iter().map(|(own, is_healthy, _)| (*own, *is_healthy)), Some(&self.requester));
         for (instance, is_healthy, standing) in candidates {
             *standing = match steering.verdict(instance, is_healthy) {
                 Verdict::Served | Verdict::LastResort => RowMatch::Selected,

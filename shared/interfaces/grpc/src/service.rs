@@ -18,7 +18,7 @@ use lictor_proto::{
 use lictor_reads::Reads;
 use lictor_registry::{
     model::Key,
-    state::{Asker, Instance, State, Topic},
+    state::{Instance, Requester, State, Topic},
     view::Reader,
 };
 use lictor_telemetry::metrics::{ExceededLimit, GRPC_WATCHING_CLIENTS};
@@ -63,7 +63,7 @@ struct Inner {
     authority: Arc<Authority>,
     usage: Arc<Usage>,
     datacenter: String,
-    asker: Asker,
+    requester: Requester,
     tasks: Tasks,
     places: Capacity,
     services: Feeds<ServiceSubject>,
@@ -83,7 +83,7 @@ impl RegistryService {
             authority: reads.authority.clone(),
             usage: reads.usage.clone(),
             datacenter: reads.settings.datacenter.clone(),
-            asker: reads.settings.asker.clone(),
+            requester: reads.settings.requester.clone(),
             tasks: tasks.clone(),
             places: Capacity::measured(ExceededLimit::GrpcStreams, total, per_client, &GRPC_WATCHING_CLIENTS),
             services: Feeds::default(),
@@ -252,7 +252,7 @@ impl Registry for RegistryService {
             asked.wanted,
             asked.tags,
             &asked.filter,
-            (&inner.datacenter, &inner.asker),
+            (&inner.datacenter, &inner.requester),
             caller.rights.clone(),
         )?;
         inner.watch(question, inner.services.get(&key, ServiceSubject), asked.resume, caller)
@@ -292,7 +292,7 @@ impl Registry for RegistryService {
             asked.wanted,
             asked.tags,
             &asked.filter,
-            (&inner.datacenter, &inner.asker),
+            (&inner.datacenter, &inner.requester),
             caller.rights.clone(),
         )?;
         inner.usage.count(key.as_str(), Interface::Grpc, caller.accessor);

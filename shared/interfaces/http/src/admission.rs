@@ -58,10 +58,10 @@ pub(super) async fn authorize_request(
 ) -> Result<Arc<AuthenticatedCaller>, Failure> {
     if guard == Guard::Open {
         // Open endpoints do not report an invalid token.
-        return Ok(context.authority.recall(&request.token).unwrap_or_else(|| context.authority.nobody()));
+        return Ok(context.authority.recall(&request.token).unwrap_or_else(|| context.authority.denied_caller()));
     }
     if is_for_other_datacenter(context, request) {
-        return Ok(context.authority.nobody());
+        return Ok(context.authority.denied_caller());
     }
     let resolving = context.authority.is_enabled().then(|| RESOLVE_TOKEN.time());
     let known = match context.authority.recall(&request.token) {
@@ -77,7 +77,7 @@ pub(super) async fn authorize_request(
     match guard {
         Guard::Open | Guard::Filtered | Guard::Written | Guard::CheckedByHandler => {}
         Guard::Member => {
-            if known.is_anonymous() && !context.authority.settings().allowed_otherwise {
+            if known.is_anonymous() && !context.authority.settings().allows_by_default {
                 // The response contains information about the servers, so the permission for these applies.
                 rights.require(Resource::Operator, Level::Read, "")?;
             }

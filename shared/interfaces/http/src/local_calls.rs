@@ -14,7 +14,7 @@ use lictor_acl::Credential;
 use lictor_backend::{ByteStream, Fetch};
 use lictor_base::query::Query;
 use lictor_registry::model::Index;
-use lictor_watch::{QueryError, Seen, Source};
+use lictor_watch::{QueryError, QueryResponse, Source};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -77,7 +77,7 @@ impl HttpInterface {
                 client: None,
                 sender: Some(sender.unwrap_or_default()),
                 token,
-                caller: self.context.authority.nobody(),
+                caller: self.context.authority.denied_caller(),
                 pieces: Mutex::new(pieces),
                 stopping: self.stopping.clone(),
                 answers: self.context.answers.clone(),
@@ -92,7 +92,7 @@ impl HttpInterface {
 const FIRST_STATE_PAUSE: Duration = Duration::from_secs(1);
 
 impl Source for HttpInterface {
-    async fn get(&self, path: &str) -> Result<Seen, QueryError> {
+    async fn get(&self, path: &str) -> Result<QueryResponse, QueryError> {
         // Wait for the first state after startup, instead of reporting an error.
         while !self.context.reader.is_withheld()
             && timeout(FIRST_STATE_PAUSE, self.context.reader.reach(Index(1))).await.is_err()
@@ -110,6 +110,6 @@ impl Source for HttpInterface {
         }
         let index = head.headers.get(INDEX).and_then(|index| index.to_str().ok()?.parse().ok());
         // The watch keeps the body, which must not count as being sent (`large_responses`).
-        Ok(Seen { found, index, body: Bytes::copy_from_slice(&body) })
+        Ok(QueryResponse { found, index, body: Bytes::copy_from_slice(&body) })
     }
 }

@@ -87,9 +87,9 @@ pub struct Rights {
 }
 
 impl Rights {
-    /// Compiles rules. `allowed_otherwise` is the default policy for names without a rule.
-    pub fn new<'a>(rules: impl IntoIterator<Item = &'a Rules>, allowed_otherwise: bool) -> Self {
-        let otherwise = if allowed_otherwise { Level::Write } else { Level::Deny };
+    /// Compiles rules. `allows_by_default` is the default policy for names without a rule.
+    pub fn new<'a>(rules: impl IntoIterator<Item = &'a Rules>, allows_by_default: bool) -> Self {
+        let otherwise = if allows_by_default { Level::Write } else { Level::Deny };
         let mut names: [Names; Resource::NAMED.len()] =
             std::array::from_fn(|_| Names { otherwise, ..Names::default() });
         // The default policy never allows access control operations.

@@ -24,7 +24,7 @@ pub struct Settings {
     /// Whether access control is enabled. If not, everything is allowed.
     pub enabled: bool,
     /// Whether requests that no rule covers are allowed (`default_policy`).
-    pub allowed_otherwise: bool,
+    pub allows_by_default: bool,
     /// The policy while there is no contact with a leader.
     pub down_policy: DownPolicy,
     /// Time since the last contact with a leader after which a sidecar applies `down_policy`.
@@ -66,7 +66,8 @@ impl Settings {
 #[serde(default)]
 pub struct ServerSettings {
     pub enabled: bool,
-    pub allowed_otherwise: bool,
+    #[serde(rename = "allowed_otherwise")]
+    pub allows_by_default: bool,
     pub down_policy: DownPolicy,
     pub policy_ttl: Duration,
     pub key_list_policy: bool,
@@ -80,7 +81,7 @@ impl Settings {
     pub fn for_sidecars(&self) -> ServerSettings {
         ServerSettings {
             enabled: self.enabled,
-            allowed_otherwise: self.allowed_otherwise,
+            allows_by_default: self.allows_by_default,
             down_policy: self.down_policy,
             policy_ttl: self.policy_ttl,
             key_list_policy: self.key_list_policy,
@@ -103,7 +104,7 @@ impl Settings {
         };
         Self {
             enabled: true,
-            allowed_otherwise: self.allowed_otherwise && servers.allowed_otherwise,
+            allows_by_default: self.allows_by_default && servers.allows_by_default,
             down_policy,
             policy_ttl,
             key_list_policy: self.key_list_policy || servers.key_list_policy,
@@ -119,7 +120,7 @@ impl Settings {
             return vec!["acl.enabled"];
         }
         let compared = [
-            ("acl.default_policy", self.allowed_otherwise != servers.allowed_otherwise),
+            ("acl.default_policy", self.allows_by_default != servers.allows_by_default),
             ("acl.down_policy", self.down_policy != servers.down_policy),
             ("acl.enable_key_list_policy", self.key_list_policy != servers.key_list_policy),
         ];
@@ -133,9 +134,9 @@ mod tests {
 
     #[test]
     fn a_sidecar_applies_the_stricter_settings() {
-        let of = |enabled, allowed_otherwise, down_policy, ttl_s| Settings {
+        let of = |enabled, allows_by_default, down_policy, ttl_s| Settings {
             enabled,
-            allowed_otherwise,
+            allows_by_default,
             down_policy,
             policy_ttl: Duration::from_secs(ttl_s),
             ..Settings::default()
@@ -154,5 +155,11 @@ mod tests {
         for (sidecar, servers, expected) in table {
             assert_eq!(sidecar.restricted_by(&servers.for_sidecars()), expected, "{sidecar:?} with {servers:?}");
         }
+    }
+
+    #[test]
+    fn the_default_policy_keeps_its_stored_name() {
+        let stored: ServerSettings = serde_json::from_str(r#"{"allowed_otherwise": true}"#).unwrap();
+        assert!(stored.allows_by_default);
     }
 }

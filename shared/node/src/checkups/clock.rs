@@ -1,7 +1,7 @@
 //! Compares this agent's clock with the leader's.
 
 use lictor_base::time::Time;
-use lictor_doctor::{Kind, Severity, Symptom};
+use lictor_doctor::{Severity, Symptom, SymptomKind};
 
 /// A clock may differ from the leader's by this many seconds. Tokens, invitations and drains end by the clock.
 const SKEW_MAX_S: u64 = 5;
@@ -23,13 +23,13 @@ pub(super) fn symptom(before: Time, leader: Time, after: Time) -> Option<Symptom
         hours => format!("{} days {direction}", hours / 24),
     };
     let remedy = "Synchronize the clocks by NTP. If all other agents are named, the leader's clock is wrong";
-    let symptom = Symptom::warning(Kind::Clock, "Clocks differ from the leader's", remedy);
+    let symptom = Symptom::warning(SymptomKind::Clock, "Clocks differ from the leader's", remedy);
     Some(symptom.urgent_if(skew_s >= HOUR_S).with(detail))
 }
 
 /// Whether this is the symptom of a clock that is wrong by an hour or more.
 pub(super) fn is_far_off(symptom: &Symptom) -> bool {
-    symptom.kind == Kind::Clock && symptom.severity == Severity::Error
+    symptom.kind == SymptomKind::Clock && symptom.severity == Severity::Error
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::{cell::LazyCell, time::Duration};
 
-use lictor_doctor::{Kind, Symptom};
+use lictor_doctor::{Symptom, SymptomKind};
 use lictor_gossip::{MemberStatus, Pool};
 
 /// How long a rejection is reported. It spans several attempts to join.
@@ -16,5 +16,5 @@ pub(super) fn symptom(pool: &Pool) -> Option<Symptom> {
     let (_, reason) = pool.rejections(RECENT).into_iter().filter(|(address, _)| !has_joined(*address)).min()?;
 
     let remedy = "Stop the one that is not needed, or give it another name and an empty data directory";
-    Some(Symptom::warning(Kind::Duplicate, "Two agents have the same name or ID", remedy).with(reason))
+    Some(Symptom::warning(SymptomKind::Duplicate, "Two agents have the same name or ID", remedy).with(reason))
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use lictor_config::{Config, dns};
-use lictor_doctor::{Kind, Symptom};
+use lictor_doctor::{Symptom, SymptomKind};
 use lictor_net::resolve::{DNS_PORT, RESOLVER_FILE, listed_servers};
 use lictor_telemetry::host;
 
@@ -20,8 +20,9 @@ pub(super) fn symptoms(config: &Config, dns: &dns::Settings) -> Vec<Symptom> {
     let is_dead_end =
         may_be_named && fs::read_to_string(RESOLVER_FILE).is_ok_and(|file| names_only(&file, &config.listen.dns));
     let summary = "Hosts resolve only the registry's names: resolv.conf names only the agent, which has no recursor";
-    let resolver = is_dead_end
-        .then(|| Symptom::warning(Kind::Resolver, summary, "Set `recursors` to the DNS servers of your network"));
+    let resolver = is_dead_end.then(|| {
+        Symptom::warning(SymptomKind::Resolver, summary, "Set `recursors` to the DNS servers of your network")
+    });
     config.data_dir.as_deref().and_then(disk).into_iter().chain(resolver).collect()
 }
 
@@ -29,8 +30,11 @@ fn disk(directory: &Path) -> Option<Symptom> {
     let disk = host::disk(directory).ok()?;
     let enough = ENOUGH_BYTES.min(disk.total / 10);
     let percent = (disk.free * 100).checked_div(disk.total).filter(|_| disk.free < enough)?;
-    let symptom =
-        Symptom::warning(Kind::Disk, "Disks are nearly full", "Free some space. A server stops when its disk is full");
+    let symptom = Symptom::warning(
+        SymptomKind::Disk,
+        "Disks are nearly full",
+        "Free some space. A server stops when its disk is full",
+    );
     Some(symptom.urgent_if(disk.free < enough / 10).with(format!("{}: {percent} % free", directory.display())))
 }
 

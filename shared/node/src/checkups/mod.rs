@@ -17,7 +17,7 @@ use lictor_base::{
 };
 use lictor_config::Config;
 use lictor_dns::{DnsInterface, RecursorFault};
-use lictor_doctor::{CHECKUP_PATH, Checkup, Kind, Notices, REPEAT, Receipt, Symptom};
+use lictor_doctor::{CHECKUP_PATH, Checkup, Notices, REPEAT, Receipt, Symptom, SymptomKind};
 use lictor_http::Context;
 use lictor_net::tls::Tls;
 use tokio::{
@@ -90,7 +90,7 @@ impl Examiner {
         let before = Time::now();
         let receipt = self.link.post::<Receipt>(CHECKUP_PATH, checkup).await;
         if let Ok(receipt) = &receipt {
-            self.notices.set(Kind::Clock, clock::symptom(before, Time(receipt.time_ms), Time::now()));
+            self.notices.set(SymptomKind::Clock, clock::symptom(before, Time(receipt.time_ms), Time::now()));
         }
         receipt.inspect_err(|error| tracing::debug!(error, "cannot report the checkup")).ok()
     }
@@ -112,7 +112,7 @@ impl Examiner {
         symptoms.extend(refused(&context.agent.rejections()));
         if config.is_server() && config.backup.is_none() {
             let remedy = r#"Add backup { interval = "1h" } to their files, and restart them"#;
-            symptoms.push(Symptom::warning(Kind::Backup, "Servers take no backups", remedy));
+            symptoms.push(Symptom::warning(SymptomKind::Backup, "Servers take no backups", remedy));
         }
         symptoms.extend(recursors(&self.dns));
         symptoms.extend(dns_file(&self.dns));
@@ -124,9 +124,9 @@ impl Examiner {
 
 fn recursors(dns: &DnsInterface) -> impl Iterator<Item = Symptom> {
     let remedy = "Set `recursors` to servers that do not forward to this agent, such as those of your network";
-    let looping = Symptom::error(Kind::Loop, "Recursors send queries back to the agent", remedy);
+    let looping = Symptom::error(SymptomKind::Loop, "Recursors send queries back to the agent", remedy);
     let remedy = "Check that they run and accept this host, or change `recursors` and reload";
-    let failing = Symptom::warning(Kind::Recursor, "Recursors do not answer", remedy);
+    let failing = Symptom::warning(SymptomKind::Recursor, "Recursors do not answer", remedy);
 
     [(RecursorFault::Loop, looping), (RecursorFault::NoAnswer, failing)].into_iter().filter_map(|(fault, symptom)| {
         let addresses = dns.recursors_with(fault);
@@ -137,7 +137,7 @@ fn recursors(dns: &DnsInterface) -> impl Iterator<Item = Symptom> {
 fn dns_file(dns: &DnsInterface) -> Option<Symptom> {
     let error = dns.file_error()?;
     let remedy = "Correct them now. The agents serve the former content, but would not start again";
-    Some(Symptom::error(Kind::Resolver, "Files of the resolver cannot be used", remedy).with(error.to_string()))
+    Some(Symptom::error(SymptomKind::Resolver, "Files of the resolver cannot be used", remedy).with(error.to_string()))
 }
 
 fn certificates(tls: &Tls) -> Option<Symptom> {
@@ -145,7 +145,7 @@ fn certificates(tls: &Tls) -> Option<Symptom> {
     let has_expired = *expiring.values().min()? <= Time::now();
     let summary = if has_expired { "Certificates have expired" } else { "Certificates expire soon" };
     let symptom =
-        Symptom::warning(Kind::Certificate, summary, "Replace the files. The agent reads them within a minute");
+        Symptom::warning(SymptomKind::Certificate, summary, "Replace the files. The agent reads them within a minute");
     let files: Vec<_> = expiring.iter().map(|(path, end)| format!("{} ({})", path.display(), moment(*end))).collect();
     Some(symptom.urgent_if(has_expired).with(list(&files)))
 }
@@ -156,7 +156,8 @@ fn refused(rejections: &[(String, String)]) -> Option<Symptom> {
     let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
     let remedy = "Do what the reason says. Until then, lookups lack the registration or its changes";
     Some(
-        Symptom::error(Kind::Refused, "The servers refuse registrations", remedy).with(format!("{id}{more}: {reason}")),
+        Symptom::error(SymptomKind::Refused, "The servers refuse registrations", remedy)
+            .with(format!("{id}{more}: {reason}")),
     )
 }
 

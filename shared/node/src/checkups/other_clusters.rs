@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lictor_doctor::{Kind, Symptom};
+use lictor_doctor::{Symptom, SymptomKind};
 use lictor_gossip::{Member, MemberStatus, tags};
 use lictor_http::Context;
 use lictor_telemetry::refusals;
@@ -28,7 +28,8 @@ pub(super) fn symptom(context: &Context) -> Option<Symptom> {
     let (first, others) = recent.split_first()?;
     let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
     let remedy = "Find out which side has your data before you change either: ask each with `lictor catalog services` and `lictor operator raft list-peers -stale`. Then correct the join addresses";
-    let symptom = Symptom::warning(Kind::OtherCluster, "Contacts with another cluster or lineage are refused", remedy);
+    let symptom =
+        Symptom::warning(SymptomKind::OtherCluster, "Contacts with another cluster or lineage are refused", remedy);
     Some(symptom.with(format!("{}{more}: {}", first.peer, first.reason)))
 }
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use lictor_acl::{Level, Resource};
 use lictor_config::Config;
-use lictor_doctor::{Kind, Symptom};
+use lictor_doctor::{Symptom, SymptomKind};
 use lictor_http::Context;
 use lictor_net::tls::Tls;
 
@@ -21,23 +21,23 @@ pub(super) fn symptoms(config: &Config, context: &Context, tls: &Tls) -> Vec<Sym
         let needs_certificate = config.tls.https.as_ref().is_some_and(|https| https.verify_incoming);
         let https = if needs_certificate { &[][..] } else { &listen.https };
         let remedy = r#"Enable access control with default_policy = "deny" and no powerful default token, or listen on 127.0.0.1"#;
-        let symptom = Symptom::error(Kind::OpenPort, "Anybody who reaches HTTP can change the registry", remedy);
+        let symptom = Symptom::error(SymptomKind::OpenPort, "Anybody who reaches HTTP can change the registry", remedy);
         report(&[&listen.http, https].concat(), symptom);
     }
     if context.authority.is_enabled() {
         let remedy = "Use ports.https and ports.grpc_tls for other hosts, and client_addr = \"127.0.0.1\"";
-        let symptom = Symptom::warning(Kind::OpenPort, "Tokens can cross the network unencrypted", remedy);
+        let symptom = Symptom::warning(SymptomKind::OpenPort, "Tokens can cross the network unencrypted", remedy);
         report(&[&listen.http[..], &listen.grpc].concat(), symptom);
     }
     if config.is_server() && !tls.rpc_verifies() {
         let remedy = "Give all agents certificates, and set tls.internal_rpc.verify_incoming";
         let symptom =
-            Symptom::warning(Kind::OpenPort, "The servers' port accepts clients without a certificate", remedy);
+            Symptom::warning(SymptomKind::OpenPort, "The servers' port accepts clients without a certificate", remedy);
         report(&[SocketAddr::new(listen.bind, listen.server)], symptom);
     }
     if context.members.encryption_key().is_none() || !config.gossip.verify_incoming {
         let remedy = "Give all agents the same `encrypt` key (`lictor keygen`), and leave encrypt_verify_incoming on";
-        let symptom = Symptom::warning(Kind::OpenPort, "Anybody who reaches the gossip port can join", remedy);
+        let symptom = Symptom::warning(SymptomKind::OpenPort, "Anybody who reaches the gossip port can join", remedy);
         report(&[SocketAddr::new(listen.serf_lan_bind, listen.serf_lan)], symptom);
     }
     symptoms

@@ -18,7 +18,7 @@ pub(super) fn compared(config: &Config, dns: &dns::Settings) -> BTreeMap<String,
         ("domain", dns.domain.to_string()),
     ];
     if acl.enabled {
-        settings.push(("acl.default_policy", if acl.allowed_otherwise { "allow" } else { "deny" }.into()));
+        settings.push(("acl.default_policy", if acl.allows_by_default { "allow" } else { "deny" }.into()));
     }
     if config.is_server() {
         settings.extend([

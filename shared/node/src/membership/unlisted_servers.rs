@@ -8,7 +8,7 @@ use std::{
 
 use lictor_base::tasks::{Tasks, detached};
 use lictor_config::{AgentFlags, Config, RoleConfig};
-use lictor_doctor::{Kind, Notices, Symptom};
+use lictor_doctor::{Notices, Symptom, SymptomKind};
 use lictor_gossip::{MemberStatus, Pool, tags};
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -29,7 +29,7 @@ pub(crate) fn watch(flags: AgentFlags, config: &Config, pool: Pool, notices: Not
             {
                 config = current;
             }
-            notices.set(Kind::Join, symptom(&config, &pool));
+            notices.set(SymptomKind::Join, symptom(&config, &pool));
         }
     });
 }
@@ -58,5 +58,5 @@ fn symptom(config: &Config, pool: &Pool) -> Option<Symptom> {
 
     let summary = "Servers could form a second cluster after the loss of their disks";
     let remedy = "Add these addresses to retry_join in their files. They need no restart";
-    (!unlisted.is_empty()).then(|| Symptom::warning(Kind::Join, summary, remedy).with(unlisted.join(", ")))
+    (!unlisted.is_empty()).then(|| Symptom::warning(SymptomKind::Join, summary, remedy).with(unlisted.join(", ")))
 }

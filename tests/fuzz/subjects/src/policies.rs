@@ -10,9 +10,9 @@ pub fn run(data: &[u8]) {
         Err(error) => return assert!(!error.to_string().is_empty()),
     };
     let denying = Rights::new([&rules, &Rules::denial()], true);
-    for allowed_otherwise in [false, true] {
-        let rights = Rights::new([&rules], allowed_otherwise);
-        assert_eq!(rights.fingerprint(), Rights::new([&rules, &rules], allowed_otherwise).fingerprint());
+    for allows_by_default in [false, true] {
+        let rights = Rights::new([&rules], allows_by_default);
+        assert_eq!(rights.fingerprint(), Rights::new([&rules, &rules], allows_by_default).fingerprint());
         let names = rules.exact.keys().chain(rules.prefix.keys()).map(|(_, name)| name.as_str());
         for name in names.chain(["", "x", text.get(..8).unwrap_or_default()]).take(64) {
             for resource in Resource::NAMED {

@@ -84,7 +84,7 @@ pub async fn connect(
 async fn open_socket(address: &str, tls: &Tls, datacenter: &str, limit: Duration) -> io::Result<Socket> {
     let stream = timeout(limit, peers::connect_to(address)).await??;
     peers::close_when_unacknowledged(&stream, UNACKNOWLEDGED_LIMIT)?;
-    Ok(match tls.asks_by_tls() {
+    Ok(match tls.connects_with_tls() {
         true => Either::Right(tls.connect(stream, datacenter).await?),
         false => Either::Left(stream),
     })

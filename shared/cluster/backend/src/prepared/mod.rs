@@ -32,7 +32,7 @@ pub struct ExecutionOptions<'a> {
     /// The node of the agent that received the query.
     pub own_node: &'a str,
     /// The client's address, if known.
-    pub asker: Option<IpAddr>,
+    pub requester: Option<IpAddr>,
     /// Return passing instances only, whatever the query says.
     pub passing: bool,
     /// Return the service's mesh proxies and the instances that need none, whatever the query says.
@@ -79,13 +79,13 @@ pub fn dns_ttl(query: &PreparedQuery) -> Option<Duration> {
 }
 
 /// Whether the result depends on the client's address.
-pub fn depends_on_asker(query: &PreparedQuery) -> bool {
+pub fn depends_on_requester(query: &PreparedQuery) -> bool {
     query.service.near == ASKER
 }
 
 /// The value of `near` that stands for [`ASKER`] in a forwarded request, whose receiver does not know the client.
-pub fn near_address(asker: IpAddr) -> String {
-    format!("{ADDRESS}{asker}")
+pub fn near_address(requester: IpAddr) -> String {
+    format!("{ADDRESS}{requester}")
 }
 
 fn healthy<'s>(state: &'s State, service: &ServiceQuery, asked: &ExecutionOptions<'_>) -> Vec<&'s Arc<Instance>> {
@@ -145,7 +145,7 @@ fn reference_node(state: &State, near: &str, asked: &ExecutionOptions<'_>) -> Op
     match near {
         "" => None,
         OWN_NODE => Some(Key::new(asked.own_node)),
-        ASKER => node_at(asked.asker?),
+        ASKER => node_at(asked.requester?),
         name => Some(Key::new(name)),
     }
 }

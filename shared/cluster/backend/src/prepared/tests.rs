@@ -132,7 +132,7 @@ fn connect_queries_find_proxies_and_native_instances() {
 fn the_nearest_come_first_where_a_place_is_known() {
     let near = |near: &str| ServiceQuery { near: near.into(), ..ServiceQuery::default() };
     let asked = ExecutionOptions { own_node: "n5", ..ExecutionOptions::default() };
-    let from = |ip: &str| ExecutionOptions { asker: Some(ip.parse().unwrap()), ..asked };
+    let from = |ip: &str| ExecutionOptions { requester: Some(ip.parse().unwrap()), ..asked };
     for (service, asked, expected) in [
         (near("n1"), asked, [1, 2, 5]),
         (near("N5"), asked, [5, 2, 1]),
@@ -162,7 +162,7 @@ fn the_order_is_drawn_where_no_place_is_known_and_the_limit_cuts_what_was_ordere
     for near in ["", "_ip", "never"] {
         let service = || ServiceQuery { near: near.into(), ..ServiceQuery::default() };
         let asked =
-            ExecutionOptions { asker: Some("10.9.9.9".parse().unwrap()), limit: 1, ..ExecutionOptions::default() };
+            ExecutionOptions { requester: Some("10.9.9.9".parse().unwrap()), limit: 1, ..ExecutionOptions::default() };
         let first: std::collections::BTreeSet<_> =
             (0..200).map(|seed| numbers(&state(), service(), &asked, seed)).collect();
         assert_eq!(first, [vec![1], vec![2], vec![5]].into(), "{near:?}");

@@ -28,7 +28,7 @@ pub struct Acceptor {
     places: Capacity,
     reserve: Capacity,
     is_server_address: Box<dyn Fn(IpAddr) -> bool + Send + Sync>,
-    first_words: Duration,
+    first_data_timeout: Duration,
 }
 
 /// A connection's part of the limits.
@@ -51,7 +51,7 @@ pub struct Proof {
 impl Acceptor {
     /// Creates an acceptor for at most `most` connections, or fewer if the process has fewer file descriptors.
     pub fn new(port: Port, most: usize, limits: Connections) -> Self {
-        let Connections { per_client, first_words } = limits;
+        let Connections { per_client, first_data_timeout } = limits;
         let limit = if port == Port::Rpc { ExceededLimit::RpcConnections } else { ExceededLimit::GrpcConnections };
         let total = share(port, most);
         let reserved = if port == Port::Rpc { MAX_RESERVE.min(total / 8) } else { 0 };
@@ -60,7 +60,7 @@ impl Acceptor {
             places: Capacity::new(limit, total - reserved, per_client),
             reserve: Capacity::new(limit, reserved, per_client),
             is_server_address: Box::new(|_| false),
-            first_words,
+            first_data_timeout,
         }
     }
 
@@ -71,8 +71,8 @@ impl Acceptor {
     }
 
     /// Timeout for the first data of a peer.
-    pub fn first_words(&self) -> Duration {
-        self.first_words
+    pub fn first_data_timeout(&self) -> Duration {
+        self.first_data_timeout
     }
 
     /// Whether the peers are other nodes, and not applications.
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn one_client_has_its_share_and_all_have_theirs() {
-        let limits = Connections { per_client: 2, first_words: Duration::from_secs(1) };
+        let limits = Connections { per_client: 2, first_data_timeout: Duration::from_secs(1) };
         let acceptor = Acceptor::new(Port::Rpc, 4, limits);
         let client = |number: u8| IpAddr::from([10, 0, 0, number]);
         let held = [acceptor.connection_permit(client(1)).unwrap(), acceptor.connection_permit(client(1)).unwrap()];

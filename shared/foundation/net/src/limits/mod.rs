@@ -55,13 +55,13 @@ pub struct Connections {
     /// Concurrent connections of one client.
     pub per_client: usize,
     /// Timeout for the first data of a peer.
-    pub first_words: Duration,
+    pub first_data_timeout: Duration,
 }
 
 impl Default for Connections {
     /// No limit per client.
     fn default() -> Self {
-        Self { per_client: usize::MAX, first_words: Duration::from_secs(5) }
+        Self { per_client: usize::MAX, first_data_timeout: Duration::from_secs(5) }
     }
 }
 

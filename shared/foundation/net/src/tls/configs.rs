@@ -153,7 +153,7 @@ impl TlsConfigs {
             self.rpc =
                 Some(server(interface, verifier.transpose()?, chain.clone(), key.clone_key(), source, &[HTTP2])?);
         }
-        if !settings.asks_by_tls() {
+        if !settings.connects_with_tls() {
             return Ok(());
         }
         let provider = provider();

@@ -245,7 +245,7 @@ impl Tls {
     }
 
     /// Whether connections to servers use TLS.
-    pub fn asks_by_tls(&self) -> bool {
+    pub fn connects_with_tls(&self) -> bool {
         self.material.load().asking.is_some()
     }
 

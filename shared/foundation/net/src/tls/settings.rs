@@ -79,7 +79,7 @@ impl Interface {
 impl Settings {
     /// Whether the RPC port accepts TLS, or connections to servers use it.
     pub fn secures_rpc(&self) -> bool {
-        self.internal_rpc.pair.is_some() || self.asks_by_tls()
+        self.internal_rpc.pair.is_some() || self.connects_with_tls()
     }
 
     /// The files and directories of all interfaces.
@@ -94,13 +94,13 @@ impl Settings {
 
     /// Whether changing these settings to `other` requires a restart.
     pub fn needs_restart(&self, other: &Self) -> bool {
-        let ways = |settings: &Self| (settings.internal_rpc.pair.is_some(), settings.asks_by_tls());
+        let ways = |settings: &Self| (settings.internal_rpc.pair.is_some(), settings.connects_with_tls());
         ways(self) != ways(other)
     }
 
     /// Whether connections to servers use TLS. A node that verifies incoming
     /// connections expects the same of other servers.
-    pub fn asks_by_tls(&self) -> bool {
+    pub fn connects_with_tls(&self) -> bool {
         self.internal_rpc.verify_outgoing
             || self.internal_rpc.verify_incoming
             || self.verify_server_hostname

@@ -239,7 +239,7 @@ async fn reload_neither_enables_nor_disables_tls() {
     let bare = Settings { datacenter: "dc1".into(), domain: "consul".into(), ..Settings::default() };
     let with = tls(&strict);
     with.take(with.read(&bare).unwrap());
-    assert!(with.secures_rpc() && with.asks_by_tls() && with.rpc_verifies());
+    assert!(with.secures_rpc() && with.connects_with_tls() && with.rpc_verifies());
     meet(&tls(&strict), &with).await.1.unwrap();
     let without = tls(&bare);
     without.take(without.read(&strict).unwrap());

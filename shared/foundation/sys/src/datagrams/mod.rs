@@ -24,7 +24,7 @@ use std::{
     ptr,
 };
 
-pub use peer::{Peer, tell_local_addresses};
+pub use peer::{Peer, enable_packet_info};
 
 /// The most datagrams in a batch. With this many, the cost of the call per datagram is negligible.
 pub const BATCH: usize = 32;

@@ -133,7 +133,7 @@ impl Peer {
 ///
 /// # Errors
 /// Those of `setsockopt(2)`.
-pub fn tell_local_addresses(socket: BorrowedFd<'_>, is_v6: bool) -> io::Result<()> {
+pub fn enable_packet_info(socket: BorrowedFd<'_>, is_v6: bool) -> io::Result<()> {
     let on: libc::c_int = 1;
     let (level, option) =
         if is_v6 { (libc::IPPROTO_IPV6, libc::IPV6_RECVPKTINFO) } else { (libc::IPPROTO_IP, libc::IP_PKTINFO) };

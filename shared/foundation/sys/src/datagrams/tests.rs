@@ -98,7 +98,7 @@ fn unsendable_datagram_does_not_block_others() {
 fn joined_answers_arrive_as_datagrams() {
     for address in ["127.0.0.1:0", "[::1]:0"] {
         let (socket, address) = server(address);
-        tell_local_addresses(socket.as_fd(), address.is_ipv6()).expect("an option of every such socket");
+        enable_packet_info(socket.as_fd(), address.is_ipv6()).expect("an option of every such socket");
         let clients = [client(address), client(address)];
         let lengths = [5, 5, 9, 5, 9, 0, 5, 1300, 1300];
         for _ in lengths {
@@ -134,7 +134,7 @@ fn joined_answers_arrive_as_datagrams() {
 fn from_a_wildcard_each_is_answered_from_the_address_it_asked() {
     for (wildcard, asked) in [("0.0.0.0:0", ["127.0.0.1", "127.0.0.2"]), ("[::]:0", ["::1", "127.0.0.3"])] {
         let (socket, address) = server(wildcard);
-        tell_local_addresses(socket.as_fd(), address.is_ipv6()).expect("an option of every such socket");
+        enable_packet_info(socket.as_fd(), address.is_ipv6()).expect("an option of every such socket");
         let asked = asked.map(|ip| SocketAddr::new(ip.parse().expect("an address"), address.port()));
         let clients = asked.map(client);
         for client in &clients {

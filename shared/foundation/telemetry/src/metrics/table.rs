@@ -337,7 +337,7 @@ pub const OPEN_FILES: &str = "process_open_fds";
 /// Maximum number of open file descriptors.
 pub const MAX_OPEN_FILES: &str = "process_max_fds";
 /// CPU time of the process.
-pub const PROCESSOR_SECONDS: &str = "process_cpu_seconds_total";
+pub const CPU_SECONDS: &str = "process_cpu_seconds_total";
 /// Start time of the process.
 pub const START_SECONDS: &str = "process_start_time_seconds";
 

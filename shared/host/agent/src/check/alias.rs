@@ -115,7 +115,8 @@ async fn sight(runner: &Runner, is_local: bool) -> Option<Sight> {
     let (row, registrant) =
         runner.agent.inner.local().checks.get(&runner.key).map(|c| (c.row.clone(), c.registrant.clone()))?;
     // A registration outlives its token, and a proxy must keep following its service.
-    let deleted = || if is_local { Sight::Statuses } else { Sight::Of(authority.nobody().rights.clone(), false) };
+    let deleted =
+        || if is_local { Sight::Statuses } else { Sight::Of(authority.denied_caller().rights.clone(), false) };
     let credential = match (row.origin, registrant) {
         // The host's own files may look at the host.
         (Origin::File, _) if is_local => return Some(Sight::Everything),

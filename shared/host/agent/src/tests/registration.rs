@@ -200,7 +200,7 @@ async fn a_write_that_the_servers_have_lost_is_repeated() {
         agent.load_files(&[service(&json!({"Name": "web"}))], &[]).unwrap();
         tokio::time::sleep(REACH_LIMIT / 2).await;
         if has_diverged {
-            registry.writer.lock().begin_anew(State::clone(&registry.reader.base()));
+            registry.writer.lock().replace_lineage(State::clone(&registry.reader.base()));
         }
 
         tokio::time::sleep(REACH_LIMIT).await;

@@ -39,7 +39,7 @@ pub(crate) fn policy_ttl(file: &mut Stanzas<'_>) -> Result<Option<Duration>, Def
 /// Resolves the ACL settings of a node.
 pub(crate) fn acl(given: &Partial, datacenter: &str, node_name: &str, is_server: bool) -> Result<Acl, ConfigError> {
     let enabled = given.acl_enabled.or(given.acl_datacenter).unwrap_or(false);
-    let allowed_otherwise = match given.acl_default_policy.as_deref() {
+    let allows_by_default = match given.acl_default_policy.as_deref() {
         None | Some("allow") => true,
         Some("deny") => false,
         Some(other) => {
@@ -65,7 +65,7 @@ pub(crate) fn acl(given: &Partial, datacenter: &str, node_name: &str, is_server:
     Ok(Acl {
         settings: Settings {
             enabled,
-            allowed_otherwise,
+            allows_by_default,
             down_policy,
             policy_ttl: given.acl_policy_ttl.unwrap_or(STALENESS),
             is_sidecar: !is_server,

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 use hickory_proto::rr::Name;
 use lictor_base::{consul_version::ConsulVersion, network::Network};
 use lictor_net::limits::Rate;
-use lictor_registry::state::{Asker, Protection};
+use lictor_registry::state::{Protection, Requester};
 use smol_str::SmolStr;
 
 pub use super::recursors::{InvalidRecursor, Recursor, RecursorStrategy};
@@ -30,7 +30,7 @@ pub struct Settings {
     /// This agent's node, from which prepared queries with `_agent` measure distances.
     pub node_name: SmolStr,
     /// This agent, for services that prefer nearby instances; `None`: no instance is nearby.
-    pub asker: Option<Asker>,
+    pub requester: Option<Requester>,
     /// The TTL of node and address records.
     pub node_ttl: Duration,
     /// The TTLs of service records, by lower-case service name. A key that ends in `*` matches by prefix. An exact
@@ -102,7 +102,7 @@ impl Default for Settings {
             alt_domain: None,
             datacenter: "dc1".into(),
             node_name: SmolStr::default(),
-            asker: None,
+            requester: None,
             node_ttl: Duration::ZERO,
             service_ttl: BTreeMap::new(),
             udp_answer_limit: 3,
@@ -131,8 +131,9 @@ impl Default for Settings {
 impl Settings {
     /// The settings after a reload: `new`, except for those that need a restart.
     pub fn reloaded(&self, new: &Self) -> Self {
-        let Self { domain, alt_domain, datacenter, node_name, asker, protection, consul_version, .. } = self.clone();
-        Self { domain, alt_domain, datacenter, node_name, asker, protection, consul_version, ..new.clone() }
+        let Self { domain, alt_domain, datacenter, node_name, requester, protection, consul_version, .. } =
+            self.clone();
+        Self { domain, alt_domain, datacenter, node_name, requester, protection, consul_version, ..new.clone() }
     }
 
     /// Whether recursors or files answer for names outside our domains.
@@ -143,7 +144,7 @@ impl Settings {
     /// The settings for the names of another datacenter. Its rows do not say when a node vanished, so it has already applied its
     /// own protection.
     pub fn of_datacenter(&self, datacenter: &str) -> Self {
-        Self { datacenter: datacenter.into(), protection: None, asker: None, ..self.clone() }
+        Self { datacenter: datacenter.into(), protection: None, requester: None, ..self.clone() }
     }
 
     /// The TTL of a service's records, in seconds.
@@ -204,7 +205,7 @@ pub(crate) fn dns_settings(
         alt_domain,
         datacenter: datacenter.into(),
         node_name: node_name.into(),
-        asker: Some(Asker::new(node_name, locality(given).as_deref(), &given.node_meta)),
+        requester: Some(Requester::new(node_name, locality(given).as_deref(), &given.node_meta)),
         node_ttl: given.node_ttl.unwrap_or(default.node_ttl),
         service_ttl: given.service_ttl.clone(),
         udp_answer_limit: given.udp_answer_limit.unwrap_or(default.udp_answer_limit),

@@ -120,7 +120,7 @@ fn rate(
 pub(crate) fn rpc(given: &Partial) -> Connections {
     Connections {
         per_client: of_client(given.rpc_max_conns_per_client, RPC_CONNECTIONS_PER_CLIENT),
-        first_words: given.rpc_handshake_timeout.filter(|limit| !limit.is_zero()).unwrap_or(HANDSHAKE_LIMIT),
+        first_data_timeout: given.rpc_handshake_timeout.filter(|limit| !limit.is_zero()).unwrap_or(HANDSHAKE_LIMIT),
     }
 }
 
@@ -168,7 +168,7 @@ pub(crate) fn requests(given: &Partial) -> Resolved<RequestLimits> {
 pub(crate) fn grpc(given: &Partial) -> Connections {
     Connections {
         per_client: of_client(given.grpc_max_conns_per_client, GRPC_CONNECTIONS_PER_CLIENT),
-        first_words: APPLICATION_FIRST_WORDS,
+        first_data_timeout: APPLICATION_FIRST_WORDS,
     }
 }
 

@@ -391,7 +391,7 @@ settings! {
         /// Whether requests that no rule covers are allowed.
         acl_default_policy: Option<SmolStr>, "acl.default_policy acl_default_policy",
             TEXT.shown("`allow` or `deny`", "\"deny\""), RESTART,
-            of(|config| code(if config.acl.settings.allowed_otherwise { "allow" } else { "deny" }));
+            of(|config| code(if config.acl.settings.allows_by_default { "allow" } else { "deny" }));
         /// The rules of a sidecar that has had no contact with a leader for `policy_ttl`. `extend-cache`: use the last
         /// known tokens and policies. `allow`: allow everything except access control operations. `deny`: deny
         /// everything. `async-cache` means `extend-cache`.
@@ -482,7 +482,7 @@ settings! {
         /// The time limit for the first data on a new connection to a server's port, including the TLS handshake. `0s`:
         /// the default.
         rpc_handshake_timeout: Option<Duration>, "limits.rpc_handshake_timeout", TIME, RESTART,
-            of(|config| time(config.rpc_limits.first_words));
+            of(|config| time(config.rpc_limits.first_data_timeout));
         /// Requests from this agent to the servers. 0 or less: no limit.
         rpc_rate: Option<f64>, "limits.rpc_rate", RATE, RESTART, words("no limit");
         /// The number of requests allowed in a burst after a pause, if `rpc_rate` is set. 0: the default.

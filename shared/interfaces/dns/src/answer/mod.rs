@@ -67,7 +67,7 @@ pub struct DnsAnswer {
     /// The number of records in random order; below 2, the answer does not vary.
     pub ordered: usize,
     /// Whether the answer is valid for the client's subnet only (RFC 7871).
-    pub is_for_asker: bool,
+    pub is_for_requester: bool,
 }
 
 /// The data that an answer depends on.
@@ -91,7 +91,7 @@ pub(super) struct Order<R> {
     pub most: usize,
     /// The client's address according to the query's client subnet option (RFC 7871). Prepared
     /// queries can sort by distance from it.
-    pub asker: Option<IpAddr>,
+    pub requester: Option<IpAddr>,
     /// The caller's permissions; `None`: no restriction.
     pub rights: Option<Arc<Rights>>,
     /// Whether the servers have the data for this datacenter's names, because this node has no view.
@@ -110,7 +110,7 @@ impl<R: Rng> Order<R> {
             random,
             first,
             most: usize::MAX,
-            asker: None,
+            requester: None,
             rights: None,
             asks_servers: false,
             has_only_subject: false,
@@ -153,7 +153,7 @@ impl DnsAnswer {
             missing: None,
             basis: AnswerSource::State,
             ordered: 0,
-            is_for_asker: false,
+            is_for_requester: false,
         }
     }
 
@@ -408,15 +408,15 @@ impl<'a, R: Rng> Search<'a, R> {
         let Ok(Some(query)) = self.state.find_query(name) else {
             return self.without_records(self.is_above_query(name));
         };
-        let is_for_asker = prepared::depends_on_asker(&query);
-        let subject = LookupSubject::Query(name.into(), self.order.asker.filter(|_| is_for_asker));
+        let is_for_requester = prepared::depends_on_requester(&query);
+        let subject = LookupSubject::Query(name.into(), self.order.requester.filter(|_| is_for_requester));
         let by_server = Lookup { datacenter: SmolStr::default(), subject };
         if needs_server(self.state, &query) {
-            return DnsAnswer { is_for_asker, lookup: Some(by_server), ..self.no_such_name() };
+            return DnsAnswer { is_for_requester, lookup: Some(by_server), ..self.no_such_name() };
         }
         let asked = ExecutionOptions {
             own_node: &self.settings.node_name,
-            asker: self.order.asker,
+            requester: self.order.requester,
             protection: self.settings.protection,
             rights: self.order.rights.as_deref(),
             ..ExecutionOptions::default()
@@ -429,12 +429,12 @@ impl<'a, R: Rng> Search<'a, R> {
             // Another datacenter may have instances, or the query's own token, which only servers know, may see some.
             let may_see_more = self.order.rights.is_some() && !query.token.0.is_empty();
             let lookup = (query.service.failover.names_others() || may_see_more).then_some(by_server);
-            return DnsAnswer { is_for_asker, lookup, ..self.without_records(self.is_above_query(name)) };
+            return DnsAnswer { is_for_requester, lookup, ..self.without_records(self.is_above_query(name)) };
         }
         let ttl = prepared::dns_ttl(&query).as_ref().map(seconds);
         let ttl = ttl.unwrap_or_else(|| self.settings.service_ttl(&query.service.service));
         let found = self.instances(&instances, ttl);
-        DnsAnswer { ordered: instances.len().max(found.ordered), is_for_asker, ..found }
+        DnsAnswer { ordered: instances.len().max(found.ordered), is_for_requester, ..found }
     }
 
     fn instances(&mut self, instances: &[&Arc<Instance>], ttl: u32) -> DnsAnswer {

@@ -42,7 +42,7 @@ impl Selection<'_> {
             .collect();
         let candidates = all.iter().filter(|(_, mismatch, _)| mismatch.is_none());
         let steering =
-            Steering::of(candidates.map(|(instance, _, health)| (&***instance, *health)), settings.asker.as_ref());
+            Steering::of(candidates.map(|(instance, _, health)| (&***instance, *health)), settings.requester.as_ref());
         let standings = all.into_iter().map(|(instance, mismatch, is_healthy)| {
             let judged = || match steering.verdict(instance, is_healthy) {
                 Verdict::LastResort if !address::is_valid(instance) => Standing::InvalidAddress,

@@ -35,7 +35,7 @@ use futures_util::future::{join_all, select_all};
 use lictor_base::tasks::{Tasks, run_with_grace};
 use lictor_config::dns::Settings;
 use lictor_net::listeners::Listeners;
-use lictor_sys::datagrams::{BATCH, Batch, Peer, Waits, tell_local_addresses};
+use lictor_sys::datagrams::{BATCH, Batch, Peer, Waits, enable_packet_info};
 use lictor_telemetry::metrics::DnsTally;
 use rustix::{
     event::{PollFd, PollFlags, poll},
@@ -70,7 +70,7 @@ pub(super) async fn bind(address: SocketAddr, listeners: &mut Listeners) -> io::
     let socket = listeners.udp(address).await?;
     socket.set_read_timeout(Some(BLOCKING_LIMIT))?;
     if address.ip().is_unspecified() {
-        tell_local_addresses(socket.as_fd(), address.is_ipv6())?;
+        enable_packet_info(socket.as_fd(), address.is_ipv6())?;
     }
     Ok(socket)
 }
@@ -260,9 +260,9 @@ impl Datagrams {
         ready.see(&state, responder.rights());
         let usage = Some(&*responder.reads.usage).filter(|usage| usage.is_enabled());
         for exchange in batch.exchanges() {
-            let client = || Client::new(Transport::Udp, asker(exchange.peer));
-            if is_limited && let Some(asker) = asker(exchange.peer) {
-                match setup.gate.datagram(asker, now) {
+            let client = || Client::new(Transport::Udp, requester(exchange.peer));
+            if is_limited && let Some(requester) = requester(exchange.peer) {
+                match setup.gate.datagram(requester, now) {
                     QueryAction::Yes => {}
                     QueryAction::ByTcp => {
                         ask_by_tcp(exchange.question, exchange.answer);
@@ -272,7 +272,7 @@ impl Datagrams {
                 }
             }
 
-            let may_recurse = || setup.gate.recurses_for(asker(exchange.peer));
+            let may_recurse = || setup.gate.recurses_for(requester(exchange.peer));
             let taken = if recent.answer(exchange.question, now.into(), may_recurse, exchange.answer) {
                 CacheResult::Answered
             } else if is_too_old {
@@ -300,7 +300,7 @@ impl Datagrams {
     }
 }
 
-fn asker(peer: &Peer) -> Option<IpAddr> {
+fn requester(peer: &Peer) -> Option<IpAddr> {
     peer.address().map(|address| address.ip())
 }
 

@@ -129,7 +129,7 @@ async fn one_client_has_its_share_of_watches() {
 #[tokio::test]
 async fn excess_and_idle_connections_are_closed() {
     let world = World::new();
-    let connections = Connections { per_client: 2, first_words: Duration::from_millis(200) };
+    let connections = Connections { per_client: 2, first_data_timeout: Duration::from_millis(200) };
     // The channel uses one connection of the limit.
     let (address, channel) = served_with(&world, connections, usize::MAX).await;
     let mut silent = TcpStream::connect(address).await.unwrap();

@@ -156,7 +156,7 @@ async fn an_open_stream_follows_a_lineage_with_lower_indexes() {
     let mut watcher = Watcher::all_of("web");
     watcher.connect(&world).await;
     watcher.catch_up().await;
-    world.begin_anew(&register("n1", "web-2", "web", &[], 80, Status::Passing));
+    world.replace_lineage(&register("n1", "web-2", "web", &[], 80, Status::Passing));
     watcher.catch_up().await;
     assert_eq!(watcher.ids(), ["web-2"]);
     world.apply(&register("n1", "web-3", "web", &[], 80, Status::Passing));

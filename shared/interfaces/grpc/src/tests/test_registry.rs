@@ -10,7 +10,7 @@ use lictor_registry::{
     command::{Command, Deregistration, Registration},
     model::{Check, Index, Node, Service, Status},
     model::{Locality, Meta},
-    state::Asker,
+    state::Requester,
     state::{StateWithKeys, Topic},
     view::{self, Contact, Reader, Writer},
 };
@@ -57,7 +57,7 @@ impl World {
 
     /// The same with access control, which allows nothing.
     pub fn denying() -> Self {
-        Self::with(Settings { enabled: true, allowed_otherwise: false, ..Settings::default() })
+        Self::with(Settings { enabled: true, allows_by_default: false, ..Settings::default() })
     }
 
     fn with(settings: Settings) -> Self {
@@ -65,8 +65,8 @@ impl World {
         let authority = Arc::new(Authority::new(settings, OwnTokens::default(), reader.clone()));
         let backend: Arc<dyn Backend> = Arc::new(Silent);
         let tasks = Tasks::new();
-        let asker = Asker::new("n1", Locality::new("r", "near").as_deref(), &Meta::new());
-        let own = lictor_reads::Settings { asker, ..lictor_reads::Settings::new("n1", "dc1") };
+        let requester = Requester::new("n1", Locality::new("r", "near").as_deref(), &Meta::new());
+        let own = lictor_reads::Settings { requester, ..lictor_reads::Settings::new("n1", "dc1") };
         let usage = Usage::new(true, reader.clone());
         let reads = Reads::start(own, reader.clone(), backend, authority, None, usage, &tasks);
         let service = RegistryService::new(&reads, usize::MAX, &tasks);
@@ -101,11 +101,11 @@ impl World {
     }
 
     /// Replaces the view with a new cluster's, which has applied one command.
-    pub fn begin_anew(&mut self, command: &Command) {
+    pub fn replace_lineage(&mut self, command: &Command) {
         let mut state = StateWithKeys::default();
         self.next = 1;
         state.apply(Index(self.next), Time(self.next), command);
-        self.writer.begin_anew(state);
+        self.writer.replace_lineage(state);
     }
 }
 

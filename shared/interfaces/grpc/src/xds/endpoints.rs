@@ -8,23 +8,23 @@ use lictor_proto::discovery::{
 };
 use lictor_registry::{
     model::Status,
-    state::{Asker, Instance, Steering, Verdict},
+    state::{Instance, Requester, Steering, Verdict},
 };
 
 /// The endpoints of a cluster at the port with this name, by locality. Clients accept only IP addresses, and each of them
-/// once: of instances with the same address, the healthiest counts. `asker` is `None` for another datacenter.
+/// once: of instances with the same address, the healthiest counts. `requester` is `None` for another datacenter.
 pub(super) fn endpoints<'a>(
     cluster: &str,
     port: Option<&str>,
     instances: impl Iterator<Item = &'a Instance>,
-    asker: Option<&Asker>,
+    requester: Option<&Requester>,
 ) -> ClusterLoadAssignment {
     let usable = instances.filter_map(|instance| {
         let port = instance.service.port_named(port).filter(|port| *port > 0)?;
         Some(((instance.address().parse().ok()?, port), instance, instance.status() != Status::Critical))
     });
     let usable: Vec<((IpAddr, u16), &Instance, bool)> = usable.collect();
-    let steering = Steering::of(usable.iter().map(|(_, instance, is_healthy)| (*instance, *is_healthy)), asker);
+    let steering = Steering::of(usable.iter().map(|(_, instance, is_healthy)| (*instance, *is_healthy)), requester);
     let mut unique: BTreeMap<(IpAddr, u16), (&Instance, Verdict)> = BTreeMap::new();
     for (address, instance, is_healthy) in usable {
         let verdict = steering.verdict(instance, is_healthy);

@@ -398,7 +398,7 @@ impl<V: Variant> Session<V> {
         let remote = cluster_name.and_then(|cluster| self.remote(state, cluster));
         // Another datacenter checks the permissions itself.
         let selected = cluster_name.filter(|cluster| remote.is_some() || self.sees(&cluster.service));
-        let asker = remote.is_none().then_some(&self.service.reads.settings.asker);
+        let requester = remote.is_none().then_some(&self.service.reads.settings.requester);
         let rights = &self.permit.rights;
         let remote = remote.unwrap_or_default();
         let instances = |cluster: &ClusterName| {
@@ -426,7 +426,7 @@ impl<V: Variant> Session<V> {
             Kind::Routes => None,
             Kind::Cluster => selected.map(|selected| kind.wrap(&cluster(name, settings(selected), &self.client))),
             Kind::Endpoints => selected.map(|selected| {
-                kind.wrap(&endpoints(name, selected.port.as_deref(), instances(selected).into_iter(), asker))
+                kind.wrap(&endpoints(name, selected.port.as_deref(), instances(selected).into_iter(), requester))
             }),
         }
     }

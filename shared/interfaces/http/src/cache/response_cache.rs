@@ -185,7 +185,7 @@ pub async fn evict_unused_periodically(answers: Arc<ResponseCache>, stopping: Ca
         let forgotten = answers.slots.forget_unused() + answers.targets.forget_unused();
         if forgotten >= WORTH_GIVING_BACK {
             // This may take a few milliseconds. A panic ends the process anyway.
-            let _ = tokio::task::spawn_blocking(lictor_sys::heap::give_back).await;
+            let _ = tokio::task::spawn_blocking(lictor_sys::heap::release_free_memory).await;
         }
     }
     Ok(())

@@ -127,7 +127,7 @@ async fn answer(context: &Context, request: &Request, name: &str) -> Result<Answ
         let asked = ExecutionOptions {
             near: parameters.get("near").unwrap_or_default(),
             own_node: context.agent_asked(request),
-            asker: request.client,
+            requester: request.client,
             passing,
             connect,
             limit: limit.unwrap_or_default(),

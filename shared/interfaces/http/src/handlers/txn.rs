@@ -83,7 +83,7 @@ pub(crate) async fn transact(context: &Context, request: &Request) -> Result<Ans
     let mode = Options::parse(&request.query)?.mode;
     let contact = context.reads.require(mode).await?.contact;
     let is_scan = context.reader.read_keys(|state| operations.iter().any(|operation| is_scan(state, operation)));
-    let look = || context.reader.read_keys(|state| (state.look(&operations), state.clone()));
+    let look = || context.reader.read_keys(|state| (state.read_transaction(&operations), state.clone()));
     let (found, state) = scans::run_if(is_scan, request.claimant, look).await;
     let found = found.unwrap_or_else(|failed| {
         let placed = |error: OperationError| OperationError { place: places[error.place as usize], ..error };

@@ -31,7 +31,7 @@ pub(crate) async fn explain(context: &Context, request: &Request) -> Result<Answ
         own: own.into_iter().map(|service| (context.agent.rejection(&service.id), service)).collect(),
         contact: context.backend.contact(),
         has_dns_port: context.settings.dns.1 > 0,
-        has_zone: context.reads.settings.asker.has_zone(),
+        has_zone: context.reads.settings.requester.has_zone(),
     };
     Ok(Answer::json(encode(&WhyRow::new(explanation, &circumstances), request.query.has("pretty"))))
 }

@@ -254,7 +254,7 @@ impl Server {
             HTTP_SECONDS.observe(began.elapsed());
         }
         let policy = self.context.authority.settings();
-        let policy = if policy.enabled && !policy.allowed_otherwise { "deny" } else { "allow" };
+        let policy = if policy.enabled && !policy.allows_by_default { "deny" } else { "allow" };
         response.headers_mut().insert(DEFAULT_POLICY, HeaderValue::from_static(policy));
         access::add_headers(&self.context.settings.access, response.headers_mut());
         response
@@ -395,7 +395,7 @@ impl Server {
             client: forwarded_for.or(peer),
             sender: None,
             token,
-            caller: self.context.authority.nobody(),
+            caller: self.context.authority.denied_caller(),
             stopping,
             answers,
         };

@@ -218,7 +218,7 @@ impl Authority {
     }
 
     /// A caller without any permissions.
-    pub fn nobody(&self) -> Arc<AuthenticatedCaller> {
+    pub fn denied_caller(&self) -> Arc<AuthenticatedCaller> {
         self.none.clone()
     }
 
@@ -261,7 +261,7 @@ impl Authority {
             return self.remote.recall(credential, &settings);
         }
         let state = self.reader.load();
-        let basis = (state.index_of(&Topic::Access), settings.allowed_otherwise);
+        let basis = (state.index_of(&Topic::Access), settings.allows_by_default);
         if let Some(caller) = self.kept.get(credential.expose(), basis) {
             return Some(caller);
         }
@@ -272,7 +272,7 @@ impl Authority {
             }
             None => self.remote.recall(credential, &settings).or_else(|| {
                 // The anonymous token has not been created yet. An empty view does not say what it may do beyond the default.
-                let is_known = state.index() > Index(0) || settings.allowed_otherwise || self.source.get().is_none();
+                let is_known = state.index() > Index(0) || settings.allows_by_default || self.source.get().is_none();
                 (credential.is_none() && is_known && !settings.lacks_global_tokens).then(|| anonymous(&settings))
             }),
         }
@@ -289,7 +289,7 @@ impl Authority {
         let caller = self.recall(credential)?;
         let Some(accessor) = caller.accessor else { return Some(caller) };
         let state = self.reader.load();
-        let allows = allows && self.settings().allowed_otherwise;
+        let allows = allows && self.settings().allows_by_default;
         if let Some(rows) = self.remote.rows(credential) {
             return rows.caller(datacenter, allows).filter(|_| !rows.is_local()).map(Arc::new);
         }
@@ -309,7 +309,7 @@ impl Authority {
         let state = self.reader.load();
         let settings = self.settings();
         let token = state.access_token(accessor).filter(|token| token.is_valid_at(Time::now()))?;
-        Some(Rights::new(&rules_of(&state, &token.grants, &settings.datacenter), settings.allowed_otherwise))
+        Some(Rights::new(&rules_of(&state, &token.grants, &settings.datacenter), settings.allows_by_default))
     }
 
     /// Checks whether a credential allows a command. A server uses its own credential for commands that it issues
@@ -404,7 +404,7 @@ fn token_of<'a>(state: &'a State, credential: &Credential) -> Option<&'a Arc<Acc
 
 /// A caller without a token, to whom only the default policy applies.
 fn anonymous(settings: &Settings) -> Arc<AuthenticatedCaller> {
-    let rights = Arc::new(Rights::new([], settings.allowed_otherwise));
+    let rights = Arc::new(Rights::new([], settings.allows_by_default));
     Arc::new(AuthenticatedCaller { accessor: Some(ANONYMOUS), rights })
 }
 

@@ -134,7 +134,7 @@ struct RemoteToken {
 impl RemoteTokens {
     pub fn recall(&self, credential: &Credential, settings: &Settings) -> Option<Arc<AuthenticatedCaller>> {
         let tokens = self.read();
-        let kept = tokens.get(credential.expose()).filter(|kept| kept.allows == settings.allowed_otherwise)?;
+        let kept = tokens.get(credential.expose()).filter(|kept| kept.allows == settings.allows_by_default)?;
         let is_denied =
             settings.down_policy == DownPolicy::Deny && kept.confirmed.elapsed() > settings.policy_ttl + REFRESH;
         kept.is_used.store(true, Relaxed);
@@ -155,7 +155,7 @@ impl RemoteTokens {
     fn put(&self, credential: &Credential, rows: Option<TokenRows>, settings: &Settings) -> bool {
         let Some(rows) = rows else { return self.forget(credential) };
         let now = Instant::now();
-        let allows = settings.allowed_otherwise;
+        let allows = settings.allows_by_default;
         let mut tokens = self.write();
         let former = tokens.get_mut(credential.expose());
         let used = former.as_ref().map_or(now, |kept| kept.used);
@@ -238,7 +238,7 @@ impl Authority {
             (Ok(Some(rows)), _) => Some(rows),
             (Ok(None), _) if credential.is_none() => fallback.or_else(|| Some(without_grants())),
             // This datacenter's anonymous token stands in, unless that would hide everything.
-            (Err(_), _) if fallback.is_some() && (settings.allowed_otherwise || is_complete) => fallback,
+            (Err(_), _) if fallback.is_some() && (settings.allows_by_default || is_complete) => fallback,
             // This server may lack a local token.
             (Ok(None), Err(reason)) if !settings.is_sidecar => return Err(Denial::Unknown(reason.to_string())),
             (Ok(None), _) => None,
@@ -290,7 +290,7 @@ impl Authority {
         self.recall(&credential).or_else(|| {
             let has_all = !self.reader.is_withheld() && !self.settings().has_other_primary();
             let missing = self.remote.missing_for_dns.read();
-            (has_all || missing.as_ref() == Some(&credential)).then(|| self.nobody())
+            (has_all || missing.as_ref() == Some(&credential)).then(|| self.denied_caller())
         })
     }
 

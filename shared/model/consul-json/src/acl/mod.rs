@@ -236,7 +236,7 @@ impl<'a> ExpandedTokenRow<'a> {
             token,
             expanded_policies: policies,
             expanded_roles: roles.into_iter().map(|role| RoleRow::new(role, state)).collect(),
-            default_policy: if settings.allowed_otherwise { "allow" } else { "deny" },
+            default_policy: if settings.allows_by_default { "allow" } else { "deny" },
             down_policy: settings.down_policy.as_str(),
             resolved_by_agent: &settings.node_name,
         }

@@ -77,7 +77,7 @@ pub use self::{
     queries::{IsTemplate, MAX_QUERY_NAME_BYTES},
     restore::{MAX_SAVED_INDEX, RESTORE_LIMIT},
     rows::{Change, Loader, Record, Row},
-    steering::{Asker, PREFER, Policies, Steering, Verdict, Vicinity, WHEN_UNHEALTHY},
+    steering::{PREFER, Policies, Requester, Steering, Verdict, Vicinity, WHEN_UNHEALTHY},
     stored::Edit,
     tables::Table,
     timeline::{

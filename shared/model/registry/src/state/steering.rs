@@ -15,13 +15,13 @@ pub const WHEN_UNHEALTHY: &str = "lookup-when-unhealthy";
 
 /// The agent that answers a lookup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Asker {
+pub struct Requester {
     pub node: NodeName,
     /// The region and the zone; empty if unknown.
     pub place: [SmolStr; 2],
 }
 
-impl Asker {
+impl Requester {
     /// The agent of a node with this locality and metadata.
     pub fn new(node: &str, locality: Option<&Locality>, meta: &Meta) -> Self {
         Self { node: node.into(), place: Locality::or_in_meta(locality, meta).map(SmolStr::new) }
@@ -95,19 +95,22 @@ impl Verdict {
 pub struct Steering<'a> {
     pub policies: Policies,
     /// Set if only nearby instances are served.
-    only_near: Option<(&'a Asker, Vicinity)>,
+    only_near: Option<(&'a Requester, Vicinity)>,
     serves_unhealthy: bool,
 }
 
 impl<'a> Steering<'a> {
     /// `candidates` are the instances that match the lookup, each with whether it is healthy. Nearby instances are preferred
-    /// while at least half of them are healthy. Without an `asker`, as in another datacenter, none is nearby.
-    pub fn of<'i>(candidates: impl IntoIterator<Item = (&'i Instance, bool)>, asker: Option<&'a Asker>) -> Self {
+    /// while at least half of them are healthy. Without an `requester`, as in another datacenter, none is nearby.
+    pub fn of<'i>(
+        candidates: impl IntoIterator<Item = (&'i Instance, bool)>,
+        requester: Option<&'a Requester>,
+    ) -> Self {
         let candidates: Vec<_> = candidates.into_iter().collect();
         let latest = candidates.iter().map(|(instance, _)| &instance.service).max_by_key(|row| row.modify_index);
         let policies = latest.map(|service| Policies::of(&service.meta)).unwrap_or_default();
-        let only_near = asker.zip(policies.prefer).filter(|(asker, vicinity)| {
-            let near = || candidates.iter().filter(|(instance, _)| asker.is_near(instance, *vicinity));
+        let only_near = requester.zip(policies.prefer).filter(|(requester, vicinity)| {
+            let near = || candidates.iter().filter(|(instance, _)| requester.is_near(instance, *vicinity));
             // `discovery_protection` calls critical instances healthy. They must not displace distant ones that are.
             let healthy = near().filter(|(own, is_healthy)| *is_healthy && own.status() != Status::Critical).count();
             healthy > 0 && 2 * healthy >= near().count()
@@ -127,7 +130,7 @@ impl<'a> Steering<'a> {
     }
 
     fn is_distant(&self, instance: &Instance) -> bool {
-        self.only_near.is_some_and(|(asker, vicinity)| !asker.is_near(instance, vicinity))
+        self.only_near.is_some_and(|(requester, vicinity)| !requester.is_near(instance, vicinity))
     }
 }
 
@@ -160,9 +163,9 @@ mod tests {
         Instance { node: Arc::new(node), service: Arc::new(service), checks: [Arc::new(check)].into() }
     }
 
-    fn served(instances: &[Instance], asker: Option<&Asker>) -> String {
+    fn served(instances: &[Instance], requester: Option<&Requester>) -> String {
         let all = || instances.iter().map(|instance| (instance, instance.status() == Status::Passing));
-        let steering = Steering::of(all(), asker);
+        let steering = Steering::of(all(), requester);
         let served = all().filter(|(instance, is_healthy)| steering.verdict(instance, *is_healthy).is_served());
         served.map(|(instance, _)| instance.node.name.as_str()).collect()
     }
@@ -173,7 +176,7 @@ mod tests {
 
     #[test]
     fn policies_select_instances() {
-        let asker = Asker::new("A", Locality::new("r", "1").as_deref(), &Meta::new());
+        let requester = Requester::new("A", Locality::new("r", "1").as_deref(), &Meta::new());
         for (prefer, when_unhealthy, instances, expected) in [
             ("", "", "a:1:+ b:1:- c:2:+", "ac"),
             ("zone", "", "a:1:+ b:1:+ c:2:+", "ab"),
@@ -190,31 +193,31 @@ mod tests {
         ] {
             let rows: Vec<_> =
                 instances.split(' ').map(|text| instance(text, &meta(prefer, when_unhealthy), 1)).collect();
-            assert_eq!(served(&rows, Some(&asker)), expected, "{prefer} {when_unhealthy} {instances}");
+            assert_eq!(served(&rows, Some(&requester)), expected, "{prefer} {when_unhealthy} {instances}");
         }
     }
 
     #[test]
     fn nothing_is_near_an_agent_without_a_zone() {
         let rows = ["a::+", "b:2:+"].map(|text| instance(text, &meta("zone", ""), 1));
-        let asker = Asker::new("a", Locality::new("r", "").as_deref(), &Meta::new());
-        assert_eq!([served(&rows, Some(&asker)), served(&rows, None)], ["ab", "ab"]);
+        let requester = Requester::new("a", Locality::new("r", "").as_deref(), &Meta::new());
+        assert_eq!([served(&rows, Some(&requester)), served(&rows, None)], ["ab", "ab"]);
     }
 
     #[test]
     fn protected_instances_do_not_displace_distant_ones() {
         let rows = ["a:1:-", "b:1:-", "c:2:+"].map(|text| instance(text, &meta("zone", ""), 1));
-        let asker = Asker::new("x", Locality::new("r", "1").as_deref(), &Meta::new());
-        let steering = Steering::of(rows.iter().map(|row| (row, true)), Some(&asker));
+        let requester = Requester::new("x", Locality::new("r", "1").as_deref(), &Meta::new());
+        let steering = Steering::of(rows.iter().map(|row| (row, true)), Some(&requester));
         assert_eq!(rows.each_ref().map(|row| steering.verdict(row, true)), [Verdict::Served; 3]);
     }
 
     #[test]
     fn the_last_registration_decides() {
-        let asker = Asker::new("a", None, &Meta::new());
+        let requester = Requester::new("a", None, &Meta::new());
         for (index, expected) in [(1, "ab"), (3, "a")] {
             let rows = [instance("a:1:+", &meta("node", ""), index), instance("b:1:+", &Meta::new(), 2)];
-            assert_eq!(served(&rows, Some(&asker)), expected);
+            assert_eq!(served(&rows, Some(&requester)), expected);
         }
     }
 }

@@ -26,7 +26,7 @@ impl StateWithKeys {
     ///
     /// # Errors
     /// The errors of the operations. The state is not changed in any case.
-    pub fn look(&self, operations: &[Operation]) -> Result<Vec<OperationResult>, Vec<OperationError>> {
+    pub fn read_transaction(&self, operations: &[Operation]) -> Result<Vec<OperationResult>, Vec<OperationError>> {
         self.clone().operate_all(operations, &mut Changes::at(lictor_base::time::Time(0)))
     }
 }

@@ -47,7 +47,7 @@ impl Trackers {
             Step::ChangedTopics(touched) => {
                 touched.iter().filter_map(|topic| self.by_topic.get_key_value(topic)).for_each(mark);
             }
-            Step::Whole | Step::Anew { .. } => self.by_topic.iter().for_each(mark),
+            Step::Whole | Step::Reset { .. } => self.by_topic.iter().for_each(mark),
         }
         woken
     }

@@ -6,13 +6,13 @@
 //!
 //! **Two layers.** The *base* is the state received from the servers. Only the writer changes it; streams
 //! resume from its index, and the agent compares its own services with it. The *shown* state is the base plus
-//! those commands of this node that could not yet be sent to the servers ([`Reader::show`]). Usually there
+//! those commands of this node that could not yet be sent to the servers ([`Reader::set_pending`]). Usually there
 //! are none, and both are the same state.
 //!
 //! **Indexes.** The index of a topic in the shown state never decreases, and it grows whenever a response about the
 //! topic changes, whatever happens on the servers, this node and the network (`catalog::minimum_index`). So a response
 //! may be cached while the indexes of its topics stay the same. [`State::index`] is the index of the base. It decreases
-//! only when a state of another lineage replaces it ([`Writer::begin_anew`], [`State::replacements`]).
+//! only when a state of another lineage replaces it ([`Writer::replace_lineage`], [`State::replacements`]).
 //!
 //! **Keys.** A state with keys refers to one version of a server's database, which can reuse no space until that state is
 //! dropped. So readers get snapshots without keys, and may keep them for any time. Only [`Reader::read_keys`] and
@@ -110,7 +110,7 @@ enum Step<'a> {
     /// The whole state was replaced.
     Whole,
     /// The whole state was replaced by one that may have other rows at the same indexes.
-    Anew {
+    Reset {
         /// Whether it is known to belong to another lineage.
         has_diverged: bool,
     },
@@ -170,14 +170,14 @@ impl Writer {
 
     /// Publishes the complete state of another lineage, whatever its index. Wakes all waiting readers and raises the index
     /// of every topic.
-    pub fn begin_anew(&mut self, state: impl Into<StateWithKeys>) {
-        self.shared.put(state.into(), &Step::Anew { has_diverged: true });
+    pub fn replace_lineage(&mut self, state: impl Into<StateWithKeys>) {
+        self.shared.put(state.into(), &Step::Reset { has_diverged: true });
     }
 
     /// As [`Writer::replace`], for a state of which nobody can tell whether it continues the current one. Raises the index of
     /// every topic, so that no cached response stays valid.
     pub fn reload(&mut self, state: impl Into<StateWithKeys>) {
-        self.shared.put(state.into(), &Step::Anew { has_diverged: false });
+        self.shared.put(state.into(), &Step::Reset { has_diverged: false });
     }
 }
 
@@ -187,7 +187,7 @@ impl Shared {
         let mut layers = self.layers.lock();
         let index = state.index();
         let base = &layers.base;
-        let has_diverged = matches!(step, Step::Anew { has_diverged: true });
+        let has_diverged = matches!(step, Step::Reset { has_diverged: true });
         if index < base.index() && !has_diverged {
             return;
         }
@@ -213,7 +213,7 @@ impl Shared {
     fn show(&self, layers: &mut Layers, step: &Step<'_>) {
         let previous = self.state_with_keys.load();
         let plain = layers.local.is_empty() && layers.local_touched.is_empty() && !previous.has_floors();
-        if plain && !matches!(step, Step::Anew { .. }) {
+        if plain && !matches!(step, Step::Reset { .. }) {
             self.state_with_keys.store(layers.base_with_keys.clone());
             self.state.store(layers.base.clone());
             return self.wake(step);
@@ -232,7 +232,7 @@ impl Shared {
                 state.raise_indexes_over(&previous, &touched);
             }
             // The differences are unknown, so raise the index of every topic.
-            Step::Whole | Step::Anew { .. } => state.raise_all_indexes_over(&previous),
+            Step::Whole | Step::Reset { .. } => state.raise_all_indexes_over(&previous),
         }
         let state = Arc::new(state);
         self.state_with_keys.store(state.clone());
@@ -252,7 +252,7 @@ impl Shared {
                 Step::ChangedTopics(touched) => {
                     touched.iter().for_each(|topic| for_each_woken(&topics, topic, &mut keep))
                 }
-                Step::Whole | Step::Anew { .. } => topics.iter().for_each(|(topic, notify)| keep(topic, notify)),
+                Step::Whole | Step::Reset { .. } => topics.iter().for_each(|(topic, notify)| keep(topic, notify)),
             }
         }
         // Without holding the lock: there may be ten thousand waiting readers, while others subscribe and unsubscribe.
@@ -295,7 +295,7 @@ impl Reader {
 
     /// Replaces this node's pending commands, which are applied on top of the base. They cannot be sent to the servers
     /// at the moment. Called only by the node's agent. An empty view shows them together with its first state.
-    pub fn show(&self, commands: Vec<Command>, time: Time) {
+    pub fn set_pending(&self, commands: Vec<Command>, time: Time) {
         let mut layers = self.shared.layers.lock();
         if commands.is_empty() && layers.local.is_empty() {
             return;

@@ -39,7 +39,7 @@ async fn snapshots_that_readers_keep_do_not_refer_to_keys() {
     let (mut writer, reader, row) = with_key();
     let changed = reader.changed(&Topic::Nodes, Index(0)).await;
     let mut kept = vec![reader.load_full(), reader.base(), changed, ChangeTracker::new(&reader).take().0];
-    reader.show(vec![Command::UpdateCoordinates(Vec::new())], Time(0));
+    reader.set_pending(vec![Command::UpdateCoordinates(Vec::new())], Time(0));
     kept.push(reader.load_full());
     assert_eq!(reader.read_keys(|state| state.key("k")).as_ref(), Some(&row));
     writer.replace(Loader::default().finish(Index(2)));
@@ -218,14 +218,14 @@ fn happen(writer: &mut Writer, reader: &Reader, event: Event) {
             let applied = state.apply(index, Time(index.0), &command);
             writer.publish(state, &applied.touched);
         }
-        Event::Unsent(commands) => reader.show(commands, Time(base.index().0)),
+        Event::Unsent(commands) => reader.set_pending(commands, Time(base.index().0)),
         Event::Resync(commands) => {
             let later = with(base, &commands);
             let mut loader = Loader::default();
             later.records().for_each(|record| loader.push(record));
             writer.replace(loader.finish(later.index()));
         }
-        Event::FormedAnew(commands) => writer.begin_anew(with(StateWithKeys::default(), &commands)),
+        Event::FormedAnew(commands) => writer.replace_lineage(with(StateWithKeys::default(), &commands)),
     }
 }
 
@@ -252,7 +252,7 @@ proptest! {
                 prop_assert!(Arc::ptr_eq(&after, &reader.base()), "unchanged rows are shared");
             }
         }
-        reader.show(Vec::new(), Time(0));
+        reader.set_pending(Vec::new(), Time(0));
         let shown = reader.read_keys(StateWithKeys::clone);
         let base = reader.base_with_keys();
         prop_assert_eq!(shown.records().collect::<Vec<_>>(), base.records().collect::<Vec<_>>());
@@ -272,7 +272,7 @@ fn indexes_join_those_of_the_servers_again() {
         vec![Command::Register(Box::new(registration))]
     };
     for (shown, index) in [(critical(Status::Critical), 6), (critical(Status::Passing), 7), (Vec::new(), 8)] {
-        reader.show(shown, Time(1));
+        reader.set_pending(shown, Time(1));
         assert_eq!(reader.load().index_of(&topic), Index(index));
     }
     assert_eq!((reader.load().index(), reader.load().highest_index()), (Index(5), Index(8)));
@@ -291,7 +291,7 @@ async fn local_layer_wakes_readers_and_leaves_the_base_unchanged() {
     tokio::pin!(waiting);
     assert!(timeout(Duration::from_millis(5), &mut waiting).await.is_err());
     let gone = Command::Deregister(crate::command::Deregistration::Node("n".into()));
-    reader.show(vec![gone], Time(1));
+    reader.set_pending(vec![gone], Time(1));
     let shown = timeout(Duration::from_secs(5), waiting).await.unwrap();
     assert_eq!(shown.instances("a").count(), 0);
     assert_eq!((reader.base().instances("a").count(), writer.state().instances("a").count()), (1, 1));

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use lictor_acl::{Denial, Rights};
 use lictor_backend::{BackendError, Fetch};
 use lictor_base::query::encode;
-use lictor_doctor::{Kind, Symptom};
+use lictor_doctor::{Symptom, SymptomKind};
 use lictor_net::limits::{Claimant, Duty};
 
 use super::{Probes, RESPONSE_LIMIT};
@@ -44,11 +44,15 @@ impl Probes {
 
         if token.is_none() {
             let remedy = "Set acl.tokens.dns to a token from `lictor acl token create -templated-policy=builtin/dns`. If they need no DNS, set ports.dns = -1";
-            return Some(Symptom::warning(Kind::Lookup, "DNS finds no service, because it has no token", remedy));
+            return Some(Symptom::warning(
+                SymptomKind::Lookup,
+                "DNS finds no service, because it has no token",
+                remedy,
+            ));
         }
         let accessor = self.context.authority.accessor(&token).map(|id| format!(" {id}")).unwrap_or_default();
         let remedy = "Give the token the templated policy builtin/dns, or set acl.tokens.dns to one that has it. An invited host gets one with `lictor invite -node=NAME`";
-        let symptom = Symptom::error(Kind::Lookup, "DNS finds no service with its token", remedy);
+        let symptom = Symptom::error(SymptomKind::Lookup, "DNS finds no service with its token", remedy);
         Some(symptom.with(format!("the token{accessor} {problem}")))
     }
 
@@ -58,7 +62,7 @@ impl Probes {
         let token = self.context.authority.dns_credential();
         let facts = self.context.explainer.as_ref()?.explain(&name, &token, &Rights::all()).await.ok()?;
 
-        let symptom = Symptom::error(Kind::Lookup, "DNS queries fail", "Run `lictor why NAME` on their hosts");
+        let symptom = Symptom::error(SymptomKind::Lookup, "DNS queries fail", "Run `lictor why NAME` on their hosts");
         (facts.code == "SERVFAIL").then(|| symptom.with(format!("{}: {}", facts.name, facts.code)))
     }
 
@@ -80,7 +84,7 @@ impl Probes {
         let is_denied = failures.iter().any(|(_, failure)| matches!(failure, RemoteFailure::Denied(_)));
         let details: Vec<_> = failures.iter().map(|(name, failure)| format!("in {name}: {failure}")).collect();
         let remedy = "The token for DNS must be global, with policies that apply there. If that datacenter does not answer, see `lictor members -wan`";
-        let symptom = Symptom::warning(Kind::RemoteLookup, "DNS lookups in other datacenters fail", remedy);
+        let symptom = Symptom::warning(SymptomKind::RemoteLookup, "DNS lookups in other datacenters fail", remedy);
         Some(symptom.urgent_if(is_denied).with(details.join("; ")))
     }
 

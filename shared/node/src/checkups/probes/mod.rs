@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 use lictor_backend::Backend;
 use lictor_base::backoff::slowdown;
 use lictor_config::Config;
-use lictor_doctor::{Kind, Notices, Symptom};
+use lictor_doctor::{Notices, Symptom, SymptomKind};
 use lictor_http::Context;
 use lictor_net::tls::Tls;
 use tokio::{sync::watch, time::sleep};
@@ -49,14 +49,14 @@ impl Probes {
         let paced = || interval(self.context.members.member_count());
         tokio::join!(
             // It costs the servers nothing.
-            self.repeat(Kind::Lookup, || SHORTEST_INTERVAL / 2, || self.lookup()),
-            self.repeat(Kind::RemoteLookup, paced, || self.remote_lookups()),
-            self.repeat(Kind::Write, paced, || self.write()),
-            self.repeat(Kind::Connection, paced, || self.connections()),
+            self.repeat(SymptomKind::Lookup, || SHORTEST_INTERVAL / 2, || self.lookup()),
+            self.repeat(SymptomKind::RemoteLookup, paced, || self.remote_lookups()),
+            self.repeat(SymptomKind::Write, paced, || self.write()),
+            self.repeat(SymptomKind::Connection, paced, || self.connections()),
         );
     }
 
-    async fn repeat<F>(&self, kind: Kind, interval: impl Fn() -> Duration, probe: impl Fn() -> F)
+    async fn repeat<F>(&self, kind: SymptomKind, interval: impl Fn() -> Duration, probe: impl Fn() -> F)
     where
         F: Future<Output = Option<Symptom>>,
     {

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use futures_util::future::{BoxFuture, join_all};
 use lictor_backend::forward::AskError;
-use lictor_doctor::{Kind, Symptom};
+use lictor_doctor::{Symptom, SymptomKind};
 use lictor_gossip::{MemberStatus, tags};
 use lictor_net::tls::Tls;
 use tokio::time::timeout;
@@ -23,7 +23,7 @@ impl Probes {
         }
         let error = self.backend.barrier().await.err()?;
         let remedy = "Look at their logs, and check their way to the leader's RPC port. Until then, lookups lack the results of their checks";
-        Some(Symptom::error(Kind::Write, "Agents cannot write", remedy).with(error.to_string()))
+        Some(Symptom::error(SymptomKind::Write, "Agents cannot write", remedy).with(error.to_string()))
     }
 
     pub(super) async fn connections(&self) -> Option<Symptom> {
@@ -35,7 +35,8 @@ impl Probes {
         }
 
         let remedy = "Correct this before you restart anything: open connections may still work. Check the network, and that each side has the CA of the other's certificate. An invited host gets both with `lictor invite -node=NAME`";
-        let symptom = Symptom::warning(Kind::Connection, "Agents cannot open new connections to servers", remedy);
+        let symptom =
+            Symptom::warning(SymptomKind::Connection, "Agents cannot open new connections to servers", remedy);
         Some(symptom.urgent_if(failures.len() == servers.len()).with(failures.join("; ")))
     }
 

@@ -5,7 +5,7 @@
 
 use lictor_acl::{Level, Resource, Rights, Rules};
 use lictor_base::text::beginning;
-use lictor_doctor::{Kind, Symptom};
+use lictor_doctor::{Symptom, SymptomKind};
 use lictor_gossip::{MemberStatus, Pool, tags};
 use lictor_registry::{level::Feature, model::Policy, state::State};
 
@@ -49,14 +49,15 @@ pub(crate) fn unparsable_policies(context: &Context, state: &State, rights: &Rig
             (Ok(_), _) => return None,
         };
         let summary = format!("The policy {:?} {problem}", policy.name);
-        Some(Symptom::error(Kind::Policy, beginning(&summary, SUMMARY_MAX), &remedy))
+        Some(Symptom::error(SymptomKind::Policy, beginning(&summary, SUMMARY_MAX), &remedy))
     };
 
     let mut symptoms = state.access_policies().filter_map(|policy| symptom(policy));
     if rights.allow(Resource::Acl, Level::Read, "") {
         return symptoms.collect();
     }
-    let unnamed = Symptom::error(Kind::Policy, "Policies cannot be parsed", "Ask with acl:read to see their names");
+    let unnamed =
+        Symptom::error(SymptomKind::Policy, "Policies cannot be parsed", "Ask with acl:read to see their names");
     Vec::from_iter(symptoms.next().map(|_| unnamed))
 }
 

@@ -246,7 +246,7 @@ impl Sources {
                 process.started.as_secs_f64(),
             ),
             Series::counter(
-                metrics::PROCESSOR_SECONDS,
+                metrics::CPU_SECONDS,
                 "CPU time of the process, in seconds.",
                 process.processor.as_secs_f64(),
             ),

@@ -63,7 +63,7 @@ pub(crate) async fn profile(context: &Context, request: &Request) -> Result<Answ
         let _place = place;
         let taken = take(span, &ended);
         // Profiling loads the symbols of the whole program; return that memory to the system.
-        lictor_sys::heap::give_back();
+        lictor_sys::heap::release_free_memory();
         taken
     });
     let taken = match request.stopping.run_until_cancelled(&mut taken).await {

@@ -102,7 +102,7 @@ impl Desk {
             client: None,
             sender: None,
             token: Credential::none(),
-            caller: self.context.authority.nobody(),
+            caller: self.context.authority.denied_caller(),
             pieces: parking_lot::Mutex::default(),
             stopping: CancellationToken::new(),
             answers: self.answers.clone(),

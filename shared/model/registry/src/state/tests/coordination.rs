@@ -291,8 +291,8 @@ fn peek_is_bounded_and_consumes_nothing() {
     for key in ["a", "b", "c"] {
         log.apply(&set(key, &large));
     }
-    assert_eq!(log.state.look(&[Operation::GetKey("a".into())]).unwrap().len(), 1);
-    let errors = log.state.look(&[Operation::GetTree("".into())]).unwrap_err();
+    assert_eq!(log.state.read_transaction(&[Operation::GetKey("a".into())]).unwrap().len(), 1);
+    let errors = log.state.read_transaction(&[Operation::GetTree("".into())]).unwrap_err();
     assert!(errors[0].reason.contains("read less"));
 }
 
