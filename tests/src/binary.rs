@@ -8,7 +8,7 @@ use std::{
     process::Command,
 };
 
-use crate::containers::succeeded;
+use crate::command::succeeded;
 
 /// The binaries, each in the package of the same name.
 const BINARIES: [&str; 4] = ["lictor", "lictor-sidecar", "hello", "hello-client"];

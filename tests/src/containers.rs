@@ -8,7 +8,12 @@ use std::{
     process::Command,
 };
 
-use crate::{binary, skips::skip, source};
+use crate::{
+    binary,
+    command::{attempt, succeeded},
+    skips::skip,
+    source,
+};
 
 /// Timeout for one `docker` command, in seconds: an engine whose
 /// containerd has died accepts commands but never finishes them.
@@ -19,31 +24,6 @@ pub fn docker() -> Command {
     let mut command = Command::new("timeout");
     command.args(["--kill-after=5", COMMAND_LIMIT, "docker"]);
     command
-}
-
-/// Runs the command and returns its stdout.
-///
-/// # Errors
-/// The command cannot be started, or it fails. The message contains its exit status, stdout and stderr.
-pub fn attempt(command: &mut Command) -> Result<String, String> {
-    let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
-    let printed = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-    if !output.status.success() {
-        return Err(format!(
-            "{command:?}: {}: {printed}\n{}",
-            output.status,
-            String::from_utf8_lossy(&output.stderr).trim()
-        ));
-    }
-    Ok(printed)
-}
-
-/// Runs a command that must succeed and returns its stdout.
-///
-/// # Panics
-/// The command fails.
-pub fn succeeded(command: &mut Command) -> String {
-    attempt(command).unwrap_or_else(|error| panic!("{error}"))
 }
 
 fn image_archive() -> PathBuf {

@@ -14,7 +14,7 @@ use std::{
 use rustix::process::{Signal, geteuid};
 use tempfile::TempDir;
 
-use crate::{binary, containers::attempt, installed, process::Process, skips::skip, wait};
+use crate::{binary, command::attempt, installed, process::Process, skips::skip, wait};
 
 /// The Debian release under test.
 const SUITE: &str = "bookworm";

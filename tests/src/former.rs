@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-use crate::{binary, containers::attempt, skips::skip};
+use crate::{binary, command::attempt, skips::skip};
 
 /// The commit of the previous release, 0.2.0. `.ci/allowed-skips` reads this line.
 pub const COMMIT: &str = "60c1b4c65ef8c619aeac39a3e4880063f693fcee";

@@ -1,14 +1,15 @@
 //! The harness of the system tests: real processes of the real binaries on loopback.
 //!
 //! - [`binary`] finds the binaries, and [`source`] the files of the project;
-//! - [`ports`] finds free ports, [`process`] owns one child, [`agent`] one `lictor agent`, [`cluster`] several;
-//! - [`init`] has the files that users run, and [`barrier`] waits until agents have settled;
-//! - [`public_dns`] is the recursive DNS server of an agent, [`web`] a service, [`installed`] finds programs of the
+//! - [`ports`] finds free ports, [`command`] runs a program, [`process`] owns one child,
+//!   [`agent`] one `lictor agent`, [`cluster`] several;
+//! - [`cluster::init`] has the files that users run, and [`barrier`] waits until agents have settled;
+//! - [`mocks`] stand in for other servers, [`installed`] finds programs of the
 //!   operating system, and [`debian`] is a container to install packages in;
 //! - [`namespaces`] gives every agent its own host with a network that can be cut, if the kernel allows it;
-//! - [`large`] tests with many keys, [`fleet`] with many hosts, and [`former`] builds the previous release;
+//! - [`large`] tests with many keys, [`cluster::fleet`] with many hosts, and [`former`] builds the previous release;
 //! - [`abuse`] attacks an agent while a normal client uses it;
-//! - [`mirror`] connects two registries with `lictor mirror`, and [`mock_engine`] has containers without Docker;
+//! - [`mirror`] connects two registries with `lictor mirror`;
 //! - [`patroni`] runs PostgreSQL servers that elect their leader through an agent, [`lock`] competes for a lock;
 //! - [`skips`] is the only way for a test not to run;
 //! - [`http`] and [`dns`] are clients, [`wait`] waits for a condition with a deadline, [`stop`] ends threads;
@@ -27,29 +28,26 @@ pub mod barrier;
 pub mod binary;
 pub mod bodies;
 pub mod cluster;
+pub mod command;
 pub mod conformance;
 pub mod containers;
 pub mod debian;
 pub mod dns;
 pub mod doctor;
-pub mod fleet;
 pub mod former;
 pub mod http;
-pub mod init;
 pub mod installed;
 pub mod large;
 pub mod lock;
 pub mod mirror;
-pub mod mock_engine;
+pub mod mocks;
 pub mod namespaces;
 pub mod patroni;
 pub mod ports;
 pub mod process;
-pub mod public_dns;
 pub mod python;
 pub mod source;
 pub mod stop;
 pub mod wait;
-pub mod web;
 
 pub use lictor_test_support::{child, skips, tier};

@@ -22,7 +22,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{containers::succeeded, skips::skip};
+use crate::{command::succeeded, skips::skip};
 
 /// Environment variable that marks the program as running inside.
 const INSIDE: &str = "LICTOR_TESTS_INSIDE_NAMESPACES";

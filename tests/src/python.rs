@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf, process::Command};
 
-use crate::{binary, containers::attempt, source};
+use crate::{binary, command::attempt, source};
 
 /// The folders with a file `requirements.txt`.
 const FOLDERS: [&str; 4] = ["examples/watch-python", "tests/openapi", "tests/page", "tests/xds"];

@@ -8,10 +8,10 @@ use lictor_proto::v1::{WatchServiceRequest, registry_client::RegistryClient, wat
 use lictor_tests::{
     agent::{Agent, texts},
     cluster::Cluster,
-    containers::succeeded,
+    command::succeeded,
     dns::Transport,
+    mocks::web::Web,
     tier, wait,
-    web::Web,
 };
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use lictor_tests::{child, containers::attempt};
+use lictor_tests::{child, command::attempt};
 use serde::{Deserialize, Serialize};
 
 use crate::installation::Node;

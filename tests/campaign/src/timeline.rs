@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use lictor_tests::mock_engine::MockEngine;
+use lictor_tests::mocks::engine::MockEngine;
 
 /// How long after the end of a fault its agents need not work yet.
 const RECOVERY: Duration = Duration::from_secs(15);

@@ -3,7 +3,7 @@
 use std::{fs, path::Path, process::ExitCode};
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use lictor_tests::{binary, child, containers::attempt, former, installed, namespaces, skips::skip, source};
+use lictor_tests::{binary, child, command::attempt, former, installed, namespaces, skips::skip, source};
 
 fn main() -> ExitCode {
     let mut tests = vec![Trial::test("new_seeds__release", || campaign(&["run", "--runs", "4"], |_| true))];

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use lictor_tests::{agent::Agent, cluster::Cluster, http::Answer, wait, web::Web};
+use lictor_tests::{agent::Agent, cluster::Cluster, http::Answer, mocks::web::Web, wait};
 use ring::signature::Ed25519KeyPair;
 use serde_json::{Value, json};
 

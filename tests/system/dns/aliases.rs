@@ -1,7 +1,7 @@
 //! An answer has the address behind each alias, wherever that leads, and a search list does not end at the registry's domain.
 
 use hickory_proto::{op::ResponseCode, rr::RecordType};
-use lictor_tests::{cluster::Cluster, dns::Transport, public_dns::Upstream, wait};
+use lictor_tests::{cluster::Cluster, dns::Transport, mocks::public_dns::Upstream, wait};
 use serde_json::json;
 
 use super::{WITHIN, wait_for_address, write_zone};

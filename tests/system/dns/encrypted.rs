@@ -3,7 +3,7 @@
 
 use std::{process::Command, time::Duration};
 
-use lictor_tests::{agent::Agent, binary, child, containers::attempt, installed, ports, tier, wait};
+use lictor_tests::{agent::Agent, binary, child, command::attempt, installed, ports, tier, wait};
 use serde_json::json;
 
 #[tier(programs)]

@@ -7,7 +7,12 @@ use std::{
 
 use hickory_proto::rr::RecordType;
 use lictor_tests::{
-    agent::Agent, cluster::Cluster, dns::Transport::Udp, namespaces::enter_test, public_dns::Upstream, wait, web::Web,
+    agent::Agent,
+    cluster::Cluster,
+    dns::Transport::Udp,
+    mocks::{public_dns::Upstream, web::Web},
+    namespaces::enter_test,
+    wait,
 };
 use serde_json::json;
 

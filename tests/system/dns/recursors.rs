@@ -15,11 +15,10 @@ use hickory_proto::{
 use lictor_tests::{
     agent::Agent,
     binary, child,
-    containers::attempt,
+    command::attempt,
     dns::Transport::{self, Tcp, Udp, UdpPlain},
-    ports,
-    public_dns::{BIG_TEXTS, ODD_DATA, ODD_TYPE, SLOW, TTL, Upstream},
-    wait,
+    mocks::public_dns::{BIG_TEXTS, ODD_DATA, ODD_TYPE, SLOW, TTL, Upstream},
+    ports, wait,
 };
 use serde_json::json;
 

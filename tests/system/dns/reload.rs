@@ -3,7 +3,7 @@
 use std::fs;
 
 use hickory_proto::{op::ResponseCode, rr::RecordType};
-use lictor_tests::{agent::Agent, cluster::Cluster, dns::Transport::Udp, doctor, public_dns::Upstream, wait};
+use lictor_tests::{agent::Agent, cluster::Cluster, dns::Transport::Udp, doctor, mocks::public_dns::Upstream, wait};
 use serde_json::{Value, json};
 
 use super::{WITHIN, wait_for_address, write_zone};

@@ -7,8 +7,13 @@
 use std::{fs, path::Path, process::Output, time::Duration};
 
 use lictor_tests::{
-    agent::Agent, child, containers::succeeded, installed, namespaces::enter_test, public_dns::Upstream, tier, wait,
-    web::Web,
+    agent::Agent,
+    child,
+    command::succeeded,
+    installed,
+    mocks::{public_dns::Upstream, web::Web},
+    namespaces::enter_test,
+    tier, wait,
 };
 use serde_json::json;
 
@@ -74,7 +79,7 @@ fn programs_find_services_by_the_resolver_of_the_host() {
         ["192.0.2.1       www.example.test alias.example.test"]
     );
     assert_eq!(run("dig", &["+short", "alias.example.test"]), ["www.example.test.", "192.0.2.1"]);
-    assert_eq!(run("dig", &["+short", "big.example.test", "TXT"]).len(), lictor_tests::public_dns::BIG_TEXTS);
+    assert_eq!(run("dig", &["+short", "big.example.test", "TXT"]).len(), lictor_tests::mocks::public_dns::BIG_TEXTS);
     assert_eq!(run("dig", &["+short", "-x", "192.0.2.1"]), ["www.example.test."]);
     let none = run("dig", &["none.example.test"]).join("\n");
     assert!(none.contains("status: NXDOMAIN") && none.contains("IN\tSOA\tns.example.test."), "{none}");

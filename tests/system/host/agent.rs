@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, ports, process::Process, wait, web::Web};
+use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, mocks::web::Web, ports, process::Process, wait};
 use rustix::process::Signal;
 use serde_json::json;
 

@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, fs, time::Duration};
 
 use hickory_proto::rr::{RData, RecordType};
-use lictor_tests::{agent::Agent, dns::Transport, ports, wait, web::Web};
+use lictor_tests::{agent::Agent, dns::Transport, mocks::web::Web, ports, wait};
 use serde_json::{Value, json};
 
 /// Longest time until two agents have found each other, or a check has reported its result.

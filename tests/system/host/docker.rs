@@ -7,7 +7,8 @@ use std::{process, time::Duration};
 
 use lictor_tests::{
     agent::Agent,
-    containers::{attempt, docker, program_image, succeeded},
+    command::{attempt, succeeded},
+    containers::{docker, program_image},
     tier, wait,
 };
 use serde_json::{Value, json};

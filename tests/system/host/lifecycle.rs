@@ -5,8 +5,9 @@ use std::{fs, time::Duration};
 use lictor_tests::{
     agent::{Agent, texts},
     cluster::Cluster,
-    former, installed, tier, wait,
-    web::Web,
+    former, installed,
+    mocks::web::Web,
+    tier, wait,
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};

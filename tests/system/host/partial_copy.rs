@@ -8,7 +8,7 @@ use lictor_tests::{
     cluster::Cluster,
     dns::Transport,
     http,
-    public_dns::Upstream,
+    mocks::public_dns::Upstream,
     wait,
 };
 use serde_json::{Value, json};

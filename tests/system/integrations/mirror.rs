@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lictor_tests::{agent::Agent, http::Client, lock::Lock, mirror::Mirrored, stop::Stop, tier, wait, web::Web};
+use lictor_tests::{agent::Agent, http::Client, lock::Lock, mirror::Mirrored, mocks::web::Web, stop::Stop, tier, wait};
 use serde_json::{Value, json};
 
 /// Longest time until a change is copied, on a busy machine.

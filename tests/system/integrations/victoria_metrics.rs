@@ -5,7 +5,8 @@
 use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 
 use lictor_tests::{
-    agent::Agent, child, cluster::Cluster, http::Client, installed, ports, process::Process, tier, wait, web::Web,
+    agent::Agent, child, cluster::Cluster, http::Client, installed, mocks::web::Web, ports, process::Process, tier,
+    wait,
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;

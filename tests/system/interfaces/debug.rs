@@ -12,7 +12,7 @@ use std::{
 };
 
 use flate2::read::GzDecoder;
-use lictor_tests::{agent::Agent, binary, child, containers::succeeded, process::Process, wait};
+use lictor_tests::{agent::Agent, binary, child, command::succeeded, process::Process, wait};
 use prost::Message;
 use rustix::process::Signal;
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@ use std::{
     process::{self, Command},
 };
 
-use lictor_tests::{child, containers, skips::skip, tier};
+use lictor_tests::{child, command::attempt, containers, skips::skip, tier};
 use tempfile::TempDir;
 
 /// Time limit for the whole tour, in seconds. It only ends a hanging command: each condition has a shorter limit. Beside other tests,
@@ -28,7 +28,7 @@ impl Project {
     fn prepared(directory: &Path) -> Option<Self> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize().unwrap();
         let project = Self { root, image: format!("lictor-tour-{}", process::id()) };
-        if let Err(error) = containers::attempt(project.compose().arg("version")) {
+        if let Err(error) = attempt(project.compose().arg("version")) {
             skip("docker-compose", &format!("no Docker Compose: {error}"));
             return None;
         }
@@ -45,11 +45,10 @@ impl Project {
             &["run", "--rm", "--network", image, "--ip=10.81.0.77", "-p=127.0.0.1::8500", image, "version"],
             &["network", "rm", image],
         ];
-        let tried =
-            tried.iter().try_for_each(|command| containers::attempt(containers::docker().args(*command)).map(drop));
+        let tried = tried.iter().try_for_each(|command| attempt(containers::docker().args(*command)).map(drop));
         if let Err(error) = tried {
             // The network exists only if a later step failed.
-            let _ = containers::attempt(containers::docker().args(["network", "rm", image]));
+            let _ = attempt(containers::docker().args(["network", "rm", image]));
             skip("docker-networks", &format!("the Docker Engine here starts no containers with networks: {error}"));
             return None;
         }
@@ -77,7 +76,7 @@ impl Drop for Project {
             self.compose().args(["down", "--volumes", "--timeout=2"]),
             containers::docker().args(["rmi", "-f", &self.image]),
         ] {
-            if let Err(error) = containers::attempt(command) {
+            if let Err(error) = attempt(command) {
                 eprintln!("not removed: {error}");
             }
         }
@@ -89,10 +88,10 @@ impl Drop for Project {
 fn the_tour_through_two_datacenters() {
     let directory = TempDir::new().unwrap();
     let Some(project) = Project::prepared(directory.path()) else { return };
-    containers::attempt(project.compose().args(["up", "-d", "--no-build"])).unwrap();
-    let tour = containers::attempt(&mut project.limited(TOUR_LIMIT, "examples/multi-dc/tour.sh"));
+    attempt(project.compose().args(["up", "-d", "--no-build"])).unwrap();
+    let tour = attempt(&mut project.limited(TOUR_LIMIT, "examples/multi-dc/tour.sh"));
     let tour = tour.unwrap_or_else(|error| {
-        let logs = containers::attempt(project.compose().args(["logs", "--tail=15", "--no-color"]));
+        let logs = attempt(project.compose().args(["logs", "--tail=15", "--no-color"]));
         panic!("{error}\n{}", logs.unwrap_or_else(|error| error))
     });
     eprintln!("{tour}");

@@ -7,7 +7,8 @@
 use std::{fs, net::SocketAddr, path::Path, process, time::Duration};
 
 use lictor_tests::{
-    containers::{attempt, docker, image_context, succeeded},
+    command::{attempt, succeeded},
+    containers::{docker, image_context},
     dns, http,
     skips::skip,
     tier, wait,

@@ -1,6 +1,6 @@
 //! The optimized programs work. Unlike those of other tests, they have only the features that they ask for.
 
-use lictor_tests::{binary, child, cluster::Cluster, containers::succeeded, tier};
+use lictor_tests::{binary, child, cluster::Cluster, command::succeeded, tier};
 
 #[tier(release)]
 #[test]

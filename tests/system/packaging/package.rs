@@ -7,7 +7,7 @@ use std::{env, fs, path::Path, time::Duration};
 
 use lictor_tests::{
     binary, child,
-    containers::succeeded,
+    command::succeeded,
     debian::{Debian, SHARED},
     installed, tier, wait,
 };

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use lictor_tests::{agent::Agent, wait, web::Web};
+use lictor_tests::{agent::Agent, mocks::web::Web, wait};
 use serde_json::json;
 
 /// Longest time until an agent has repeated a lookup several times, on a busy machine.

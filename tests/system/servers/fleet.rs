@@ -7,7 +7,12 @@ use std::{
     time::Duration,
 };
 
-use lictor_tests::{agent::Agent, binary, cluster::Cluster, fleet, wait};
+use lictor_tests::{
+    agent::Agent,
+    binary,
+    cluster::{Cluster, fleet},
+    wait,
+};
 use rustix::process::Signal;
 use serde_json::json;
 

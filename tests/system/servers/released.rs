@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lictor_tests::{agent::Agent, child, containers::succeeded, wait};
+use lictor_tests::{agent::Agent, child, command::succeeded, wait};
 
 /// The data directory of a server of commit 978a024, with access control and 303 keys.
 const FORMER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/released/format-2.tar.gz");

@@ -2,7 +2,10 @@
 
 use std::{fs, thread, time::Duration};
 
-use lictor_tests::{binary, cluster::Cluster, fleet};
+use lictor_tests::{
+    binary,
+    cluster::{Cluster, fleet},
+};
 
 use super::Effort;
 use crate::{

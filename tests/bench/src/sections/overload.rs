@@ -5,7 +5,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lictor_tests::{agent::Agent, cluster::Cluster, fleet, process, wait};
+use lictor_tests::{
+    agent::Agent,
+    cluster::{Cluster, fleet},
+    process, wait,
+};
 use serde_json::json;
 
 use super::{Effort, fleet::SETTLING};

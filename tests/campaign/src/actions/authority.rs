@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, thread, time::Duration};
 
-use lictor_tests::containers::attempt;
+use lictor_tests::command::attempt;
 
 use super::{Outcome, Performed, gather, settle};
 use crate::{

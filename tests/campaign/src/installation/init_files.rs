@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use lictor_tests::{child, containers::attempt};
+use lictor_tests::{child, command::attempt};
 
 use super::{Installation, Node, datacenter_name, node::write};
 use crate::schedule::Feature;

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use lictor_tests::{http, installed, mock_engine::MockEngine, namespaces::Network, wait};
+use lictor_tests::{http, installed, mocks::engine::MockEngine, namespaces::Network, wait};
 use rustix::process::Signal;
 
 pub use self::node::{Fault, Node};

@@ -8,9 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use lictor_tests::{
-    child, containers::attempt, dns, http, mock_engine::MockEngine, namespaces::Host, process::Process,
-};
+use lictor_tests::{child, command::attempt, dns, http, mocks::engine::MockEngine, namespaces::Host, process::Process};
 use rustix::process::Signal;
 use serde_json::Value;
 

@@ -10,7 +10,7 @@ use std::{
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use lictor_tests::{
-    containers::attempt,
+    command::attempt,
     namespaces::{Line, Network},
 };
 use serde_json::{Value, json};

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use lictor_tests::{agent::Agent, cluster::Cluster, containers::succeeded, wait};
+use lictor_tests::{agent::Agent, cluster::Cluster, command::succeeded, wait};
 use serde_json::{Value, json};
 
 /// Longest time to wait for a condition on a busy machine.

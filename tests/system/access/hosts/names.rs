@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use lictor_tests::{binary, child, cluster::Cluster, containers::succeeded, doctor, wait};
+use lictor_tests::{binary, child, cluster::Cluster, command::succeeded, doctor, wait};
 use serde_json::json;
 
 use super::{LIMIT, admin, secrets, valid, wait_until_working};

@@ -5,7 +5,7 @@ use std::{fs, time::Duration};
 use lictor_tests::{
     agent::Agent,
     cluster::Cluster,
-    containers::{attempt, succeeded},
+    command::{attempt, succeeded},
     installed, tier, wait,
 };
 

@@ -8,7 +8,7 @@ use lictor_registry::{
     command::{Command, Registration},
     model::{Check, CheckDefinition, Node, Origin, Service},
 };
-use lictor_tests::web::Web;
+use lictor_tests::mocks::web::Web;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Tokens, revocations and registered checks work while nodes of the previous release are upgraded.
 
-use lictor_tests::{former, web::Web};
+use lictor_tests::{former, mocks::web::Web};
 
 use super::*;
 use crate::servers::upgrade::upgrade;

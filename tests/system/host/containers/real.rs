@@ -4,7 +4,8 @@ use std::{net::IpAddr, process};
 
 use lictor_tests::{
     agent::Agent,
-    containers::{attempt, docker, program_image, succeeded},
+    command::{attempt, succeeded},
+    containers::{docker, program_image},
     skips::skip,
     tier, wait,
 };

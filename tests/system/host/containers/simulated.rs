@@ -4,7 +4,7 @@ use std::{ops::Range, time::Duration};
 
 use lictor_tests::{
     agent::{Agent, texts},
-    mock_engine::MockEngine,
+    mocks::engine::MockEngine,
     wait,
 };
 use serde_json::{Value, json};

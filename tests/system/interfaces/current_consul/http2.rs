@@ -3,7 +3,7 @@
 use std::{fs, net::TcpStream, path::Path, time::Duration};
 
 use lictor_tests::{
-    agent::Agent, binary, child, containers::succeeded, http::Client, installed, ports, process::Process, tier, wait,
+    agent::Agent, binary, child, command::succeeded, http::Client, installed, ports, process::Process, tier, wait,
 };
 use serde_json::{Value, json};
 

@@ -7,7 +7,7 @@ mod versions;
 
 use std::time::Duration;
 
-use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, containers::succeeded, former, wait};
+use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, command::succeeded, former, wait};
 use serde_json::json;
 
 /// Longest time to wait for a condition on a busy machine.

@@ -2,7 +2,7 @@
 
 use std::{net::UdpSocket, path::Path, time::Duration};
 
-use lictor_tests::{agent::Agent, binary, child, containers::succeeded, installed, ports, tier, wait};
+use lictor_tests::{agent::Agent, binary, child, command::succeeded, installed, ports, tier, wait};
 use serde_json::json;
 use tempfile::TempDir;
 

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, containers::succeeded, doctor, former, wait};
+use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, command::succeeded, doctor, former, wait};
 use serde_json::json;
 
 use super::{HOLD, LIMIT, operate, upgrade, wait_for_status};

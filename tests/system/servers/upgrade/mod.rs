@@ -10,7 +10,7 @@ mod rollback;
 use std::{thread, time::Duration};
 
 use hickory_proto::rr::RecordType;
-use lictor_tests::{agent::Agent, cluster::Cluster, containers::attempt, dns::Transport, former, wait};
+use lictor_tests::{agent::Agent, cluster::Cluster, command::attempt, dns::Transport, former, wait};
 use serde_json::json;
 
 const LIMIT: Duration = Duration::from_secs(30);

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::{
     agent::Agent,
     binary, child,
-    containers::succeeded,
+    command::succeeded,
     ports::{self, Ports},
 };
 

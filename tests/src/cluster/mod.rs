@@ -1,5 +1,8 @@
 //! A cluster of servers and sidecars. New tests use [`Cluster::init`], unless their subject is another configuration.
 
+pub mod fleet;
+pub mod init;
+
 use std::{net::SocketAddr, path::Path, time::Duration};
 
 use rustix::process::Signal;
@@ -7,7 +10,7 @@ use rustix::process::Signal;
 use crate::{
     agent::{Agent, texts},
     barrier, binary,
-    init::InitFiles,
+    cluster::init::InitFiles,
     namespaces::Host,
     wait,
 };
