@@ -216,6 +216,7 @@ fn licences_and_sources_are_those_of_deny_toml() {
         let name = &package["name"];
         let licence = package["license"].as_str().unwrap_or_default();
         assert!(is_allowed(licence, &allowed), "{name}: its licence {licence:?} is not in deny.toml");
+        assert!(!deny.contains(&format!("{{ name = {name},")), "{name} is banned in deny.toml");
         let source = package["source"].as_str();
         let is_known = source.is_none_or(|source| source == "registry+https://github.com/rust-lang/crates.io-index");
         assert!(is_known, "{name} is from {source:?}, not from crates.io");
