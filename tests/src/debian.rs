@@ -42,7 +42,7 @@ pub struct Debian {
     /// The host's process ID of the container's PID 1.
     init: u32,
     _directory: TempDir,
-    /// Containers that run at once would share their control groups, and end each other's services.
+    /// Containers that run concurrently would share their control groups, and end each other's services.
     _turn: fs::File,
 }
 

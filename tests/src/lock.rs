@@ -61,7 +61,7 @@ impl<'a> Lock<'a> {
         assert!(self.put("release"), "{}: not held", self.path);
     }
 
-    /// Deletes the key if nobody holds the lock, as `consul lock` does at its end.
+    /// Deletes the key if no session holds the lock, as `consul lock` does at its end.
     ///
     /// # Panics
     /// A request fails.

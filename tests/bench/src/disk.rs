@@ -10,7 +10,7 @@ const SECTOR_BYTES: u64 = 512;
 /// The bytes written so far to the disk that contains `directory`.
 ///
 /// # Panics
-/// The directory is not on a disk of its own, for example in memory or in an overlay.
+/// The directory is not on a separate disk, for example in memory or in an overlay.
 pub fn written_bytes(directory: &Path) -> u64 {
     let device = fs::metadata(directory).map(|found| found.dev());
     let device = device.unwrap_or_else(|error| panic!("{}: {error}", directory.display()));

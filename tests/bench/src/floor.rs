@@ -2,7 +2,7 @@
 //! and send responses like Lictor, without any work in between.
 //!
 //! They show the limit set by the kernel, the packets and the HTTP library, which Lictor cannot exceed. Each runs as a
-//! separate process of this program, so that its processor time is measured separately.
+//! separate process of this program, so that its CPU time is measured separately.
 
 use std::{
     convert::Infallible,
@@ -32,7 +32,7 @@ const ANSWER: u8 = 0x80;
 /// The kind of baseline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Floor {
-    /// Returns DNS queries as responses of this many bytes, in batches, but each as a message of its own.
+    /// Returns DNS queries as responses of this many bytes, in batches, but each as a separate message.
     Udp(usize),
     /// Responds to every HTTP request with the same body of this many bytes, and with Lictor's headers in its spelling.
     Http(usize),
@@ -87,7 +87,7 @@ impl Running {
         Self { port, process }
     }
 
-    /// The process, to measure its processor time.
+    /// The process, to measure its CPU time.
     pub fn processes(&self) -> Processes {
         Processes::one("floor", self.process.id())
     }

@@ -2,7 +2,7 @@
 //!
 //! It runs real processes on loopback, started by the harness of the system tests: three servers,
 //! one sidecar with the `lictor` binary and one with the slim binary. dnsperf, wrk and the
-//! benchmark's own clients generate the load. Throughput is counted per second of processor time of
+//! benchmark's own clients generate the load. Throughput is counted per second of CPU time of
 //! all Lictor processes together, which makes figures meaningful on a shared machine; load
 //! generators are separate processes and not counted. A figure is the median of several short runs.
 //!

@@ -7,7 +7,7 @@ use std::{
 
 use lictor_tests::cluster::Cluster;
 
-/// The unit of processor times in `/proc`. Linux reports them
+/// The unit of CPU times in `/proc`. Linux reports them
 /// in this unit to programs, whatever the kernel's own tick is.
 const TICK: Duration = Duration::from_millis(10);
 /// Processes that use less than this share of one core are idle.
@@ -19,7 +19,7 @@ const REST_LIMIT: Duration = Duration::from_secs(10);
 /// Processes with a smaller share of the total are not listed.
 const NAMED_SHARE: f64 = 0.02;
 
-/// Processes whose processor time is measured.
+/// Processes whose CPU time is measured.
 #[derive(Clone, Debug)]
 pub struct Processes {
     named: Vec<(String, u32)>,
@@ -85,13 +85,13 @@ fn idle(time: Duration) -> f64 {
 }
 
 impl Work {
-    /// Total processor time.
+    /// Total CPU time.
     pub fn cost(&self) -> Duration {
         // A cost below the resolution counts as one tick, to avoid a division by zero.
         self.spent.iter().map(|(_, time)| *time).sum::<Duration>().max(TICK)
     }
 
-    /// Operations per second of processor time.
+    /// Operations per second of CPU time.
     pub fn per_cpu_second(&self) -> f64 {
         self.done / self.cost().as_secs_f64()
     }
@@ -101,7 +101,7 @@ impl Work {
         self.done / self.elapsed.as_secs_f64()
     }
 
-    /// Total processor time as a share of one core.
+    /// Total CPU time as a share of one core.
     pub fn share(&self) -> f64 {
         self.cost().as_secs_f64() / self.elapsed.as_secs_f64()
     }
@@ -120,7 +120,7 @@ impl Work {
         named.map(|(name, share)| format!("{name} {:.0} %", share * 100.0)).collect::<Vec<_>>().join(", ")
     }
 
-    /// The median of several runs, by operations per second of processor time.
+    /// The median of several runs, by operations per second of CPU time.
     ///
     /// # Panics
     /// `runs` is empty.

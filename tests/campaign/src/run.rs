@@ -24,7 +24,7 @@ pub struct Verdict {
     pub violations: Vec<Violation>,
     /// The number of steps up to the first violation.
     pub steps: usize,
-    /// The number of steps that were impossible in their place.
+    /// The number of skipped steps, which were impossible at their time.
     pub skipped: usize,
     /// What the oracles have judged in the last calm period.
     pub summary: String,
@@ -50,7 +50,7 @@ pub fn run(schedule: &Schedule, programs: Programs, directory: &Path) -> Verdict
 struct Run {
     installation: Installation,
     start: Time,
-    /// The number of steps that were begun.
+    /// The number of started steps.
     steps: usize,
     verdict: Verdict,
 }

@@ -156,7 +156,7 @@ impl Timeline {
         self.record_ongoing(trouble, from, Duration::ZERO);
     }
 
-    /// Records a trouble that began at `from` and ends by itself after `remaining`.
+    /// Records a trouble that began at `from` and ends automatically after `remaining`.
     pub fn record_ongoing(&mut self, trouble: Trouble, from: Time, remaining: Duration) {
         self.troubles.push((trouble, Span { from, to: now() + remaining }));
     }

@@ -1,4 +1,4 @@
-//! Builds and installs what the tests of a tier need beside the workspace, below `target/tmp`. `tests/run` calls it.
+//! Builds and installs what the tests of a tier need in addition to the workspace, below `target/tmp`. `tests/run` calls it.
 
 #![allow(clippy::print_stderr, reason = "it is a command")]
 

@@ -1,6 +1,6 @@
 //! The cluster that users run: servers with the unchanged files of `lictor init`, and hosts that join by invitation.
 //!
-//! Each agent has a loopback address of its own, and the default ports. So no other program on the machine may listen at
+//! Each agent has its own loopback address, and the default ports. So no other program on the machine may listen at
 //! these ports on all addresses.
 
 use std::{

@@ -101,7 +101,7 @@ impl MockEngine {
         self.state().broken = names.iter().map(ToString::to_string).collect();
     }
 
-    /// Stops or starts the API. Containers keep running, and their events are lost meanwhile.
+    /// Stops or starts the API. Containers keep running, and their events are lost while it is stopped.
     pub fn set_down(&self, is_down: bool) {
         let mut state = self.state();
         state.is_down = is_down;

@@ -73,7 +73,7 @@ impl Upstream {
         asked.iter().filter(|(by, of, with)| *by == transport && of == name && *with == kind).count()
     }
 
-    /// Closes the connections that were accepted since the last call, and returns their number.
+    /// Closes the connections accepted since the last call, and returns their number.
     pub fn close_connections(&self) -> usize {
         let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
         // The client may have closed one already.

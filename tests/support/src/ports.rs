@@ -63,7 +63,7 @@ pub fn free() -> u16 {
     bound().0
 }
 
-/// As [`free`], with the port's sockets, for a server in this process. It could not bind the port again at once: a child
+/// As [`free`], with the port's sockets, for a server in this process. It could not bind the port again immediately: a child
 /// that another thread is starting has copies of all descriptors.
 ///
 /// # Panics

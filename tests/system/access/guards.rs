@@ -88,7 +88,7 @@ fn a_sidecar_copies_nothing_for_a_caller_without_permissions() {
         let answer = sidecar.dns().ask(Transport::Udp, name, RecordType::A).unwrap();
         assert_eq!(answer.metadata.response_code, ResponseCode::NXDomain, "{name}");
     }
-    // A blocking query waits for its copy, and the copies that were requested earlier arrive no later.
+    // A blocking query waits for its copy, and the copies requested earlier arrive no later.
     sidecar.http().json("/v1/health/service/last?index=1").unwrap();
 
     let mut server = server;

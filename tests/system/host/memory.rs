@@ -6,7 +6,7 @@ use lictor_tests::{agent::Agent, cluster::Cluster, wait};
 use serde_json::json;
 
 const LIMIT: Duration = Duration::from_secs(30);
-/// jemalloc by itself takes longer than this to return most of the memory.
+/// Without a purge, jemalloc takes longer than this to return most of the memory.
 const RETURN_LIMIT: Duration = Duration::from_secs(6);
 
 /// Registers 100 instances of more than a KiB on each node.

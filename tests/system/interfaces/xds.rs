@@ -19,7 +19,7 @@ use prost::Message;
 use serde_json::json;
 use tokio_stream::StreamExt;
 
-/// How long the scenario goes on without servers.
+/// How long the scenario continues without servers.
 const OUTAGE_SECONDS: u32 = 60;
 const LIMIT: Duration = Duration::from_secs(20);
 

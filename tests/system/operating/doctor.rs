@@ -63,7 +63,7 @@ fn faults_of_sidecars_reach_the_leader() {
     ];
     doctor::wait_for(&server, &expected);
 
-    // An agent that loses its token, as in a restore, cannot say so.
+    // An agent that loses its token, as in a restore, cannot report that.
     let tokens = server.http().json("/v1/acl/tokens").unwrap();
     let token =
         tokens.as_array().unwrap().iter().find(|token| token["NodeIdentities"][0]["NodeName"] == "odd").unwrap();

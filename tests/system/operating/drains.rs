@@ -1,4 +1,4 @@
-//! A drain reaches every host, outlasts registrations, restarts and a restore, and ends by itself.
+//! A drain reaches every host, outlasts registrations, restarts and a restore, and ends automatically.
 
 use lictor_tests::former;
 

@@ -1,4 +1,4 @@
-//! Whenever a host stays broken, `lictor doctor` is not content. Each fault here is one that no agent can repair by itself.
+//! Whenever a host stays broken, `lictor doctor` reports it. No agent can repair these faults automatically.
 
 use std::fs;
 

@@ -28,7 +28,7 @@ fn expect(agent: &Agent, name: &str, has_answer: bool, kinds: &str) -> Value {
     })
 }
 
-/// Registers one instance of a service on a node of its own, with these further fields.
+/// Registers one instance of a service on its own node, with these further fields.
 fn instance(server: &Agent, node: &str, mut service: Value, checks: Value) {
     service["Port"] = 80.into();
     put(

@@ -12,7 +12,7 @@ use lictor_tests::{child, command::attempt, containers, skips::skip, tier};
 use tempfile::TempDir;
 
 /// Time limit for the whole tour, in seconds. It only ends a hanging command: each condition has a shorter limit. Beside other tests,
-/// the tour takes several minutes, because all containers together get the processor time of one process.
+/// the tour takes several minutes, because all containers together get the CPU time of one process.
 const TOUR_LIMIT: &str = "900";
 /// Time limit for starting or stopping all containers, in seconds.
 const COMPOSE_LIMIT: &str = "300";

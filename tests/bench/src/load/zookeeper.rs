@@ -23,7 +23,7 @@ const SERVERS: usize = 3;
 const JAVA_OPTIONS: [&str; 3] = ["-Xmx2g", "-cp", "/usr/share/java/zookeeper.jar"];
 /// Longest time until a leader is elected.
 const ELECTION_LIMIT: Duration = Duration::from_secs(30);
-/// Connections that create nodes, and requests that each sends at once.
+/// Connections that create nodes, and requests that each sends concurrently.
 const CREATORS: usize = 16;
 const CREATED_AT_ONCE: usize = 50;
 const VALUE_BYTES: usize = 100;

@@ -1,4 +1,4 @@
-//! Servers with a million keys: memory, restart, and what writes cost beside these keys.
+//! Servers with a million keys: memory, restart, and what writes cost with these keys stored.
 
 use std::{
     net::SocketAddr,
@@ -12,7 +12,7 @@ use super::{Effort, ONCE, throughput, writes};
 use crate::{disk::written_bytes, figure::Figure, footprint::memory, load::wrk::Requests, processor::Processes};
 
 const KEYS: usize = 1_000_000;
-/// Writes one of all keys.
+/// Writes any of the keys.
 const ANY_KEY: &str = r#"
 request = function()
   local key = string.format("/v1/kv/large/%07d", math.random(0, KEYS - 1))
@@ -21,7 +21,7 @@ end
 "#;
 /// The bytes written to disks are given for this many writes.
 const WRITES: f64 = 60_000.0;
-/// Time for the servers to store what is due.
+/// Time for the servers to store pending changes.
 const SETTLE: Duration = Duration::from_secs(3);
 /// Time after which the section fails.
 const LIMIT: Duration = Duration::from_secs(60);

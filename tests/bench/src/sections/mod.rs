@@ -165,7 +165,7 @@ impl Effort {
     }
 }
 
-/// Long enough for the resolution of processor times (10 ms), short enough to repeat.
+/// Long enough for the resolution of CPU times (10 ms), short enough to repeat.
 const RUN_SECONDS: u64 = 1;
 /// A single measurement.
 const ONCE: Effort = Effort { is_quick: true, consul: None };

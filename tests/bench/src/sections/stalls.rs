@@ -23,7 +23,7 @@ const CALLER_TIMEOUT: Duration = Duration::from_secs(1);
 const PACE: Duration = Duration::from_millis(1);
 /// Successful writes before and after the event.
 const MARGIN_WRITES: usize = 10;
-/// Time for the servers to store what is due.
+/// Time for the servers to store pending changes.
 const SETTLE: Duration = Duration::from_secs(3);
 /// How long the caller continues after the deletion, while the servers remove the keys in the background.
 const CLEAN_UP: Duration = Duration::from_secs(10);

@@ -15,7 +15,7 @@ use super::{
 use crate::figure::Figure;
 
 const KEYS: usize = 10_000_000;
-/// Time for the servers to store what is due.
+/// Time for the servers to store pending changes.
 const SETTLE: Duration = Duration::from_secs(10);
 /// Time limit for the new server.
 const LIMIT: Duration = Duration::from_secs(300);

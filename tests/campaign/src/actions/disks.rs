@@ -32,7 +32,7 @@ pub fn fill(installation: &mut Installation, step: Step) -> Performed {
 /// Frees the space, and starts the agent again if the full disk has ended it.
 pub fn free(installation: &mut Installation, at: usize) -> Result<(), String> {
     installation.nodes[at].set_disk_full(false)?;
-    // An agent that has just seen the error closes its ports at once, but takes some time to end.
+    // An agent that has just seen the error closes its ports immediately, but takes some time to end.
     thread::sleep(Duration::from_secs(1));
     let node = &mut installation.nodes[at];
     let has_ended = wait::attempt(LIMIT, || match node.exit_status() {
@@ -71,7 +71,7 @@ pub fn image(installation: &mut Installation, datacenter: usize) -> Performed {
     // Images of different moments may end with a refused server, which `quorum-loss.md` tells the operator to empty.
     let is_selected = |node: &&mut Node| node.datacenter == datacenter && node.is_server && !node.has_left;
     while_stopped(installation.nodes.iter_mut().filter(is_selected), save_image)?;
-    // A write that was acknowledged just before may not have reached every server.
+    // A write acknowledged just before may not have reached every server.
     installation.images.insert(datacenter, start.saturating_sub(IMAGE_AGE));
     Ok(Outcome::Done)
 }

@@ -82,7 +82,7 @@ pub fn change_address(installation: &mut Installation, step: Step) -> Performed 
         installation.images.remove(&step.datacenter);
     }
     installation.start(at)?;
-    // A rebuilt server may not have met the sidecars yet, and then cannot tell them its new address.
+    // A rebuilt server may not have met the sidecars yet, and then cannot send them its new address.
     if installation.nodes[at].is_server && !installation.has_data_of_last_calm(at) {
         super::data::correct_join_addresses(installation, step.datacenter)?;
     }
@@ -152,7 +152,7 @@ pub fn stranger(installation: &mut Installation, datacenter: usize) -> Result<&m
 }
 
 pub fn foreign_join(installation: &mut Installation, step: Step) -> Performed {
-    // A sidecar that has lost its servers may change to the other cluster, as it is told.
+    // A sidecar that has lost its servers may change to the other cluster, as its settings direct.
     heal(installation, |_| true)?;
     installation.retry(|installation| crate::oracles::health::members(installation, step.datacenter))?;
     let address = stranger(installation, step.datacenter)?.address();

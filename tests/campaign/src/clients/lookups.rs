@@ -16,7 +16,7 @@ use crate::{
 
 #[derive(Default)]
 pub struct Lookups {
-    /// The agent, the time, and what was wrong.
+    /// The agent, the time, and the fault.
     made: Mutex<Vec<(usize, Span, Option<String>)>>,
     /// The index of `app` in each agent's last answer.
     indexes: Mutex<HashMap<usize, u64>>,

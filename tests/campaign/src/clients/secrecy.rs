@@ -35,7 +35,7 @@ const CALLERS: [Option<&str>; 6] = [Some(PROMOTED), Some(PROMOTED), Some(WRITER)
 
 #[derive(Default)]
 pub struct Secrecy {
-    /// For each request of a token without private rights: its agent, and what was wrong.
+    /// For each request of a token without private rights: its agent, and the fault.
     attempts: Mutex<Vec<(usize, Option<String>)>>,
 }
 
@@ -58,7 +58,7 @@ impl Workload for Secrecy {
         if caller.random.random_bool(0.1) {
             path += &format!("&dc={}", datacenter_name(caller.random.random_range(0..caller.shared.datacenters)));
         }
-        // Agents keep copies of what is read repeatedly.
+        // Agents keep copies of repeatedly read keys.
         for token in [(); 3].map(|()| CALLERS.choose(&mut caller.random).copied().flatten()) {
             let reply = caller.send(token, "GET", &path, "");
             if !matches!(token, Some(PROMOTED | WRITER)) {

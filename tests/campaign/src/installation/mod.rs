@@ -256,7 +256,7 @@ impl Installation {
         Ok(())
     }
 
-    /// Repeats `attempt` until it succeeds, at most for [`LIMIT`]. It gives up at once if an agent ends without a reason.
+    /// Repeats `attempt` until it succeeds, at most for [`LIMIT`]. It gives up immediately if an agent ends without a reason.
     pub fn retry<T>(&mut self, mut attempt: impl FnMut(&Self) -> Result<T, Violation>) -> Result<T, Violation> {
         let result = wait::attempt(LIMIT, || match crate::oracles::resources::processes(self) {
             Ok(()) => attempt(self).map(Ok).inspect_err(|_| std::thread::sleep(RETRY_PAUSE)),

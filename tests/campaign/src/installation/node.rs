@@ -91,7 +91,7 @@ impl Node {
         Ok((disk.f_blocks - disk.f_bfree) * disk.f_frsize)
     }
 
-    /// Shrinks the file system to what it holds now, or gives it its normal size.
+    /// Shrinks the file system to its current content, or gives it its normal size.
     pub fn set_disk_full(&self, is_full: bool) -> Result<(), String> {
         // The size 0 would mean "no limit".
         let size = if is_full { self.used_disk_bytes()?.max(1) } else { DISK_BYTES };
@@ -117,7 +117,7 @@ impl Node {
         write(&self.directory.join("settings.json"), format!("{settings:#}"))
     }
 
-    /// Starts `command`, which is the program and its first arguments, with the settings that were written last.
+    /// Starts `command`, which is the program and its first arguments, with the latest settings.
     pub fn start(&mut self, command: &[PathBuf], environment: &[(&str, String)]) {
         let mut inside = child::command("nsenter");
         inside.arg(format!("--net={}", self.host.namespace)).args(["--", "env"]);
@@ -133,7 +133,7 @@ impl Node {
         }
     }
 
-    /// The exit status of a process that has ended by itself.
+    /// The exit status of a process that has ended without a signal from the campaign.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.process.as_mut()?.exit_status()
     }

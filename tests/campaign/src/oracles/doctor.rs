@@ -1,4 +1,4 @@
-//! `lictor doctor` names every host that stays broken, and finds no fault where there is none.
+//! `lictor doctor` names every host that stays broken, and finds no fault in a healthy cluster.
 
 use lictor_tests::doctor::findings_at;
 

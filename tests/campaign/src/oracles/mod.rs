@@ -111,7 +111,7 @@ pub fn leader(installation: &Installation, datacenter: usize) -> Result<&Node, V
     Ok(&installation.nodes[installation.leader(datacenter).ok_or_else(none)?])
 }
 
-/// The rows of a list at the leader. 404 means that there are none.
+/// The rows of a list at the leader. 404 means an empty list.
 pub fn read_at_leader(installation: &Installation, datacenter: usize, path: &str) -> Result<Vec<Value>, Violation> {
     let answer = leader(installation, datacenter)?.http().get(path)?;
     match (answer.status, serde_json::from_slice(&answer.body)) {

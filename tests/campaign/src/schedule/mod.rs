@@ -122,7 +122,7 @@ impl Feature {
             Self::PreviousRelease => !(is_federated && schedule.has(Self::InitFiles)),
             Self::RemoteCopies => is_federated,
             Self::HeldUpgrade => schedule.has(Self::PreviousRelease),
-            // The program that delays packets needs much processor time.
+            // The program that delays packets needs much CPU time.
             Self::SlowLines => !is_federated && !schedule.has(Self::BusyClients),
             Self::Mirror => !schedule.has(Self::AccessControl),
             // Certificates are valid only from their creation on.

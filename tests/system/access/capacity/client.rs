@@ -61,7 +61,7 @@ impl Client {
         Self { reads: false, ..self }
     }
 
-    /// Opens connections, and sends the same bytes on each for as long as the agent takes them.
+    /// Opens connections, and sends the same bytes on each while the agent takes them.
     pub fn send_bytes(&mut self, to: SocketAddr, connections: usize, bytes: impl Into<Bytes>) {
         let bytes = bytes.into();
         for _ in 0..connections {

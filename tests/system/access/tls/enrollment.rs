@@ -28,7 +28,7 @@ pub(super) fn server(authority: &Authority, settings: &Value) -> Agent {
     server.shown("root").started()
 }
 
-/// A sidecar without a certificate of its own, with gRPC over TLS on the returned port.
+/// A sidecar without its own certificate, with gRPC over TLS on the returned port.
 pub(super) fn sidecar(name: &str, server: &Agent, settings: &Value) -> (Agent, u16) {
     let make = if name.ends_with('2') { Agent::slim_sidecar } else { Agent::sidecar };
     let sidecar = make(name).with_config_directory();

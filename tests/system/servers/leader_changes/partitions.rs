@@ -63,7 +63,7 @@ impl Partition {
         !self.0.contains(&(one, other)) && !self.0.contains(&(other, one))
     }
 
-    /// A leader and the servers that it reaches, or nobody. The old leader stays while it reaches a follower.
+    /// A leader and the servers that it reaches, or no server. The old leader stays while it reaches a follower.
     fn working_majority(&self) -> Vec<Role> {
         match (self.connects(Leader, FollowerA), self.connects(Leader, FollowerB)) {
             (true, true) => vec![Leader, FollowerA, FollowerB],

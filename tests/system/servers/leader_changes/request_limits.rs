@@ -12,11 +12,11 @@ use serde_json::{Value, json};
 
 use super::HEAL_LIMIT;
 
-/// The number of requests that are sent at once.
+/// The number of concurrent requests.
 const REQUESTS: usize = 20;
-/// The most requests that a rate of one per second admits at once, as in Consul.
+/// The most requests that a rate of one per second admits in a burst, as in Consul.
 const LARGEST_BURST: u64 = 10;
-/// The statuses of a request that was shed.
+/// The statuses of a shed request.
 const SHED: [u16; 2] = [429, 503];
 /// Longest time until the catalog has a check's new status.
 const UPDATE_LIMIT: Duration = Duration::from_secs(5);
@@ -42,7 +42,7 @@ fn start(mode: &str) -> Cluster {
     })
 }
 
-/// Sends requests for different keys below `prefix` at once. Returns the keys whose requests were not shed, sorted.
+/// Sends requests for different keys below `prefix` concurrently. Returns the keys whose requests were not shed, sorted.
 fn admitted(agent: &Agent, method: &str, prefix: &str) -> Vec<String> {
     let client = agent.http();
     let send = |key: String| {

@@ -1,4 +1,4 @@
-//! A leader whose connections are reset and refused looks as if it had ended, so the others replace it at once. It
+//! A leader whose connections are reset and refused looks as if it had ended, so the others replace it immediately. It
 //! still runs, and must not answer a default read with a value that the new leader has overwritten.
 
 use std::{
@@ -13,7 +13,7 @@ use serde_json::json;
 use super::{HEAL_LIMIT, SERVERS, on_separate_hosts, settled_leader};
 
 const ROUNDS: usize = 3;
-/// Readers beside the main thread. Concurrent reads may share a confirmation by the quorum.
+/// Readers in addition to the main thread. Concurrent reads may share a confirmation by the quorum.
 const READERS: usize = 2;
 /// Short, so that a read that waits for a quorum does not keep a reader from starting the next one.
 const READ_TIMEOUT: Duration = Duration::from_millis(250);

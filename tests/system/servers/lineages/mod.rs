@@ -1,4 +1,4 @@
-//! Two lineages meet: other clusters, recoveries, older disks. Nothing merges, and nobody resumes on the wrong one.
+//! Two lineages meet: other clusters, recoveries, older disks. Nothing merges, and no node resumes on the wrong one.
 
 mod older_disks;
 mod other_clusters;

@@ -101,7 +101,7 @@ fn a_sidecar_finds_its_only_server_after_that_has_left_and_returned() {
     let mut cluster = Cluster::start(1, 1);
     assert!(cluster.servers[0].command(&["leave"]).status.success());
     cluster.servers[0].wait_for_end();
-    // Without join targets of its own, the server does not look for the sidecar.
+    // Without its own join targets, the server does not look for the sidecar.
     cluster.servers[0].start();
     fill(&cluster.sidecars[0], "after", 1);
 }
