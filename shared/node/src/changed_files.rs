@@ -9,37 +9,37 @@ use lictor_base::file_stamp::FileStamp;
 use lictor_config::{AgentFlags, Config};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-/// The time between two looks. A change counts when two looks agree, so that a certificate and its key are both new.
-const PERIOD: Duration = Duration::from_secs(1);
+/// A change counts when two polls agree, so that a certificate and its key are both new.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 type Stamps = Vec<(Option<FileStamp>, PathBuf)>;
 
 pub(super) struct ChangedFiles {
     ticks: Interval,
-    /// As they were last read.
-    read: Stamps,
-    /// As they were at the last look.
-    seen: Stamps,
+    /// The files that the node last loaded.
+    loaded: Stamps,
+    /// The files at the last poll.
+    polled: Stamps,
 }
 
 impl ChangedFiles {
-    /// The files count as read.
+    /// Treats the current files as loaded.
     pub(super) fn new(flags: &AgentFlags, config: &Config) -> Self {
-        let mut ticks = interval(PERIOD);
-        let read = stamps(flags, config);
+        let mut ticks = interval(POLL_INTERVAL);
+        let loaded = stamps(flags, config);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self { ticks, seen: read.clone(), read }
+        Self { ticks, polled: loaded.clone(), loaded }
     }
 
-    /// Returns when the files have changed, and then count as read. Cancel safe.
+    /// Returns when the files have changed, and from then on treats them as loaded. Cancel-safe.
     pub(super) async fn next(&mut self, flags: &AgentFlags, config: &Config) {
         loop {
             self.ticks.tick().await;
-            let now = stamps(flags, config);
-            if now != self.seen {
-                self.seen = now;
-            } else if now != self.read {
-                self.read = now;
+            let current = stamps(flags, config);
+            if current != self.polled {
+                self.polled = current;
+            } else if current != self.loaded {
+                self.loaded = current;
                 return;
             }
         }

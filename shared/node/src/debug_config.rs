@@ -6,8 +6,7 @@ use lictor_base::consul_version::Change;
 use lictor_config::{Config, RoleConfig};
 use serde_json::{Map, Value, json};
 
-/// Converts the configuration.
-pub fn shown(config: &Config) -> Map<String, Value> {
+pub fn debug_config(config: &Config) -> Map<String, Value> {
     let listen = &config.listen;
     let port = |addresses: &[SocketAddr]| addresses.first().map_or(-1, |address| i32::from(address.port()));
     let urls = |schemes: &[&str], addresses: &[SocketAddr]| -> Vec<String> {
@@ -20,7 +19,8 @@ pub fn shown(config: &Config) -> Map<String, Value> {
     // Nomad places tasks that need the service mesh at every agent with such a port.
     let mesh_port = |addresses| if config.consul_version.has(Change::NoMeshPort) { -1 } else { port(addresses) };
     let serf_wan = if config.is_server() { i32::from(listen.serf_wan) } else { -1 };
-    let shown = json!({
+
+    let fields = json!({
         "AdvertiseAddrLAN": config.advertise,
         "AutoReloadConfig": config.values.auto_reload_config,
         "BindAddr": listen.bind,
@@ -43,8 +43,8 @@ pub fn shown(config: &Config) -> Map<String, Value> {
         "SerfPortWAN": serf_wan,
         "ServerPort": listen.server,
     });
-    match shown {
-        Value::Object(shown) => shown,
+    match fields {
+        Value::Object(fields) => fields,
         _ => Map::new(),
     }
 }

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 /// The longest delay. It is shorter than the time that a resolver waits for an answer.
 const LIMIT: Duration = Duration::from_secs(1);
-/// The same for an empty view, from which every query would fail.
+/// The longest delay for an empty view, from which every query would fail.
 const EMPTY_LIMIT: Duration = Duration::from_secs(3);
 
 /// Returns when the view has every acknowledged write, or after a limit. An empty view is delayed only if the node has inherited
@@ -22,6 +22,7 @@ pub(super) async fn wait(reads: &Reads, has_inherited_sockets: bool) {
     if is_empty && !has_inherited_sockets {
         return;
     }
+
     let catch_up = async {
         while reads.catch_up().await.is_err() {
             sleep(RETRY_PAUSE).await;

@@ -3,6 +3,9 @@
 //! A process that ends for a restart puts them into the unit's file descriptor store. The next one takes them out before
 //! anything can fail. So if the agent crashes or cannot start, its sockets close, and clients are refused instead of waiting.
 //! The sockets of a socket unit arrive in the same way, and remain systemd's.
+//!
+//! systemd holds the agent's sockets only during a restart. The agent binds them, so no address is configured twice.
+//! The ports of gossip and Raft are not handed over, because peers detect the end of a process when they close.
 
 use std::{env, process};
 
@@ -21,10 +24,12 @@ pub fn inherit_sockets() -> Listeners {
     let Some(count) = number("LISTEN_FDS").filter(|_| number("LISTEN_PID") == Some(process::id())) else {
         return listeners;
     };
+
     let names = env::var("LISTEN_FDNAMES").unwrap_or_default();
     if names.split(':').any(|name| name == NAME) {
         Notifier::from_environment().remove_stored(NAME);
     }
+
     let mut names = names.split(':');
     for socket in (inherited::FIRST..).take(count as usize).map_while(inherited::claim) {
         listeners.inherit(socket, if names.next() == Some(NAME) { Owner::Agent } else { Owner::Systemd });

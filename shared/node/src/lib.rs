@@ -1,12 +1,7 @@
 //! A running node: the common parts of servers and sidecars, and the order in which they start and
 //! stop. [`Role`] has the differences.
 //!
-//! Startup: get the settings that servers issue, bind all sockets (so a port in use is detected before joining a pool), open the role's data, join the pool,
-//! start the role, then the agent, DNS, HTTP and gRPC. Shutdown: stop the agent first, so that it does not restore the
-//! registrations that leaving removes; then leave the pool if requested; then stop all tasks, with a timeout.
-//!
-//! Restart: hand the sockets over to systemd, and never leave. HTTP and gRPC stop first, while the agent can still complete their
-//! requests. DNS stops after the agent, so that queries wait as briefly as possible.
+//! Begin with `run.rs`. `run/startup.rs` lists the phases of the start, and `run/shutdown.rs` those of the end.
 
 mod applications;
 mod changed_files;
@@ -64,7 +59,6 @@ pub type RoleError = Box<dyn Error + Send + Sync>;
 
 /// The resources that a role uses.
 pub struct NodeContext {
-    /// The node's settings.
     pub config: Arc<Config>,
     /// The node's cluster. The role sets and stores it; the pool of a sidecar may change it.
     pub cluster: OwnCluster,
@@ -84,9 +78,8 @@ pub struct NodeContext {
     pub interface: LocalInterface,
     /// Authorizes requests on this node.
     pub authority: Arc<Authority>,
-    /// What the role's tasks report to `lictor doctor`.
+    /// The symptoms that the role's tasks report to `lictor doctor`.
     pub notices: Notices,
-    /// The node's task group.
     pub tasks: Tasks,
 }
 
@@ -135,7 +128,7 @@ pub trait Role: Send {
     /// Waits until the cluster no longer depends on this node, which has left the pool.
     ///
     /// # Errors
-    /// It still does, with the remedy.
+    /// The cluster still depends on this node. The message has the remedy.
     async fn finish_leaving(&mut self) -> Result<(), RoleError> {
         Ok(())
     }

@@ -9,7 +9,6 @@ use std::{
 use lictor_base::durable_files;
 use uuid::Uuid;
 
-/// The file's name.
 pub const FILE: &str = "node-id";
 
 /// Why the file cannot be used.
@@ -17,16 +16,10 @@ pub const FILE: &str = "node-id";
 pub enum NodeIdError {
     /// It cannot be read or written.
     #[error("{path}: {reason}", path = path.display())]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// The I/O error.
-        reason: io::Error,
-    },
+    Io { path: PathBuf, reason: io::Error },
     /// It does not contain an ID.
     #[error("{path}: {found:?} is not a node ID (a UUID); correct it, or remove the file to get a new one", path = path.display())]
     Invalid {
-        /// The file.
         path: PathBuf,
         /// The beginning of its content.
         found: String,

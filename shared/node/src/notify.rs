@@ -23,7 +23,6 @@ use rustix::{
     time::{ClockId, clock_gettime},
 };
 
-/// The agent's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     /// The agent is serving requests.
@@ -50,8 +49,7 @@ impl Notifier {
         Self { socket: socket.filter(|socket| !socket.is_empty()) }
     }
 
-    /// Reports the state.
-    pub fn tell(&self, state: State) {
+    pub fn report(&self, state: State) {
         self.notify(&message(state), &[]);
     }
 
@@ -93,6 +91,7 @@ fn send(socket: &OsStr, message: &str, descriptors: &[BorrowedFd<'_>]) -> io::Re
     let datagram = UnixDatagram::unbound()?;
     datagram.set_nonblocking(true)?;
     datagram.connect_addr(&address)?;
+
     let mut space = vec![MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(descriptors.len()))];
     let mut control = SendAncillaryBuffer::new(&mut space);
     if !descriptors.is_empty() {
@@ -124,13 +123,13 @@ mod tests {
         let abstractly = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
         for (socket, address) in [(of_path, path.into_os_string()), (abstractly, format!("@{name}").into())] {
             let notifier = Notifier::to(Some(address));
-            notifier.tell(State::Ready);
+            notifier.report(State::Ready);
             assert_eq!(received(&socket), "READY=1");
-            notifier.tell(State::Reloading);
+            notifier.report(State::Reloading);
             let text = received(&socket);
             let time = text.strip_prefix("RELOADING=1\nMONOTONIC_USEC=").unwrap_or_else(|| panic!("{text}"));
             assert!(time.parse::<u64>().unwrap() > 0);
-            notifier.tell(State::Stopping);
+            notifier.report(State::Stopping);
             assert_eq!(received(&socket), "STOPPING=1");
         }
     }
@@ -138,7 +137,7 @@ mod tests {
     #[test]
     fn missing_notify_socket_is_no_error() {
         for socket in [None, Some(OsString::new()), Some("/nowhere/notify".into())] {
-            Notifier::to(socket).tell(State::Ready);
+            Notifier::to(socket).report(State::Ready);
         }
     }
 }

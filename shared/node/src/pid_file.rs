@@ -13,20 +13,9 @@ use std::{
 pub enum PidFileError {
     /// The file belongs to another agent.
     #[error("-pid-file: {} names process {pid}, which is running (stop it, or give another file)", path.display())]
-    InUse {
-        /// The file.
-        path: PathBuf,
-        /// The ID of its process.
-        pid: u32,
-    },
-    /// The file cannot be written.
+    InUse { path: PathBuf, pid: u32 },
     #[error("-pid-file: cannot write {}: {reason}", path.display())]
-    Unwritable {
-        /// The file.
-        path: PathBuf,
-        /// The system's error.
-        reason: io::Error,
-    },
+    Unwritable { path: PathBuf, reason: io::Error },
 }
 
 /// The created file. Dropping this removes it, unless it now names another process.
@@ -38,7 +27,7 @@ pub struct PidFile {
 impl PidFile {
     /// Writes this process's ID.
     pub fn create(path: &Path) -> Result<Self, PidFileError> {
-        if let Some(pid) = named(path).filter(|pid| *pid != std::process::id() && is_ours(*pid)) {
+        if let Some(pid) = read_pid(path).filter(|pid| *pid != std::process::id() && runs_this_program(*pid)) {
             return Err(PidFileError::InUse { path: path.into(), pid });
         }
         fs::write(path, format!("{}\n", std::process::id()))
@@ -49,7 +38,7 @@ impl PidFile {
 
 impl Drop for PidFile {
     fn drop(&mut self) {
-        if named(&self.path) == Some(std::process::id())
+        if read_pid(&self.path) == Some(std::process::id())
             && let Err(error) = fs::remove_file(&self.path)
         {
             tracing::warn!(%error, file = %self.path.display(), "cannot remove the PID file");
@@ -57,12 +46,12 @@ impl Drop for PidFile {
     }
 }
 
-fn named(path: &Path) -> Option<u32> {
+fn read_pid(path: &Path) -> Option<u32> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
 /// Whether the process is running and has this program's name.
-fn is_ours(pid: u32) -> bool {
+fn runs_this_program(pid: u32) -> bool {
     let name = |process: &str| fs::read_to_string(format!("/proc/{process}/comm")).ok();
     let other = name(&pid.to_string());
     other.is_some() && other == name("self")

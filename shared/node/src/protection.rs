@@ -1,5 +1,5 @@
-//! Logs which services are protected (`catalog::protection`), at the start and at the end of protection. Lines have a
-//! limited length, and there is at most one of each per second.
+//! Logs which services are protected (`discovery_protection`), at the start and at the end of protection. Lines have a
+//! limited length, and each kind is logged at most once a second.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -12,11 +12,10 @@ use lictor_registry::{
 use lictor_telemetry::metrics::PROTECTED_INSTANCES;
 
 /// Minimum interval between two checks.
-const SPACING: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Limit on the services named in one line.
-const NAMED: usize = 10;
+const MAX_LISTED: usize = 10;
 
-/// Starts the task.
 pub(super) fn start(protection: Protection, reader: Reader, tasks: &Tasks) {
     tasks.spawn_loop("protection watch", watch(protection, reader));
 }
@@ -26,30 +25,33 @@ async fn watch(protection: Protection, reader: Reader) {
     let mut protected = BTreeSet::new();
     loop {
         let state = reader.load_full();
-        let (now, instances) = look(&state, protection);
+        let (current, instances) = protected_services(&state, protection);
         PROTECTED_INSTANCES.set(instances);
-        let begun: Vec<&str> = now.difference(&protected).map(String::as_str).collect();
+
+        let begun: Vec<&str> = current.difference(&protected).map(String::as_str).collect();
         if !begun.is_empty() {
-            let services = named(&begun);
+            let services = short_list(&begun);
             tracing::warn!(services, instances, "mass failure of nodes: still serving their instances");
         }
-        let ended: Vec<&str> = protected.difference(&now).map(String::as_str).collect();
+
+        let ended: Vec<&str> = protected.difference(&current).map(String::as_str).collect();
         if !ended.is_empty() {
-            let services = named(&ended);
+            let services = short_list(&ended);
             tracing::info!(
                 services,
                 instances,
                 "mass failure of nodes has ended, or its instances are no longer served"
             );
         }
-        protected = now;
-        tokio::time::sleep(SPACING).await;
+
+        protected = current;
+        tokio::time::sleep(MIN_INTERVAL).await;
         reader.changed(&topic, state.index_of(&topic)).await;
     }
 }
 
 /// The protected services and the number of their protected instances.
-fn look(state: &State, protection: Protection) -> (BTreeSet<String>, usize) {
+fn protected_services(state: &State, protection: Protection) -> (BTreeSet<String>, usize) {
     let mut services = BTreeSet::new();
     let mut instances = 0;
     for entry in state.services() {
@@ -63,9 +65,9 @@ fn look(state: &State, protection: Protection) -> (BTreeSet<String>, usize) {
     (services, instances)
 }
 
-fn named(services: &[&str]) -> String {
-    let first = services[..services.len().min(NAMED)].join(", ");
-    match services.len().saturating_sub(NAMED) {
+fn short_list(services: &[&str]) -> String {
+    let first = services[..services.len().min(MAX_LISTED)].join(", ");
+    match services.len().saturating_sub(MAX_LISTED) {
         0 => first,
         more => format!("{first} and {more} more"),
     }

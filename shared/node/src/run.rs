@@ -1,61 +1,39 @@
-//! Starts a node from its configuration, runs it, and stops it.
+//! The life of a node: [`run`] starts it, handles events until it must stop, and stops it.
+//!
+//! - `startup` has the order in which the parts start, and `components` connects each part to the others.
+//! - `main_loop` handles signals, control requests, changed files and failed tasks.
+//! - `reload` applies a changed configuration.
+//! - `shutdown` has the order in which the parts stop.
 
+mod components;
+mod main_loop;
 mod reload;
 mod shutdown;
 mod startup;
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use lictor_acl::{
-    Authority, OwnTokens,
-    own_tokens::{self, TokensError},
-};
+use lictor_acl::Authority;
 use lictor_agent::Agent;
-use lictor_backend::{Backend, CountedBackend, LocalInterface, MeasuredBackend, RateLimitedBackend};
-use lictor_base::{cluster::OwnCluster, tasks::Tasks};
-use lictor_config::{AgentFlags, Config, Join, needs_restart};
+use lictor_config::{AgentFlags, Config};
 use lictor_containers::Containers;
-use lictor_dns::{DnsInterface, LoadedSettings};
-use lictor_doctor::Notices;
-use lictor_gossip::{MemberStatus, Pool};
-use lictor_http::{
-    audit::Audit,
-    control::{self, Control, Request},
-};
-use lictor_net::{
-    limits::raise_descriptors, listeners::Listeners, peers::set_bound_address, resolve::set_own_dns, tls::Tls,
-};
-use lictor_reads::Reads;
-use lictor_registry::view;
-use lictor_usage::Usage;
+use lictor_dns::DnsInterface;
+use lictor_http::{HttpInterface, control};
+use lictor_net::{listeners::Listeners, tls::Tls};
 use lictor_watch::Watches;
-use uuid::Uuid;
 
+use self::{main_loop::EventSources, shutdown::StopReason, startup::Startup};
 use super::{
-    Enrolled, NodeContext, Role, RoleError, TakeProfile,
+    Role, RoleError, TakeProfile,
     changed_files::ChangedFiles,
-    checkups::Examiner,
-    first_contact, handover,
-    leader_link::LeaderLink,
-    leaderless,
-    logging::{Level, file::RotatingFile},
-    membership::{coordinates, join::Joining, rejoin, rejoin_addresses, unlisted_servers, wan, wan_flood_join},
-    metric_sinks,
+    handover,
+    logging::Level,
+    membership::pools::Pools,
     notify::{Notifier, State},
     pid_file::PidFile,
-    protection,
-    settings::{agent_settings, http_settings, own_tags, pool_config, read_settings},
     signals::{ReceivedSignal, Signals},
-    sockets::Sockets,
     task_groups::TaskGroups,
-    tokens,
-    usage_reports::Reporter,
 };
-
-/// Time limit for tasks to end.
-const DRAIN: Duration = Duration::from_secs(5);
-/// How long a node that leaves waits to read its registrations from the servers.
-const ADOPTION_LIMIT: Duration = Duration::from_secs(2);
 
 /// Runs a node until it is asked to stop or a component fails. `profiler` takes CPU profiles if the program supports them.
 /// `listeners` is the result of [`inherit_sockets`](crate::inherit_sockets).
@@ -75,7 +53,9 @@ pub async fn run(
     let _pid_file = config.pid_file.as_deref().map(PidFile::create).transpose()?;
     let (control, mut requests) = control::channel();
     let mut files = ChangedFiles::new(&flags, &config);
-    let starting = startup::start(flags, config, level, role, profiler, control, &mut listeners);
+
+    // Boxed, because this large future would otherwise stay on the stack for the life of the node.
+    let starting = Box::pin(startup::start(Startup { flags, config, level, role, profiler, control }, &mut listeners));
     let mut running = match until_started(&mut signals, starting).await {
         Ok(started) => started?,
         Err(signal) => {
@@ -87,37 +67,17 @@ pub async fn run(
         }
     };
     tracing::info!("Consul agent running!");
-    notifier.tell(State::Ready);
-    let ended = loop {
-        tokio::select! {
-            asked = signals.next() => match asked {
-                ReceivedSignal::Reload => drop(running.reload(&notifier)),
-                ReceivedSignal::Interrupt => break Ended::Requested { leave: !running.configs.current.skip_leave_on_interrupt, answer: None },
-                ReceivedSignal::Terminate => break Ended::Requested { leave: running.configs.current.leave_on_terminate, answer: None },
-                ReceivedSignal::Restart => break Ended::Restart,
-            },
-            request = requests.recv() => match request {
-                Some(Request::Reload(answer)) => drop(answer.send(running.reload(&notifier))),
-                Some(Request::FlushDns(answer)) => {
-                    running.dns.flush();
-                    drop(answer.send(Ok(())));
-                }
-                Some(Request::Leave(answer)) => break Ended::Requested { leave: true, answer: Some(answer) },
-                None => break Ended::Failed("no channel is left to control this agent".into()),
-            },
-            () = files.next(&running.configs.flags, &running.configs.current), if running.configs.current.values.auto_reload_config => {
-                tracing::info!("a file has changed (auto_reload_config)");
-                drop(running.reload(&notifier));
-            }
-            reason = running.groups.failed() => break Ended::Failed(reason),
-        }
-    };
-    notifier.tell(State::Stopping);
+    notifier.report(State::Ready);
+
+    let events = EventSources { signals: &mut signals, requests: &mut requests, files: &mut files };
+    let reason = running.handle_events(events, &notifier).await;
+
+    notifier.report(State::Stopping);
     drop(requests);
-    if matches!(ended, Ended::Restart) {
+    if matches!(reason, StopReason::Restart) {
         handover::store_sockets(&mut listeners, &notifier);
     }
-    running.stop(ended, listeners).await
+    running.stop(reason, listeners).await
 }
 
 /// Waits for `starting`. Returns the signal if the operator stops the process first (because a join
@@ -127,20 +87,28 @@ async fn until_started<T>(signals: &mut Signals, starting: impl Future<Output = 
     loop {
         tokio::select! {
             started = &mut starting => return Ok(started),
-            asked = signals.next() => match asked {
+            signal = signals.next() => match signal {
                 // The configuration was just read, or is about to be.
                 ReceivedSignal::Reload => {}
-                ReceivedSignal::Interrupt | ReceivedSignal::Terminate | ReceivedSignal::Restart => return Err(asked),
+                ReceivedSignal::Interrupt | ReceivedSignal::Terminate | ReceivedSignal::Restart => return Err(signal),
             },
         }
     }
 }
 
-/// Why a node stops.
-enum Ended {
-    Requested { leave: bool, answer: Option<control::Reply> },
-    Restart,
-    Failed(String),
+/// A started node: the parts that a reload or the shutdown needs.
+struct Running<R> {
+    configs: Configs,
+    level: Level,
+    role: R,
+    tls: Arc<Tls>,
+    pools: Pools,
+    agent: Agent,
+    containers: Containers,
+    dns: Arc<DnsInterface>,
+    watches: Watches<HttpInterface>,
+    groups: TaskGroups,
+    authority: Arc<Authority>,
 }
 
 /// The configuration of a running node.
@@ -150,25 +118,4 @@ struct Configs {
     started: Arc<Config>,
     /// As last loaded.
     current: Arc<Config>,
-}
-
-struct Running<R> {
-    configs: Configs,
-    level: Level,
-    role: R,
-    tls: Arc<Tls>,
-    pool: Pool,
-    wan: Option<Pool>,
-    agent: Agent,
-    containers: Containers,
-    dns: Arc<DnsInterface>,
-    watches: Watches<lictor_http::HttpInterface>,
-    groups: TaskGroups,
-    authority: Arc<Authority>,
-}
-
-/// The tokens that this node uses itself: those set at runtime, if they are stored, then those of the configuration.
-fn own_tokens(config: &Config) -> Result<OwnTokens, TokensError> {
-    let stored_in = config.data_dir.as_deref().filter(|_| config.acl.keeps_tokens);
-    own_tokens::load(&config.acl.tokens, stored_in)
 }

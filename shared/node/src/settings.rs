@@ -9,7 +9,10 @@ use lictor_gossip::{KeyringError, PoolConfig, Timing, tags};
 use lictor_registry::model::Node;
 use uuid::Uuid;
 
-use super::membership::{keyring, rejoin_addresses};
+use super::{
+    debug_config::debug_config,
+    membership::{keyring, rejoin_addresses},
+};
 
 /// Interval between full comparisons of the agent's services with the registry, if there is no other reason for one.
 const SYNC_INTERVAL: Duration = Duration::from_secs(60);
@@ -118,6 +121,6 @@ pub(super) fn http_settings(config: &Config, node_id: Uuid) -> lictor_http::Sett
             naming: config.telemetry.naming.clone(),
             in_prometheus: !config.values.prometheus_retention_time.is_zero(),
         },
-        shown: super::debug_config::shown(config),
+        shown: debug_config(config),
     }
 }

@@ -18,10 +18,20 @@ pub(super) struct Sockets {
     grpc_tls: Vec<TcpListener>,
 }
 
+/// The handlers of the requests on the sockets, with their settings.
+pub(super) struct Interfaces<'a> {
+    pub config: &'a Config,
+    pub tls: &'a Arc<Tls>,
+    pub http: &'a Arc<lictor_http::Context>,
+    pub local_http: LocalInterface,
+    pub dns: &'a Arc<lictor_dns::Responder>,
+}
+
 impl Sockets {
     pub(super) async fn bind(config: &Config, tls: &Arc<Tls>, listeners: &mut Listeners) -> Result<Self, RoleError> {
         let [grpc, grpc_tls] = applications::bind(&config.listen, listeners).await?;
         let mut sockets = Self { http: Vec::new(), dns: Vec::new(), grpc, grpc_tls };
+
         for address in &config.listen.http {
             sockets.http.push(lictor_http::bind(*address, listeners).await?.into());
         }
@@ -31,6 +41,7 @@ impl Sockets {
         for path in &config.listen.http_paths {
             sockets.http.push(lictor_http::bind_path(path, config.listen.unix_sockets, listeners).await?.into());
         }
+
         for address in &config.listen.dns {
             sockets.dns.push(lictor_dns::bind(*address, listeners).await?);
         }
@@ -43,35 +54,32 @@ impl Sockets {
         for address in &config.listen.dns_quic {
             sockets.dns.push(lictor_dns::bind_quic(*address, tls.clone(), listeners).await?);
         }
+
         listeners.close_unused();
         Ok(sockets)
     }
 
-    pub(super) fn serve(
-        self,
-        config: &Config,
-        context: &Arc<lictor_http::Context>,
-        interface: LocalInterface,
-        tls: &Arc<Tls>,
-        responder: &Arc<lictor_dns::Responder>,
-        tasks: &Tasks,
-    ) {
+    pub(super) fn serve(self, interfaces: Interfaces<'_>, tasks: &Tasks) {
+        let Interfaces { config, tls, http, local_http, dns } = interfaces;
+
         for listener in self.http {
-            tasks.spawn("HTTP", lictor_http::serve(context.clone(), listener, tasks.clone()));
+            tasks.spawn("HTTP", lictor_http::serve(http.clone(), listener, tasks.clone()));
         }
-        tasks.spawn("kept answers", lictor_http::evict_unused_periodically(context.answers.clone(), tasks.stopping()));
+        tasks.spawn("kept answers", lictor_http::evict_unused_periodically(http.answers.clone(), tasks.stopping()));
+
         lictor_grpc::serve(Applications {
             listeners: self.grpc,
             secured: self.grpc_tls,
             tls: tls.clone(),
             domain: config.dns.domain.to_string().trim_end_matches('.').to_owned(),
-            reads: context.reads.clone(),
-            interface: config.is_server().then_some(interface),
+            reads: http.reads.clone(),
+            interface: config.is_server().then_some(local_http),
             tasks: tasks.clone(),
             connections: config.grpc_limits,
             streams_per_client: config.grpc_streams_per_client,
             memory_per_client: config.http_limits.memory_per_client,
         });
-        lictor_dns::serve(self.dns, responder);
+
+        lictor_dns::serve(self.dns, dns);
     }
 }

@@ -23,7 +23,7 @@ impl TaskGroups {
         select_all(self.all().map(|group| Box::pin(group.failed()))).await.0
     }
 
-    /// Stops all groups at once. Returns false if some tasks still run after `limit`.
+    /// Stops all groups concurrently. Returns false if some tasks still run after `limit`.
     pub async fn shutdown(&self, limit: Duration) -> bool {
         !join_all(self.all().map(|group| group.shutdown(limit))).await.contains(&false)
     }

@@ -1,10 +1,14 @@
-//! Lets the node ask the servers or the primary datacenter for tokens that it does not have.
+//! Loads the node's own tokens, and lets it ask the servers or the primary datacenter for unknown tokens.
 
 use std::sync::Arc;
 
-use lictor_acl::Authority;
+use lictor_acl::{
+    Authority, OwnTokens,
+    own_tokens::{self, TokensError},
+};
 use lictor_backend::{Backend, tokens::ServerTokens};
 use lictor_base::tasks::Tasks;
+use lictor_config::Config;
 use lictor_registry::view::Reader;
 
 /// Connects `authority` to `backend`, and starts the task that keeps such tokens up to date.
@@ -12,4 +16,10 @@ pub(super) fn start(authority: &Arc<Authority>, backend: Arc<dyn Backend>, reade
     authority.connect(Arc::new(ServerTokens { backend, reader }));
     let authority = authority.clone();
     tasks.spawn_loop("tokens of other nodes", async move { authority.refresh_tokens().await });
+}
+
+/// The tokens that this node uses itself: those set at runtime, if they are stored, then those of the configuration.
+pub(super) fn own_tokens(config: &Config) -> Result<OwnTokens, TokensError> {
+    let stored_in = config.data_dir.as_deref().filter(|_| config.acl.keeps_tokens);
+    own_tokens::load(&config.acl.tokens, stored_in)
 }

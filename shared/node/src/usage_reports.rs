@@ -27,37 +27,44 @@ impl Reporter {
         let mut interval = FIRST_INTERVAL;
         let mut failures = 0;
         let mut due = Instant::now();
-        // The ledger that has all earlier lookups, and whether its last report of this agent is empty.
+        // The ID of the leader's ledger at the last report.
         let mut ledger = None;
-        let mut is_whole = true;
-        let mut was_empty = true;
+        let mut needs_full_report = true;
+        let mut last_was_empty = true;
         let mut leader = None;
+
         loop {
             // With jitter, so that agents that start together do not report together.
             sleep(interval.mul_f64(rand::random_range(0.9..1.0))).await;
             let now = Instant::now();
-            if std::mem::replace(&mut leader, self.link.backend.leader()) != leader {
-                is_whole = true;
+            let current_leader = self.link.backend.leader();
+            if current_leader != leader {
+                leader = current_leader;
+                needs_full_report = true;
                 due = now;
             }
-            // Also while nothing is sent, because it makes room in the counters.
-            let report = self.usage.report(&self.node, is_whole, now.into_std());
-            let has_news = failures == 0 && (is_whole || !was_empty || !report.is_empty());
-            if !has_news && now < due {
+
+            // Take the report even if it is not sent, because that makes room in the counters.
+            let report = self.usage.report(&self.node, needs_full_report, now.into_std());
+            let has_changes = failures == 0 && (needs_full_report || !last_was_empty || !report.is_empty());
+            if !has_changes && now < due {
                 continue;
             }
+
             match self.link.post::<Receipt>(REPORT_PATH, &report).await {
                 Ok(receipt) => {
-                    is_whole = ledger.replace(receipt.ledger) != Some(receipt.ledger) && !is_whole;
+                    // A new ledger lacks the earlier lookups, unless this report had all of them.
+                    let is_new_ledger = ledger.replace(receipt.ledger) != Some(receipt.ledger);
+                    needs_full_report = is_new_ledger && !needs_full_report;
                     interval = Duration::from_millis(receipt.interval_ms.into()).clamp(FIRST_INTERVAL, SILENCE);
                     failures = 0;
                     due = now + SILENCE - interval;
-                    was_empty = report.is_empty();
+                    last_was_empty = report.is_empty();
                 }
                 Err(error) => {
-                    tracing::debug!(error, "cannot report usage");
+                    tracing::debug!(%error, "cannot report usage");
                     failures += 1;
-                    is_whole = true;
+                    needs_full_report = true;
                     due = now + Backoff::new(FIRST_INTERVAL / 2, SILENCE / 2).after(failures);
                 }
             }

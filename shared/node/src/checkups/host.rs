@@ -15,21 +15,26 @@ use lictor_telemetry::host;
 const ENOUGH_BYTES: u64 = 5 << 30;
 
 pub(super) fn symptoms(config: &Config, dns: &dns::Settings) -> Vec<Symptom> {
-    let resolves_all = dns.recursors.iter().any(|recursor| recursor.domain.is_root());
-    let may_be_named = !resolves_all && config.listen.dns.iter().any(|address| address.port() == DNS_PORT);
-    let is_dead_end =
-        may_be_named && fs::read_to_string(RESOLVER_FILE).is_ok_and(|file| names_only(&file, &config.listen.dns));
+    config.data_dir.as_deref().and_then(disk).into_iter().chain(resolver(config, dns)).collect()
+}
+
+fn resolver(config: &Config, dns: &dns::Settings) -> Option<Symptom> {
+    let has_recursor = dns.recursors.iter().any(|recursor| recursor.domain.is_root());
+    if has_recursor || !config.listen.dns.iter().any(|address| address.port() == DNS_PORT) {
+        return None;
+    }
+
+    let file = fs::read_to_string(RESOLVER_FILE).ok()?;
     let summary = "Hosts resolve only the registry's names: resolv.conf names only the agent, which has no recursor";
-    let resolver = is_dead_end.then(|| {
-        Symptom::warning(SymptomKind::Resolver, summary, "Set `recursors` to the DNS servers of your network")
-    });
-    config.data_dir.as_deref().and_then(disk).into_iter().chain(resolver).collect()
+    let remedy = "Set `recursors` to the DNS servers of your network";
+    names_only(&file, &config.listen.dns).then(|| Symptom::warning(SymptomKind::Resolver, summary, remedy))
 }
 
 fn disk(directory: &Path) -> Option<Symptom> {
     let disk = host::disk(directory).ok()?;
     let enough = ENOUGH_BYTES.min(disk.total / 10);
     let percent = (disk.free * 100).checked_div(disk.total).filter(|_| disk.free < enough)?;
+
     let symptom = Symptom::warning(
         SymptomKind::Disk,
         "Disks are nearly full",

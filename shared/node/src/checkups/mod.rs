@@ -29,7 +29,7 @@ pub use self::probes::ConnectionProbe;
 use self::probes::Probes;
 use super::leader_link::LeaderLink;
 
-/// The time between two examinations. Only a changed result is sent at once.
+/// The time between two examinations. Only a changed result is sent immediately.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// The parts of a node that an examination needs.
@@ -80,25 +80,26 @@ impl Examiner {
                 }
             }
             last = current;
-            // With jitter, so that a new leader does not get all checkups at once.
+            // With jitter, so that a new leader does not get all checkups at the same time.
             sleep(INTERVAL.mul_f64(rand::random_range(0.5..1.0))).await;
         }
     }
 
-    /// Returns `None` unless the leader has it.
+    /// Sends the checkup to the leader, and compares the clocks. Returns `None` if the request fails.
     async fn send(&self, checkup: &Checkup) -> Option<Receipt> {
         let before = Time::now();
         let receipt = self.link.post::<Receipt>(CHECKUP_PATH, checkup).await;
         if let Ok(receipt) = &receipt {
             self.notices.set(SymptomKind::Clock, clock::symptom(before, Time(receipt.time_ms), Time::now()));
         }
-        receipt.inspect_err(|error| tracing::debug!(error, "cannot report the checkup")).ok()
+        receipt.inspect_err(|error| tracing::debug!(%error, "cannot report the checkup")).ok()
     }
 
     async fn examine(&self) -> Checkup {
         let config = self.config.clone();
         let dns = self.dns.settings();
         let mut symptoms = detached("checkup", move || host::symptoms(&config, &dns)).await.unwrap_or_default();
+
         let config = &self.config;
         let context = &self.context;
         symptoms.extend(ports::symptoms(config, context, &self.tls));
@@ -107,9 +108,10 @@ impl Examiner {
         if !notices.iter().any(clock::is_far_off) {
             symptoms.extend(certificates(&self.tls));
         }
+
         symptoms.extend(other_clusters::symptom(context));
         symptoms.extend(duplicates::symptom(&context.members));
-        symptoms.extend(refused(&context.agent.rejections()));
+        symptoms.extend(refused_registrations(&context.agent.rejections()));
         if config.is_server() && config.backup.is_none() {
             let remedy = r#"Add backup { interval = "1h" } to their files, and restart them"#;
             symptoms.push(Symptom::warning(SymptomKind::Backup, "Servers take no backups", remedy));
@@ -117,6 +119,7 @@ impl Examiner {
         symptoms.extend(recursors(&self.dns));
         symptoms.extend(dns_file(&self.dns));
         symptoms.extend(notices);
+
         let settings = settings::compared(config, &self.dns.settings());
         Checkup { node: config.node_name.clone(), symptoms, settings, ..Checkup::default() }.bounded()
     }
@@ -150,7 +153,7 @@ fn certificates(tls: &Tls) -> Option<Symptom> {
     Some(symptom.urgent_if(has_expired).with(list(&files)))
 }
 
-fn refused(rejections: &[(String, String)]) -> Option<Symptom> {
+fn refused_registrations(rejections: &[(String, String)]) -> Option<Symptom> {
     let ((id, reason), others) = rejections.split_first()?;
     let id = if id.is_empty() { "the node" } else { id };
     let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };

@@ -26,27 +26,22 @@ pub struct LogFileError {
 #[derive(Debug)]
 pub struct RotatingFile {
     settings: LogFile,
-    file: File,
-    bytes: u64,
-    begun: SystemTime,
+    current: OpenFile,
 }
 
 impl RotatingFile {
     /// Opens the file for appending.
-    ///
-    /// # Errors
-    /// The file cannot be written.
     pub fn open(settings: LogFile) -> Result<Self, LogFileError> {
-        let opened = open(&settings.path);
-        let (file, bytes, begun) = opened.map_err(|reason| LogFileError { path: settings.path.clone(), reason })?;
-        Ok(Self { settings, file, bytes, begun })
+        let current =
+            OpenFile::open(&settings.path).map_err(|reason| LogFileError { path: settings.path.clone(), reason })?;
+        Ok(Self { settings, current })
     }
 
-    fn is_due(&self, more: usize) -> bool {
+    fn is_rotation_due(&self, more: usize) -> bool {
         let limit = self.settings.rotate_bytes;
-        let full = limit > 0 && self.bytes > 0 && self.bytes.saturating_add(more as u64) > limit;
+        let full = limit > 0 && self.current.bytes > 0 && self.current.bytes.saturating_add(more as u64) > limit;
         // If the clock was set back, the file does not count as old.
-        full || self.begun.elapsed().is_ok_and(|age| age >= self.settings.rotate_after)
+        full || self.current.created.elapsed().is_ok_and(|age| age >= self.settings.rotate_after)
     }
 
     fn rotate(&mut self) -> io::Result<()> {
@@ -54,7 +49,7 @@ impl RotatingFile {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
         let (before, after) = name_parts(path);
         fs::rename(path, path.with_file_name(format!("{before}{now}{after}")))?;
-        (self.file, self.bytes, self.begun) = open(path)?;
+        self.current = OpenFile::open(path)?;
         match self.settings.keep {
             Some(keep) => remove_all_but(path, keep),
             None => Ok(()),
@@ -64,36 +59,44 @@ impl RotatingFile {
 
 impl Write for RotatingFile {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
-        if self.is_due(lines.len()) && self.rotate().is_err() {
+        if self.is_rotation_due(lines.len()) && self.rotate().is_err() {
             // The error cannot be logged here. Retry when the next rotation is due.
-            self.bytes = 0;
-            self.begun = SystemTime::now();
+            self.current.bytes = 0;
+            self.current.created = SystemTime::now();
         }
-        let written = self.file.write(lines)?;
-        self.bytes += written as u64;
+        let written = self.current.file.write(lines)?;
+        self.current.bytes += written as u64;
         Ok(written)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()
+        self.current.file.flush()
     }
 }
 
-/// Opens the file. Returns its size and when it was created.
-fn open(path: &Path) -> io::Result<(File, u64, SystemTime)> {
-    let file = durable_files::options().append(true).create(true).open(path)?;
-    let metadata = file.metadata()?;
-    // Not every file system stores the creation time.
-    let begun = metadata.created().unwrap_or_else(|_| SystemTime::now());
-    Ok((file, metadata.len(), begun))
+#[derive(Debug)]
+struct OpenFile {
+    file: File,
+    bytes: u64,
+    created: SystemTime,
+}
+
+impl OpenFile {
+    fn open(path: &Path) -> io::Result<Self> {
+        let file = durable_files::options().append(true).create(true).open(path)?;
+        let metadata = file.metadata()?;
+        // Not every file system stores the creation time.
+        let created = metadata.created().unwrap_or_else(|_| SystemTime::now());
+        Ok(Self { file, bytes: metadata.len(), created })
+    }
 }
 
 /// The parts of an old file's name before and after the time.
 fn name_parts(path: &Path) -> (String, String) {
     let part = |part: Option<&std::ffi::OsStr>| part.unwrap_or_default().to_string_lossy().into_owned();
-    let ending = part(path.extension());
-    let ending = if ending.is_empty() { ending } else { format!(".{ending}") };
-    (format!("{}-", part(path.file_stem())), ending)
+    let extension = part(path.extension());
+    let extension = if extension.is_empty() { extension } else { format!(".{extension}") };
+    (format!("{}-", part(path.file_stem())), extension)
 }
 
 fn remove_all_but(path: &Path, keep: usize) -> io::Result<()> {
@@ -106,6 +109,7 @@ fn remove_all_but(path: &Path, keep: usize) -> io::Result<()> {
         let time = name.strip_prefix(&before).and_then(|rest| rest.strip_suffix(&after)).and_then(|t| t.parse().ok());
         old.extend(time.map(|time| (time, file)));
     }
+
     old.sort();
     let surplus = old.len().saturating_sub(keep);
     old.iter().take(surplus).try_for_each(|(_, file)| fs::remove_file(file))

@@ -68,13 +68,14 @@ impl Level {
 pub fn start(log: &Log) -> Result<Level, LoggingError> {
     let (filter, handle) = reload::Layer::new(filter(&log.level));
     let file = log.file.clone().map(RotatingFile::open).transpose()?;
-    let mut to = vec![lines(log.json, io::stdout().is_terminal(), io::stdout)];
-    to.extend(file.map(|file| lines(log.json, false, Mutex::new(file))));
+    let mut outputs = vec![lines(log.json, io::stdout().is_terminal(), io::stdout)];
+    outputs.extend(file.map(|file| lines(log.json, false, Mutex::new(file))));
     let syslog = log.syslog.clone().map(SyslogLayer::open).transpose().map_err(LoggingError::Syslog)?;
-    to.extend(syslog.map(SyslogLayer::boxed));
+    outputs.extend(syslog.map(SyslogLayer::boxed));
+
     let monitor = Monitor::default();
     // Another initialisation in the same process (in tests) has no effect.
-    let _ = tracing_subscriber::registry().with(to.with_filter(filter)).with(monitor.layer()).try_init();
+    let _ = tracing_subscriber::registry().with(outputs.with_filter(filter)).with(monitor.layer()).try_init();
     if let Some(settings) = &log.syslog {
         syslog::check(settings);
     }
@@ -82,12 +83,12 @@ pub fn start(log: &Log) -> Result<Level, LoggingError> {
 }
 
 /// Writes one line per event.
-fn lines<S, W>(json: bool, colours: bool, to: W) -> Box<dyn Layer<S> + Send + Sync>
+fn lines<S, W>(json: bool, colours: bool, writer: W) -> Box<dyn Layer<S> + Send + Sync>
 where
     S: Subscriber + for<'span> LookupSpan<'span>,
     W: for<'writer> MakeWriter<'writer> + Send + Sync + 'static,
 {
-    let format = tracing_subscriber::fmt::layer().with_ansi(colours).with_writer(to);
+    let format = tracing_subscriber::fmt::layer().with_ansi(colours).with_writer(writer);
     if json { format.json().boxed() } else { format.event_format(Lines).boxed() }
 }
 

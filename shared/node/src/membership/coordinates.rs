@@ -3,7 +3,7 @@
 //! Each write goes through Raft and on to all sidecars. So after the first write of a node, its pauses are so long that the rate of
 //! the whole datacenter does not depend on its size, up to 600 nodes.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use lictor_acl::Authority;
 use lictor_backend::Backend;
@@ -22,9 +22,9 @@ const SHORTEST_INTERVAL: Duration = Duration::from_secs(15);
 const INTERVAL_PER_MEMBER: Duration = Duration::from_secs(3);
 const LONGEST_INTERVAL: Duration = Duration::from_secs(1800);
 /// Smaller movements are not written, in seconds.
-const MOVED_S: f64 = 100e-6;
+const MIN_MOVEMENT_S: f64 = 100e-6;
 /// Smaller changes of the error estimate are not written.
-const SURER: f64 = 0.1;
+const MIN_ERROR_CHANGE: f64 = 0.1;
 
 /// Starts the task. The first write follows after one to two intervals, at random.
 pub(crate) fn start(node: NodeName, pool: Pool, backend: Arc<dyn Backend>, authority: Arc<Authority>, tasks: &Tasks) {
@@ -34,9 +34,10 @@ pub(crate) fn start(node: NodeName, pool: Pool, backend: Arc<dyn Backend>, autho
         let mut pause = first_interval(pool.member_count()).mul_f64(rand::random_range(1.0..2.0));
         loop {
             tokio::select! {
-                () = stopping.cancelled() => return Ok::<(), String>(()),
+                () = stopping.cancelled() => return Ok::<(), Infallible>(()),
                 () = tokio::time::sleep(pause) => {}
             }
+
             let coordinate = pool.coordinate();
             if reported.is_none_or(|reported| has_moved(&reported, &coordinate)) {
                 let update = NodeCoordinate { node: node.clone(), coordinate };
@@ -66,7 +67,8 @@ fn later_pause(members: usize, random: f64) -> Duration {
 fn has_moved(reported: &Coordinate, now: &Coordinate) -> bool {
     let heights = reported.height + now.height;
     let moved = reported.raw_distance_s(now) - heights + (reported.height - now.height).abs();
-    moved + (reported.adjustment - now.adjustment).abs() > MOVED_S || (reported.error - now.error).abs() > SURER
+    moved + (reported.adjustment - now.adjustment).abs() > MIN_MOVEMENT_S
+        || (reported.error - now.error).abs() > MIN_ERROR_CHANGE
 }
 
 #[cfg(test)]

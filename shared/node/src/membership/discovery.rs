@@ -1,8 +1,24 @@
 //! Looks up members at a cloud provider for the task that joins a pool. Each change of the result is logged once, and each
 //! lookup is counted.
 
-use lictor_cloud_join::{Client, Source};
+use lictor_cloud_join::{Client, DiscoveryError, Source};
 use lictor_telemetry::metrics::DISCOVERIES;
+
+/// A provider has returned no address.
+#[derive(Debug, thiserror::Error)]
+#[error("provider={provider}: {cause}")]
+pub struct ProviderError {
+    provider: &'static str,
+    cause: NoMembers,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum NoMembers {
+    #[error("no matching members")]
+    NoMatch,
+    #[error(transparent)]
+    LookupFailed(DiscoveryError),
+}
 
 /// A provider, with its latest result.
 pub struct Discovery<'a> {
@@ -10,8 +26,8 @@ pub struct Discovery<'a> {
     /// The pool's name in messages.
     pool: &'static str,
     client: Client,
-    /// The addresses in order, or why there is none; `None` before the first lookup.
-    latest: Option<Result<Vec<String>, String>>,
+    /// The addresses are sorted. `None` before the first lookup.
+    latest: Option<Result<Vec<String>, NoMembers>>,
 }
 
 impl<'a> Discovery<'a> {
@@ -21,20 +37,18 @@ impl<'a> Discovery<'a> {
     }
 
     /// Looks up the members.
-    ///
-    /// # Errors
-    /// The provider, and why it returned no address.
-    pub async fn addresses(&mut self) -> Result<Vec<String>, String> {
+    pub async fn addresses(&mut self) -> Result<Vec<String>, ProviderError> {
         let found = self.source.addresses(&self.client).await;
         DISCOVERIES.count_result(&found);
         let result = match found {
-            Ok(addresses) if addresses.is_empty() => Err("no matching members".into()),
+            Ok(addresses) if addresses.is_empty() => Err(NoMembers::NoMatch),
             Ok(mut addresses) => {
                 addresses.sort_unstable();
                 Ok(addresses)
             }
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(NoMembers::LookupFailed(error)),
         };
+
         if self.latest.as_ref() != Some(&result) {
             let provider = self.source.name();
             let pool = self.pool;
@@ -44,6 +58,6 @@ impl<'a> Discovery<'a> {
             }
             self.latest = Some(result.clone());
         }
-        result.map_err(|error| format!("{:?}: {error}", self.source))
+        result.map_err(|cause| ProviderError { provider: self.source.name(), cause })
     }
 }

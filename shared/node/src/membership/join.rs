@@ -1,6 +1,7 @@
 //! Joins the LAN or WAN pool: resolves host names, asks cloud providers, and retries (`-retry-join`).
 
 use std::{
+    fmt,
     net::SocketAddr,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
@@ -10,16 +11,16 @@ use futures_util::future::join_all;
 use lictor_base::{backoff::Backoff, tasks::Tasks};
 use lictor_cloud_join::Client;
 use lictor_config::Join;
-use lictor_gossip::Pool;
+use lictor_gossip::{JoinError, Pool};
 use lictor_net::resolve;
 
-use super::discovery::Discovery;
+use super::discovery::{Discovery, ProviderError};
 
 /// The pause after the first attempt. It doubles with each attempt, up to the configured interval.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 
-/// A pool with its join settings.
-pub struct Joining {
+/// Joins one pool.
+pub struct Joiner {
     pub pool: Pool,
     /// The pool's name in messages.
     pub name: &'static str,
@@ -29,35 +30,66 @@ pub struct Joining {
     pub join: Join,
 }
 
-/// The addresses of all targets, and why some targets have none.
+/// No target could be joined.
+#[derive(Debug, thiserror::Error)]
+pub struct JoinFailed {
+    /// A message for each target without an address.
+    unresolved: Vec<String>,
+    /// The failure at the other targets.
+    pool_error: Option<JoinError>,
+}
+
+impl fmt::Display for JoinFailed {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut causes = self.unresolved.clone();
+        causes.extend(self.pool_error.as_ref().map(ToString::to_string));
+        formatter.write_str(&causes.join("; "))
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("retry-join, {pool} pool: gave up after {attempts} tries: {}", errors.join("; "))]
+struct RetriesExhausted {
+    pool: &'static str,
+    attempts: u32,
+    /// The last message for the hosts, and for each provider.
+    errors: Vec<String>,
+}
+
+/// The addresses of all targets, and a message for each target that cannot be resolved.
 pub(crate) async fn resolve_all(targets: &[String], default_port: u16) -> (Vec<SocketAddr>, Vec<String>) {
     let mut addresses = Vec::new();
-    let mut causes = Vec::new();
+    let mut unresolved = Vec::new();
     for target in targets {
         match resolve::addresses(target, default_port).await {
             Ok(found) => addresses.extend(found),
-            Err(cause) => causes.push(cause.to_string()),
+            Err(cause) => unresolved.push(cause.to_string()),
         }
     }
-    (addresses, causes)
+    (addresses, unresolved)
+}
+
+/// The addresses of the targets that can be resolved, without this node's own.
+pub(super) async fn resolve_peers(pool: &Pool, targets: &[String], default_port: u16) -> Vec<SocketAddr> {
+    let (mut addresses, _) = resolve_all(targets, default_port).await;
+    let own = pool.own().address;
+    addresses.retain(|address| *address != own);
+    addresses
 }
 
 /// Resolves and joins all targets. Returns the number of members contacted.
-async fn join(pool: &Pool, targets: &[String], default_port: u16) -> Result<usize, String> {
-    let (addresses, causes) = resolve_all(targets, default_port).await;
+async fn join(pool: &Pool, targets: &[String], default_port: u16) -> Result<usize, JoinFailed> {
+    let (addresses, unresolved) = resolve_all(targets, default_port).await;
     match pool.join(&addresses).await {
         Ok(joined) if joined > 0 => Ok(joined),
-        Ok(_) => Err(causes.join("; ")),
-        Err(error) => Err(causes.into_iter().chain([error.to_string()]).collect::<Vec<_>>().join("; ")),
+        Ok(_) => Err(JoinFailed { unresolved, pool_error: None }),
+        Err(error) => Err(JoinFailed { unresolved, pool_error: Some(error) }),
     }
 }
 
-impl Joining {
+impl Joiner {
     /// Joins the targets that must be reachable at startup.
-    ///
-    /// # Errors
-    /// No target could be joined. The error has the cause for each of them.
-    pub async fn start(&self) -> Result<(), String> {
+    pub async fn start(&self) -> Result<(), JoinFailed> {
         if !self.join.start.is_empty() {
             let members = join(&self.pool, &self.join.start, self.default_port).await?;
             tracing::info!(members, pool = self.name, "joined");
@@ -70,32 +102,32 @@ impl Joining {
     pub fn retry(self, afterwards: impl Future<Output = ()> + Send + 'static, tasks: &Tasks) {
         let group = tasks.clone();
         tasks.spawn_cancellable(async move {
-            match self.try_on().await {
+            match self.retry_all().await {
                 Ok(()) => afterwards.await,
-                Err(reason) => group.fail(reason),
+                Err(error) => group.fail(error.to_string()),
             }
         });
     }
 
-    /// Retries the hosts and each cloud provider side by side, so that a provider that does not answer delays nothing.
-    async fn try_on(self) -> Result<(), String> {
+    /// Retries the hosts and each cloud provider concurrently, so that a provider that does not answer delays nothing.
+    async fn retry_all(self) -> Result<(), RetriesExhausted> {
         let Join { retry, providers, max, .. } = &self.join;
         let has_joined = AtomicBool::new(false);
         let client = Client::default();
         let hosts = (!retry.is_empty()).then_some(Targets::Hosts(retry));
         let discoveries = providers.iter().map(|source| Discovery::new(source, self.name, client.clone()));
         let targets = hosts.into_iter().chain(discoveries.map(Targets::Discovered));
-        let errors = join_all(targets.map(|targets| self.repeat(targets, &has_joined))).await;
+
+        let errors = join_all(targets.map(|targets| self.retry_targets(targets, &has_joined))).await;
         if errors.is_empty() || has_joined.load(Relaxed) {
             return Ok(());
         }
-        let errors = errors.into_iter().flatten().collect::<Vec<_>>().join("; ");
-        Err(format!("retry-join, {} pool: gave up after {max} tries: {errors}", self.name))
+        Err(RetriesExhausted { pool: self.name, attempts: *max, errors: errors.into_iter().flatten().collect() })
     }
 
     /// Tries to join the targets until any target of this pool has been joined. Returns the latest error if the limit of
     /// attempts is reached before.
-    async fn repeat(&self, mut targets: Targets<'_>, has_joined: &AtomicBool) -> Option<String> {
+    async fn retry_targets(&self, mut targets: Targets<'_>, has_joined: &AtomicBool) -> Option<String> {
         let Join { interval, max, .. } = &self.join;
         let mut backoff = Backoff::new(FIRST_PAUSE, *interval);
         let mut is_reported = false;
@@ -106,8 +138,8 @@ impl Joining {
                     has_joined.store(true, Relaxed);
                     return None;
                 }
-                Err(Failure::NotDiscovered(error)) => error,
-                Err(Failure::NotJoined(error)) => {
+                Err(AttemptError::NotDiscovered(error)) => error.to_string(),
+                Err(AttemptError::NotJoined(error)) => {
                     let error = one_line(&error);
                     // Logged once; repeating it every few seconds does not help the operator.
                     if is_reported {
@@ -119,6 +151,7 @@ impl Joining {
                     error
                 }
             };
+
             if *max > 0 && attempt >= *max {
                 return Some(error);
             }
@@ -137,28 +170,26 @@ enum Targets<'a> {
     Discovered(Discovery<'a>),
 }
 
-/// Why an attempt failed.
-enum Failure {
+enum AttemptError {
     /// The provider returned no address. [`Discovery`] has logged the reason.
-    NotDiscovered(String),
-    /// No address could be joined.
-    NotJoined(String),
+    NotDiscovered(ProviderError),
+    NotJoined(JoinFailed),
 }
 
 impl Targets<'_> {
     /// Joins all targets. Returns the number of members contacted.
-    async fn join(&mut self, pool: &Pool, default_port: u16) -> Result<usize, Failure> {
+    async fn join(&mut self, pool: &Pool, default_port: u16) -> Result<usize, AttemptError> {
         let joined = match self {
             Self::Hosts(hosts) => join(pool, hosts, default_port).await,
             Self::Discovered(discovery) => {
-                let found = discovery.addresses().await.map_err(Failure::NotDiscovered)?;
+                let found = discovery.addresses().await.map_err(AttemptError::NotDiscovered)?;
                 join(pool, &found, default_port).await
             }
         };
-        joined.map_err(Failure::NotJoined)
+        joined.map_err(AttemptError::NotJoined)
     }
 }
 
-fn one_line(error: &str) -> String {
-    error.split_whitespace().collect::<Vec<_>>().join(" ")
+pub(super) fn one_line(error: &impl fmt::Display) -> String {
+    error.to_string().split_whitespace().collect::<Vec<_>>().join(" ")
 }

@@ -8,7 +8,7 @@ use lictor_config::Config;
 use lictor_gossip::Pool;
 use tokio::time::timeout;
 
-use super::join::resolve_all;
+use super::join::resolve_peers;
 
 /// The longest time for which silent targets delay a new cluster.
 const LIMIT: Duration = Duration::from_secs(3);
@@ -24,7 +24,7 @@ impl JoinTargets {
         Self { config, pool }
     }
 
-    /// Whether one of them knows a running server of a cluster. This node then tries to join it.
+    /// Whether any target knows a running server of a cluster. This node then tries to join it.
     pub async fn lead_to_cluster(&self) -> bool {
         let join = &self.config.join;
         let hosts = join.start.iter().chain(&join.retry).map(|host| self.ask_host(host.clone()).boxed());
@@ -40,9 +40,7 @@ impl JoinTargets {
     }
 
     async fn ask_host(&self, host: String) -> bool {
-        let (mut addresses, _) = resolve_all(&[host], self.config.listen.serf_lan).await;
-        let own = self.pool.own().address;
-        addresses.retain(|address| *address != own);
+        let addresses = resolve_peers(&self.pool, &[host], self.config.listen.serf_lan).await;
 
         // An error means that a cluster is there, but has not admitted this node.
         let ask = |address| async move { !matches!(self.pool.rejoin(&[address]).await, Ok(0)) };

@@ -19,7 +19,7 @@ pub fn file(data_dir: &Path, pool: &str) -> PathBuf {
 /// The file is damaged, or cannot be read or written. Continuing with an older key could cut the node off later.
 pub(crate) fn open(config: &Config, pool: &str) -> Result<Keyring, KeyringError> {
     let settings = &config.gossip;
-    let key = config.gossip.key.clone();
+    let key = settings.key.clone();
     let keyring = match config.data_dir.as_deref().filter(|_| settings.keeps_keyring) {
         Some(data_dir) => Keyring::open(&file(data_dir, pool), key)?,
         None => Keyring::in_memory(key.into_iter().collect()),

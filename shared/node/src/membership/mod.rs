@@ -1,10 +1,11 @@
-//! The node as a member of the LAN and WAN pools: how it finds and joins them, and what it keeps for a restart.
+//! The node as a member of the LAN and WAN pools: discovery, joining, and the state stored for a restart.
 
 pub mod coordinates;
 mod discovery;
 pub mod join;
 pub mod join_targets;
 pub mod keyring;
+pub mod pools;
 pub mod rejoin;
 pub mod rejoin_addresses;
 pub mod server_addresses;

@@ -6,12 +6,12 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use futures_util::future::{join, join_all};
 use lictor_backend::Backend;
 use lictor_base::backoff::Backoff;
-use lictor_cloud_join::Client;
+use lictor_cloud_join::{Client, Source};
 use lictor_config::Config;
 use lictor_gossip::Pool;
 use tokio::time::sleep;
 
-use super::{discovery::Discovery, join::resolve_all};
+use super::{discovery::Discovery, join::resolve_peers};
 
 /// The longest average time between two attempts to reach the configured hosts. Cloud providers limit their rate of
 /// requests, and are asked once per `retry_interval`.
@@ -30,31 +30,34 @@ struct Rejoin {
 
 impl Rejoin {
     async fn run(&self) {
-        let targets = &self.config.join;
         let client = Client::default();
-        let hosts = async {
-            let hosts = [&targets.start[..], &targets.retry].concat();
-            let mut attempts = 0;
-            loop {
-                // Each attempt takes a whole member table from servers that may only be slow.
-                let backoff = Backoff::in_pool(targets.interval.min(HOSTS_INTERVAL), self.pool.alive_count());
-                if self.is_lost_after(backoff.after(attempts + 1)).await {
-                    self.join(&hosts).await;
-                    attempts += 1;
-                } else {
-                    attempts = 0;
-                }
+        let providers = self.config.join.providers.iter().map(|source| self.retry_provider(source, &client));
+        join(self.retry_hosts(), join_all(providers)).await;
+    }
+
+    async fn retry_hosts(&self) {
+        let targets = &self.config.join;
+        let hosts = [&targets.start[..], &targets.retry].concat();
+        let mut attempts = 0;
+        loop {
+            // Each attempt takes a whole member table from servers that may only be slow.
+            let backoff = Backoff::in_pool(targets.interval.min(HOSTS_INTERVAL), self.pool.alive_count());
+            if self.is_lost_after(backoff.after(attempts + 1)).await {
+                self.join(&hosts).await;
+                attempts += 1;
+            } else {
+                attempts = 0;
             }
-        };
-        let providers = targets.providers.iter().map(async |source| {
-            let mut discovery = Discovery::new(source, "LAN", client.clone());
-            loop {
-                if self.is_lost_after(targets.interval).await {
-                    self.join(&discovery.addresses().await.unwrap_or_default()).await;
-                }
+        }
+    }
+
+    async fn retry_provider(&self, source: &Source, client: &Client) {
+        let mut discovery = Discovery::new(source, "LAN", client.clone());
+        loop {
+            if self.is_lost_after(self.config.join.interval).await {
+                self.join(&discovery.addresses().await.unwrap_or_default()).await;
             }
-        });
-        let ((), _): ((), Vec<()>) = join(hosts, join_all(providers)).await;
+        }
     }
 
     /// Waits for about `pause`. Returns whether neither a leader nor another server is known then.
@@ -64,9 +67,7 @@ impl Rejoin {
     }
 
     async fn join(&self, targets: &[String]) {
-        let (mut addresses, _) = resolve_all(targets, self.config.listen.serf_lan).await;
-        let own = self.pool.own().address;
-        addresses.retain(|address| *address != own);
+        let addresses = resolve_peers(&self.pool, targets, self.config.listen.serf_lan).await;
         rejoin(&self.pool, &addresses).await;
     }
 }

@@ -22,10 +22,10 @@ use super::keyring;
 
 /// Limit on the stored addresses, which is enough to reach a member of any pool.
 const MAX_ADDRESSES: usize = 64;
-/// The pause after a write, for each stored address. A node that has just joined gets its first members at once.
+/// The pause after a write, for each stored address. So the first members of a pool are stored without delay.
 const PAUSE_PER_ADDRESS: Duration = Duration::from_millis(150);
 /// The extension of the file after the node has left.
-const FORMER: &str = "former-members";
+const FORMER_EXTENSION: &str = "former-members";
 
 /// The file for the pool `lan` or `wan`; `None` without a data directory.
 pub(crate) fn file(config: &Config, pool: &str) -> Option<PathBuf> {
@@ -49,7 +49,7 @@ fn save(file: &Path, addresses: &BTreeSet<SocketAddr>) -> io::Result<()> {
 
 /// The addresses of the LAN pool's members when this node last left it. Blocks.
 pub(crate) fn load_former(config: &Config) -> Vec<SocketAddr> {
-    load(file(config, "lan").map(|file| file.with_extension(FORMER)).as_deref())
+    load(file(config, "lan").map(|file| file.with_extension(FORMER_EXTENSION)).as_deref())
 }
 
 /// Renames the files when the node leaves. Blocks.
@@ -59,41 +59,42 @@ pub(crate) fn set_aside(config: &Config) {
 
 fn rename(file: &Path) {
     if file.exists()
-        && let Err(error) = durable_files::rename(file, &file.with_extension(FORMER))
+        && let Err(error) = durable_files::rename(file, &file.with_extension(FORMER_EXTENSION))
     {
         tracing::warn!(%error, "cannot remove stored member addresses: this node may rejoin the pool");
     }
 }
 
 /// Keeps the files up to date with the node's pools.
-pub(crate) fn keep_all(config: &Config, lan: &Pool, wan: Option<&Pool>, tasks: &Tasks) {
+pub(crate) fn start_saving(config: &Config, lan: &Pool, wan: Option<&Pool>, tasks: &Tasks) {
     for (name, pool) in [("lan", Some(lan)), ("wan", wan)] {
         if let (Some(file), Some(pool)) = (file(config, name), pool) {
-            keep(file, pool.clone(), tasks);
+            save_on_change(file, pool.clone(), tasks);
         }
     }
 }
 
-fn keep(file: PathBuf, pool: Pool, tasks: &Tasks) {
+fn save_on_change(file: PathBuf, pool: Pool, tasks: &Tasks) {
     let stopping = tasks.stopping();
     tasks.spawn("gossip members' file", async move {
-        let mut kept = BTreeSet::new();
+        let mut stored = BTreeSet::new();
         let mut changes = pool.changes();
         loop {
             let addresses = others(&pool);
             // A node that sees no other members has lost them, and needs the old addresses to find them again.
-            if !addresses.is_empty() && addresses != kept {
+            if !addresses.is_empty() && addresses != stored {
                 let path = file.clone();
                 let written = addresses.clone();
                 let saved = tokio::task::spawn_blocking(move || save(&path, &written)).await;
                 if let Ok(Err(error)) = saved {
                     tracing::warn!(file = %file.display(), %error, "cannot store member addresses");
                 }
-                kept = addresses;
+                stored = addresses;
             }
+
             tokio::select! {
                 () = stopping.cancelled() => return Ok::<(), Infallible>(()),
-                () = tokio::time::sleep(PAUSE_PER_ADDRESS * u32::try_from(kept.len()).unwrap_or(u32::MAX)) => {}
+                () = tokio::time::sleep(PAUSE_PER_ADDRESS * u32::try_from(stored.len()).unwrap_or(u32::MAX)) => {}
             }
             tokio::select! {
                 () = stopping.cancelled() => return Ok(()),
@@ -127,6 +128,6 @@ mod tests {
         assert_eq!(load(Some(&file)), [], "a damaged one is as good as none");
         assert!(recorder::is_durable(|| rename(&file)));
         rename(&file);
-        assert!(!file.exists() && file.with_extension(FORMER).exists() && load(None).is_empty());
+        assert!(!file.exists() && file.with_extension(FORMER_EXTENSION).exists() && load(None).is_empty());
     }
 }

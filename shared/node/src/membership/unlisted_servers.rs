@@ -15,7 +15,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Starts the task on a server that may form a cluster.
 pub(crate) fn watch(flags: AgentFlags, config: &Config, pool: Pool, notices: Notices, tasks: &Tasks) {
-    if listed(config).is_none() {
+    if listed_addresses(config).is_none() {
         return;
     }
     let mut config = config.clone();
@@ -35,7 +35,7 @@ pub(crate) fn watch(flags: AgentFlags, config: &Config, pool: Pool, notices: Not
 }
 
 /// The addresses in `retry_join`. `None` if the node forms no cluster, or has no fixed list: a name may stand for any server.
-fn listed(config: &Config) -> Option<Vec<IpAddr>> {
+fn listed_addresses(config: &Config) -> Option<Vec<IpAddr>> {
     let join = &config.join;
     let forms_cluster = matches!(config.role, RoleConfig::Server { expect: 1.., .. });
     if !forms_cluster || join.retry.is_empty() || !join.providers.is_empty() {
@@ -46,7 +46,7 @@ fn listed(config: &Config) -> Option<Vec<IpAddr>> {
 }
 
 fn symptom(config: &Config, pool: &Pool) -> Option<Symptom> {
-    let mut known = listed(config)?;
+    let mut known = listed_addresses(config)?;
     known.push(pool.own().address.ip());
     let unlisted: Vec<String> = pool
         .servers()

@@ -15,6 +15,8 @@ use lictor_base::{backoff::Backoff, tasks::Tasks};
 use lictor_gossip::{Member, MemberStatus, Pool, tags};
 use tokio::time::{Instant, sleep};
 
+use super::join::one_line;
+
 /// Minimum interval between two rounds, however often the pools change.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(200);
 /// Pause before retrying a server that could not be joined. It doubles with each attempt, up to the longest one.
@@ -26,7 +28,7 @@ const DIFFERENCE_LIMIT: Duration = Duration::from_secs(10);
 /// Starts the task, on a server that is in both pools.
 pub(crate) fn start(datacenter: String, lan: Pool, wan: Pool, tasks: &Tasks) {
     let stopping = tasks.stopping();
-    let mut flood = Flood { datacenter, lan, wan, reported: BTreeSet::new(), strangers: BTreeMap::new() };
+    let mut flood = FloodJoin { datacenter, lan, wan, reported: BTreeSet::new(), wan_only: BTreeMap::new() };
     tasks.spawn("WAN flooding", async move {
         let mut lan = flood.lan.changes();
         let mut wan = flood.wan.changes();
@@ -37,17 +39,18 @@ pub(crate) fn start(datacenter: String, lan: Pool, wan: Pool, tasks: &Tasks) {
             let Some(complete) = stopping.run_until_cancelled(flood.round()).await else {
                 return Ok::<(), Infallible>(());
             };
+
             if complete {
                 backoff.reset();
             }
-            let look_again = if complete { LONGEST_PAUSE } else { backoff.pause() };
+            let pause = if complete { LONGEST_PAUSE } else { backoff.pause() };
             tokio::select! {
                 () = stopping.cancelled() => return Ok(()),
                 () = sleep(SHORTEST_PAUSE) => {}
             }
             tokio::select! {
                 () = stopping.cancelled() => return Ok(()),
-                () = sleep(look_again) => {}
+                () = sleep(pause) => {}
                 changed = lan.changed() => if changed.is_err() { return Ok(()) },
                 changed = wan.changed() => if changed.is_err() { return Ok(()) },
             }
@@ -55,7 +58,7 @@ pub(crate) fn start(datacenter: String, lan: Pool, wan: Pool, tasks: &Tasks) {
     });
 }
 
-struct Flood {
+struct FloodJoin {
     datacenter: String,
     lan: Pool,
     wan: Pool,
@@ -63,22 +66,23 @@ struct Flood {
     reported: BTreeSet<String>,
     /// Members of the WAN pool that claim this datacenter's name but are not in its LAN pool, with the time
     /// since then; `None` once this was logged.
-    strangers: BTreeMap<String, Option<Instant>>,
+    wan_only: BTreeMap<String, Option<Instant>>,
 }
 
-impl Flood {
+impl FloodJoin {
     /// Joins the missing servers. Returns whether none are missing any more.
     async fn round(&mut self) -> bool {
         let lan = self.lan.members();
         let wan = self.wan.members();
-        self.look_for_strangers(&lan, &wan);
+        self.report_wan_only_members(&lan, &wan);
+
         let missing = missing(&lan, &wan, &self.datacenter);
         self.reported.retain(|name| missing.contains_key(name));
         let mut complete = true;
         for (server, address) in missing {
             let Err(error) = self.wan.join(&[address]).await else { continue };
             complete = false;
-            let error = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
+            let error = one_line(&error);
             if self.reported.insert(server.clone()) {
                 tracing::warn!(server, %error, "server of this datacenter cannot join the WAN pool; retrying");
             }
@@ -86,11 +90,11 @@ impl Flood {
         complete
     }
 
-    fn look_for_strangers(&mut self, lan: &[Member], wan: &[Member]) {
-        let found = strangers(lan, wan, &self.datacenter);
-        self.strangers.retain(|name, _| found.contains_key(name.as_str()));
+    fn report_wan_only_members(&mut self, lan: &[Member], wan: &[Member]) {
+        let found = wan_only(lan, wan, &self.datacenter);
+        self.wan_only.retain(|name, _| found.contains_key(name.as_str()));
         for (name, address) in found {
-            let since = self.strangers.entry(name.to_owned()).or_insert_with(|| Some(Instant::now()));
+            let since = self.wan_only.entry(name.to_owned()).or_insert_with(|| Some(Instant::now()));
             if since.is_some_and(|since| since.elapsed() >= DIFFERENCE_LIMIT) {
                 *since = None;
                 let datacenter = &self.datacenter;
@@ -107,20 +111,20 @@ impl Flood {
 /// The servers in the LAN pool that are missing in the WAN pool, with their WAN addresses.
 fn missing(lan: &[Member], wan: &[Member], datacenter: &str) -> BTreeMap<String, SocketAddr> {
     let alive = |member: &&Member| member.status == MemberStatus::Alive;
-    let there: BTreeSet<&str> = wan.iter().filter(alive).map(|member| member.name.as_str()).collect();
+    let in_wan: BTreeSet<&str> = wan.iter().filter(alive).map(|member| member.name.as_str()).collect();
     let servers = lan.iter().filter(alive).filter_map(|member| {
         tags::server_address(member, datacenter)?;
         let port: u16 = member.tags.get(tags::WAN_PORT)?.parse().ok().filter(|port| *port > 0)?;
         Some((format!("{}.{datacenter}", member.name), SocketAddr::new(member.address.ip(), port)))
     });
-    servers.filter(|(name, _)| !there.contains(name.as_str())).collect()
+    servers.filter(|(name, _)| !in_wan.contains(name.as_str())).collect()
 }
 
-fn strangers<'m>(lan: &[Member], wan: &'m [Member], datacenter: &str) -> BTreeMap<&'m str, SocketAddr> {
+fn wan_only<'m>(lan: &[Member], wan: &'m [Member], datacenter: &str) -> BTreeMap<&'m str, SocketAddr> {
     let known: BTreeSet<String> = lan.iter().map(|member| format!("{}.{datacenter}", member.name)).collect();
     let ours = wan.iter().filter(|member| member.status == MemberStatus::Alive && tags::is_of(member, datacenter));
-    let strangers = ours.filter(|member| !known.contains(&member.name));
-    strangers.map(|member| (member.name.as_str(), member.address)).collect()
+    let wan_only = ours.filter(|member| !known.contains(&member.name));
+    wan_only.map(|member| (member.name.as_str(), member.address)).collect()
 }
 
 #[cfg(test)]
@@ -167,6 +171,6 @@ mod tests {
             member("left.dc1", server(8302), MemberStatus::Left),
             member("far.dc2", tags::own("dc2", Uuid::nil(), Some((8300, 8302))), MemberStatus::Alive),
         ];
-        assert_eq!(strangers(&lan, &wan, "dc1").into_keys().collect::<Vec<_>>(), ["theirs.dc1"]);
+        assert_eq!(wan_only(&lan, &wan, "dc1").into_keys().collect::<Vec<_>>(), ["theirs.dc1"]);
     }
 }

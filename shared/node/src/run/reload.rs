@@ -1,46 +1,54 @@
-//! Reloads the configuration.
+//! Reloads the configuration of a running node.
 
-use super::*;
+use std::sync::Arc;
+
+use lictor_config::{Config, needs_restart};
+use lictor_dns::LoadedSettings;
+
+use super::Running;
+use crate::{
+    Role, RoleError,
+    notify::{Notifier, State},
+    tokens::own_tokens,
+};
 
 impl<R: Role> Running<R> {
-    /// Reloads the configuration and applies all settings that can change at runtime, or none of them.
+    /// Applies all settings that can change at runtime, or none of them. Logs the result.
     pub(super) fn reload(&mut self, notifier: &Notifier) -> Result<(), RoleError> {
-        notifier.tell(State::Reloading);
-        let result = self.read_again();
-        notifier.tell(State::Ready);
+        notifier.report(State::Reloading);
+        let result = self.load_and_apply();
+        match &result {
+            Ok(()) => tracing::info!("configuration reloaded"),
+            Err(error) => tracing::error!(%error, "configuration not reloaded; keeping the previous one"),
+        }
+        notifier.report(State::Ready);
         result
     }
 
-    fn read_again(&mut self) -> Result<(), RoleError> {
-        let result = Config::load(&self.configs.flags).map_err(RoleError::from).and_then(|new| {
-            let certificates = self.tls.read(&new.tls)?;
-            let tokens = own_tokens(&new)?;
-            let dns = LoadedSettings::read(self.configs.started.dns.reloaded(&new.dns))?;
-            self.agent.load_files(&new.services, &new.checks)?;
-            self.tls.take(certificates);
-            self.dns.apply(dns);
-            Ok((new, tokens))
-        });
-        match result {
-            Ok((new, tokens)) => {
-                self.authority.set_own(tokens);
-                self.watches.set(&new.watches);
-                self.agent.set_docker_socket(new.docker.socket.clone());
-                self.containers.set(new.docker.clone());
-                self.level.set(&new.log.level);
-                for setting in needs_restart(&self.configs.started, &new) {
-                    tracing::warn!(setting, "changed setting requires a restart");
-                }
-                new.log_warnings();
-                self.configs.current = Arc::new(new);
-                self.role.reload(&self.configs.current);
-                tracing::info!("configuration reloaded");
-                Ok(())
-            }
-            Err(error) => {
-                tracing::error!(%error, "configuration not reloaded; keeping the previous one");
-                Err(error)
-            }
+    fn load_and_apply(&mut self) -> Result<(), RoleError> {
+        let new = Config::load(&self.configs.flags)?;
+        let certificates = self.tls.read(&new.tls)?;
+        let tokens = own_tokens(&new)?;
+        let dns = LoadedSettings::read(self.configs.started.dns.reloaded(&new.dns))?;
+
+        // This is the last step that can fail, and the first that changes the node.
+        self.agent.load_files(&new.services, &new.checks)?;
+
+        self.tls.take(certificates);
+        self.dns.apply(dns);
+        self.authority.set_own(tokens);
+        self.watches.set(&new.watches);
+        self.agent.set_docker_socket(new.docker.socket.clone());
+        self.containers.set(new.docker.clone());
+        self.level.set(&new.log.level);
+
+        for setting in needs_restart(&self.configs.started, &new) {
+            tracing::warn!(setting, "changed setting requires a restart");
         }
+        new.log_warnings();
+
+        self.configs.current = Arc::new(new);
+        self.role.reload(&self.configs.current);
+        Ok(())
     }
 }

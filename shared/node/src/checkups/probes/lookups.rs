@@ -34,6 +34,7 @@ impl Probes {
         if !self.should_answer() {
             return None;
         }
+
         let token = self.context.authority.dns_credential();
         let problem = match self.context.authority.identify(&token).await {
             Ok(caller) if !caller.rights.sees_any_service() => "may read no service",
@@ -50,6 +51,7 @@ impl Probes {
                 remedy,
             ));
         }
+
         let accessor = self.context.authority.accessor(&token).map(|id| format!(" {id}")).unwrap_or_default();
         let remedy = "Give the token the templated policy builtin/dns, or set acl.tokens.dns to one that has it. An invited host gets one with `lictor invite -node=NAME`";
         let symptom = Symptom::error(SymptomKind::Lookup, "DNS finds no service with its token", remedy);
@@ -109,6 +111,7 @@ impl Probes {
             claimant: Claimant::AGENT.on(Duty::Health),
             ..Fetch::default()
         };
+
         let fetched = self.backend.fetch(fetch).await?;
         let status = fetched.status;
         let body = String::from_utf8_lossy(&fetched.whole(RESPONSE_BYTES).await?).trim().to_owned();
@@ -120,7 +123,7 @@ impl Probes {
         }
     }
 
-    /// Whether this agent serves DNS from a current view. One whose view is withheld cannot report either.
+    /// Whether this agent serves DNS from a current view. An agent whose view is withheld cannot report either.
     fn should_answer(&self) -> bool {
         let listen = &self.config.listen;
         let ports = [&listen.dns, &listen.dns_tls, &listen.dns_https, &listen.dns_quic];

@@ -1,5 +1,8 @@
 //! Tries what this agent's clients depend on: lookups, writes, and new connections to the servers.
 //!
+//! Each agent probes by itself, so `lictor doctor` needs no connection to it. The rate falls with the size of the pool,
+//! and a barrier stands for a write, so an idle cluster appends nothing to its log.
+//!
 //! No probe adds a Raft entry, or counts as a request of this agent's clients. Each has its own loop, so that a server or a
 //! datacenter that does not answer delays neither the others nor the checkups.
 
@@ -46,13 +49,13 @@ pub(super) struct Probes {
 impl Probes {
     /// Never returns.
     pub async fn run(self) {
-        let paced = || interval(self.context.members.member_count());
+        let pool_interval = || interval(self.context.members.member_count());
         tokio::join!(
             // It costs the servers nothing.
             self.repeat(SymptomKind::Lookup, || SHORTEST_INTERVAL / 2, || self.lookup()),
-            self.repeat(SymptomKind::RemoteLookup, paced, || self.remote_lookups()),
-            self.repeat(SymptomKind::Write, paced, || self.write()),
-            self.repeat(SymptomKind::Connection, paced, || self.connections()),
+            self.repeat(SymptomKind::RemoteLookup, pool_interval, || self.remote_lookups()),
+            self.repeat(SymptomKind::Write, pool_interval, || self.write()),
+            self.repeat(SymptomKind::Connection, pool_interval, || self.connections()),
         );
     }
 
@@ -67,14 +70,16 @@ impl Probes {
             sleep(pause.mul_f64(rand::random_range(0.7..1.0))).await;
             let symptom = probe().await;
             failures = if symptom.is_some() { failures + 1 } else { 0 };
+
             let is_large = slowdown(self.context.members.alive_count()) > 1;
-            let hurries = failures > 0 && (failures < FAILURES_MIN || !is_large);
-            pause = if hurries { interval() / RETRY_SPEEDUP } else { interval() };
+            let retries_early = failures > 0 && (failures < FAILURES_MIN || !is_large);
+            pause = if retries_early { interval() / RETRY_SPEEDUP } else { interval() };
             self.notices.set(kind, symptom.filter(|_| failures >= FAILURES_MIN));
         }
     }
 
-    /// Without a leader, the diagnosis says so or calls this agent silent. Failures would only repeat that, and outlast it.
+    /// The diagnosis already reports a missing leader, or this agent as silent. Failed probes would only repeat that,
+    /// and be reported for longer.
     fn knows_leader(&self) -> bool {
         self.backend.contact().known_leader
     }

@@ -1,0 +1,69 @@
+//! Starts and joins the gossip pools of a node.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use lictor_backend::Backend;
+use lictor_base::{cluster::OwnCluster, tasks::Tasks};
+use lictor_config::Config;
+use lictor_gossip::Pool;
+use uuid::Uuid;
+
+use super::{join::Joiner, rejoin, rejoin_addresses, wan, wan_flood_join};
+use crate::{RoleError, settings::pool_config};
+
+/// Identifies this node to other members.
+pub struct Identity {
+    pub id: Uuid,
+    pub cluster: OwnCluster,
+    pub tags: BTreeMap<String, String>,
+}
+
+pub struct Pools {
+    pub lan: Pool,
+    /// `None` on a sidecar, and if the port is disabled.
+    pub wan: Option<Pool>,
+}
+
+impl Pools {
+    pub async fn start(config: &Config, identity: &Identity, tasks: &Tasks) -> Result<Self, RoleError> {
+        let Identity { cluster, tags, .. } = identity;
+        let lan = Pool::start(pool_config(config, tags.clone(), cluster)?, tasks).await?;
+        let wan = wan::start(config, tags.clone(), cluster, tasks).await?;
+        rejoin_addresses::start_saving(config, &lan, wan.as_ref(), tasks);
+        Ok(Self { lan, wan })
+    }
+
+    /// Joins the targets that must be reachable at startup (`start_join`).
+    pub async fn join(&self, config: &Config, tasks: &Tasks) -> Result<RetryJoins, RoleError> {
+        let lan = Joiner {
+            pool: self.lan.clone(),
+            name: "LAN",
+            default_port: config.listen.serf_lan,
+            join: config.join.clone(),
+        };
+        lan.start().await?;
+
+        let Some(pool) = self.wan.clone() else { return Ok(RetryJoins { lan, wan: None }) };
+        let wan = Joiner { pool, name: "WAN", default_port: config.listen.serf_wan, join: config.join_wan.clone() };
+        wan.start().await?;
+        wan_flood_join::start(config.datacenter.clone(), lan.pool.clone(), wan.pool.clone(), tasks);
+        Ok(RetryJoins { lan, wan: Some(wan) })
+    }
+}
+
+/// The targets that the node joins in the background (`retry_join`).
+pub struct RetryJoins {
+    lan: Joiner,
+    wan: Option<Joiner>,
+}
+
+impl RetryJoins {
+    /// After its first success, the task for the LAN pool joins again whenever the node has lost all servers.
+    pub fn start(self, config: Arc<Config>, backend: Arc<dyn Backend>, tasks: &Tasks) {
+        let rejoin = rejoin::run(config, self.lan.pool.clone(), backend);
+        self.lan.retry(rejoin, tasks);
+        if let Some(wan) = self.wan {
+            wan.retry(async {}, tasks);
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! The main loop of a started node. It handles only events that concern the whole process; tasks serve the clients.
+
+use lictor_http::control::Request;
+use tokio::sync::mpsc;
+
+use super::{Running, shutdown::StopReason};
+use crate::{
+    Role,
+    changed_files::ChangedFiles,
+    notify::Notifier,
+    signals::{ReceivedSignal, Signals},
+};
+
+pub(super) struct EventSources<'a> {
+    pub signals: &'a mut Signals,
+    /// From the HTTP interface.
+    pub requests: &'a mut mpsc::Receiver<Request>,
+    pub files: &'a mut ChangedFiles,
+}
+
+impl<R: Role> Running<R> {
+    /// Handles events until the node must stop.
+    pub(super) async fn handle_events(&mut self, events: EventSources<'_>, notifier: &Notifier) -> StopReason {
+        loop {
+            let config = &self.configs.current;
+            let stop = tokio::select! {
+                signal = events.signals.next() => self.handle_signal(signal, notifier),
+                request = events.requests.recv() => match request {
+                    Some(request) => self.handle_request(request, notifier),
+                    None => Some(StopReason::Failed("no channel is left to control this agent".into())),
+                },
+                () = events.files.next(&self.configs.flags, config), if config.values.auto_reload_config => {
+                    tracing::info!("a file has changed (auto_reload_config)");
+                    drop(self.reload(notifier));
+                    None
+                }
+                failure = self.groups.failed() => Some(StopReason::Failed(failure)),
+            };
+            if let Some(reason) = stop {
+                return reason;
+            }
+        }
+    }
+
+    fn handle_signal(&mut self, signal: ReceivedSignal, notifier: &Notifier) -> Option<StopReason> {
+        let config = &self.configs.current;
+        match signal {
+            ReceivedSignal::Reload => {
+                drop(self.reload(notifier));
+                None
+            }
+            ReceivedSignal::Interrupt => {
+                Some(StopReason::Requested { leave: !config.skip_leave_on_interrupt, reply: None })
+            }
+            ReceivedSignal::Terminate => Some(StopReason::Requested { leave: config.leave_on_terminate, reply: None }),
+            ReceivedSignal::Restart => Some(StopReason::Restart),
+        }
+    }
+
+    fn handle_request(&mut self, request: Request, notifier: &Notifier) -> Option<StopReason> {
+        match request {
+            Request::Reload(reply) => {
+                drop(reply.send(self.reload(notifier)));
+                None
+            }
+            Request::FlushDns(reply) => {
+                self.dns.flush();
+                drop(reply.send(Ok(())));
+                None
+            }
+            Request::Leave(reply) => Some(StopReason::Requested { leave: true, reply: Some(reply) }),
+        }
+    }
+}
