@@ -3,7 +3,7 @@
 //!
 //! Answers of the same length for the same peer leave as one message, which the kernel splits into datagrams
 //! (`UDP_SEGMENT`, udp(7)). A message costs about as much as a datagram, so clients that send many questions from
-//! one socket are answered with less processor time. Where the kernel or the route does not support this, each
+//! one socket are answered with less CPU time. Where the kernel or the route does not support this, each
 //! answer is a message.
 //!
 //! The module needs `unsafe`, because no safe wrapper for `recvmmsg` and `sendmmsg` is sufficient. `rustix` has
@@ -62,7 +62,7 @@ pub struct Batch {
 struct Slot {
     length: usize,
     peer: Peer,
-    /// Empty if there is none, or if it was sent.
+    /// Empty without an answer, and after it was sent.
     answer: Vec<u8>,
 }
 
@@ -92,7 +92,7 @@ impl Batch {
         }
     }
 
-    /// The same, but each answer leaves as a message of its own.
+    /// Sends each answer as a separate message.
     #[must_use]
     pub fn without_joining(self) -> Self {
         Self { joins: false, ..self }
@@ -116,8 +116,8 @@ impl Batch {
     pub fn receive(&mut self, socket: BorrowedFd<'_>, waits: Waits) -> io::Result<usize> {
         self.received = 0;
         self.can_join = self.joins;
-        let mut vectors = no_vectors();
-        let mut headers = no_headers();
+        let mut vectors = empty_vectors();
+        let mut headers = empty_headers();
         let questions = self.questions.chunks_mut(self.question_bytes);
         for (((slot, question), vector), header) in
             self.slots.iter_mut().zip(questions).zip(&mut vectors).zip(&mut headers)
@@ -129,6 +129,7 @@ impl Batch {
             header.msg_hdr.msg_iov = vector;
             header.msg_hdr.msg_iovlen = 1;
         }
+
         let flags = if waits == Waits::Yes { libc::MSG_WAITFORONE } else { libc::MSG_DONTWAIT };
         // SAFETY: each header points to its own part of `questions` and to the address and
         // control data of its own slot, with their true lengths. These and `vectors` are
@@ -137,6 +138,7 @@ impl Batch {
             libc::recvmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), BATCH as u32, flags as _, ptr::null_mut())
         };
         let count = usize::try_from(count).map_err(|_| io::Error::last_os_error())?;
+
         for (slot, header) in self.slots.iter_mut().zip(&headers).take(count) {
             slot.length = (header.msg_len as usize).min(self.question_bytes);
             slot.peer.received(&header.msg_hdr);
@@ -153,17 +155,18 @@ impl Batch {
     /// next call sends the others.
     pub fn send(&mut self, socket: BorrowedFd<'_>) -> io::Result<()> {
         loop {
-            let mut vectors = no_vectors();
-            let mut headers = no_headers();
+            let mut vectors = empty_vectors();
+            let mut headers = empty_headers();
             let leaders = self.leaders();
+
             // The leader of each message, and the numbers of messages and of answers in them.
             let mut messages = [0; BATCH];
             let mut count = 0;
             let mut used = 0;
-            for leader in (0..self.received).filter(|place| leaders[*place] == *place) {
+            for leader in (0..self.received).filter(|index| leaders[*index] == *index) {
                 let start = used;
-                for place in (leader..self.received).filter(|place| leaders[*place] == leader) {
-                    vectors[used] = buffer(&mut self.slots[place].answer);
+                for index in (leader..self.received).filter(|index| leaders[*index] == leader) {
+                    vectors[used] = buffer(&mut self.slots[index].answer);
                     used += 1;
                 }
                 let header = &mut headers[count].msg_hdr;
@@ -177,12 +180,13 @@ impl Batch {
             if count == 0 {
                 return Ok(());
             }
+
             // SAFETY: as in `receive`, for the first `count` headers, each of which has its own part of `vectors`.
             let sent = unsafe { libc::sendmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), count as u32, 0) };
             match usize::try_from(sent) {
                 Ok(sent) if sent > 0 => {
-                    let is_sent = |place: &usize| messages[..sent].contains(&leaders[*place]);
-                    (0..self.received).filter(is_sent).for_each(|place| self.slots[place].answer.clear());
+                    let is_sent = |index: &usize| messages[..sent].contains(&leaders[*index]);
+                    (0..self.received).filter(is_sent).for_each(|index| self.slots[index].answer.clear());
                 }
                 _ if headers[0].msg_hdr.msg_iovlen > 1 => self.can_join = false,
                 _ => {
@@ -194,10 +198,10 @@ impl Batch {
         }
     }
 
-    /// For each place with an answer, the first place of the message that the answer leaves in; `BATCH` for the others.
+    /// For each slot with an answer, its leader: the first slot of the same message. `BATCH` for the other slots.
     fn leaders(&self) -> [usize; BATCH] {
         let mut leaders = [BATCH; BATCH];
-        for (place, slot) in self.slots.iter().enumerate().take(self.received) {
+        for (index, slot) in self.slots.iter().enumerate().take(self.received) {
             let length = slot.answer.len();
             let leads = |leader: &usize| {
                 let other = &self.slots[*leader];
@@ -205,7 +209,7 @@ impl Batch {
             };
             if length > 0 {
                 let can_join = self.can_join && length <= JOINED_BYTES;
-                leaders[place] = (0..place).find(leads).filter(|_| can_join).unwrap_or(place);
+                leaders[index] = (0..index).find(leads).filter(|_| can_join).unwrap_or(index);
             }
         }
         leaders
@@ -219,7 +223,7 @@ impl Batch {
 pub fn send(socket: BorrowedFd<'_>, answer: &mut [u8], peer: &Peer) -> io::Result<()> {
     let mut vector = buffer(answer);
     let mut peer = peer.clone();
-    let mut header = no_headers()[0].msg_hdr;
+    let mut header = empty_headers()[0].msg_hdr;
     peer.send(&mut header, None);
     header.msg_iov = &raw mut vector;
     header.msg_iovlen = 1;
@@ -232,11 +236,11 @@ fn buffer(bytes: &mut [u8]) -> libc::iovec {
     libc::iovec { iov_base: bytes.as_mut_ptr().cast(), iov_len: bytes.len() }
 }
 
-fn no_vectors() -> [libc::iovec; BATCH] {
+fn empty_vectors() -> [libc::iovec; BATCH] {
     [libc::iovec { iov_base: ptr::null_mut(), iov_len: 0 }; BATCH]
 }
 
-fn no_headers() -> [libc::mmsghdr; BATCH] {
+fn empty_headers() -> [libc::mmsghdr; BATCH] {
     // SAFETY: a zeroed header is valid: null pointers with length 0, and no flags.
     unsafe { mem::zeroed() }
 }

@@ -9,9 +9,9 @@ use std::{
 /// The size of the control buffer. The largest packet info (IPv6) takes 40 bytes, the length of joined answers 24.
 const CONTROL_BYTES: usize = 64;
 /// The offset of a control message's data: after the header, which is aligned on every platform.
-const DATA: usize = mem::size_of::<libc::cmsghdr>();
+const DATA_OFFSET: usize = mem::size_of::<libc::cmsghdr>();
 /// The size of a control message with the length of joined answers, aligned.
-const SEGMENT_BYTES: usize = DATA + 8;
+const SEGMENT_BYTES: usize = DATA_OFFSET + 8;
 
 /// The destination of an answer, and the local address to send it from.
 #[derive(Clone)]
@@ -88,13 +88,14 @@ impl Peer {
             }
             _ => (0, usize::MAX),
         };
+
         #[allow(clippy::unnecessary_cast, reason = "a u32 where the C library is musl")]
         let written = header.msg_controllen as usize;
-        let is_whole = header.msg_flags & libc::MSG_CTRUNC == 0 && written >= DATA + 4;
-        let is_known = is_whole && bytes <= CONTROL_BYTES - DATA;
+        let is_whole = header.msg_flags & libc::MSG_CTRUNC == 0 && written >= DATA_OFFSET + 4;
+        let is_known = is_whole && bytes <= CONTROL_BYTES - DATA_OFFSET;
         self.control_length = if is_known { written.min(CONTROL_BYTES - SEGMENT_BYTES) } else { 0 };
         if is_known {
-            self.control.0[DATA + interface..DATA + interface + 4].fill(0);
+            self.control.0[DATA_OFFSET + interface..DATA_OFFSET + interface + 4].fill(0);
         }
     }
 
@@ -109,17 +110,18 @@ impl Peer {
     pub(crate) fn send(&mut self, header: &mut libc::msghdr, segment: Option<u16>) {
         header.msg_name = (&raw mut self.address).cast();
         header.msg_namelen = self.address_length;
+
         let mut length = self.control_length;
         if let Some(segment) = segment {
             // SAFETY: zeros are a valid header.
             let mut control: libc::cmsghdr = unsafe { mem::zeroed() };
-            control.cmsg_len = (DATA + mem::size_of::<u16>()) as _;
+            control.cmsg_len = (DATA_OFFSET + mem::size_of::<u16>()) as _;
             control.cmsg_level = libc::SOL_UDP;
             control.cmsg_type = libc::UDP_SEGMENT;
             let space = &mut self.control.0[length..length + SEGMENT_BYTES];
             // SAFETY: the space is longer than a header.
             unsafe { space.as_mut_ptr().cast::<libc::cmsghdr>().write_unaligned(control) };
-            space[DATA..DATA + 2].copy_from_slice(&segment.to_ne_bytes());
+            space[DATA_OFFSET..DATA_OFFSET + 2].copy_from_slice(&segment.to_ne_bytes());
             length += SEGMENT_BYTES;
         }
         if length > 0 {
