@@ -12,7 +12,7 @@ pub fn slowdown(members: usize) -> u32 {
     (members / MEMBERS_PER_STEP).clamp(1, MAX_SLOWDOWN) as u32
 }
 
-/// The next pause of a loop that retries. Loops that many nodes run at once add jitter to it.
+/// The next pause of a loop that retries. Loops that many nodes run concurrently add jitter to it.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
     first: Duration,

@@ -32,9 +32,6 @@ impl ClusterId {
     }
 
     /// Writes the ID to a file. Durable on return. Blocks.
-    ///
-    /// # Errors
-    /// The file cannot be written.
     pub fn save(self, file: &Path) -> io::Result<()> {
         durable_files::replace(file, self.to_string())
     }
@@ -75,9 +72,6 @@ impl OwnCluster {
     }
 
     /// Checks the cluster of a peer. A node without an ID conflicts with no cluster.
-    ///
-    /// # Errors
-    /// The peer belongs to another cluster.
     pub fn check(&self, theirs: Option<ClusterId>) -> Result<(), OtherCluster> {
         OtherCluster::check(self.get(), theirs)
     }

@@ -7,7 +7,7 @@ use std::str::FromStr;
 /// A version whose behaviour an agent has, and which it reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ConsulVersion {
-    /// The default, because programs that were written for the first releases of Lictor depend on it.
+    /// The default, because programs written for the first releases of Lictor depend on it.
     #[default]
     V1_10,
     V1_21,
@@ -24,7 +24,7 @@ pub enum Change {
     DenialsNameTheToken,
     /// `builtin/global-read-only` is listed before its first use.
     ReadOnlyPolicyListed,
-    /// Requests are refused that were partly ignored: another namespace or partition, a service without a name, several
+    /// Requests are refused, not partly ignored: another namespace or partition, a service without a name, several
     /// filters for tokens, unknown fields in the bodies of access control and of the keyring.
     RefusesIgnoredParts,
     /// `acl token update` keeps the kinds of permissions that its flags do not name, instead of removing them.
@@ -37,7 +37,7 @@ pub enum Change {
     GaugesNameTheHost,
     /// A node's metadata has `consul-version`.
     VersionInNodeMeta,
-    /// A server that was away for a week does not start.
+    /// A server does not start after a week's absence.
     RejoinAgeLimited,
     /// `agent/self` shows no gRPC port. Programs take that port for the service mesh, which newer versions have by default.
     NoMeshPort,

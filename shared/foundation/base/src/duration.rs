@@ -28,7 +28,6 @@ pub enum DurationError {
     MissingUnit(String),
     #[error("time: unknown unit {unit:?} in duration {text:?}")]
     UnknownUnit {
-        /// The unknown unit.
         unit: String,
         /// The whole text.
         text: String,
@@ -47,9 +46,6 @@ impl DurationError {
 }
 
 /// Parses a duration; at most about 292 years, as in Go.
-///
-/// # Errors
-/// [`DurationError`] with Go's message.
 pub fn parse(text: &str) -> Result<Duration, DurationError> {
     let invalid = || DurationError::Invalid(text.into());
     let (negative, mut rest) = match text.strip_prefix('-') {
@@ -62,6 +58,7 @@ pub fn parse(text: &str) -> Result<Duration, DurationError> {
     if rest.is_empty() {
         return Err(invalid());
     }
+
     let mut nanoseconds: u128 = 0;
     while !rest.is_empty() {
         let (amount, after) = term(rest, text)?;
@@ -80,6 +77,7 @@ fn term<'a>(rest: &'a str, text: &str) -> Result<(u128, &'a str), DurationError>
     if whole.is_empty() && fraction.is_empty() {
         return Err(invalid());
     }
+
     let end = after.find(|c: char| c == '.' || c.is_ascii_digit()).unwrap_or(after.len());
     let (unit, after) = after.split_at(end);
     if unit.is_empty() {
@@ -88,6 +86,7 @@ fn term<'a>(rest: &'a str, text: &str) -> Result<(u128, &'a str), DurationError>
     let Some((_, size)) = UNITS.iter().find(|(name, _)| *name == unit) else {
         return Err(DurationError::UnknownUnit { unit: unit.into(), text: text.into() });
     };
+
     let size = u128::from(*size);
     let whole: u128 = if whole.is_empty() { 0 } else { whole.parse().map_err(|_| invalid())? };
     let mut amount = whole.checked_mul(size).ok_or_else(invalid)?;

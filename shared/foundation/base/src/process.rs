@@ -38,7 +38,6 @@ const KILL_PAUSE: Duration = Duration::from_millis(5);
 
 /// The result of a process that has ended.
 pub struct Finished {
-    /// Its exit status.
     pub status: ExitStatus,
     /// The end of its standard output and standard error.
     pub output: String,
@@ -54,9 +53,9 @@ pub struct ProcessInput {
 
 /// Kills the process group when dropped, unless the process has ended.
 #[derive(Debug)]
-struct Group(Option<Pid>);
+struct GroupGuard(Option<Pid>);
 
-impl Group {
+impl GroupGuard {
     fn kill(&self) {
         if let Some(group) = self.0 {
             // Fails only if the group is empty.
@@ -65,7 +64,7 @@ impl Group {
     }
 }
 
-impl Drop for Group {
+impl Drop for GroupGuard {
     fn drop(&mut self) {
         self.kill();
     }
@@ -79,11 +78,11 @@ pub struct Running {
     child: Child,
     /// Its process group ID, which remains valid after the process has ended.
     id: Option<Pid>,
-    group: Group,
+    group: GroupGuard,
     standard_input: Option<ChildStdin>,
     input: Bytes,
     /// The pipe for standard output and standard error; `None` once it is closed.
-    written: Option<Receiver>,
+    output_pipe: Option<Receiver>,
     tail: Tail,
 }
 
@@ -93,7 +92,7 @@ impl Running {
     /// # Errors
     /// The command cannot be started. The message has Go's wording: `fork/exec /bin/x: no such file or directory`.
     pub fn start(command: &[impl AsRef<OsStr>], given: ProcessInput, limit: usize) -> Result<Self, ProcessError> {
-        let (name, mut command) = prepared(command, &given)?;
+        let (name, mut command) = build_command(command, &given)?;
         let failed = |error: io::Error| ProcessError::new(&name, error);
         let (sender, receiver) = pipe::pipe().map_err(failed)?;
         let standard_output = sender.into_blocking_fd().map_err(failed)?;
@@ -102,11 +101,20 @@ impl Running {
             command.stdout(standard_output).stderr(standard_error).process_group(0).spawn().map_err(failed)?;
         // The command holds the write end of the pipe, which must close when the process ends.
         drop(command);
+
         let id = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
         let standard_input = child.stdin.take();
-        let written = Some(receiver);
-        let tail = Tail::new(limit);
-        Ok(Self { name, child, id, group: Group(id), standard_input, input: given.input, written, tail })
+
+        Ok(Self {
+            name,
+            child,
+            id,
+            group: GroupGuard(id),
+            standard_input,
+            input: given.input,
+            output_pipe: Some(receiver),
+            tail: Tail::new(limit),
+        })
     }
 
     /// Waits for the process to end. Cancel-safe: a later call continues where a dropped future stopped.
@@ -114,18 +122,19 @@ impl Running {
     /// # Errors
     /// The system does not report the exit status.
     pub async fn ended(&mut self) -> Result<ExitStatus, ProcessError> {
-        let Self { name, child, standard_input, input, written, tail, .. } = self;
+        let Self { name, child, standard_input, input, output_pipe, tail, .. } = self;
         let mut buffer = vec![0; READ_SIZE];
         let status = loop {
             tokio::select! {
                 status = child.wait() => break status.map_err(|error| ProcessError::new(name, error))?,
-                () = feed(standard_input, input), if standard_input.is_some() => {}
-                read = read(written, &mut buffer), if written.is_some() => match read {
-                    Ok(0) | Err(_) => *written = None,
+                () = write_input(standard_input, input), if standard_input.is_some() => {}
+                read = read(output_pipe, &mut buffer), if output_pipe.is_some() => match read {
+                    Ok(0) | Err(_) => *output_pipe = None,
                     Ok(length) => tail.push(&buffer[..length]),
                 },
             }
         };
+
         // The system may already have reused the ID of this process.
         self.group.0 = None;
         self.read_rest(&mut buffer);
@@ -162,9 +171,9 @@ impl Running {
 
     /// Reads the data in the pipe without waiting for more.
     fn read_rest(&mut self, buffer: &mut [u8]) {
-        let Some(written) = &self.written else { return };
+        let Some(output_pipe) = &self.output_pipe else { return };
         for _ in 0..LAST_READS_MAX {
-            match written.try_read(buffer) {
+            match output_pipe.try_read(buffer) {
                 Ok(length) if length > 0 => self.tail.push(&buffer[..length]),
                 _ => return,
             }
@@ -204,13 +213,13 @@ pub async fn run(command: &[impl AsRef<OsStr>], given: ProcessInput, limit: usiz
 /// # Errors
 /// The command cannot be started.
 pub async fn run_in_terminal(command: &[impl AsRef<OsStr>], given: ProcessInput) -> Result<ExitStatus, ProcessError> {
-    let (name, mut command) = prepared(command, &given)?;
+    let (name, mut command) = build_command(command, &given)?;
     let mut child = command.spawn().map_err(|error| ProcessError::new(&name, error))?;
     let mut standard_input = child.stdin.take();
     let mut input = given.input;
     let status = tokio::select! {
         status = child.wait() => status,
-        () = feed(&mut standard_input, &mut input) => child.wait().await,
+        () = write_input(&mut standard_input, &mut input) => child.wait().await,
     };
     status.map_err(|error| ProcessError::new(&name, error))
 }
@@ -236,27 +245,27 @@ impl ProcessError {
 }
 
 /// Returns the program's name and the command, ready to be started.
-fn prepared(command: &[impl AsRef<OsStr>], given: &ProcessInput) -> Result<(String, Command), ProcessError> {
+fn build_command(command: &[impl AsRef<OsStr>], given: &ProcessInput) -> Result<(String, Command), ProcessError> {
     let (program, arguments) = command.split_first().ok_or(ProcessError::NoCommand)?;
-    let mut prepared = Command::new(program);
+    let mut built = Command::new(program);
     let input = if given.input.is_empty() { Stdio::null() } else { Stdio::piped() };
-    prepared.args(arguments).stdin(input).kill_on_drop(true);
-    prepared.envs(given.variables.iter().map(|(name, value)| (name, value)));
-    Ok((program.as_ref().to_string_lossy().into_owned(), prepared))
+    built.args(arguments).stdin(input).kill_on_drop(true);
+    built.envs(given.variables.iter().map(|(name, value)| (name, value)));
+    Ok((program.as_ref().to_string_lossy().into_owned(), built))
 }
 
 /// Writes the input and closes the pipe. Errors are ignored, because a process need not read its input. Cancel-safe: a
 /// later call continues where a dropped future stopped.
-async fn feed(standard_input: &mut Option<ChildStdin>, input: &mut Bytes) {
+async fn write_input(standard_input: &mut Option<ChildStdin>, input: &mut Bytes) {
     if let Some(pipe) = standard_input {
         while !input.is_empty() && pipe.write_buf(input).await.is_ok() {}
     }
     *standard_input = None;
 }
 
-async fn read(written: &mut Option<Receiver>, buffer: &mut [u8]) -> io::Result<usize> {
-    match written {
-        Some(written) => written.read(buffer).await,
+async fn read(output_pipe: &mut Option<Receiver>, buffer: &mut [u8]) -> io::Result<usize> {
+    match output_pipe {
+        Some(output_pipe) => output_pipe.read(buffer).await,
         None => Ok(0),
     }
 }
@@ -264,7 +273,7 @@ async fn read(written: &mut Option<Receiver>, buffer: &mut [u8]) -> io::Result<u
 /// Keeps the last bytes of a stream.
 #[derive(Debug)]
 pub struct Tail {
-    kept: VecDeque<u8>,
+    bytes: VecDeque<u8>,
     limit: usize,
     /// Number of bytes received, kept or not.
     total: u64,
@@ -273,16 +282,16 @@ pub struct Tail {
 impl Tail {
     /// Creates an empty buffer of at most `limit` bytes.
     pub fn new(limit: usize) -> Self {
-        Self { kept: VecDeque::new(), limit, total: 0 }
+        Self { bytes: VecDeque::new(), limit, total: 0 }
     }
 
     /// Appends bytes and drops the oldest beyond the limit.
     pub fn push(&mut self, piece: &[u8]) {
         self.total += piece.len() as u64;
         let piece = &piece[piece.len().saturating_sub(self.limit)..];
-        let excess = (self.kept.len() + piece.len()).saturating_sub(self.limit);
-        self.kept.drain(..excess);
-        self.kept.extend(piece);
+        let excess = (self.bytes.len() + piece.len()).saturating_sub(self.limit);
+        self.bytes.drain(..excess);
+        self.bytes.extend(piece);
     }
 
     /// Number of bytes received, kept or not.
@@ -292,17 +301,17 @@ impl Tail {
 
     /// The bytes kept, as text. Invalid UTF-8 becomes U+FFFD.
     pub fn text(&self) -> String {
-        let (first, second) = self.kept.as_slices();
+        let (first, second) = self.bytes.as_slices();
         String::from_utf8_lossy(&[first, second].concat()).into_owned()
     }
 
     /// As [`Tail::text`]. If bytes were dropped, the first line reports how many were kept, in Consul's format.
     pub fn report(&self) -> String {
-        let kept = self.kept.len();
-        if self.total == kept as u64 {
+        let captured = self.bytes.len();
+        if self.total == captured as u64 {
             return self.text();
         }
-        format!("Captured {kept} of {} bytes\n...\n{}", self.total, self.text())
+        format!("Captured {captured} of {} bytes\n...\n{}", self.total, self.text())
     }
 }
 
@@ -312,7 +321,7 @@ mod tests {
 
     #[test]
     fn the_end_is_kept() {
-        for (pieces, kept, report) in [
+        for (pieces, bytes, report) in [
             (&[][..], "", ""),
             (&["abc"], "abc", "abc"),
             (&["abcdef"], "cdef", "Captured 4 of 6 bytes\n...\ncdef"),
@@ -322,7 +331,7 @@ mod tests {
         ] {
             let mut tail = Tail::new(4);
             pieces.iter().for_each(|piece| tail.push(piece.as_bytes()));
-            assert_eq!((tail.text().as_str(), tail.report().as_str()), (kept, report), "{pieces:?}");
+            assert_eq!((tail.text().as_str(), tail.report().as_str()), (bytes, report), "{pieces:?}");
         }
     }
 

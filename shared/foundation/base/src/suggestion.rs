@@ -14,6 +14,7 @@ pub fn similar<'a>(written: &str, known: impl IntoIterator<Item = &'a str>) -> V
     let written = written.to_lowercase();
     let known: Vec<(String, &str)> = known.into_iter().map(|name| (name.to_lowercase(), name)).collect();
     let nearest = nearest(&written, known.iter().map(|(folded, _)| folded.as_str()));
+
     let contains = |whole: &str, part: &str| part.len() >= 3 && whole.contains(part);
     let is_related = |name: &str| Some(name) == nearest || contains(name, &written) || contains(&written, name);
     let mut related: Vec<_> = known.iter().filter(|(folded, _)| *folded != written && is_related(folded)).collect();

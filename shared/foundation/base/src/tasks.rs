@@ -97,8 +97,8 @@ impl Tasks {
         let shutdown = self.shutdown.clone();
         let failure = self.failure.clone();
         self.spawn_short(async move {
-            let mut ended = EndedEarly { name, shutdown, failure, reason: "it panicked".into() };
-            ended.reason = match task.await {
+            let mut guard = ExitGuard { name, shutdown, failure, reason: "it panicked".into() };
+            guard.reason = match task.await {
                 Ok(()) => "it ended".into(),
                 Err(error) => error,
             };
@@ -133,12 +133,7 @@ impl Tasks {
 
     /// Makes [`Tasks::failed`] resolve, for errors outside the tasks of this group, such as in a storage thread.
     pub fn fail(&self, reason: impl Into<String>) {
-        let reason = reason.into();
-        self.failure.send_if_modified(|first| {
-            let new = first.is_none();
-            first.get_or_insert(reason);
-            new
-        });
+        record_first_failure(&self.failure, reason.into());
     }
 
     /// Tells all tasks to stop and waits at most `limit` for them. Returns false if some are still running.
@@ -149,25 +144,29 @@ impl Tasks {
     }
 }
 
+fn record_first_failure(failure: &watch::Sender<Option<String>>, reason: String) {
+    failure.send_if_modified(|first| {
+        let is_first = first.is_none();
+        first.get_or_insert(reason);
+        is_first
+    });
+}
+
 /// Reports a task that ends before shutdown, for whatever reason.
-struct EndedEarly {
+struct ExitGuard {
     name: &'static str,
     shutdown: CancellationToken,
     failure: watch::Sender<Option<String>>,
     reason: String,
 }
 
-impl Drop for EndedEarly {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
         if self.shutdown.is_cancelled() {
             return;
         }
         let reason = format!("{}: {}", self.name, self.reason);
-        self.failure.send_if_modified(|first| {
-            let new = first.is_none();
-            first.get_or_insert(reason);
-            new
-        });
+        record_first_failure(&self.failure, reason);
     }
 }
 

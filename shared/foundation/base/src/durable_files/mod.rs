@@ -18,7 +18,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use self::recorder::{Operation, note};
+use self::recorder::{Operation, record};
 
 /// Options that give a new file mode 0600. An existing file keeps its mode: an operator may have let a group read it.
 pub fn options() -> OpenOptions {
@@ -32,7 +32,7 @@ pub fn create(path: &Path) -> io::Result<File> {
     options().write(true).create(true).truncate(true).open(path)
 }
 
-/// Writes a file that need not survive a power loss; see [`replace`] for one that must.
+/// Writes a file that need not survive a power loss. Otherwise, use [`replace`].
 pub fn write(path: &Path, bytes: impl AsRef<[u8]>) -> io::Result<()> {
     create(path)?.write_all(bytes.as_ref())
 }
@@ -55,25 +55,26 @@ pub fn replace(path: &Path, bytes: impl AsRef<[u8]>) -> io::Result<()> {
 /// # Errors
 /// As [`replace`], and any error of `write`.
 pub fn replace_with(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
-    let unfinished = unfinished(path);
+    let temporary = temporary_path(path);
     // A file left behind by a crash may have another mode.
-    remove_if_present(&unfinished)?;
-    let mut file = options().write(true).create_new(true).open(&unfinished)?;
-    note(|| Operation::Create(unfinished.clone()));
+    remove_if_present(&temporary)?;
+    let mut file = options().write(true).create_new(true).open(&temporary)?;
+    record(|| Operation::Create(temporary.clone()));
+
     let written = write(&mut file).and_then(|()| file.sync_all());
     if let Err(error) = written {
         // The disk may be full, so free the space. Report the first error, not this one.
-        let _ = fs::remove_file(&unfinished);
+        let _ = fs::remove_file(&temporary);
         return Err(error);
     }
-    note(|| Operation::SyncFile(unfinished.clone()));
-    rename(&unfinished, path)
+    record(|| Operation::SyncFile(temporary.clone()));
+    rename(&temporary, path)
 }
 
 /// Renames a file within its directory. Durable on return; the content must already be synced.
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
-    note(|| Operation::Rename(from.to_owned(), to.to_owned()));
+    record(|| Operation::Rename(from.to_owned(), to.to_owned()));
     sync_directory(parent(to))
 }
 
@@ -82,7 +83,7 @@ pub fn remove(path: &Path) -> io::Result<()> {
     if !remove_if_present(path)? {
         return Ok(());
     }
-    note(|| Operation::Remove(path.to_owned()));
+    record(|| Operation::Remove(path.to_owned()));
     sync_directory(parent(path))
 }
 
@@ -95,6 +96,7 @@ pub fn create_directory(path: &Path) -> io::Result<()> {
     if above != Path::new(".") {
         create_directory(above)?;
     }
+
     match DirBuilder::new().mode(0o700).create(path) {
         // Another thread created it first, and may not have synced it yet.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => {}
@@ -103,7 +105,7 @@ pub fn create_directory(path: &Path) -> io::Result<()> {
         }
         created => created?,
     }
-    note(|| Operation::Create(path.to_owned()));
+    record(|| Operation::Create(path.to_owned()));
     sync_directory(above)
 }
 
@@ -119,18 +121,17 @@ pub fn open_directory(path: &Path) -> io::Result<()> {
 /// Makes the creation, renaming and removal of a directory's entries durable.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()?;
-    note(|| Operation::SyncDirectory(path.to_owned()));
+    record(|| Operation::SyncDirectory(path.to_owned()));
     Ok(())
 }
 
-/// The parent directory of `path`.
 fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// The temporary path for new content. Appends to the whole name, because `lan.keyring` and
 /// `lan.members` may be written at the same time.
-fn unfinished(path: &Path) -> PathBuf {
+fn temporary_path(path: &Path) -> PathBuf {
     let mut name = OsString::from(path);
     name.push(".new");
     name.into()
@@ -158,29 +159,29 @@ mod tests {
     fn replace_leaves_the_old_content_or_the_new() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.json");
-        let unfinished = dir.path().join("a.json.new");
+        let temporary = dir.path().join("a.json.new");
         // Left behind by a killed process.
-        fs::write(&unfinished, "half").unwrap();
-        fs::set_permissions(&unfinished, fs::Permissions::from_mode(0o644)).unwrap();
+        fs::write(&temporary, "half").unwrap();
+        fs::set_permissions(&temporary, fs::Permissions::from_mode(0o644)).unwrap();
         replace(&path, "old").unwrap();
         assert_eq!((fs::read_to_string(&path).unwrap().as_str(), mode(&path)), ("old", 0o600));
         let failed = replace_with(&path, |file| file.write_all(b"ne").and(Err(io::ErrorKind::StorageFull.into())));
         assert_eq!(failed.unwrap_err().kind(), io::ErrorKind::StorageFull);
-        assert_eq!((fs::read_to_string(&path).unwrap().as_str(), unfinished.exists()), ("old", false));
+        assert_eq!((fs::read_to_string(&path).unwrap().as_str(), temporary.exists()), ("old", false));
         replace(&path, "new").unwrap();
-        assert_eq!((fs::read_to_string(&path).unwrap().as_str(), unfinished.exists()), ("new", false));
+        assert_eq!((fs::read_to_string(&path).unwrap().as_str(), temporary.exists()), ("new", false));
     }
 
     #[test]
     fn replace_syncs_the_content_then_the_name() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a");
-        let unfinished = dir.path().join("a.new");
+        let temporary = dir.path().join("a.new");
         let operations = recorder::operations(|| replace(&path, "text").unwrap());
         let expected = [
-            Operation::Create(unfinished.clone()),
-            Operation::SyncFile(unfinished.clone()),
-            Operation::Rename(unfinished, path.clone()),
+            Operation::Create(temporary.clone()),
+            Operation::SyncFile(temporary.clone()),
+            Operation::Rename(temporary, path.clone()),
             Operation::SyncDirectory(dir.path().into()),
         ];
         assert_eq!(operations, expected);

@@ -14,9 +14,7 @@ pub enum Operation {
     SyncFile(PathBuf),
     /// A file was renamed from the first path to the second.
     Rename(PathBuf, PathBuf),
-    /// A file was removed.
     Remove(PathBuf),
-    /// A directory was synced.
     SyncDirectory(PathBuf),
 }
 
@@ -59,6 +57,6 @@ pub fn is_durable(work: impl FnOnce()) -> bool {
 }
 
 /// Records an operation if a test is recording.
-pub(super) fn note(operation: impl FnOnce() -> Operation) {
+pub(super) fn record(operation: impl FnOnce() -> Operation) {
     OPERATIONS.with_borrow_mut(|operations| operations.as_mut().map(|operations| operations.push(operation())));
 }

@@ -37,7 +37,7 @@ impl Parser<'_> {
             }
             let key = quoted_in_json(&mut self.lexer)?;
             if let Some(value) = self.member(depth + 1)? {
-                Repeats::AllCount.put(&mut object, key, value);
+                Repeats::KeepAll.put(&mut object, key, value);
             }
             if !self.is_at_end_of_object() {
                 self.expect(',')?;
@@ -49,7 +49,7 @@ impl Parser<'_> {
 
     /// Parses a member after its key. Further keys are labels, as in HCL. `None`: the object ends before a value.
     fn member(&mut self, depth: usize) -> Result<Option<Value>, SyntaxError> {
-        self.lexer.refuse_depth(self.lexer.source_offset(), depth)?;
+        self.lexer.check_depth(self.lexer.source_offset(), depth)?;
         if self.peek() == Some('"') {
             let label = quoted_in_json(&mut self.lexer)?;
             return Ok(self.member(depth + 1)?.map(|value| Value::from_iter([(label, value)])));
@@ -72,7 +72,7 @@ impl Parser<'_> {
     }
 
     fn value(&mut self, depth: usize) -> Result<Value, SyntaxError> {
-        self.lexer.refuse_depth(self.lexer.source_offset(), depth)?;
+        self.lexer.check_depth(self.lexer.source_offset(), depth)?;
         if self.skip('{') {
             return self.object(depth).map(Value::Object);
         }
@@ -83,7 +83,7 @@ impl Parser<'_> {
             return quoted_in_json(&mut self.lexer).map(Value::String);
         }
         match self.lexer.next()?.0 {
-            Token::Whole(number) | Token::Float(number) => Ok(Value::Number(number)),
+            Token::Integer(number) | Token::Float(number) => Ok(Value::Number(number)),
             Token::Word(word) => word.parse().map_err(|_| self.expected("true, false or null")),
             _ => Err(self.expected("a value")),
         }
@@ -100,17 +100,17 @@ impl Parser<'_> {
         matches!(self.peek(), None | Some('}'))
     }
 
-    /// Skips the sign if it comes next.
-    fn skip(&mut self, sign: char) -> bool {
-        let is_next = self.peek() == Some(sign);
+    /// Skips the symbol if it comes next.
+    fn skip(&mut self, symbol: char) -> bool {
+        let is_next = self.peek() == Some(symbol);
         if is_next {
-            self.lexer.advance(sign.len_utf8());
+            self.lexer.advance(symbol.len_utf8());
         }
         is_next
     }
 
-    fn expect(&mut self, sign: char) -> Result<(), SyntaxError> {
-        if self.skip(sign) { Ok(()) } else { Err(self.expected(&format!("\"{sign}\""))) }
+    fn expect(&mut self, symbol: char) -> Result<(), SyntaxError> {
+        if self.skip(symbol) { Ok(()) } else { Err(self.expected(&format!("\"{symbol}\""))) }
     }
 
     fn expected(&self, what: &str) -> SyntaxError {

@@ -5,19 +5,17 @@ use super::{DEPTH_MAX, SyntaxError, text};
 /// Maximum length of a number, in bytes.
 const NUMBER_BYTES_MAX: usize = 512;
 
-/// One token.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Token {
     /// A bare word: a key, a label, or a boolean.
     Word(String),
     /// A quoted string or a heredoc.
     Text(String),
-    /// An integer.
-    Whole(serde_json::Number),
+    Integer(serde_json::Number),
     /// A number with a fraction or an exponent.
     Float(serde_json::Number),
     /// `=`, `,`, `{`, `}`, `[` or `]`.
-    Sign(char),
+    Symbol(char),
     /// The end of the text.
     End,
 }
@@ -28,8 +26,8 @@ impl Token {
         match self {
             Self::Word(word) => format!("{word:?}"),
             Self::Text(_) => "a string".into(),
-            Self::Whole(number) | Self::Float(number) => format!("the number {number}"),
-            Self::Sign(sign) => format!("\"{sign}\""),
+            Self::Integer(number) | Self::Float(number) => format!("the number {number}"),
+            Self::Symbol(symbol) => format!("\"{symbol}\""),
             Self::End => "the end of the file".into(),
         }
     }
@@ -57,9 +55,9 @@ impl<'a> Lexer<'a> {
         let source_offset = self.source_offset();
         let token = match self.peek() {
             None => Token::End,
-            Some(sign @ ('=' | ',' | '{' | '}' | '[' | ']')) => {
+            Some(symbol @ ('=' | ',' | '{' | '}' | '[' | ']')) => {
                 self.advance(1);
-                Token::Sign(sign)
+                Token::Symbol(symbol)
             }
             Some('"') => Token::Text(text::quoted(self)?),
             Some('<') => Token::Text(text::heredoc(self)?),
@@ -107,7 +105,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// Fails if the block or list at `source_offset` is nested too deeply.
-    pub fn refuse_depth(&self, source_offset: SourceOffset, depth: usize) -> Result<(), SyntaxError> {
+    pub fn check_depth(&self, source_offset: SourceOffset, depth: usize) -> Result<(), SyntaxError> {
         if depth > DEPTH_MAX {
             return Err(self.error(source_offset, format!("more than {DEPTH_MAX} nested blocks")));
         }
@@ -137,23 +135,21 @@ impl<'a> Lexer<'a> {
         let rest = self.rest();
         let source_offset = self.source_offset();
         let mut last = ' ';
-        let is_part = |c: char| {
+        let mut is_part = |c: char| {
             let sign = (c == '-' || c == '+') && matches!(last, ' ' | 'e' | 'E');
             last = c;
             sign || c == '.' || c == '_' || c.is_ascii_alphanumeric()
         };
-        let end = rest.find({
-            let mut is_part = is_part;
-            move |c| !is_part(c)
-        });
-        let written = &rest[..end.unwrap_or(rest.len())];
-        if written.len() > NUMBER_BYTES_MAX {
+        let end = rest.find(|c| !is_part(c));
+        let literal = &rest[..end.unwrap_or(rest.len())];
+        if literal.len() > NUMBER_BYTES_MAX {
             return Err(self.error(source_offset, format!("a number of more than {NUMBER_BYTES_MAX} digits")));
         }
-        let token = number(written);
-        let problem = || format!("invalid number {written:?} (write text in quotes: \"{written}\")");
+
+        let token = number(literal);
+        let problem = || format!("invalid number {literal:?} (write text in quotes: \"{literal}\")");
         let token = token.ok_or_else(|| self.error(source_offset, problem()))?;
-        self.advance(written.len());
+        self.advance(literal.len());
         Ok(token)
     }
 }
@@ -177,14 +173,15 @@ pub fn is_word_part(c: char) -> bool {
 }
 
 /// Parses a number: `10`, `-1`, `0x1f`, `0644` (octal, as in Go), `1.5`, `2e10`.
-fn number(written: &str) -> Option<Token> {
-    let (negative, digits) = match written.strip_prefix('-') {
+fn number(literal: &str) -> Option<Token> {
+    let (negative, digits) = match literal.strip_prefix('-') {
         Some(digits) => (true, digits),
-        None => (false, written),
+        None => (false, literal),
     };
     if !digits.starts_with(|c: char| c.is_ascii_digit() || c == '.') {
         return None;
     }
+
     let hexadecimal = digits.strip_prefix("0x").or(digits.strip_prefix("0X"));
     let octal = digits.strip_prefix('0').filter(|rest| !rest.is_empty() && rest.bytes().all(|b| b.is_ascii_digit()));
     let (digits, radix) = match (hexadecimal, octal) {
@@ -195,12 +192,13 @@ fn number(written: &str) -> Option<Token> {
     if digits.bytes().all(|b| b.is_ascii_hexdigit()) && (radix != 10 || digits.bytes().all(|b| b.is_ascii_digit())) {
         let whole = u64::from_str_radix(digits, radix).ok()?;
         let number = if negative { 0_i64.checked_sub_unsigned(whole)?.into() } else { whole.into() };
-        return Some(Token::Whole(number));
+        return Some(Token::Integer(number));
     }
+
     let decimal = |c: char| c.is_ascii_digit() || matches!(c, '.' | 'e' | 'E' | '+' | '-');
     if radix != 10 || !digits.chars().all(decimal) {
         return None;
     }
-    let float: f64 = written.parse().ok()?;
+    let float: f64 = literal.parse().ok()?;
     serde_json::Number::from_f64(float).map(Token::Float)
 }

@@ -13,7 +13,7 @@
 //! an object around its block, and `${...}` in a string stays as it is. A body that starts with `{` is JSON.
 //!
 //! HCL 2 (expressions, functions, `for`) is not supported. This
-//! module does not interpret settings: `super::decode` does.
+//! module does not interpret settings: `lictor-config` does.
 
 mod lenient_json;
 mod lexer;
@@ -50,21 +50,15 @@ pub struct SyntaxError {
 /// # Errors
 /// The first syntax error, or nesting deeper than [`DEPTH_MAX`].
 pub fn parse(text: &str) -> Result<Map<String, Value>, SyntaxError> {
-    parser::Parser::new(text, Repeats::LastCounts).body()
+    parser::Parser::new(text, Repeats::KeepLast).body()
 }
 
 /// As [`parse`], but no value replaces another: the values of a repeated key become one list, also in JSON.
-///
-/// # Errors
-/// As [`parse`].
 pub fn parse_with_repeats(text: &str) -> Result<Map<String, Value>, SyntaxError> {
-    parser::Parser::new(text, Repeats::AllCount).body()
+    parser::Parser::new(text, Repeats::KeepAll).body()
 }
 
 /// As [`parse_with_repeats`], and accepts the common mistakes that HCL 1's own parser overlooks, unless that parser loses a value by them.
-///
-/// # Errors
-/// As [`parse`].
 pub fn parse_leniently(text: &str) -> Result<Map<String, Value>, SyntaxError> {
     match text.trim_start().starts_with('{') {
         true => lenient_json::body(text),
@@ -73,19 +67,14 @@ pub fn parse_leniently(text: &str) -> Result<Map<String, Value>, SyntaxError> {
 }
 
 /// Parses JSON as people write it: with comments, and with commas after last items.
-///
-/// # Errors
-/// The first syntax error.
 pub fn parse_commented_json(text: &str) -> Result<Value, SyntaxError> {
-    // They are replaced by spaces, so positions stay the same. The parser explains a comment or a string without an end.
+    // Comments and trailing commas become spaces, so positions stay the same. If a comment or a string has no end, the
+    // parser reports it.
     let mut plain = text.to_owned();
     parse_json(if json_strip_comments::strip(&mut plain).is_ok() { &plain } else { text })
 }
 
 /// Parses JSON, with the same type of errors.
-///
-/// # Errors
-/// The first syntax error.
 pub fn parse_json<T: DeserializeOwned>(text: &str) -> Result<T, SyntaxError> {
     serde_json::from_str(text.strip_prefix('\u{feff}').unwrap_or(text)).map_err(|error| {
         let message = error.to_string();

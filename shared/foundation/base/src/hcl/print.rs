@@ -14,66 +14,63 @@ use super::lexer::is_word_part;
 /// assert_eq!(printed, "ports = {\n  http = 80\n}\nserver = true\n");
 /// ```
 #[derive(Clone, Copy, Debug)]
-pub struct Printed<'a>(
-    /// The settings.
-    pub &'a Map<String, Value>,
-);
+pub struct Printed<'a>(pub &'a Map<String, Value>);
 
 impl Display for Printed<'_> {
-    fn fmt(&self, to: &mut Formatter<'_>) -> fmt::Result {
-        items(to, self.0, 0)
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        items(out, self.0, 0)
     }
 }
 
-fn items(to: &mut Formatter<'_>, object: &Map<String, Value>, depth: usize) -> fmt::Result {
+fn items(out: &mut Formatter<'_>, object: &Map<String, Value>, depth: usize) -> fmt::Result {
     for (key, value) in object.iter().filter(|(_, value)| !value.is_null()) {
-        write!(to, "{:1$}", "", depth * 2)?;
+        write!(out, "{:1$}", "", depth * 2)?;
         let bare = key.starts_with(|c: char| c.is_alphabetic() || c == '_') && key.chars().all(is_word_part);
         if bare {
-            to.write_str(key)?
+            out.write_str(key)?
         } else {
-            text(to, key)?
+            text(out, key)?
         }
-        to.write_str(" = ")?;
-        print(to, value, depth)?;
-        to.write_char('\n')?;
+        out.write_str(" = ")?;
+        print(out, value, depth)?;
+        out.write_char('\n')?;
     }
     Ok(())
 }
 
-fn print(to: &mut Formatter<'_>, value: &Value, depth: usize) -> fmt::Result {
+fn print(out: &mut Formatter<'_>, value: &Value, depth: usize) -> fmt::Result {
     match value {
         Value::Null => Ok(()),
-        Value::Bool(flag) => write!(to, "{flag}"),
-        Value::Number(number) => write!(to, "{number}"),
-        Value::String(content) => text(to, content),
+        Value::Bool(flag) => write!(out, "{flag}"),
+        Value::Number(number) => write!(out, "{number}"),
+        Value::String(content) => text(out, content),
         Value::Array(list) => {
-            to.write_char('[')?;
+            out.write_char('[')?;
             for (number, item) in list.iter().filter(|item| !item.is_null()).enumerate() {
-                to.write_str(if number == 0 { "" } else { ", " })?;
-                print(to, item, depth)?;
+                out.write_str(if number == 0 { "" } else { ", " })?;
+                print(out, item, depth)?;
             }
-            to.write_char(']')
+            out.write_char(']')
         }
         Value::Object(object) => {
-            to.write_str("{\n")?;
-            items(to, object, depth + 1)?;
-            write!(to, "{:1$}}}", "", depth * 2)
+            out.write_str("{\n")?;
+            items(out, object, depth + 1)?;
+            write!(out, "{:1$}}}", "", depth * 2)
         }
     }
 }
 
-fn text(to: &mut Formatter<'_>, content: &str) -> fmt::Result {
-    to.write_char('"')?;
+fn text(out: &mut Formatter<'_>, content: &str) -> fmt::Result {
+    out.write_char('"')?;
     for c in content.chars() {
         match c {
-            '"' | '\\' => write!(to, "\\{c}")?,
-            '\n' => to.write_str("\\n")?,
+            '"' | '\\' => write!(out, "\\{c}")?,
+            '\n' => out.write_str("\\n")?,
             // Escaped so that `${` is not parsed as an interpolation.
-            '$' => to.write_str("\\u0024")?,
-            c if c.is_control() => write!(to, "\\U{:08x}", u32::from(c))?,
-            c => to.write_char(c)?,
+            '$' => out.write_str("\\u0024")?,
+            c if c.is_control() => write!(out, "\\U{:08x}", u32::from(c))?,
+            c => out.write_char(c)?,
         }
     }
-    to.write_char('"')
+    out.write_char('"')
 }

@@ -9,9 +9,9 @@ use serde_json::{Map, Value};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repeats {
     /// Objects in HCL become a list. Otherwise the last value counts.
-    LastCounts,
+    KeepLast,
     /// All values become one list, in HCL and JSON.
-    AllCount,
+    KeepAll,
 }
 
 impl Repeats {
@@ -23,7 +23,7 @@ impl Repeats {
         };
         let are_blocks = |old: &Value| are_objects(old) && are_objects(&value) && (old.is_array() || value.is_object());
         let joined = match object.remove(&key) {
-            Some(old) if self == Self::AllCount || are_blocks(&old) => {
+            Some(old) if self == Self::KeepAll || are_blocks(&old) => {
                 let mut list = items(old);
                 list.extend(items(value));
                 Value::Array(list)
@@ -41,7 +41,7 @@ fn items(value: Value) -> Vec<Value> {
     }
 }
 
-/// A JSON value that is decoded with [`Repeats::AllCount`].
+/// A JSON value that is decoded with [`Repeats::KeepAll`].
 pub struct JsonWithRepeats(Value);
 
 impl JsonWithRepeats {
@@ -101,7 +101,7 @@ impl<'de> Visitor<'de> for ValueVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
         let mut object = Map::new();
         while let Some((key, JsonWithRepeats(value))) = entries.next_entry()? {
-            Repeats::AllCount.put(&mut object, key, value);
+            Repeats::KeepAll.put(&mut object, key, value);
         }
         Ok(Value::Object(object))
     }

@@ -77,20 +77,21 @@ fn escape(lexer: &mut Lexer<'_>, text: &mut Vec<u8>) -> Result<(), SyntaxError> 
         lexer.advance(2);
         return Ok(());
     }
-    let wrong = || lexer.error(source_offset, "unknown escape (write \"\\\\\" for a backslash)");
+
+    let invalid = || lexer.error(source_offset, "unknown escape (write \"\\\\\" for a backslash)");
     let (skip, digits, radix) = match rest.bytes().next() {
         Some(b'x') => (1, 2, 16),
         Some(b'u') => (1, 4, 16),
         Some(b'U') => (1, 8, 16),
         Some(b'0'..=b'7') => (0, 3, 8),
-        _ => return Err(wrong()),
+        _ => return Err(invalid()),
     };
-    let written = rest.get(skip..skip + digits).filter(|d| d.chars().all(|c| c.is_digit(radix))).ok_or_else(wrong)?;
-    let value = u32::from_str_radix(written, radix).map_err(|_| wrong())?;
+    let written = rest.get(skip..skip + digits).filter(|d| d.chars().all(|c| c.is_digit(radix))).ok_or_else(invalid)?;
+    let value = u32::from_str_radix(written, radix).map_err(|_| invalid())?;
     if digits < 4 {
-        text.push(u8::try_from(value).map_err(|_| wrong())?);
+        text.push(u8::try_from(value).map_err(|_| invalid())?);
     } else {
-        let c = char::from_u32(value).ok_or_else(wrong)?;
+        let c = char::from_u32(value).ok_or_else(invalid)?;
         text.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
     }
     lexer.advance(1 + skip + digits);
@@ -112,6 +113,7 @@ pub fn heredoc(lexer: &mut Lexer<'_>) -> Result<String, SyntaxError> {
     if marker.is_empty() || !marker.chars().all(|c| c.is_alphanumeric() || c == '_') || line.len() == head.len() {
         return Err(lexer.error(start, "a heredoc starts with a word at the end of the line, such as <<EOF"));
     }
+
     let body = &head[line.len() + 1..];
     let mut length = 0;
     for line in body.split_inclusive('\n') {
