@@ -42,18 +42,14 @@ pub struct TlsConfigs {
     pub rpc_authorities: Vec<CertificateDer<'static>>,
     pub rpc_fingerprint: u64,
     /// Verifies against those CAs alone, if the port also accepts the sidecars' CA.
-    without_issued: Option<Arc<dyn ClientCertVerifier>>,
+    file_ca_verifier: Option<Arc<dyn ClientCertVerifier>>,
     /// For outgoing connections to servers.
-    pub asking: Option<Arc<ClientConfig>>,
-    /// For HTTPS.
+    pub rpc_client: Option<Arc<ClientConfig>>,
     pub https: Option<Arc<ServerConfig>>,
     /// For gRPC with TLS.
     pub grpc: Option<Arc<ServerConfig>>,
-    /// For DNS over TLS.
     pub dns_tls: Option<Arc<ServerConfig>>,
-    /// For DNS over HTTPS.
     pub dns_https: Option<Arc<ServerConfig>>,
-    /// For DNS over QUIC.
     pub dns_quic: Option<Arc<ServerConfig>>,
     /// All certificates whose expiry is monitored, each once.
     pub certificates: Vec<CertificateInUse>,
@@ -65,37 +61,35 @@ pub struct CertificateInUse {
     pub interface: &'static str,
     /// Whether it is a CA's certificate, as opposed to this node's own.
     pub is_ca: bool,
-    /// Its file.
     pub path: PathBuf,
-    /// Its validity period.
     pub validity: Validity,
 }
 
 impl TlsConfigs {
     /// Reads all files.
     pub fn read(settings: &Settings, issued: &Issued) -> Result<Self, TlsError> {
-        let mut material = Self::default();
+        let mut configs = Self::default();
         if settings.secures_rpc() {
-            material.read_rpc(settings, issued)?;
+            configs.read_rpc(settings, issued)?;
         }
         if let Some(https) = &settings.https {
-            material.https = material.serving("https", https, issued, &[HTTP2, HTTP1])?;
+            configs.https = configs.server_config("https", https, issued, &[HTTP2, HTTP1])?;
         }
         if let Some(grpc) = &settings.grpc {
-            material.grpc = material.serving("grpc", grpc, issued, &[HTTP2])?;
+            configs.grpc = configs.server_config("grpc", grpc, issued, &[HTTP2])?;
         }
         if let Some(dns) = &settings.dns {
-            material.dns_tls = material.serving("dns", dns, issued, &[DNS])?;
+            configs.dns_tls = configs.server_config("dns", dns, issued, &[DNS])?;
             // A port accepts only its own protocols, so that a client of one cannot be redirected to the other.
             let with = |protocols: &[&[u8]]| {
-                let mut config = material.dns_tls.as_deref()?.clone();
+                let mut config = configs.dns_tls.as_deref()?.clone();
                 config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
                 Some(Arc::new(config))
             };
-            material.dns_https = with(&[HTTP2, HTTP1]);
-            material.dns_quic = with(&[DNS_QUIC]);
+            configs.dns_https = with(&[HTTP2, HTTP1]);
+            configs.dns_quic = with(&[DNS_QUIC]);
         }
-        Ok(material)
+        Ok(configs)
     }
 
     /// The configuration for incoming connections to a port.
@@ -109,9 +103,9 @@ impl TlsConfigs {
         }
     }
 
-    /// Whether a certificate that the servers' port has accepted is one of the sidecars' CA.
+    /// Whether a certificate that the servers' port has accepted comes from the sidecars' CA.
     pub fn is_issued(&self, certificate: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> bool {
-        let verifier = self.without_issued.as_ref();
+        let verifier = self.file_ca_verifier.as_ref();
         verifier.is_some_and(|files| files.verify_client_cert(certificate, intermediates, UnixTime::now()).is_err())
     }
 
@@ -122,9 +116,9 @@ impl TlsConfigs {
         }
         Self {
             rpc_verifies: if self.rpc.is_some() { self.rpc_verifies } else { old.rpc_verifies },
-            without_issued: if self.rpc.is_some() { self.without_issued } else { old.without_issued.clone() },
+            file_ca_verifier: if self.rpc.is_some() { self.file_ca_verifier } else { old.file_ca_verifier.clone() },
             rpc: keep_if_enabled(self.rpc, &old.rpc),
-            asking: keep_if_enabled(self.asking, &old.asking),
+            rpc_client: keep_if_enabled(self.rpc_client, &old.rpc_client),
             https: keep_if_enabled(self.https, &old.https),
             grpc: keep_if_enabled(self.grpc, &old.grpc),
             dns_tls: keep_if_enabled(self.dns_tls, &old.dns_tls),
@@ -136,70 +130,47 @@ impl TlsConfigs {
 
     fn read_rpc(&mut self, settings: &Settings, issued: &Issued) -> Result<(), TlsError> {
         let interface = &settings.internal_rpc;
-        let files = self.authorities(RPC, interface)?;
+        let file_roots = self.authorities(RPC, interface)?;
         self.rpc_fingerprint = set_fingerprint(&self.rpc_authorities);
-        let own = self.own(RPC, interface, issued)?;
+        let own = self.own_certificate(RPC, interface, issued)?;
         self.rpc_verifies = interface.verify_incoming;
-        if let Some((chain, key, source)) = &own {
+
+        if let Some(own) = &own {
             // Request a client certificate even if none is required, to learn the peer's identity. The calls that a
             // client without one may make are restricted later.
             let is_required = interface.verify_incoming && issued.client_authorities.is_empty();
-            let roots = with_authorities(files.clone(), &issued.client_authorities);
-            let verifier = roots.map(|roots| client_verifier(source, Arc::new(roots), is_required));
+            let roots = with_authorities(file_roots.clone(), &issued.client_authorities);
+            let verifier = roots.map(|roots| client_verifier(&own.source, Arc::new(roots), is_required));
             if !issued.client_authorities.is_empty() {
-                let roots = files.clone().unwrap_or_else(RootCertStore::empty);
-                self.without_issued = Some(client_verifier(source, Arc::new(roots), true)?);
+                let roots = file_roots.clone().unwrap_or_else(RootCertStore::empty);
+                self.file_ca_verifier = Some(client_verifier(&own.source, Arc::new(roots), true)?);
             }
-            self.rpc =
-                Some(server(interface, verifier.transpose()?, chain.clone(), key.clone_key(), source, &[HTTP2])?);
+            self.rpc = Some(server(interface, verifier.transpose()?, own, &[HTTP2])?);
         }
-        if !settings.connects_with_tls() {
-            return Ok(());
+
+        if settings.connects_with_tls() {
+            self.rpc_client = Some(rpc_client(settings, issued, file_roots, own)?);
         }
-        let provider = provider();
-        let accepted = match with_authorities(files, &issued.server_authorities) {
-            // The first connection of a sidecar to which the servers issue even the certificates of the CAs.
-            None if settings.has_issued_certificate => Accepted::Any,
-            roots => Accepted::Servers {
-                roots: Arc::new(roots.unwrap_or_else(RootCertStore::empty)),
-                names: Names::new(settings),
-                demands_name: settings.verify_server_hostname,
-            },
-        };
-        let verifier = ServerVerifier { accepted, algorithms: provider.signature_verification_algorithms };
-        let builder = ClientConfig::builder_with_provider(provider);
-        let builder = builder.with_protocol_versions(versions(interface.min_version)).expect("ring has both versions");
-        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
-        let mut config = match own {
-            None => builder.with_no_client_auth(),
-            Some((chain, key, source)) => {
-                builder.with_client_auth_cert(chain, key).map_err(|error| unusable(&source, &error))?
-            }
-        };
-        config.alpn_protocols = vec![HTTP2.to_vec()];
-        // Without session resumption, both ends verify the certificates for each connection.
-        config.resumption = Resumption::disabled();
-        self.asking = Some(Arc::new(config));
         Ok(())
     }
 
     /// Builds the configuration for an interface that clients use.
-    fn serving(
+    fn server_config(
         &mut self,
         name: &'static str,
         interface: &Interface,
         issued: &Issued,
         protocols: &[&[u8]],
     ) -> Result<Option<Arc<ServerConfig>>, TlsError> {
-        let Some((chain, key, source)) = self.own(name, interface, issued)? else { return Ok(None) };
+        let Some(own) = self.own_certificate(name, interface, issued)? else { return Ok(None) };
         let verifier = match interface.verify_incoming {
             true => match with_authorities(self.authorities(name, interface)?, &issued.server_authorities) {
-                Some(roots) => Some(client_verifier(&source, Arc::new(roots), true)?),
-                None => return Err(TlsError::new(&source, "verifying certificates requires a CA")),
+                Some(roots) => Some(client_verifier(&own.source, Arc::new(roots), true)?),
+                None => return Err(TlsError::new(&own.source, "verifying certificates requires a CA")),
             },
             false => None,
         };
-        server(interface, verifier, chain, key, &source, protocols).map(Some)
+        server(interface, verifier, &own, protocols).map(Some)
     }
 
     fn authorities(&mut self, name: &'static str, interface: &Interface) -> Result<Option<RootCertStore>, TlsError> {
@@ -211,12 +182,12 @@ impl TlsConfigs {
             self.rpc_authorities = found.iter().map(|(certificate, _)| certificate.clone()).collect();
         }
         for (certificate, path) in found {
-            self.note(name, true, path, &certificate);
+            self.monitor_expiry(name, true, path, &certificate);
         }
         Ok(Some(roots))
     }
 
-    fn own(
+    fn own_certificate(
         &mut self,
         name: &'static str,
         interface: &Interface,
@@ -226,30 +197,42 @@ impl TlsConfigs {
             let Some(own) = &issued.own else { return Ok(None) };
             let source = OwnCertificate::source();
             if let Some(first) = own.chain.first() {
-                self.note(name, false, source.path.clone(), first);
+                self.monitor_expiry(name, false, source.path.clone(), first);
             }
-            return Ok(Some((own.chain.clone(), own.private_key(), source)));
+            return Ok(Some(CertifiedKey { chain: own.chain.clone(), key: own.private_key(), source }));
         };
+
         let chain = files::certificates(certificate)?;
         if let Some(first) = chain.first() {
             if let Err(error) = ParsedCertificate::try_from(first) {
                 let problem = version_remedy(&error).map_or_else(|| format!("cannot be used: {error}"), String::from);
                 return Err(TlsError::new(certificate, problem));
             }
-            self.note(name, false, certificate.path.clone(), first);
+            self.monitor_expiry(name, false, certificate.path.clone(), first);
         }
-        Ok(Some((chain, files::key(key)?, key.clone())))
+        Ok(Some(CertifiedKey { chain, key: files::key(key)?, source: key.clone() }))
     }
 
-    fn note(&mut self, interface: &'static str, is_ca: bool, path: PathBuf, certificate: &CertificateDer<'_>) {
+    fn monitor_expiry(
+        &mut self,
+        interface: &'static str,
+        is_ca: bool,
+        path: PathBuf,
+        certificate: &CertificateDer<'_>,
+    ) {
         if let Some(validity) = Validity::of(certificate) {
             self.certificates.push(CertificateInUse { interface, is_ca, path, validity });
         }
     }
 }
 
-/// This node's certificate chain, its key, and the setting for the certificate.
-type CertifiedKey = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>, Source);
+/// This node's certificate chain with its key.
+struct CertifiedKey {
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+    /// The key's setting, for error messages.
+    source: Source,
+}
 
 /// The stamps of all files in the settings.
 pub fn stamps(settings: &Settings) -> Vec<Stamp> {
@@ -258,9 +241,9 @@ pub fn stamps(settings: &Settings) -> Vec<Stamp> {
     interfaces.flatten().flat_map(files::stamps).collect()
 }
 
-fn versions(least: MinVersion) -> &'static [&'static SupportedProtocolVersion] {
+fn versions(minimum: MinVersion) -> &'static [&'static SupportedProtocolVersion] {
     static ALL: [&SupportedProtocolVersion; 2] = [&TLS13, &TLS12];
-    match least {
+    match minimum {
         MinVersion::Tls12 => &ALL,
         MinVersion::Tls13 => &ALL[..1],
     }
@@ -269,19 +252,17 @@ fn versions(least: MinVersion) -> &'static [&'static SupportedProtocolVersion] {
 fn client_verifier(
     source: &Source,
     roots: Arc<RootCertStore>,
-    demanded: bool,
+    is_required: bool,
 ) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
     let builder = WebPkiClientVerifier::builder_with_provider(roots, provider());
-    let builder = if demanded { builder } else { builder.allow_unauthenticated() };
+    let builder = if is_required { builder } else { builder.allow_unauthenticated() };
     builder.build().map_err(|error| TlsError::new(source, format!("cannot verify certificates: {error}")))
 }
 
 fn server(
     interface: &Interface,
     verifier: Option<Arc<dyn ClientCertVerifier>>,
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
-    source: &Source,
+    own: &CertifiedKey,
     protocols: &[&[u8]],
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let builder = ServerConfig::builder_with_provider(provider());
@@ -291,13 +272,51 @@ fn server(
         Some(verifier) => builder.with_client_cert_verifier(verifier),
         None => builder.with_no_client_auth(),
     };
-    let mut config = builder.with_single_cert(chain, key).map_err(|error| unusable(source, &error))?;
+
+    let config = builder.with_single_cert(own.chain.clone(), own.key.clone_key());
+    let mut config = config.map_err(|error| unusable(&own.source, &error))?;
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
     if verifies {
         // A resumed session would skip the verification.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
     }
+    Ok(Arc::new(config))
+}
+
+/// Builds the configuration for connections to servers.
+fn rpc_client(
+    settings: &Settings,
+    issued: &Issued,
+    file_roots: Option<RootCertStore>,
+    own: Option<CertifiedKey>,
+) -> Result<Arc<ClientConfig>, TlsError> {
+    let provider = provider();
+    let accepted = match with_authorities(file_roots, &issued.server_authorities) {
+        // The first connection of a sidecar to which the servers issue even the certificates of the CAs.
+        None if settings.has_issued_certificate => Accepted::Any,
+        roots => Accepted::Servers {
+            roots: Arc::new(roots.unwrap_or_else(RootCertStore::empty)),
+            names: Names::new(settings),
+            requires_name: settings.verify_server_hostname,
+        },
+    };
+    let verifier = ServerVerifier { accepted, algorithms: provider.signature_verification_algorithms };
+
+    let builder = ClientConfig::builder_with_provider(provider);
+    let builder =
+        builder.with_protocol_versions(versions(settings.internal_rpc.min_version)).expect("ring has both versions");
+    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+    let mut config = match own {
+        None => builder.with_no_client_auth(),
+        Some(CertifiedKey { chain, key, source }) => {
+            builder.with_client_auth_cert(chain, key).map_err(|error| unusable(&source, &error))?
+        }
+    };
+
+    config.alpn_protocols = vec![HTTP2.to_vec()];
+    // Without session resumption, both ends verify the certificates for each connection.
+    config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
 }
 

@@ -8,7 +8,10 @@ use std::{
 
 use rustls::{
     RootCertStore,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    pki_types::{
+        CertificateDer, PrivateKeyDer,
+        pem::{self, PemObject},
+    },
 };
 
 use super::settings::{Interface, Source};
@@ -16,7 +19,7 @@ use super::settings::{Interface, Source};
 /// Size limit of a file. A bundle of all public CAs has a quarter of a megabyte.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 /// The permission bits that let other users read or write a key.
-const OTHERS: u32 = 0o077;
+const GROUP_AND_OTHER_BITS: u32 = 0o077;
 
 /// Why TLS cannot be set up, with the setting, the file and the problem.
 #[derive(Debug, thiserror::Error)]
@@ -35,7 +38,8 @@ impl TlsError {
 
 /// Reads the certificates in a file, at least one.
 pub fn certificates(source: &Source) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let found = certificates_in(&read(source, &source.path)?).map_err(|problem| TlsError::new(source, problem))?;
+    let found = certificates_in(&read(source, &source.path)?)
+        .map_err(|error| TlsError::new(source, format!("is not a PEM file: {error}")))?;
     if found.is_empty() {
         return Err(TlsError::new(source, "contains no certificate (expected PEM with -----BEGIN CERTIFICATE-----)"));
     }
@@ -45,7 +49,7 @@ pub fn certificates(source: &Source) -> Result<Vec<CertificateDer<'static>>, Tls
 /// Reads the private key in a file.
 pub fn key(source: &Source) -> Result<PrivateKeyDer<'static>, TlsError> {
     let text = read(source, &source.path)?;
-    if fs::metadata(&source.path).is_ok_and(|metadata| metadata.permissions().mode() & OTHERS != 0) {
+    if fs::metadata(&source.path).is_ok_and(|metadata| metadata.permissions().mode() & GROUP_AND_OTHER_BITS != 0) {
         let path = source.path.display();
         tracing::warn!(setting = source.key, %path, "private key is readable by other users (run chmod 600)");
     }
@@ -67,11 +71,13 @@ pub fn authorities(interface: &Interface) -> Result<(RootCertStore, Vec<Authorit
         found.push((certificate, path.to_owned()));
         Ok(())
     };
+
     if let Some(source) = &interface.ca_file {
         for certificate in certificates(source)? {
             add(source, certificate, &source.path)?;
         }
     }
+
     if let Some(source) = &interface.ca_path {
         let mut any = false;
         for path in files_in(source)? {
@@ -88,9 +94,8 @@ pub fn authorities(interface: &Interface) -> Result<(RootCertStore, Vec<Authorit
     Ok((roots, found))
 }
 
-fn certificates_in(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let found = CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>();
-    found.map_err(|error| format!("is not a PEM file: {error}"))
+fn certificates_in(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, pem::Error> {
+    CertificateDer::pem_slice_iter(text).collect()
 }
 
 fn files_in(source: &Source) -> Result<Vec<PathBuf>, TlsError> {
@@ -113,22 +118,35 @@ fn read(source: &Source, path: &Path) -> Result<Vec<u8>, TlsError> {
     fs::read(path).map_err(unreadable)
 }
 
-/// A file with metadata that changes when the file does; `None` if the file does not exist.
-pub type Stamp = (PathBuf, Option<(i64, i64, u64, u64)>);
+/// A file and its version; `None` if the file does not exist.
+pub type Stamp = (PathBuf, Option<FileVersion>);
+
+/// Changes with a file's content. Unlike `lictor_base::file_stamp`, it ignores changes of the owner and the mode.
+#[derive(PartialEq, Eq)]
+pub struct FileVersion {
+    /// In seconds and nanoseconds.
+    modified: (i64, i64),
+    size: u64,
+    inode: u64,
+}
 
 /// The stamps of all files of an interface.
 pub fn stamps(interface: &Interface) -> Vec<Stamp> {
     let pair = interface.pair.iter().flat_map(|pair| [&pair.certificate, &pair.key]);
     let single = pair.chain(&interface.ca_file).map(|source| source.path.clone());
-    let several = interface.ca_path.iter().flat_map(|source| files_in(source).unwrap_or_default());
-    let stamped = single.chain(several).map(|path| {
-        let stamp = stamp(&path);
-        (path, stamp)
+    let in_directory = interface.ca_path.iter().flat_map(|source| files_in(source).unwrap_or_default());
+    let stamped = single.chain(in_directory).map(|path| {
+        let version = version(&path);
+        (path, version)
     });
     stamped.collect()
 }
 
-fn stamp(path: &Path) -> Option<(i64, i64, u64, u64)> {
+fn version(path: &Path) -> Option<FileVersion> {
     let metadata = fs::metadata(path).ok()?;
-    Some((metadata.mtime(), metadata.mtime_nsec(), metadata.len(), metadata.ino()))
+    Some(FileVersion {
+        modified: (metadata.mtime(), metadata.mtime_nsec()),
+        size: metadata.len(),
+        inode: metadata.ino(),
+    })
 }

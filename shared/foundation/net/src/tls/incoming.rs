@@ -29,36 +29,36 @@ use super::{
 /// Timeout of a handshake, from when the connection was accepted.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
 /// The first byte of a handshake (RFC 8446, 5.1). No HTTP request starts with it.
-const HANDSHAKE: u8 = 22;
+const HANDSHAKE_BYTE: u8 = 22;
 
 pub struct IncomingConnection {
     state: State,
-    seen: PeerCell,
+    peer: PeerCell,
     tls: Arc<Tls>,
     port: Port,
-    from: Option<SocketAddr>,
+    remote: Option<SocketAddr>,
 }
 
 enum State {
     /// No data was received yet.
     New(TcpStream, Pin<Box<Sleep>>),
-    Shaking(Box<Accept<TcpStream>>, Arc<TlsConfigs>, Pin<Box<Sleep>>),
+    Handshaking(Box<Accept<TcpStream>>, Arc<TlsConfigs>, Pin<Box<Sleep>>),
     Secured(Box<TlsStream<TcpStream>>),
     Plain(TcpStream),
-    Ended,
+    Failed,
 }
 
 impl IncomingConnection {
     /// Wraps a newly accepted connection.
     pub fn new(stream: TcpStream, tls: Arc<Tls>, port: Port) -> Self {
-        let from = stream.peer_addr().ok();
+        let remote = stream.peer_addr().ok();
         let state = State::New(stream, Box::pin(sleep(HANDSHAKE_LIMIT)));
-        Self { state, seen: PeerCell::default(), tls, port, from }
+        Self { state, peer: PeerCell::default(), tls, port, remote }
     }
 
     /// A handle that provides the peer after the handshake.
     pub fn seen(&self) -> PeerCell {
-        self.seen.clone()
+        self.peer.clone()
     }
 
     /// The socket, after the handshake.
@@ -66,7 +66,7 @@ impl IncomingConnection {
         match &mut self.state {
             State::Secured(stream) => Some(stream.get_mut().0),
             State::Plain(stream) => Some(stream),
-            State::New(..) | State::Shaking(..) | State::Ended => None,
+            State::New(..) | State::Handshaking(..) | State::Failed => None,
         }
     }
 
@@ -83,34 +83,35 @@ impl IncomingConnection {
         loop {
             match &mut self.state {
                 State::Secured(_) | State::Plain(_) => return Poll::Ready(Ok(())),
-                State::Ended => return Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
-                State::New(stream, limit) => {
+                State::Failed => return Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
+                State::New(stream, timer) => {
                     let mut first = [0];
-                    let begun = match stream.poll_peek(cx, &mut ReadBuf::new(&mut first)) {
+                    let is_tls = match stream.poll_peek(cx, &mut ReadBuf::new(&mut first)) {
                         Poll::Pending => {
-                            ready!(limit.as_mut().poll(cx));
+                            ready!(timer.as_mut().poll(cx));
                             Err(io::ErrorKind::TimedOut.into())
                         }
-                        // The handshake would cost time, and fail all the same.
-                        Poll::Ready(_) if Instant::now() >= limit.deadline() => Err(io::ErrorKind::TimedOut.into()),
+                        // An overloaded or suspended process may see the data only after the deadline. A handshake
+                        // would then cost CPU time, and time out anyway.
+                        Poll::Ready(_) if Instant::now() >= timer.deadline() => Err(io::ErrorKind::TimedOut.into()),
                         Poll::Ready(Ok(0)) => Err(io::ErrorKind::UnexpectedEof.into()),
-                        Poll::Ready(peeked) => peeked.map(|_| first[0] == HANDSHAKE),
+                        Poll::Ready(peeked) => peeked.map(|_| first[0] == HANDSHAKE_BYTE),
                     };
-                    match begun {
+                    match is_tls {
                         Ok(is_tls) => self.begin(is_tls)?,
                         Err(error) => return Poll::Ready(Err(self.refuse(error))),
                     }
                 }
-                State::Shaking(accept, configs, limit) => match Pin::new(accept).poll(cx) {
+                State::Handshaking(accept, configs, timer) => match Pin::new(accept).poll(cx) {
                     Poll::Ready(Ok(stream)) => {
                         let chain = stream.get_ref().1.peer_certificates();
                         let (peer, identity) = self.tls.peer(configs, self.port, chain);
-                        self.seen.set(peer, identity);
+                        self.peer.set(peer, identity);
                         self.state = State::Secured(Box::new(stream));
                     }
                     Poll::Ready(Err(error)) => return Poll::Ready(Err(self.refuse(error))),
                     Poll::Pending => {
-                        ready!(limit.as_mut().poll(cx));
+                        ready!(timer.as_mut().poll(cx));
                         return Poll::Ready(Err(self.refuse(io::ErrorKind::TimedOut.into())));
                     }
                 },
@@ -119,20 +120,20 @@ impl IncomingConnection {
     }
 
     fn begin(&mut self, is_tls: bool) -> io::Result<()> {
-        let State::New(stream, limit) = mem::replace(&mut self.state, State::Ended) else { return Ok(()) };
-        let configs = self.tls.material.load_full();
+        let State::New(stream, timer) = mem::replace(&mut self.state, State::Failed) else { return Ok(()) };
+        let configs = self.tls.configs.load_full();
         match (is_tls, configs.of_port(self.port)) {
             (true, Some(config)) => {
-                self.state = State::Shaking(Box::new(TlsAcceptor::from(config).accept(stream)), configs, limit);
+                self.state = State::Handshaking(Box::new(TlsAcceptor::from(config).accept(stream)), configs, timer);
             }
             (false, _) if self.port == Port::Rpc && !self.tls.rpc_verifies() => {
-                self.seen.set(Peer::Plain, None);
+                self.peer.set(Peer::Plain, None);
                 self.state = State::Plain(stream);
             }
             _ => {
                 TlsRejection::Plain.count(
                     self.port.name(),
-                    self.from,
+                    self.remote,
                     "the connection does not start with a TLS handshake",
                 );
                 return Err(io::ErrorKind::ConnectionRefused.into());
@@ -142,9 +143,9 @@ impl IncomingConnection {
     }
 
     fn refuse(&mut self, error: io::Error) -> io::Error {
-        self.state = State::Ended;
+        self.state = State::Failed;
         if let Some(refusal) = TlsRejection::of(&error) {
-            refusal.count(self.port.name(), self.from, remedies::for_agent(&error));
+            refusal.count(self.port.name(), self.remote, remedies::for_agent(&error));
         }
         error
     }
@@ -195,7 +196,7 @@ impl AsyncWrite for IncomingConnection {
             State::Secured(stream) => Pin::new(stream).poll_shutdown(cx),
             State::Plain(stream) | State::New(stream, _) => Pin::new(stream).poll_shutdown(cx),
             // Dropping the stream closes it.
-            State::Shaking(..) | State::Ended => Poll::Ready(Ok(())),
+            State::Handshaking(..) | State::Failed => Poll::Ready(Ok(())),
         }
     }
 }

@@ -53,10 +53,10 @@ impl OwnCertificate {
 /// Tells the CAs of sidecars apart. It is a hint, not a proof.
 pub fn fingerprint(authority: &[u8]) -> [u8; 8] {
     let digest = ring::digest::digest(&ring::digest::SHA256, authority);
-    std::array::from_fn(|place| digest.as_ref()[place])
+    std::array::from_fn(|index| digest.as_ref()[index])
 }
 
-/// The same for several CAs, in any order. 0 for none.
+/// The combined [`fingerprint`] of a set of CAs, in any order. 0 for the empty set.
 pub fn set_fingerprint(authorities: &[impl AsRef<[u8]>]) -> u64 {
     authorities.iter().map(|authority| u64::from_be_bytes(fingerprint(authority.as_ref()))).fold(0, u64::wrapping_add)
 }

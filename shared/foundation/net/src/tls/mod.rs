@@ -42,7 +42,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use lictor_base::tasks::Tasks;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rustls::{ServerConfig, pki_types::CertificateDer};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -72,9 +72,7 @@ pub enum Port {
     Https,
     /// The gRPC port for applications.
     Grpc,
-    /// DNS over TLS.
     DnsTls,
-    /// DNS over HTTPS.
     DnsHttps,
 }
 
@@ -92,15 +90,15 @@ impl Port {
 /// The TLS state of a node. The default has no TLS.
 #[derive(Default)]
 pub struct Tls {
-    material: ArcSwap<TlsConfigs>,
+    configs: ArcSwap<TlsConfigs>,
     names: Names,
-    read: Mutex<Read>,
+    inputs: Mutex<Inputs>,
     renewals: AtomicU64,
 }
 
-/// The files as last read.
+/// The inputs from which the configurations were last built.
 #[derive(Default)]
-struct Read {
+struct Inputs {
     settings: Settings,
     issued: Arc<Issued>,
     /// The stamps of the files last checked, even if those were invalid.
@@ -114,17 +112,17 @@ impl fmt::Debug for Tls {
 }
 
 /// Loaded files that are not in use yet.
-pub struct Fresh {
-    material: TlsConfigs,
-    read: Read,
+pub struct LoadedCertificates {
+    configs: TlsConfigs,
+    inputs: Inputs,
 }
 
-impl Fresh {
+impl LoadedCertificates {
     fn read(settings: &Settings, issued: Arc<Issued>) -> Result<Self, TlsError> {
         // Take the stamps before reading the files, so that a concurrent change is detected later.
         let stamps = configs::stamps(settings);
-        let material = TlsConfigs::read(settings, &issued)?;
-        Ok(Self { material, read: Read { settings: settings.clone(), issued, stamps } })
+        let configs = TlsConfigs::read(settings, &issued)?;
+        Ok(Self { configs, inputs: Inputs { settings: settings.clone(), issued, stamps } })
     }
 }
 
@@ -138,27 +136,21 @@ impl Tls {
     }
 
     /// As [`Self::open`], for a sidecar with issued certificates.
-    ///
-    /// # Errors
-    /// As [`Self::open`].
     pub fn open_issued(settings: &Settings, issued: Issued) -> Result<Arc<Self>, TlsError> {
-        let Fresh { material, read } = Fresh::read(settings, Arc::new(issued))?;
-        let names = Names::new(&read.settings);
+        let LoadedCertificates { configs, inputs } = LoadedCertificates::read(settings, Arc::new(issued))?;
+        let names = Names::new(&inputs.settings);
         Ok(Arc::new(Self {
-            material: ArcSwap::from_pointee(material),
+            configs: ArcSwap::from_pointee(configs),
             names,
-            read: Mutex::new(read),
+            inputs: Mutex::new(inputs),
             ..Self::default()
         }))
     }
 
     /// Reads the files again without using them yet.
-    ///
-    /// # Errors
-    /// As [`Tls::open`].
-    pub fn read(&self, settings: &Settings) -> Result<Fresh, TlsError> {
-        let issued = self.last().issued.clone();
-        Fresh::read(settings, issued)
+    pub fn read(&self, settings: &Settings) -> Result<LoadedCertificates, TlsError> {
+        let issued = self.inputs.lock().issued.clone();
+        LoadedCertificates::read(settings, issued)
     }
 
     /// Uses other issued certificates for new handshakes.
@@ -166,10 +158,10 @@ impl Tls {
     /// # Errors
     /// As [`Tls::open`]. The previous certificates remain in use.
     pub fn set_issued(&self, issued: Issued) -> Result<(), TlsError> {
-        let mut read = self.last();
-        let fresh = Fresh::read(&read.settings, Arc::new(issued))?;
-        self.replace(&mut read, fresh);
-        self.renewals.fetch_add(u64::from(read.issued.own.is_some()), Ordering::Release);
+        let mut inputs = self.inputs.lock();
+        let loaded = LoadedCertificates::read(&inputs.settings, Arc::new(issued))?;
+        self.replace(&mut inputs, loaded);
+        self.renewals.fetch_add(u64::from(inputs.issued.own.is_some()), Ordering::Release);
         Ok(())
     }
 
@@ -179,18 +171,19 @@ impl Tls {
     }
 
     /// Uses these files for new handshakes. Interfaces with TLS keep it, and others do not get it.
-    pub fn take(&self, fresh: Fresh) {
-        let mut read = self.last();
+    pub fn take(&self, loaded: LoadedCertificates) {
+        let mut inputs = self.inputs.lock();
         // The issued certificates may have changed since the files were read. The result is the same for the files.
-        let is_current = Arc::ptr_eq(&read.issued, &fresh.read.issued);
-        let again = (!is_current).then(|| Fresh::read(&fresh.read.settings, read.issued.clone()).ok());
-        self.replace(&mut read, again.flatten().unwrap_or(fresh));
+        let is_current = Arc::ptr_eq(&inputs.issued, &loaded.inputs.issued);
+        let reloaded =
+            (!is_current).then(|| LoadedCertificates::read(&loaded.inputs.settings, inputs.issued.clone()).ok());
+        self.replace(&mut inputs, reloaded.flatten().unwrap_or(loaded));
     }
 
-    fn replace(&self, read: &mut Read, fresh: Fresh) {
-        *read = fresh.read;
-        let material = fresh.material.replacing_old(&self.material.load());
-        self.material.store(Arc::new(material));
+    fn replace(&self, inputs: &mut Inputs, loaded: LoadedCertificates) {
+        *inputs = loaded.inputs;
+        let configs = loaded.configs.replacing_old(&self.configs.load());
+        self.configs.store(Arc::new(configs));
     }
 
     /// Monitors the files until the tasks stop.
@@ -199,19 +192,20 @@ impl Tls {
     }
 
     /// Reloads files that have changed. Invalid files are reported once and not used.
-    fn look(&self) {
+    fn reload_if_changed(&self) {
         let settings = {
-            let mut read = self.last();
-            let stamps = configs::stamps(&read.settings);
-            if stamps == read.stamps {
+            let mut inputs = self.inputs.lock();
+            let stamps = configs::stamps(&inputs.settings);
+            if stamps == inputs.stamps {
                 return;
             }
-            read.stamps = stamps;
-            read.settings.clone()
+            inputs.stamps = stamps;
+            inputs.settings.clone()
         };
+
         match self.read(&settings) {
-            Ok(fresh) => {
-                self.take(fresh);
+            Ok(loaded) => {
+                self.take(loaded);
                 tracing::info!("TLS: reloaded changed certificates");
             }
             Err(error) => {
@@ -220,43 +214,39 @@ impl Tls {
         }
     }
 
-    fn last(&self) -> MutexGuard<'_, Read> {
-        self.read.lock()
-    }
-
     /// Whether any interface uses TLS.
     pub fn is_on(&self) -> bool {
-        let material = self.material.load();
-        material.rpc.is_some()
-            || material.asking.is_some()
-            || material.https.is_some()
-            || material.grpc.is_some()
-            || material.dns_tls.is_some()
+        let configs = self.configs.load();
+        configs.rpc.is_some()
+            || configs.rpc_client.is_some()
+            || configs.https.is_some()
+            || configs.grpc.is_some()
+            || configs.dns_tls.is_some()
     }
 
     /// Whether the servers' port accepts TLS.
     pub fn secures_rpc(&self) -> bool {
-        self.material.load().rpc.is_some()
+        self.configs.load().rpc.is_some()
     }
 
     /// Whether the servers' port requires a client certificate.
     pub fn rpc_verifies(&self) -> bool {
-        self.material.load().rpc_verifies
+        self.configs.load().rpc_verifies
     }
 
     /// Whether connections to servers use TLS.
     pub fn connects_with_tls(&self) -> bool {
-        self.material.load().asking.is_some()
+        self.configs.load().rpc_client.is_some()
     }
 
     /// The CAs of the certificates of servers, from the files.
     pub fn server_authorities(&self) -> Vec<CertificateDer<'static>> {
-        self.material.load().rpc_authorities.clone()
+        self.configs.load().rpc_authorities.clone()
     }
 
     /// The [`set_fingerprint`] of these CAs.
     pub fn server_authorities_fingerprint(&self) -> u64 {
-        self.material.load().rpc_fingerprint
+        self.configs.load().rpc_fingerprint
     }
 
     /// The name in the certificates of a datacenter's servers.
@@ -270,9 +260,9 @@ impl Tls {
     /// The peer is not a server of this datacenter, or rejects this node. The error is counted and logged. Always fails
     /// if connections to servers do not use TLS.
     pub async fn connect(&self, stream: TcpStream, datacenter: &str) -> io::Result<TlsStream<TcpStream>> {
-        let config = self.material.load().asking.clone();
+        let config = self.configs.load().rpc_client.clone();
         let config = config.ok_or_else(|| io::Error::other("TLS is disabled for connections to servers"))?;
-        let name = self.names.to_ask_for(datacenter).map_err(io::Error::other)?;
+        let name = self.names.handshake_name(datacenter).map_err(io::Error::other)?;
         let server = stream.peer_addr().ok();
         let connected = TlsConnector::from(config).connect(name, stream).await;
         connected.inspect_err(|error| {
@@ -284,7 +274,7 @@ impl Tls {
 
     /// The configuration for DNS over QUIC, which has its own handshake; `None`: disabled.
     pub fn dns_quic(&self) -> Option<Arc<ServerConfig>> {
-        self.material.load().dns_quic.clone()
+        self.configs.load().dns_quic.clone()
     }
 
     /// The peer of a handshake that used `configs`, and on the servers' port its [identity](PeerCell::identity).
@@ -303,6 +293,6 @@ impl Tls {
     }
 
     fn certificates(&self) -> Vec<CertificateInUse> {
-        self.material.load().certificates.clone()
+        self.configs.load().certificates.clone()
     }
 }

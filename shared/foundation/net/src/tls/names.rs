@@ -11,7 +11,7 @@ use super::{Peer, Settings};
 
 /// The role that a name denotes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum Role {
     Server,
     Client,
 }
@@ -34,8 +34,8 @@ impl Names {
         format!("server.{}.{}", datacenter.to_lowercase(), self.domain)
     }
 
-    /// The same name, for use in a handshake.
-    pub fn to_ask_for(&self, datacenter: &str) -> Result<ServerName<'static>, InvalidDnsNameError> {
+    /// The name of a datacenter's servers, as rustls takes it.
+    pub fn handshake_name(&self, datacenter: &str) -> Result<ServerName<'static>, InvalidDnsNameError> {
         ServerName::try_from(self.server(datacenter))
     }
 
@@ -46,44 +46,51 @@ impl Names {
 
     /// The role of a verified certificate's owner. Of several names, the one with the most permissions here counts.
     pub fn peer(&self, certificate: &CertificateDer<'_>) -> Peer {
-        let names = in_certificate(certificate);
-        let roles: Vec<(Kind, &str)> = names.iter().filter_map(|name| self.role(name)).collect();
+        let names = dns_names(certificate);
+        let roles: Vec<(Role, &str)> = names.iter().filter_map(|name| self.role(name)).collect();
         let has = |kind, own: bool| {
             roles.iter().find(|(found, datacenter)| *found == kind && (*datacenter == self.datacenter) == own)
         };
-        let best = has(Kind::Server, true)
-            .or_else(|| has(Kind::Client, true))
-            .or_else(|| has(Kind::Server, false))
-            .or_else(|| has(Kind::Client, false));
+
+        let best = has(Role::Server, true)
+            .or_else(|| has(Role::Client, true))
+            .or_else(|| has(Role::Server, false))
+            .or_else(|| has(Role::Client, false));
         match best {
-            Some((Kind::Server, datacenter)) => Peer::Server { datacenter: SmolStr::new(datacenter) },
-            Some((Kind::Client, datacenter)) => Peer::Client { datacenter: SmolStr::new(datacenter) },
+            Some((Role::Server, datacenter)) => Peer::Server { datacenter: SmolStr::new(datacenter) },
+            Some((Role::Client, datacenter)) => Peer::Client { datacenter: SmolStr::new(datacenter) },
             None => Peer::Unnamed,
         }
     }
 
-    /// Checks whether a server requested as `asked` may have this verified certificate. Client certificates are always
-    /// rejected. With `demanded`, the certificate must have the requested name.
+    /// Checks whether the server `requested` may have this verified certificate. Client certificates are always
+    /// rejected. With `requires_name`, the certificate must have the requested name.
     ///
     /// # Errors
     /// A message with the names in the certificate.
-    pub fn check_server(&self, certificate: &CertificateDer<'_>, asked: &str, demanded: bool) -> Result<(), String> {
-        let names = in_certificate(certificate);
-        let wanted = self.role(asked);
+    pub fn check_server(
+        &self,
+        certificate: &CertificateDer<'_>,
+        requested: &str,
+        requires_name: bool,
+    ) -> Result<(), String> {
+        let names = dns_names(certificate);
+        let wanted = self.role(requested);
         let roles = || names.iter().filter_map(|name| self.role(name));
         if wanted.is_some() && roles().any(|role| Some(role) == wanted) {
             return Ok(());
         }
+
         let is_only_client =
-            roles().any(|(kind, _)| kind == Kind::Client) && !roles().any(|(kind, _)| kind == Kind::Server);
-        if demanded || is_only_client {
-            return Err(format!("the certificate is valid for {}, not for {asked}", listed(&names)));
+            roles().any(|(kind, _)| kind == Role::Client) && !roles().any(|(kind, _)| kind == Role::Server);
+        if requires_name || is_only_client {
+            return Err(format!("the certificate is valid for {}, not for {requested}", listed(&names)));
         }
         Ok(())
     }
 
     /// The role and the datacenter in a lower-case name.
-    fn role<'n>(&self, name: &'n str) -> Option<(Kind, &'n str)> {
+    fn role<'n>(&self, name: &'n str) -> Option<(Role, &'n str)> {
         let rest = name.strip_suffix(self.domain.as_str())?.strip_suffix('.')?;
         let (front, datacenter) = rest.rsplit_once('.')?;
         let (node, kind) = front.rsplit_once('.').map_or((None, front), |(node, kind)| (Some(node), kind));
@@ -91,15 +98,15 @@ impl Names {
             return None;
         }
         match kind {
-            "server" => Some((Kind::Server, datacenter)),
-            "client" => Some((Kind::Client, datacenter)),
+            "server" => Some((Role::Server, datacenter)),
+            "client" => Some((Role::Client, datacenter)),
             _ => None,
         }
     }
 }
 
 /// The DNS names of a certificate in lower case; empty if it cannot be parsed.
-fn in_certificate(certificate: &CertificateDer<'_>) -> Vec<String> {
+fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
     let parsed = webpki::EndEntityCert::try_from(certificate);
     parsed.map_or_else(|_| Vec::new(), |parsed| parsed.valid_dns_names().map(str::to_lowercase).collect())
 }
@@ -178,7 +185,7 @@ mod tests {
             (&["*.dc1.consul"], false, true),
         ];
         for (given, with_name, without) in table {
-            let check = |demanded| names().check_server(&certificate(given), "server.dc1.consul", demanded);
+            let check = |requires_name| names().check_server(&certificate(given), "server.dc1.consul", requires_name);
             assert_eq!((check(true).is_ok(), check(false).is_ok()), (with_name, without), "{given:?}");
         }
         let error = names().check_server(&certificate(&["client.dc1.consul"]), "server.dc1.consul", true);

@@ -14,7 +14,7 @@ use super::remedies::tls_error;
 
 /// Minimum interval between two log lines with the same reason. Each line includes the
 /// number of events since the last one.
-const TOLD_EVERY: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Why a connection or a call was rejected. The value is an index into the labels of [`TLS_REFUSED`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,12 +44,12 @@ pub enum TlsRejection {
 /// The unlogged events with the same reason.
 #[derive(Clone, Copy)]
 struct SuppressedEvents {
-    last: Option<Instant>,
-    untold: u64,
+    last_logged: Option<Instant>,
+    count: u64,
 }
 
-static REPORTED: Mutex<[SuppressedEvents; TLS_REFUSALS.len()]> =
-    Mutex::new([SuppressedEvents { last: None, untold: 0 }; TLS_REFUSALS.len()]);
+static SUPPRESSED: Mutex<[SuppressedEvents; TLS_REFUSALS.len()]> =
+    Mutex::new([SuppressedEvents { last_logged: None, count: 0 }; TLS_REFUSALS.len()]);
 
 impl TlsRejection {
     /// The reason for a failed handshake; `None` if the peer just disconnected.
@@ -76,21 +76,21 @@ impl TlsRejection {
     /// Counts the event and logs it if the last line is old enough. `port` is the name of an interface, or `outgoing`.
     pub fn count(self, port: &'static str, peer: impl Debug, detail: impl Display) {
         TLS_REFUSED.count(self as usize);
-        let Some(meanwhile) = self.untold(Instant::now()) else { return };
+        let Some(meanwhile) = self.take_suppressed(Instant::now()) else { return };
         let reason = TLS_REFUSALS[self as usize];
         tracing::warn!(port, reason, ?peer, %detail, meanwhile, "TLS: connection rejected");
     }
 
     /// The number of events since the last log line; `None` if this one must not be logged.
-    fn untold(self, now: Instant) -> Option<u64> {
-        let mut reported = REPORTED.lock();
-        let reported = &mut reported[self as usize];
-        if reported.last.is_some_and(|last| now.saturating_duration_since(last) < TOLD_EVERY) {
-            reported.untold += 1;
+    fn take_suppressed(self, now: Instant) -> Option<u64> {
+        let mut suppressed = SUPPRESSED.lock();
+        let events = &mut suppressed[self as usize];
+        if events.last_logged.is_some_and(|last_logged| now.saturating_duration_since(last_logged) < LOG_INTERVAL) {
+            events.count += 1;
             return None;
         }
-        reported.last = Some(now);
-        Some(std::mem::take(&mut reported.untold))
+        events.last_logged = Some(now);
+        Some(std::mem::take(&mut events.count))
     }
 }
 
@@ -102,7 +102,7 @@ mod tests {
     fn rejection_log_is_rate_limited() {
         let start = Instant::now();
         let reported: Vec<Option<u64>> = [0, 1, 2, 10, 11, 25]
-            .map(|second| TlsRejection::Malformed.untold(start + Duration::from_secs(second)))
+            .map(|second| TlsRejection::Malformed.take_suppressed(start + Duration::from_secs(second)))
             .into();
         assert_eq!(reported, [Some(0), None, None, Some(2), None, Some(1)]);
     }

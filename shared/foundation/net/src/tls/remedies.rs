@@ -20,12 +20,12 @@ pub(crate) fn tls_error(error: &io::Error) -> Option<&Error> {
 
 /// The message for a client's failed handshake with a service.
 pub(crate) fn for_service(error: &io::Error) -> String {
-    with(error, tls_error(error).and_then(service_remedy))
+    with_remedy(error, tls_error(error).and_then(service_remedy))
 }
 
 /// The message for a failed handshake with or between agents.
 pub(super) fn for_agent(error: &io::Error) -> String {
-    with(error, tls_error(error).and_then(version_remedy))
+    with_remedy(error, tls_error(error).and_then(version_remedy))
 }
 
 /// The remedy if the error is about a certificate of version 1, as `openssl x509 -req` writes it without extensions.
@@ -33,7 +33,7 @@ pub(super) fn version_remedy(error: &Error) -> Option<&'static str> {
     matches!(webpki_error(error)?, webpki::Error::UnsupportedCertVersion).then_some(VERSION)
 }
 
-fn with(error: &io::Error, remedy: Option<&str>) -> String {
+fn with_remedy(error: &io::Error, remedy: Option<&str>) -> String {
     remedy.map_or_else(|| error.to_string(), |remedy| format!("{error} ({remedy})"))
 }
 

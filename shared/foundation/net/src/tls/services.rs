@@ -27,9 +27,9 @@ pub(crate) type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>
 #[derive(Debug)]
 pub(crate) enum Trusted {
     /// Any server. The signature of its handshake is not verified either: it would prove only that the server has a key
-    /// of its own choice.
+    /// that it has chosen.
     Any,
-    /// Those whose certificate has the requested name, and is one of these or issued by one of them.
+    /// Servers whose certificate has the requested name, and is such a root or issued by one.
     Roots(Arc<RootCertStore>),
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn client_config(trusted: Trusted, identity: Option<&Identity>) -> Re
         Some((chain, key)) => {
             let own = CertifiedKey::new(chain.clone(), ring::sign::any_supported_type(key)?);
             match own.keys_match() {
-                // The server judges the certificate. Those of Kubernetes users often have version 1.
+                // The server verifies the certificate. Those of Kubernetes users often have version 1.
                 Ok(()) | Err(Error::InvalidCertificate(_)) => {}
                 Err(error) => return Err(error),
             }

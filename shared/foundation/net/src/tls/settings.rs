@@ -94,8 +94,8 @@ impl Settings {
 
     /// Whether changing these settings to `other` requires a restart.
     pub fn needs_restart(&self, other: &Self) -> bool {
-        let ways = |settings: &Self| (settings.internal_rpc.pair.is_some(), settings.connects_with_tls());
-        ways(self) != ways(other)
+        let directions = |settings: &Self| (settings.internal_rpc.pair.is_some(), settings.connects_with_tls());
+        directions(self) != directions(other)
     }
 
     /// Whether connections to servers use TLS. A node that verifies incoming

@@ -282,7 +282,7 @@ async fn renewed_files_are_for_new_connections_and_broken_ones_for_none() {
 
     fs::remove_file(&settings.internal_rpc.pair.as_ref().unwrap().certificate.path).unwrap();
     authority.issue("server", &["server.dc1.consul"], 2090);
-    asked.look();
+    asked.reload_if_changed();
     let renewed = not_after(&asked);
     assert!(renewed < first, "{renewed} {first}");
     meet(&asking, &asked).await.1.unwrap();
@@ -292,7 +292,7 @@ async fn renewed_files_are_for_new_connections_and_broken_ones_for_none() {
     assert_eq!(timeout(LIMIT, arrival.read_u8()).await.unwrap().unwrap(), b'x');
 
     overwrite(&settings.internal_rpc.pair.as_ref().unwrap().certificate.path, "-----BEGIN CERTIFICATE-----\nx");
-    asked.look();
+    asked.reload_if_changed();
     assert_eq!(not_after(&asked), renewed);
     meet(&asking, &asked).await.1.unwrap();
 }

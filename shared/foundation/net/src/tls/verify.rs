@@ -1,6 +1,6 @@
 //! Verifies the certificates of Lictor's servers, which have a role in place of a host name.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use rustls::{
     CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
@@ -18,7 +18,6 @@ use super::names::Names;
 /// The certificate verifier. Whatever it accepts, the server must have the certificate's private key.
 #[derive(Debug)]
 pub struct ServerVerifier {
-    /// The accepted certificates.
     pub accepted: Accepted,
     /// The supported signature algorithms.
     pub algorithms: WebPkiSupportedAlgorithms,
@@ -27,7 +26,6 @@ pub struct ServerVerifier {
 /// Which certificates are accepted.
 #[derive(Debug)]
 pub enum Accepted {
-    /// Any certificate.
     Any,
     /// Those of Lictor's servers: a trusted CA must have issued it, and its name must be that of a server, not of a
     /// client. The host's address is not checked, because servers are reached by address.
@@ -37,21 +35,14 @@ pub enum Accepted {
         /// The rules for server names.
         names: Names,
         /// Whether the certificate must have the requested name.
-        demands_name: bool,
+        requires_name: bool,
     },
 }
 
 /// The certificate does not belong to a server.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 struct NotServer(String);
-
-impl fmt::Display for NotServer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for NotServer {}
 
 impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
@@ -62,12 +53,13 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Accepted::Servers { roots, names, demands_name } = &self.accepted else {
+        let Accepted::Servers { roots, names, requires_name } = &self.accepted else {
             return Ok(ServerCertVerified::assertion());
         };
+
         let parsed = ParsedCertificate::try_from(end_entity)?;
         verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, self.algorithms.all)?;
-        let named = names.check_server(end_entity, &server_name.to_str(), *demands_name);
+        let named = names.check_server(end_entity, &server_name.to_str(), *requires_name);
         named.map_err(|problem| CertificateError::Other(OtherError(Arc::new(NotServer(problem)))))?;
         Ok(ServerCertVerified::assertion())
     }

@@ -9,11 +9,11 @@ use tokio_util::sync::CancellationToken;
 use super::{OwnCertificate, Tls, configs::CertificateInUse};
 
 /// Interval between checks of the files.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 const DAY_S: i64 = 86_400;
 /// How long before its expiry a certificate is reported, once a day.
 const WARN_BEFORE_S: i64 = 30 * DAY_S;
-/// The same for a certificate that the servers have issued. It is renewed 36 hours before its expiry.
+/// The shorter time for a certificate that the servers have issued. It is renewed 36 hours before its expiry.
 const WARN_BEFORE_ISSUED_S: i64 = DAY_S;
 
 /// Starts the monitoring if any interface uses TLS.
@@ -27,27 +27,29 @@ async fn run(tls: Arc<Tls>, stopping: CancellationToken) -> Result<(), std::conv
     let mut reported = ReportedCertificates::default();
     loop {
         let certificates = tls.certificates();
-        tell(&certificates);
+        export_metrics(&certificates);
         for (path, expiry) in reported.due(&certificates, now()) {
-            expiry.say(&path);
+            expiry.log(&path);
         }
-        if stopping.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await.is_none() {
+
+        if stopping.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_none() {
             return Ok(());
         }
-        tls.look();
+        tls.reload_if_changed();
     }
 }
 
-/// Exports the certificates as metrics.
-fn tell(certificates: &[CertificateInUse]) {
-    let shown = certificates.iter().map(|dated| {
-        let kind = if dated.is_ca { "ca" } else { "own" };
-        (dated.interface, kind, dated.path.display().to_string(), dated.validity.not_after)
+fn export_metrics(certificates: &[CertificateInUse]) {
+    let expiries = certificates.iter().map(|certificate| metrics::CertificateExpiry {
+        interface: certificate.interface,
+        kind: if certificate.is_ca { "ca" } else { "own" },
+        path: certificate.path.display().to_string(),
+        expires: certificate.validity.not_after,
     });
-    metrics::set_certificates(shown.collect());
+    metrics::set_certificates(expiries.collect());
 }
 
-fn ends_soon(certificate: &CertificateInUse, now: i64) -> bool {
+fn expires_soon(certificate: &CertificateInUse, now: i64) -> bool {
     let is_issued = certificate.path == OwnCertificate::source().path;
     certificate.validity.not_after.saturating_sub(now) <= if is_issued { WARN_BEFORE_ISSUED_S } else { WARN_BEFORE_S }
 }
@@ -56,9 +58,9 @@ impl Tls {
     /// The files of the certificates that have expired or will soon, each with its earliest end.
     pub fn expiring(&self) -> BTreeMap<PathBuf, Time> {
         let mut expiring = BTreeMap::new();
-        for dated in self.certificates().into_iter().filter(|dated| ends_soon(dated, now())) {
-            let end = Time(u64::try_from(dated.validity.not_after).unwrap_or(0) * 1000);
-            expiring.entry(dated.path).and_modify(|known| *known = end.min(*known)).or_insert(end);
+        for certificate in self.certificates().into_iter().filter(|certificate| expires_soon(certificate, now())) {
+            let end = Time(u64::try_from(certificate.validity.not_after).unwrap_or(0) * 1000);
+            expiring.entry(certificate.path).and_modify(|known| *known = end.min(*known)).or_insert(end);
         }
         expiring
     }
@@ -75,13 +77,13 @@ enum Expiry {
         days: i64,
         is_ca: bool,
     },
-    Over {
+    Expired {
         is_ca: bool,
     },
 }
 
 impl Expiry {
-    fn say(self, path: &std::path::Path) {
+    fn log(self, path: &std::path::Path) {
         let path = path.display();
         match self {
             Self::Soon { days, is_ca: false } => {
@@ -91,11 +93,11 @@ impl Expiry {
                 tracing::warn!(%path, days, "CA certificate expires soon; the certificates that it issued become \
                     invalid");
             }
-            Self::Over { is_ca: false } => {
+            Self::Expired { is_ca: false } => {
                 tracing::error!(%path, "this node's certificate has EXPIRED: other nodes reject it (renew it and \
                     reload)");
             }
-            Self::Over { is_ca: true } => {
+            Self::Expired { is_ca: true } => {
                 tracing::error!(%path, "CA certificate has EXPIRED: other programs may reject its certificates");
             }
         }
@@ -111,20 +113,25 @@ impl ReportedCertificates {
     fn due(&mut self, certificates: &[CertificateInUse], now: i64) -> Vec<(PathBuf, Expiry)> {
         let mut due = Vec::new();
         let mut reported = BTreeMap::new();
-        for dated in certificates {
-            let left = dated.validity.not_after.saturating_sub(now);
-            if !ends_soon(dated, now) {
+        for certificate in certificates {
+            let remaining_s = certificate.validity.not_after.saturating_sub(now);
+            if !expires_soon(certificate, now) {
                 continue;
             }
-            let certificate = (dated.path.clone(), dated.validity.not_after);
-            let last = reported.get(&certificate).or_else(|| self.0.get(&certificate)).copied();
-            let again = last.is_none_or(|last| now - last >= DAY_S);
-            if again {
-                let is_ca = dated.is_ca;
-                let expiry = if left < 0 { Expiry::Over { is_ca } } else { Expiry::Soon { days: left / DAY_S, is_ca } };
-                due.push((dated.path.clone(), expiry));
+
+            let key = (certificate.path.clone(), certificate.validity.not_after);
+            let last = reported.get(&key).or_else(|| self.0.get(&key)).copied();
+            let is_due = last.is_none_or(|last| now - last >= DAY_S);
+            if is_due {
+                let is_ca = certificate.is_ca;
+                let expiry = if remaining_s < 0 {
+                    Expiry::Expired { is_ca }
+                } else {
+                    Expiry::Soon { days: remaining_s / DAY_S, is_ca }
+                };
+                due.push((certificate.path.clone(), expiry));
             }
-            reported.insert(certificate, if again { now } else { last.unwrap_or(now) });
+            reported.insert(key, if is_due { now } else { last.unwrap_or(now) });
         }
         self.0 = reported;
         due
@@ -137,7 +144,7 @@ mod tests {
 
     #[test]
     fn expiring_certificates_are_logged_daily() {
-        let dated = |path: &str, not_after, is_ca| CertificateInUse {
+        let certificate = |path: &str, not_after, is_ca| CertificateInUse {
             interface: "internal_rpc",
             is_ca,
             path: path.into(),
@@ -145,17 +152,18 @@ mod tests {
         };
         let soon = |path: &str, days| (PathBuf::from(path), Expiry::Soon { days, is_ca: false });
         let mut reported = ReportedCertificates::default();
-        assert!(reported.due(&[dated("issued by the servers", 2 * DAY_S, false)], 0).is_empty());
-        let all = [dated("a", 40 * DAY_S, false), dated("b", 10 * DAY_S, false), dated("ca", -1, true)];
-        let over = (PathBuf::from("ca"), Expiry::Over { is_ca: true });
+        assert!(reported.due(&[certificate("issued by the servers", 2 * DAY_S, false)], 0).is_empty());
+        let all =
+            [certificate("a", 40 * DAY_S, false), certificate("b", 10 * DAY_S, false), certificate("ca", -1, true)];
+        let over = (PathBuf::from("ca"), Expiry::Expired { is_ca: true });
         assert_eq!(reported.due(&all, 0), [soon("b", 10), over.clone()]);
         assert_eq!(reported.due(&all, DAY_S / 2), []);
         assert_eq!(reported.due(&all, DAY_S), [soon("b", 9), over]);
         // A certificate that is used by two interfaces is reported once. A renewed one is not
         // reported, and its previous entry is removed.
-        let both = [dated("b", 12 * DAY_S, false), dated("b", 12 * DAY_S, false)];
+        let both = [certificate("b", 12 * DAY_S, false), certificate("b", 12 * DAY_S, false)];
         assert_eq!(reported.due(&both, DAY_S + 1), [soon("b", 10)]);
-        assert_eq!(reported.due(&[dated("b", 400 * DAY_S, false)], DAY_S + 2), []);
+        assert_eq!(reported.due(&[certificate("b", 400 * DAY_S, false)], DAY_S + 2), []);
         assert!(reported.0.is_empty());
     }
 }

@@ -188,7 +188,7 @@ pub static RAFT_LOG_WRITE_SECONDS: Histogram = Histogram::new(
     "Time to write entries to this server's Raft log, including the fsync.",
 );
 
-/// This node's estimate of its own health problems, by the failure detector of the LAN pool.
+/// The local health score of the LAN pool's failure detector.
 pub static GOSSIP_HEALTH: Gauge = Gauge::new(
     "lictor_gossip_health_score",
     "This agent's estimate of its own health problems, from 0 (healthy) to 8, by late timers and lost probes.",
@@ -287,8 +287,16 @@ pub static TLS_REFUSED: Counter<10> = Counter::labelled(
     crate::metrics::TLS_REFUSALS,
 );
 
-/// A certificate in use: its interface, `own` or `ca`, its file, and its expiry time in seconds since 1970.
-pub type CertificateExpiry = (&'static str, &'static str, String, i64);
+/// The labels and the value of the metric for a certificate in use.
+pub struct CertificateExpiry {
+    pub interface: &'static str,
+    /// `own` or `ca`.
+    pub kind: &'static str,
+    pub path: String,
+    /// In seconds since 1970.
+    pub expires: i64,
+}
+
 /// The certificates in use on this node.
 static CERTIFICATES: Mutex<Vec<CertificateExpiry>> = Mutex::new(Vec::new());
 
@@ -299,7 +307,7 @@ pub fn set_certificates(certificates: Vec<CertificateExpiry>) {
 
 fn certificates() -> Vec<Series> {
     let certificates = CERTIFICATES.lock();
-    let series = |(interface, kind, path, expires): &CertificateExpiry| {
+    let series = |CertificateExpiry { interface, kind, path, expires }: &CertificateExpiry| {
         #[expect(clippy::cast_precision_loss, reason = "a time, in seconds")]
         let expires = *expires as f64;
         Series::gauge(
@@ -363,11 +371,11 @@ fn dns_outcome(answer: Option<&[u8]>) -> usize {
 /// Whether the question of a DNS response is a reverse lookup (type PTR).
 fn is_reverse_lookup(answer: &[u8]) -> bool {
     // The question follows the header of 12 bytes. Its name consists of labels of up to 63 bytes, and ends with a zero.
-    let mut place = 12;
-    while let Some(length @ 1..=63) = answer.get(place) {
-        place += 1 + usize::from(*length);
+    let mut offset = 12;
+    while let Some(length @ 1..=63) = answer.get(offset) {
+        offset += 1 + usize::from(*length);
     }
-    answer.get(place..place + 3) == Some(&[0, 0, 12])
+    answer.get(offset..offset + 3) == Some(&[0, 0, 12])
 }
 
 /// Records the time to answer a DNS question from this node's view.
