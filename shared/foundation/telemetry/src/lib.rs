@@ -6,4 +6,5 @@ pub mod metrics;
 pub mod monitor;
 pub mod refusals;
 pub mod sinks;
+mod text;
 pub mod traces;

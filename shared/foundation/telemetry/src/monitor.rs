@@ -1,6 +1,6 @@
 //! Streams log events to HTTP clients: a `tracing` layer that writes each event to a bounded ring buffer.
 //!
-//! Logging never waits for a watcher. A watcher that falls more than [`RECORDS_HELD`] events behind loses the oldest
+//! Logging never waits for a watcher. A watcher that falls more than [`BUFFER_CAPACITY`] events behind loses the oldest
 //! ones and receives an error with their number. While there are no watchers, the layer is disabled and costs
 //! nothing. Events of libraries are shown from `warn` up, whatever the level: sending a line makes them log at
 //! `trace`, which would cause another line.
@@ -29,21 +29,23 @@ use tracing_subscriber::{
     registry::LookupSpan,
 };
 
+use crate::text::prefix;
+
 /// Capacity of the ring buffer, in events.
-pub const RECORDS_HELD: usize = 512;
+pub const BUFFER_CAPACITY: usize = 512;
 /// Length limit of a field's text, in bytes; the rest is cut off.
 pub const FIELD_BYTES_MAX: usize = 4096;
 /// Prefix of the names of Lictor's own crates.
-const OURS: &str = "lictor";
+const CRATE_PREFIX: &str = "lictor";
 /// The crates that log under their own name. The others log under the names of their modules.
-const PARTS: [&str; 8] = ["acl", "agent", "config", "dns", "gossip", "http", "node", "watch"];
+const NAMED_CRATES: [&str; 8] = ["acl", "agent", "config", "dns", "gossip", "http", "node", "watch"];
 const LEVELS: [Level; 5] = [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG, Level::TRACE];
 
 /// Parses the name of a log level, as Consul spells it, in any letter case.
 pub fn level(name: &str) -> Option<Level> {
     let names = [["err", "error"], ["warn", "warn"], ["info", "info"], ["debug", "debug"], ["trace", "trace"]];
-    let place = names.iter().position(|names| names.iter().any(|own| own.eq_ignore_ascii_case(name)))?;
-    LEVELS.get(place).copied()
+    let index = names.iter().position(|names| names.iter().any(|own| own.eq_ignore_ascii_case(name)))?;
+    LEVELS.get(index).copied()
 }
 
 /// Distributes log events to watchers. Clones share the same watchers.
@@ -60,7 +62,7 @@ struct Shared {
 
 impl Default for Monitor {
     fn default() -> Self {
-        let (records, _) = broadcast::channel(RECORDS_HELD);
+        let (records, _) = broadcast::channel(BUFFER_CAPACITY);
         Self { shared: Arc::new(Shared { records, watchers: Mutex::default() }) }
     }
 }
@@ -78,8 +80,8 @@ impl Shared {
     }
 
     fn change(&self, level: Level, change: impl FnOnce(&mut usize)) {
-        if let Some(place) = LEVELS.iter().position(|own| *own == level) {
-            change(&mut self.watchers()[place]);
+        if let Some(index) = LEVELS.iter().position(|own| *own == level) {
+            change(&mut self.watchers()[index]);
         }
         // Callsites cache whether a subscriber is interested; the new level invalidates that.
         tracing::callsite::rebuild_interest_cache();
@@ -144,13 +146,13 @@ pub struct Record {
 impl Record {
     /// Copies an event.
     pub fn of(event: &Event<'_>) -> Self {
-        let mut collected = Collected::default();
-        event.record(&mut collected);
+        let mut visitor = FieldVisitor::default();
+        event.record(&mut visitor);
         let mut time = String::new();
         // Writing to a `String` cannot fail.
         let _ = SystemTime.format_time(&mut Writer::new(&mut time));
         let metadata = event.metadata();
-        let Collected { message, fields } = collected;
+        let FieldVisitor { message, fields } = visitor;
         Self { time, level: *metadata.level(), module: metadata.target().into(), message, fields }
     }
 
@@ -206,10 +208,10 @@ impl Record {
 /// a library.
 fn part_of_program(module: &str) -> &str {
     let (name, path) = module.split_once("::").unwrap_or((module, ""));
-    let Some(own) = name.strip_prefix(OURS) else { return name };
+    let Some(own) = name.strip_prefix(CRATE_PREFIX) else { return name };
     let own = own.trim_start_matches('_');
     match path.split("::").next() {
-        _ if PARTS.contains(&own) => own,
+        _ if NAMED_CRATES.contains(&own) => own,
         Some(part) if !part.is_empty() => part,
         _ => "agent",
     }
@@ -217,25 +219,25 @@ fn part_of_program(module: &str) -> &str {
 
 /// Collects the fields of an event.
 #[derive(Default)]
-struct Collected {
+struct FieldVisitor {
     message: String,
     fields: Map<String, Value>,
 }
 
-impl Collected {
-    fn keep(&mut self, field: &Field, value: Value) {
+impl FieldVisitor {
+    fn insert(&mut self, field: &Field, value: Value) {
         self.fields.insert(field.name().to_string(), value);
     }
 }
 
-impl Visit for Collected {
+impl Visit for FieldVisitor {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        let mut text = Bounded(String::new());
+        let mut text = BoundedText(String::new());
         // An error means that the text has reached its length limit.
         let _ = write!(text, "{value:?}");
         match field.name() {
             "message" => self.message = text.0,
-            _ => self.keep(field, text.0.into()),
+            _ => self.insert(field, text.0.into()),
         }
     }
 
@@ -244,31 +246,30 @@ impl Visit for Collected {
     }
 
     fn record_bool(&mut self, field: &Field, value: bool) {
-        self.keep(field, value.into());
+        self.insert(field, value.into());
     }
 
     fn record_i64(&mut self, field: &Field, value: i64) {
-        self.keep(field, value.into());
+        self.insert(field, value.into());
     }
 
     fn record_u64(&mut self, field: &Field, value: u64) {
-        self.keep(field, value.into());
+        self.insert(field, value.into());
     }
 
     fn record_f64(&mut self, field: &Field, value: f64) {
-        self.keep(field, value.into());
+        self.insert(field, value.into());
     }
 }
 
 /// A text of at most [`FIELD_BYTES_MAX`] bytes.
-struct Bounded(String);
+struct BoundedText(String);
 
-impl Write for Bounded {
+impl Write for BoundedText {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        let room = FIELD_BYTES_MAX - self.0.len();
-        let end = (0..=room.min(text.len())).rev().find(|end| text.is_char_boundary(*end)).unwrap_or_default();
-        self.0.push_str(&text[..end]);
-        if end < text.len() { Err(fmt::Error) } else { Ok(()) }
+        let fitting = prefix(text, FIELD_BYTES_MAX - self.0.len());
+        self.0.push_str(fitting);
+        if fitting.len() < text.len() { Err(fmt::Error) } else { Ok(()) }
     }
 }
 
@@ -287,8 +288,8 @@ struct WatchedLevels(Arc<Shared>);
 
 impl WatchedLevels {
     fn wants(&self, metadata: &Metadata<'_>) -> bool {
-        let shown = metadata.target().starts_with(OURS) || *metadata.level() <= Level::WARN;
-        metadata.is_event() && shown && *metadata.level() <= self.0.level()
+        let is_visible = metadata.target().starts_with(CRATE_PREFIX) || *metadata.level() <= Level::WARN;
+        metadata.is_event() && is_visible && *metadata.level() <= self.0.level()
     }
 }
 
@@ -346,7 +347,7 @@ mod tests {
     async fn slow_reader_is_notified_and_blocks_no_one() {
         let (monitor, _logging) = monitor();
         let mut slow = monitor.watch(Level::INFO);
-        for number in 0..RECORDS_HELD + 10 {
+        for number in 0..BUFFER_CAPACITY + 10 {
             tracing::info!(number, "line");
         }
         assert_eq!(slow.next().await.unwrap_err(), 10);
@@ -354,7 +355,7 @@ mod tests {
 
     #[test]
     fn long_texts_are_cut() {
-        let mut text = Bounded(String::new());
+        let mut text = BoundedText(String::new());
         assert!(write!(text, "{}ää", "x".repeat(FIELD_BYTES_MAX - 3)).is_err());
         assert_eq!(text.0.len(), FIELD_BYTES_MAX - 1);
     }

@@ -62,7 +62,7 @@ pub fn report(protocol: Protocol, peer: impl Display, reason: impl Display) {
     latest.insert(peer.clone(), Refusal { peer, reason: reason.to_string(), at: Instant::now() });
 }
 
-/// The latest refusal with each peer that was [reported](report), sorted by peer.
+/// The latest [reported](report) refusal with each peer, sorted by peer.
 pub fn latest() -> Vec<Refusal> {
     LATEST.lock().values().cloned().collect()
 }

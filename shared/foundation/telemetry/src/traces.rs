@@ -21,6 +21,8 @@ use std::{
     time::{Instant, SystemTime},
 };
 
+use crate::text::prefix;
+
 /// The HTTP and gRPC header that carries a [`SpanContext`].
 pub const HEADER: &str = "traceparent";
 /// Length limit of a name, an attribute or an error, in bytes; the rest is cut off.
@@ -46,7 +48,6 @@ struct Recorder {
 
 /// Receives finished spans. It must not block.
 pub trait Record: Send + Sync + 'static {
-    /// Receives one span.
     fn record(&self, span: FinishedSpan);
 }
 
@@ -97,6 +98,7 @@ impl SpanContext {
         if version == "ff" || (version == "00" && parts.next().is_some()) {
             return None;
         }
+
         let span_context =
             Self { trace: u128::from_str_radix(trace, 16).ok()?, span: u64::from_str_radix(span, 16).ok()? };
         let flags = u8::from_str_radix(flags, 16).ok()?;
@@ -143,8 +145,8 @@ impl From<String> for Value {
 fn bounded(text: impl Into<Cow<'static, str>>) -> Cow<'static, str> {
     let mut text = text.into();
     if text.len() > TEXT_BYTES_MAX {
-        let end = (0..=TEXT_BYTES_MAX).rev().find(|end| text.is_char_boundary(*end));
-        text.to_mut().truncate(end.unwrap_or_default());
+        let end = prefix(&text, TEXT_BYTES_MAX).len();
+        text.to_mut().truncate(end);
     }
     text
 }
@@ -158,7 +160,6 @@ impl From<usize> for Value {
 /// A finished span.
 #[derive(Clone, Debug)]
 pub struct FinishedSpan {
-    /// Its position.
     pub span_context: SpanContext,
     /// The ID of its parent span.
     pub parent: Option<u64>,
@@ -166,13 +167,10 @@ pub struct FinishedSpan {
     pub has_remote_parent: bool,
     /// Other spans that this one does work for.
     pub links: Vec<SpanContext>,
-    /// Its role.
     pub kind: Kind,
     /// Its name, from a small set.
     pub name: Cow<'static, str>,
-    /// Its start time.
     pub began: SystemTime,
-    /// Its end time.
     pub ended: SystemTime,
     pub attributes: Vec<(&'static str, Value)>,
     /// The error, if it failed.
@@ -181,12 +179,12 @@ pub struct FinishedSpan {
 
 /// A span that lasts until it is dropped. Empty if the trace is not recorded.
 #[derive(Debug, Default)]
-pub struct Span(Option<Box<Open>>);
+pub struct Span(Option<Box<OpenSpan>>);
 
 #[derive(Debug)]
-struct Open {
+struct OpenSpan {
     clock: Instant,
-    so_far: FinishedSpan,
+    data: FinishedSpan,
 }
 
 impl Span {
@@ -198,8 +196,8 @@ impl Span {
             Some((_, false)) => Self(None),
             None => {
                 let trace: u128 = not_zero(rand::random);
-                let chosen = recorder.threshold.is_some_and(|threshold| rand::random::<u64>() <= threshold);
-                if chosen { Self::begin(kind, "", trace, None, false) } else { Self(None) }
+                let is_sampled = recorder.threshold.is_some_and(|threshold| rand::random::<u64>() <= threshold);
+                if is_sampled { Self::begin(kind, "", trace, None, false) } else { Self(None) }
             }
         }
     }
@@ -221,7 +219,7 @@ impl Span {
         let Some(first) = spans.next() else { return Self(None) };
         let mut span = Self::begin(kind, name, first.trace, Some(first.span), false);
         if let Some(open) = &mut span.0 {
-            open.so_far.links = spans.take(LINKS_MAX).collect();
+            open.data.links = spans.take(LINKS_MAX).collect();
         }
         span
     }
@@ -229,7 +227,7 @@ impl Span {
     fn begin(kind: Kind, name: &'static str, trace: u128, parent: Option<u64>, has_remote_parent: bool) -> Self {
         let span_context = SpanContext { trace, span: not_zero(rand::random) };
         let now = SystemTime::now();
-        let so_far = FinishedSpan {
+        let data = FinishedSpan {
             span_context,
             parent,
             has_remote_parent,
@@ -241,12 +239,12 @@ impl Span {
             attributes: Vec::new(),
             failure: None,
         };
-        Self(Some(Box::new(Open { clock: Instant::now(), so_far })))
+        Self(Some(Box::new(OpenSpan { clock: Instant::now(), data })))
     }
 
     /// Its position; `None` if the span is empty.
     pub fn span_context(&self) -> Option<SpanContext> {
-        self.0.as_ref().map(|open| open.so_far.span_context)
+        self.0.as_ref().map(|open| open.data.span_context)
     }
 
     /// Whether the span is recorded. Check this before computing expensive attributes.
@@ -257,14 +255,14 @@ impl Span {
     /// Sets the name.
     pub fn name(&mut self, name: impl Into<Cow<'static, str>>) {
         if let Some(open) = &mut self.0 {
-            open.so_far.name = bounded(name);
+            open.data.name = bounded(name);
         }
     }
 
     /// Adds an attribute.
     pub fn set(&mut self, key: &'static str, value: impl Into<Value>) {
         if let Some(open) = &mut self.0 {
-            open.so_far.attributes.push((key, value.into()));
+            open.data.attributes.push((key, value.into()));
         }
     }
 
@@ -281,7 +279,7 @@ impl Span {
     /// Marks the span as failed, with the reason.
     pub fn fail(&mut self, reason: impl Into<Cow<'static, str>>) {
         if let Some(open) = &mut self.0 {
-            open.so_far.failure = Some(bounded(reason));
+            open.data.failure = Some(bounded(reason));
         }
     }
 
@@ -303,9 +301,9 @@ impl Span {
 impl Drop for Span {
     fn drop(&mut self) {
         if let (Some(open), Some(recorder)) = (self.0.take(), RECORDER.get()) {
-            let Open { clock, so_far } = *open;
+            let OpenSpan { clock, data } = *open;
             // Not the wall clock, which may have been set in the meantime.
-            recorder.record.record(FinishedSpan { ended: so_far.began + clock.elapsed(), ..so_far });
+            recorder.record.record(FinishedSpan { ended: data.began + clock.elapsed(), ..data });
         }
     }
 }

@@ -14,7 +14,7 @@ use std::{
 pub use self::parse::{Cpu, Memory};
 
 /// Clock ticks per second in `/proc`. This is the same on every Linux system (`USER_HZ`).
-const TICKS: f64 = 100.0;
+const TICKS_PER_SECOND: f64 = 100.0;
 
 fn read(path: impl AsRef<Path>) -> String {
     fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
@@ -23,7 +23,6 @@ fn read(path: impl AsRef<Path>) -> String {
 /// The operating system and the machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct System {
-    /// The host's name.
     pub hostname: String,
     /// The boot time in seconds since 1970.
     pub booted_s: u64,
@@ -101,14 +100,14 @@ pub struct Disk {
 
 /// Reads the usage of the file system that contains `path`. May block on the disk.
 pub fn disk(path: &Path) -> std::io::Result<Disk> {
-    let answer = rustix::fs::statvfs(path)?;
-    let bytes = |blocks: u64| blocks.saturating_mul(answer.f_frsize);
+    let stats = rustix::fs::statvfs(path)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(stats.f_frsize);
     Ok(Disk {
-        total: bytes(answer.f_blocks),
-        free: bytes(answer.f_bavail),
-        used: bytes(answer.f_blocks.saturating_sub(answer.f_bfree)),
-        inodes_total: answer.f_files,
-        inodes_free: answer.f_ffree,
+        total: bytes(stats.f_blocks),
+        free: bytes(stats.f_bavail),
+        used: bytes(stats.f_blocks.saturating_sub(stats.f_bfree)),
+        inodes_total: stats.f_files,
+        inodes_free: stats.f_ffree,
     })
 }
 
@@ -134,7 +133,7 @@ impl Process {
 /// Reads the information about this process.
 pub fn process() -> Process {
     let [processor, started] = parse::process_ticks(&read("/proc/self/stat"))
-        .map(|ticks| Duration::try_from_secs_f64(crate::metrics::as_f64(ticks) / TICKS).unwrap_or_default());
+        .map(|ticks| Duration::try_from_secs_f64(crate::metrics::as_f64(ticks) / TICKS_PER_SECOND).unwrap_or_default());
     Process {
         resident_bytes: parse::number_after(&read("/proc/self/status"), "VmRSS:").saturating_mul(1024),
         open_files: fs::read_dir("/proc/self/fd").map(Iterator::count).unwrap_or_default(),

@@ -17,9 +17,9 @@ pub fn assignment(text: &str, name: &str) -> String {
 /// Parses `/proc/PID/stat`. Returns the CPU time and the start time after boot, both in ticks. The process's name is in
 /// parentheses and may contain any character, so parsing starts after the last parenthesis.
 pub fn process_ticks(text: &str) -> [u64; 2] {
-    let behind = text.rsplit_once(')').map_or("", |(_, behind)| behind);
-    let fields: Vec<&str> = behind.split_whitespace().collect();
-    let field = |place: usize| fields.get(place).and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();
+    let after_name = text.rsplit_once(')').map_or("", |(_, after_name)| after_name);
+    let fields: Vec<&str> = after_name.split_whitespace().collect();
+    let field = |index: usize| fields.get(index).and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();
     // Fields 14, 15 and 22 in proc_pid_stat(5), which counts from 1 and has two fields up to the parenthesis.
     [field(11).saturating_add(field(12)), field(19)]
 }

@@ -205,7 +205,7 @@ impl Histogram {
 
     /// Measures the time until the returned timer is dropped.
     pub fn time(&'static self) -> Timer {
-        Timer { histogram: self, began: Instant::now() }
+        Timer { histogram: self, started: Instant::now() }
     }
 
     /// Returns the current distribution.
@@ -252,32 +252,36 @@ impl Durations {
         if times == 0 {
             return;
         }
+
         let seconds = took.as_secs_f64();
         let nanoseconds = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         self.buckets[BOUNDS.partition_point(|bound| *bound < seconds)].fetch_add(u64::from(times), Relaxed);
         self.nanoseconds.fetch_add(nanoseconds.saturating_mul(u64::from(times)), Relaxed);
         self.min_complement.fetch_max(!nanoseconds, Relaxed);
         self.max.fetch_max(nanoseconds, Relaxed);
-        let more = |bits| Some((f64::from_bits(bits) + seconds * seconds * f64::from(times)).to_bits());
+
+        let add_squares = |bits| Some((f64::from_bits(bits) + seconds * seconds * f64::from(times)).to_bits());
         // Cannot fail, because the closure always returns a value.
-        let _ = self.squares.fetch_update(Relaxed, Relaxed, more);
-        let place = self.recorded.fetch_add(1, Relaxed) % RECENT as u64;
-        self.recent[place as usize].store((seconds as f32).to_bits(), Relaxed);
+        let _ = self.squares.fetch_update(Relaxed, Relaxed, add_squares);
+
+        let index = self.recorded.fetch_add(1, Relaxed) % RECENT as u64;
+        self.recent[index as usize].store((seconds as f32).to_bits(), Relaxed);
     }
 
     /// Returns the current distribution.
     pub fn read(&self) -> Distribution {
         let mut count = 0;
         let mut at_most = Vec::with_capacity(BOUNDS.len());
-        for (place, bucket) in self.buckets.iter().enumerate() {
+        for (index, bucket) in self.buckets.iter().enumerate() {
             count += bucket.load(Relaxed);
-            at_most.extend(BOUNDS.get(place).map(|bound| (*bound, count)));
+            at_most.extend(BOUNDS.get(index).map(|bound| (*bound, count)));
         }
+
         let seconds = |nanoseconds: u64| Duration::from_nanos(nanoseconds).as_secs_f64();
         let recorded = self.recorded.load(Relaxed);
         let recent = (recorded.saturating_sub(RECENT as u64)..recorded).map(|number| {
-            let place = usize::try_from(number % RECENT as u64).unwrap_or_default();
-            f64::from(f32::from_bits(self.recent[place].load(Relaxed)))
+            let index = usize::try_from(number % RECENT as u64).unwrap_or_default();
+            f64::from(f32::from_bits(self.recent[index].load(Relaxed)))
         });
         Distribution {
             at_most,
@@ -303,12 +307,12 @@ impl Default for Durations {
 #[must_use = "it measures until it is dropped"]
 pub struct Timer {
     histogram: &'static Histogram,
-    began: Instant,
+    started: Instant,
 }
 
 impl Drop for Timer {
     fn drop(&mut self) {
-        self.histogram.observe(self.began.elapsed());
+        self.histogram.observe(self.started.elapsed());
     }
 }
 

@@ -14,8 +14,10 @@ const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 pub fn exposition(series: &[Series]) -> String {
     let mut text = String::with_capacity(series.len() * 96);
     let mut last = "";
-    let mut sorted: Vec<(Cow<'_, str>, &Series)> = series.iter().map(|series| (flat(&series.name), series)).collect();
+    let mut sorted: Vec<(Cow<'_, str>, &Series)> =
+        series.iter().map(|series| (sanitized(&series.name), series)).collect();
     sorted.sort_by(|(one, _), (other, _)| one.cmp(other));
+
     for (name, series) in &sorted {
         if name != last {
             last = name;
@@ -32,7 +34,7 @@ pub fn exposition(series: &[Series]) -> String {
     text
 }
 
-fn flat(name: &str) -> Cow<'_, str> {
+fn sanitized(name: &str) -> Cow<'_, str> {
     let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
     if name.chars().all(is_allowed) {
         return name.into();
@@ -66,12 +68,13 @@ fn sample(text: &mut String, name: &str, series: &Series) {
 }
 
 fn line(text: &mut String, line: std::fmt::Arguments<'_>) {
-    text.write_fmt(line).expect("a text grows");
+    // Writing to a `String` cannot fail.
+    let _ = text.write_fmt(line);
 }
 
-fn labels(series: &Series, more: Option<(&'static str, &str)>) -> String {
+fn labels(series: &Series, extra: Option<(&'static str, &str)>) -> String {
     let own = series.labels.iter().map(|(name, value)| (*name, &**value));
-    let pairs = own.chain(more);
+    let pairs = own.chain(extra);
     let pairs: Vec<String> = pairs.map(|(name, value)| format!("{name}=\"{}\"", escaped(value))).collect();
     if pairs.is_empty() { String::new() } else { format!("{{{}}}", pairs.join(",")) }
 }

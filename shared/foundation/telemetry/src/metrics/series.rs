@@ -10,7 +10,6 @@ pub struct Series {
     pub help: &'static str,
     /// Its labels, by name and value.
     pub labels: Vec<(&'static str, Cow<'static, str>)>,
-    /// The value.
     pub reading: Reading,
 }
 
@@ -58,7 +57,7 @@ impl Distribution {
         sorted.get(rank.saturating_sub(1)).copied()
     }
 
-    /// The same distribution in another unit.
+    /// Converts the distribution to another unit.
     #[must_use]
     pub fn scaled(mut self, factor: f64) -> Self {
         self.at_most.iter_mut().for_each(|(bound, _)| *bound *= factor);

@@ -41,7 +41,7 @@ pub enum Connection {
 impl Connection {
     /// Resolves the address and connects.
     pub async fn open(address: &Address) -> io::Result<Self> {
-        limited(async {
+        with_timeout(async {
             match address {
                 Address::Udp(address) => {
                     let address = lookup_host(address).await?.next().ok_or(io::ErrorKind::NotFound)?;
@@ -65,7 +65,7 @@ impl Connection {
     pub async fn send(&mut self, packets: &[String]) -> io::Result<()> {
         for packet in packets {
             let packet = packet.as_bytes();
-            limited(async {
+            with_timeout(async {
                 match self {
                     Self::Udp(socket) => socket.send(packet).await.map(drop),
                     Self::Unix(socket) => socket.send(packet).await.map(drop),
@@ -82,6 +82,6 @@ impl Connection {
     }
 }
 
-async fn limited<T>(operation: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+async fn with_timeout<T>(operation: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     timeout(LIMIT, operation).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }

@@ -23,7 +23,7 @@ pub enum Dialect {
     Tagged(Vec<String>),
 }
 
-/// What has changed since the last report.
+/// Finds the changes since the last report.
 #[derive(Default)]
 pub struct Changes {
     /// The total and the number of recorded measurements of each series in the last report.
@@ -54,22 +54,25 @@ impl Changes {
             Reading::Counter(total) => (*total, 0),
             Reading::Histogram(all) | Reading::Summary(all) => (as_f64(all.count), all.recorded),
         };
-        let before = self.reported.insert(plain_name(&series.name, series), (total, recorded)).unwrap_or_default();
-        let more = total - before.0;
-        if more <= 0.0 {
+
+        let (last_total, last_recorded) =
+            self.reported.insert(plain_name(&series.name, series), (total, recorded)).unwrap_or_default();
+        let increase = total - last_total;
+        if increase <= 0.0 {
             return None;
         }
+
         let (Reading::Histogram(all) | Reading::Summary(all)) = &series.reading else {
-            return Some(Change { series, kind: "c", values: vec![more], rate: 1.0 });
+            return Some(Change { series, kind: "c", values: vec![increase], rate: 1.0 });
         };
-        let new = usize::try_from(recorded - before.1).unwrap_or(usize::MAX).min(all.recent.len());
+        let new = usize::try_from(recorded - last_recorded).unwrap_or(usize::MAX).min(all.recent.len());
         let values = all.recent[all.recent.len() - new..].to_vec();
-        let rate = (as_f64(new as u64) / more).min(1.0);
+        let rate = (as_f64(new as u64) / increase).min(1.0);
         (new > 0).then_some(Change { series, kind: "ms", values, rate })
     }
 }
 
-/// Formats the changes as lines in packets of at most [`PACKET_BYTES`]. A longer line is a packet of its own.
+/// Formats the changes as lines in packets of at most [`PACKET_BYTES`]. A longer line gets a separate packet.
 pub fn packets(changes: &[Change<'_>], dialect: &Dialect, naming: &Naming) -> Vec<String> {
     let mut packets = vec![String::new()];
     for change in changes {
@@ -143,7 +146,7 @@ mod tests {
             ["consul.g:7.5|g", "consul.c:3|c", "consul.kvs.apply:0.5|ms", "consul.kvs.apply:12|ms"]
         );
         assert_eq!(report(3.0, timer(3, 3, &[0.5, 12.0, 4.0])), ["consul.g:7.5|g", "consul.kvs.apply:4|ms"]);
-        // More measurements than the histogram stores, and several that were recorded together.
+        // More measurements than the histogram stores, and several recorded together.
         assert_eq!(
             report(5.0, timer(11, 7, &[1.0, 2.0]))[1..],
             ["consul.c:2|c", "consul.kvs.apply:1|ms|@0.25", "consul.kvs.apply:2|ms|@0.25"]

@@ -1,6 +1,6 @@
 //! Sends metrics under Consul's names to statsd, statsite and DogStatsD.
 //!
-//! One task reads the metrics periodically and sends what has changed. No request waits for it. While a sink cannot be
+//! One task reads the metrics periodically and sends the changes. No request waits for it. While a sink cannot be
 //! reached, its metrics are lost. This is logged once and shown in `lictor_unreachable_metric_sinks`, and the task tries
 //! to connect again after a pause.
 
@@ -58,9 +58,9 @@ async fn report_at(pace: Pace, sinks: Vec<Sink>, naming: Naming, read: impl Fn()
                 continue;
             }
             let sent = link.send(&lines::packets(&changed, &link.sink.dialect, &naming)).await;
-            link.note(sent, pace.retry);
+            link.record_result(sent, pace.retry);
         }
-        UNREACHABLE_SINKS.set(links.iter().filter(|link| link.is_lost).count());
+        UNREACHABLE_SINKS.set(links.iter().filter(|link| link.is_unreachable).count());
     }
 }
 
@@ -68,16 +68,16 @@ async fn report_at(pace: Pace, sinks: Vec<Sink>, naming: Naming, read: impl Fn()
 struct Link {
     sink: Sink,
     connection: Option<Connection>,
-    is_lost: bool,
+    is_unreachable: bool,
     /// Successive reports without an error.
-    sent: u32,
+    successes: u32,
     /// When to connect again after an error.
     retry_at: Instant,
 }
 
 impl Link {
     fn new(sink: Sink) -> Self {
-        Self { sink, connection: None, is_lost: false, sent: 0, retry_at: Instant::now() }
+        Self { sink, connection: None, is_unreachable: false, successes: 0, retry_at: Instant::now() }
     }
 
     async fn send(&mut self, packets: &[String]) -> io::Result<()> {
@@ -89,24 +89,24 @@ impl Link {
     }
 
     /// Records the result of a report, and logs the beginning and the end of an outage.
-    fn note(&mut self, sent: io::Result<()>, retry: Duration) {
+    fn record_result(&mut self, sent: io::Result<()>, retry: Duration) {
         let sink = self.sink.name;
         let address = &self.sink.address;
         match sent {
             Ok(()) => {
-                self.sent += 1;
-                if self.is_lost && self.sent >= REPORTS_TO_RECOVER {
-                    self.is_lost = false;
+                self.successes += 1;
+                if self.is_unreachable && self.successes >= REPORTS_TO_RECOVER {
+                    self.is_unreachable = false;
                     tracing::info!(sink, %address, "metrics are sent again");
                 }
             }
             Err(error) => {
-                if !self.is_lost {
+                if !self.is_unreachable {
                     tracing::warn!(sink, %address, %error, "cannot send metrics; retrying");
                 }
                 self.connection = None;
-                self.is_lost = true;
-                self.sent = 0;
+                self.is_unreachable = true;
+                self.successes = 0;
                 self.retry_at = Instant::now() + retry;
             }
         }

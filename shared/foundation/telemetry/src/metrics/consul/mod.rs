@@ -30,13 +30,14 @@ impl Naming {
     /// further ones under Consul's names without the prefix.
     pub fn translate(&self, series: &[Series], computed: Vec<Series>) -> Vec<Series> {
         let is_server = series.iter().any(|series| is_labelled(series, &[("role", "server")]));
-        let leads = series.iter().any(|series| series.name == "lictor_raft_leader" && value(series) > 0.0);
+        let is_leader = series.iter().any(|series| series.name == "lictor_raft_leader" && value(series) > 0.0);
         let is_reported = |role: Role| match role {
             Role::Any => true,
             Role::Server => is_server,
-            Role::Leader => is_server && leads,
+            Role::Leader => is_server && is_leader,
             Role::Sidecar => !is_server,
         };
+
         let equivalents = EQUIVALENTS.iter().filter_map(|row| Some((row.role, row.read(series)?)));
         let all = equivalents.chain(measured()).filter(|(role, _)| is_reported(*role)).map(|(_, series)| series);
         all.chain(computed).filter_map(|series| self.named(series)).collect()
@@ -52,7 +53,7 @@ impl Naming {
         self.reports(&name).then(|| Series { name: name.into(), reading, ..series })
     }
 
-    /// Applies the filter. The longest matching prefix counts; of two equal ones, the one that excludes.
+    /// Applies the filter. The longest matching prefix counts; in a tie, exclusion wins.
     fn reports(&self, name: &str) -> bool {
         let matching = self.rules.iter().filter(|(prefix, _)| name.starts_with(prefix));
         matching
@@ -69,7 +70,7 @@ impl Naming {
 }
 
 impl Equivalent {
-    /// Adds up the matching series. `None` if there is none, except for counters, which then have the value 0.
+    /// Adds up the matching series. Without any, a counter is 0, and other metrics are `None`.
     fn read(&self, series: &[Series]) -> Option<Series> {
         let matching = series.iter().filter(|series| series.name == self.lictor);
         let matching: Vec<&Series> = matching.filter(|series| is_labelled(series, self.labels)).collect();
@@ -116,15 +117,15 @@ mod tests {
     #[test]
     fn roles_report_what_consul_does() {
         let rows = |kind| Series::gauge(metrics::VIEW_ROWS, "Rows.", 3.0).with("kind", kind);
-        let series = |role_name, leads| {
-            [role(role_name), rows("nodes"), rows("services"), Series::gauge("lictor_raft_leader", "Leads.", leads)]
+        let series = |role_name, is_leader| {
+            [role(role_name), rows("nodes"), rows("services"), Series::gauge("lictor_raft_leader", "Leads.", is_leader)]
         };
-        for (role, leads, server, leader, sidecar) in [
+        for (role, is_leader, server, leader, sidecar) in [
             ("server", 1.0, true, true, false),
             ("server", 0.0, true, false, false),
             ("sidecar", 0.0, false, false, true),
         ] {
-            let names = names(&Naming::default(), &series(role, leads));
+            let names = names(&Naming::default(), &series(role, is_leader));
             let has = |name: &str| names.contains(name);
             assert!(has("consul.dns.stale_queries") && has("consul.catalog.service.query"), "{names:?}");
             assert_eq!([has("consul.state.nodes"), has("consul.raft.apply"), has("consul.kvs.apply")], [server; 3]);
