@@ -118,9 +118,6 @@ impl Listeners {
     }
 
     /// Listens for TCP connections.
-    ///
-    /// # Errors
-    /// The system's error.
     pub async fn tcp(&mut self, address: SocketAddr) -> io::Result<TcpListener> {
         let socket = self.open(Address::Tcp(address), || net::TcpListener::bind(address)).await?;
         socket.set_nonblocking(true)?;
@@ -128,9 +125,6 @@ impl Listeners {
     }
 
     /// Listens for datagrams. The socket is blocking.
-    ///
-    /// # Errors
-    /// The system's error.
     pub async fn udp(&mut self, address: SocketAddr) -> io::Result<UdpSocket> {
         let socket = self.open(Address::Udp(address), || UdpSocket::bind(address)).await?;
         socket.set_nonblocking(false)?;
@@ -176,6 +170,7 @@ impl Listeners {
                 tracing::debug!(%error, address = %socket.address, "cannot enlarge the queue of a socket");
             }
         }
+
         let own = self.sockets.iter().filter(|socket| socket.owner == Owner::Agent);
         let own: Vec<BorrowedFd<'_>> = own.map(|socket| socket.descriptor.as_fd()).collect();
         if !own.is_empty() && store(&own) {
@@ -191,6 +186,7 @@ impl Listeners {
             socket.is_used = true;
             return socket.descriptor.try_clone().map(S::from);
         }
+
         let is_released = self.close_unused_if(|inherited| inherited.address.overlaps(&address));
         let deadline = Instant::now() + RELEASE_LIMIT;
         let socket = loop {
@@ -201,6 +197,7 @@ impl Listeners {
                 bound => break bound?,
             }
         };
+
         let descriptor = socket.as_fd().try_clone_to_owned()?;
         self.sockets.push(Socket { descriptor, address, owner: Owner::Agent, is_used: true });
         Ok(socket)

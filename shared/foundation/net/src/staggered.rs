@@ -1,4 +1,4 @@
-//! Runs alternatives in their order, without waiting long for one that is silent.
+//! Runs alternatives in their order, without waiting long for a silent one.
 
 use std::time::Duration;
 

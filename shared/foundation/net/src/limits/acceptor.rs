@@ -49,11 +49,11 @@ pub struct Proof {
 }
 
 impl Acceptor {
-    /// Creates an acceptor for at most `most` connections, or fewer if the process has fewer file descriptors.
-    pub fn new(port: Port, most: usize, limits: Connections) -> Self {
+    /// Creates an acceptor for at most `max` connections, or fewer if the process has fewer file descriptors.
+    pub fn new(port: Port, max: usize, limits: Connections) -> Self {
         let Connections { per_client, first_data_timeout } = limits;
         let limit = if port == Port::Rpc { ExceededLimit::RpcConnections } else { ExceededLimit::GrpcConnections };
-        let total = share(port, most);
+        let total = share(port, max);
         let reserved = if port == Port::Rpc { MAX_RESERVE.min(total / 8) } else { 0 };
         Self {
             port,
@@ -97,7 +97,7 @@ impl Acceptor {
         }
     }
 
-    /// Counts a connection for the peer that it has proven to be. Returns `None` if that one has no room.
+    /// Counts a connection for the peer that it has proven to be. Returns `None` if that peer's share is full.
     pub fn identify(&self, place: Place, proof: Proof) -> Option<Place> {
         let is_proven = proof.identity.is_some() || (proof.is_server && (self.is_server_address)(place.peer));
         if !is_proven && !place.is_reserved {

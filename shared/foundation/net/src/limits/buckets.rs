@@ -24,8 +24,8 @@ const SETS: usize = 8192;
 /// A table of token buckets. See the module documentation.
 #[derive(Debug)]
 pub struct Buckets {
-    terms: BucketRate,
-    hashing: RandomState,
+    rate: BucketRate,
+    hasher: RandomState,
     /// Allocated at the first use: most nodes never need this megabyte.
     sets: OnceLock<Box<[Mutex<Set>]>>,
 }
@@ -33,14 +33,14 @@ pub struct Buckets {
 /// A single token bucket, shared by all callers.
 #[derive(Debug)]
 pub struct RateLimiter {
-    terms: BucketRate,
+    rate: BucketRate,
     bucket: Mutex<Bucket>,
 }
 
 /// A rate in the form needed for calculations.
 #[derive(Debug)]
 struct BucketRate {
-    began: Instant,
+    created: Instant,
     /// Time per token, in nanoseconds.
     interval: u64,
     /// Maximum time between now and the moment a bucket is full, in nanoseconds.
@@ -59,7 +59,7 @@ struct Bucket {
 impl Buckets {
     /// Creates a table in which all buckets are full.
     pub fn new(rate: Rate) -> Self {
-        Self { terms: BucketRate::new(rate), hashing: RandomState::new(), sets: OnceLock::new() }
+        Self { rate: BucketRate::new(rate), hasher: RandomState::new(), sets: OnceLock::new() }
     }
 
     /// Takes a token from the bucket of `key`.
@@ -67,27 +67,28 @@ impl Buckets {
     /// # Errors
     /// The bucket is empty. Returns the time until the next token.
     pub fn take(&self, key: &impl Hash, now: Instant) -> Result<(), Duration> {
-        let hash = self.hashing.hash_one(key);
+        let hash = self.hasher.hash_one(key);
         let sets = self.sets.get_or_init(|| (0..SETS).map(|_| Mutex::default()).collect());
-        let place = usize::try_from(hash % SETS as u64).unwrap_or(0);
-        let mut set = sets[place].lock();
+        let index = usize::try_from(hash % SETS as u64).unwrap_or(0);
+        let mut set = sets[index].lock();
+
         let found = set.iter().position(|bucket| bucket.key == hash);
         let bucket = match found {
-            Some(place) => &mut set[place],
+            Some(index) => &mut set[index],
             None => {
                 let Some(first) = set.iter_mut().min_by_key(|bucket| bucket.full_at) else { return Ok(()) };
                 *first = Bucket { key: hash, full_at: 0 };
                 first
             }
         };
-        self.terms.take(bucket, now)
+        self.rate.take(bucket, now)
     }
 }
 
 impl RateLimiter {
     /// Creates a full bucket.
     pub fn new(rate: Rate) -> Self {
-        Self { terms: BucketRate::new(rate), bucket: Mutex::default() }
+        Self { rate: BucketRate::new(rate), bucket: Mutex::default() }
     }
 
     /// Takes a token.
@@ -95,7 +96,7 @@ impl RateLimiter {
     /// # Errors
     /// The bucket is empty. Returns the time until the next token.
     pub fn take(&self, now: Instant) -> Result<(), Duration> {
-        self.terms.take(&mut self.bucket.lock(), now)
+        self.rate.take(&mut self.bucket.lock(), now)
     }
 }
 
@@ -103,11 +104,11 @@ impl BucketRate {
     fn new(rate: Rate) -> Self {
         let interval = nanoseconds(rate.interval).max(1);
         let tolerance = interval.saturating_mul(u64::from(rate.burst.max(1)));
-        Self { began: Instant::now(), interval, tolerance }
+        Self { created: Instant::now(), interval, tolerance }
     }
 
     fn take(&self, bucket: &mut Bucket, now: Instant) -> Result<(), Duration> {
-        let now = nanoseconds(now.saturating_duration_since(self.began));
+        let now = nanoseconds(now.saturating_duration_since(self.created));
         let full_at = bucket.full_at.max(now).saturating_add(self.interval);
         let ahead = full_at - now;
         if ahead > self.tolerance {
@@ -128,20 +129,20 @@ mod tests {
 
     fn buckets(per_second: f64, burst: u32) -> (Buckets, Instant) {
         let buckets = Buckets::new(Rate::per_second(per_second, burst).unwrap());
-        let began = buckets.terms.began;
-        (buckets, began)
+        let created = buckets.rate.created;
+        (buckets, created)
     }
 
     #[test]
     fn a_burst_and_then_the_rate() {
-        let (buckets, began) = buckets(10.0, 5);
-        let after = |ms| began + Duration::from_millis(ms);
+        let (buckets, created) = buckets(10.0, 5);
+        let after = |ms| created + Duration::from_millis(ms);
         for _ in 0..5 {
-            buckets.take(&"a", began).unwrap();
+            buckets.take(&"a", created).unwrap();
         }
-        assert_eq!(buckets.take(&"a", began), Err(Duration::from_millis(100)));
+        assert_eq!(buckets.take(&"a", created), Err(Duration::from_millis(100)));
         assert_eq!(buckets.take(&"a", after(40)), Err(Duration::from_millis(60)));
-        buckets.take(&"b", began).unwrap();
+        buckets.take(&"b", created).unwrap();
         buckets.take(&"a", after(100)).unwrap();
         assert!(buckets.take(&"a", after(150)).is_err(), "what was refused costs nothing and brings nothing");
         for _ in 0..5 {
@@ -152,20 +153,20 @@ mod tests {
 
     #[test]
     fn bucket_eviction_does_not_refill_an_empty_bucket() {
-        let (buckets, began) = buckets(0.001, 10);
+        let (buckets, created) = buckets(0.001, 10);
         for _ in 0..10 {
-            buckets.take(&"greedy", began).unwrap();
+            buckets.take(&"greedy", created).unwrap();
         }
         for other in 0..20_000 {
-            buckets.take(&other, began).unwrap();
-            assert!(buckets.take(&"greedy", began).is_err(), "after {other} others");
+            buckets.take(&other, created).unwrap();
+            assert!(buckets.take(&"greedy", created).is_err(), "after {other} others");
         }
     }
 
     #[test]
     fn any_rate_and_any_time_is_calculated_with() {
-        let (buckets, began) = buckets(f64::MIN_POSITIVE, u32::MAX);
-        assert_eq!(buckets.take(&1, began), Ok(()));
-        assert!(buckets.take(&1, began + Duration::from_secs(1 << 40)).is_ok());
+        let (buckets, created) = buckets(f64::MIN_POSITIVE, u32::MAX);
+        assert_eq!(buckets.take(&1, created), Ok(()));
+        assert!(buckets.take(&1, created + Duration::from_secs(1 << 40)).is_ok());
     }
 }

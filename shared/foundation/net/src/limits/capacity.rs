@@ -2,7 +2,7 @@
 //!
 //! - A claimant gets at most its own limit, and at most three quarters of what the others leave.
 //! - Requests that wait for a long time leave an eighth of the share and of the total to short ones.
-//! - Each [`Duty`] has a reserve of an eighth beside the total, which its claimants share by the same rules.
+//! - Each [`Duty`] has a reserve of an eighth on top of the total, which its claimants share by the same rules.
 //!
 //! Nothing waits here: an excess is refused, counted and logged. Only claimants that hold something have an entry.
 
@@ -107,11 +107,13 @@ impl Pool {
         if used.saturating_add(amount) > usable(total) {
             return Err(Exhausted { limit, maximum: usable(total), is_of_client: false });
         }
+
         let left = total - (used - held);
         let share = usable(self.per_client.min(left - left / 4));
         if held + amount > share {
             return Err(Exhausted { limit: limit.of_client(), maximum: share, is_of_client: true });
         }
+
         self.record(&mut ledger, claimant, held, held + amount);
         Ok(())
     }

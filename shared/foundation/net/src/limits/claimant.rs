@@ -55,7 +55,7 @@ impl Claimant {
         Self { key: digest((self.key, name)), ..self }
     }
 
-    /// The same claimant while it works for the cluster.
+    /// This claimant while it works for the cluster, with the reserve of `duty`.
     #[must_use]
     pub fn on(self, duty: Duty) -> Self {
         Self { duty: Some(duty), ..self }

@@ -10,12 +10,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// files, checks, outgoing connections.
 const RESERVE: u64 = 96;
 /// Minimum number of descriptors to divide.
-const LEAST: u64 = 32;
+const MIN_SHARED: u64 = 32;
 
 /// A port that accepts connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Port {
-    /// The HTTP interface.
     Http,
     /// The servers' port.
     Rpc,
@@ -32,14 +31,14 @@ pub fn open_files() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// The limit on concurrent connections of a port: its share of the descriptors, and at most `most`.
-pub fn share(port: Port, most: usize) -> usize {
-    share_of(getrlimit(Resource::Nofile).current, port).min(most)
+/// The limit on concurrent connections of a port: its share of the descriptors, and at most `max`.
+pub fn share(port: Port, max: usize) -> usize {
+    share_of(getrlimit(Resource::Nofile).current, port).min(max)
 }
 
 fn share_of(descriptors: Option<u64>, port: Port) -> usize {
     let Some(descriptors) = descriptors else { return usize::MAX };
-    let free = descriptors.saturating_sub(RESERVE).max(LEAST);
+    let free = descriptors.saturating_sub(RESERVE).max(MIN_SHARED);
     let tenths = match port {
         Port::Http => 5,
         Port::Rpc => 2,

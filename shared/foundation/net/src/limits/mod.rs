@@ -1,5 +1,5 @@
-//! Resource limits: what a [`Claimant`] may hold at once ([`Capacity`]), the order in which claimants wait ([`Turns`]), requests per
-//! second ([`Buckets`]), and file descriptors per port ([`share`]). `docs/pools.md` lists their uses.
+//! Resource limits: the share of a [`Claimant`] ([`Capacity`]), the order in which claimants wait ([`Turns`]), requests
+//! per second ([`Buckets`]), and file descriptors per port ([`share`]). `docs/pools.md` lists their uses.
 //!
 //! All data structures here have a bounded size. Limits are not shared between nodes: each protects its own process.
 //! The ports (`http`, `dns`, gRPC) define how they report an exceeded limit to clients.

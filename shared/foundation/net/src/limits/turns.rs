@@ -1,4 +1,4 @@
-//! A fair queue for work of which only some may run at once.
+//! A fair queue for work with limited concurrency.
 //!
 //! Each claimant has its own queue in front of the common queue. So a request waits for a few requests of each other claimant,
 //! however many these have sent. Duties skip the common queue. The waiting requests are limited by the capacity that they hold.

@@ -1,4 +1,4 @@
-//! Opens a TCP connection to one of a host's addresses. Attempts overlap (RFC 8305), so an address that drops packets
+//! Opens a TCP connection to any address of a host. Attempts overlap (RFC 8305), so an address that drops packets
 //! delays the connection only briefly.
 
 use std::{
@@ -19,7 +19,7 @@ use tokio::net::TcpStream;
 
 use crate::staggered::first_success;
 
-/// How long an attempt may take before the next one starts beside it (RFC 8305, section 5).
+/// How long an attempt may take before the next one starts in parallel (RFC 8305, section 5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Why no address has accepted a connection, in the wording of Go's client.

@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::Stream;
 
-/// How hyper sees the start of each response. It would refuse `Transfer-Encoding` in one of HTTP/1.0.
+/// How hyper sees the start of each response. It would refuse `Transfer-Encoding` in an HTTP/1.0 response.
 const STATUS_PREFIX: &[u8] = b"HTTP/1.1 ";
 
 /// The connection. It has no vectored writes, so hyper's first write contains the whole head of the request.
@@ -49,12 +49,12 @@ impl LenientStream {
     /// Rewrites the part of the status line in `received`, and returns the number of bytes that remain.
     fn normalize(&mut self, received: &mut [u8]) -> usize {
         let mut read = 0;
-        let mut kept = 0;
+        let mut length = 0;
         while let (Some(position), Some(&byte)) = (self.prefix_position, received.get(read)) {
             match STATUS_PREFIX.get(position) {
                 Some(&expected) if byte == expected || (byte.is_ascii_digit() && expected.is_ascii_digit()) => {
-                    received[kept] = expected;
-                    kept += 1;
+                    received[length] = expected;
+                    length += 1;
                     read += 1;
                     self.prefix_position = Some(position + 1);
                 }
@@ -63,8 +63,8 @@ impl LenientStream {
             }
         }
 
-        received.copy_within(read.., kept);
-        received.len() - (read - kept)
+        received.copy_within(read.., length);
+        received.len() - (read - length)
     }
 }
 
@@ -106,9 +106,9 @@ impl AsyncRead for LenientStream {
                 return Poll::Ready(Ok(()));
             }
 
-            let kept = self.normalize(&mut buffer.filled_mut()[start..]);
-            buffer.set_filled(start + kept);
-            if kept > 0 {
+            let length = self.normalize(&mut buffer.filled_mut()[start..]);
+            buffer.set_filled(start + length);
+            if length > 0 {
                 return Poll::Ready(Ok(()));
             }
         }

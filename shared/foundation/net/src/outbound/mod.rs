@@ -1,6 +1,9 @@
 //! Outgoing connections and HTTP requests of checks, handlers, logins and clouds. They reach what Go's client reaches.
 //!
-//! - `dial` connects to one of a host's addresses, `proxy` selects and passes a proxy, and `tls` does the handshake.
+//! The client follows Go's, not the defaults of hyper and rustls, so that services stay healthy after a migration from
+//! Consul. Connections between agents have their own strict verifier, in [`crate::tls`].
+//!
+//! - `dial` connects to any address of a host, `proxy` selects and passes a proxy, and `tls` does the handshake.
 //! - `request` builds a request from a `url` and selects the protocol, and `redirects` follows redirects.
 //! - `exchange` sends a request on a connection, and `lenient` adapts that to servers written by hand.
 //!

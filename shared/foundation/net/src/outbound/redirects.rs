@@ -26,7 +26,7 @@ const CREDENTIALS: [HeaderName; 6] = [
     WWW_AUTHENTICATE,
 ];
 /// Headers that describe a body.
-const ABOUT_BODY: [HeaderName; 4] = [CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_LOCATION, CONTENT_TYPE];
+const BODY_HEADERS: [HeaderName; 4] = [CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_LOCATION, CONTENT_TYPE];
 
 impl Outbound {
     /// As [`Outbound::request`], but follows up to ten redirects. If `follows` refuses a location, that redirect is the
@@ -62,16 +62,16 @@ impl Outbound {
 impl HttpRequest {
     /// Changes the request to follow a redirect.
     fn follow(&mut self, status: StatusCode, location: &str, first: &Self) -> Result<(), RequestError> {
-        let wrong = |problem| format!("failed to parse Location header: {problem}");
+        let invalid = |problem| format!("failed to parse Location header: {problem}");
         let next =
-            self.url.join(location).map_err(|problem| RequestError::new(&self.method, &self.url, &wrong(problem)))?;
+            self.url.join(location).map_err(|problem| RequestError::new(&self.method, &self.url, &invalid(problem)))?;
 
         if !matches!(status, StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT) {
             if self.method != Method::HEAD {
                 self.method = Method::GET;
             }
             self.body = Bytes::new();
-            ABOUT_BODY.iter().for_each(|name| _ = self.headers.remove(name));
+            BODY_HEADERS.iter().for_each(|name| _ = self.headers.remove(name));
         }
         if !first.url.trusts(&next) {
             CREDENTIALS.iter().for_each(|name| _ = self.headers.remove(name));

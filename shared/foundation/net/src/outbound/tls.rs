@@ -25,9 +25,7 @@ use crate::tls::{
 /// The protocol to negotiate in the handshake (ALPN).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// HTTP/1.1.
     Http1,
-    /// HTTP/2.
     Http2,
     /// HTTP/2 or HTTP/1.1, as the server prefers.
     Http,

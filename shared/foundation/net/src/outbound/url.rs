@@ -10,7 +10,8 @@ use percent_encoding::{AsciiSet, utf8_percent_encode};
 
 /// Replaces a password in messages, as in Go's client.
 const HIDDEN: &str = "***";
-/// The characters that are percent-encoded in a query, beside those outside ASCII. Go sends them as they are; hyper cannot.
+/// The characters that are percent-encoded in a query, in addition to those outside ASCII. Go sends them as they are;
+/// hyper cannot.
 const ENCODED_IN_QUERY: &AsciiSet = &AsciiSet::EMPTY.add(b' ').add(b'"').add(b'<').add(b'>');
 /// The characters that are percent-encoded in a path, as in Go.
 const ENCODED_IN_PATH: &AsciiSet = &ENCODED_IN_QUERY.add(b'\\').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
@@ -24,7 +25,7 @@ pub struct HttpUrl {
     host: String,
     port: u16,
     /// The original URL without its password.
-    shown: String,
+    redacted: String,
 }
 
 /// A text is not a URL of HTTP.
@@ -43,37 +44,36 @@ impl HttpUrl {
             let problem = format!("missing protocol scheme (try {example:?})");
             return Err(UrlError { text: example["http://".len()..].into(), problem });
         }
-        let shown = without_passwords(text);
-        let wrong = |problem: &dyn fmt::Display| UrlError { text: shown.clone(), problem: problem.to_string() };
-        let uri = Uri::from_str(&encoded(text)).map_err(|error| wrong(&error))?;
+
+        let redacted = without_passwords(text);
+        let invalid = |problem: &dyn fmt::Display| UrlError { text: redacted.clone(), problem: problem.to_string() };
+        let uri = Uri::from_str(&encoded(text)).map_err(|error| invalid(&error))?;
         let default_port = match uri.scheme_str() {
             Some("http") => 80,
             Some("https") => 443,
             other => {
                 let scheme = other.unwrap_or_default();
-                return Err(wrong(&format_args!("unsupported protocol scheme {scheme:?} (use http or https)")));
+                return Err(invalid(&format_args!("unsupported protocol scheme {scheme:?} (use http or https)")));
             }
         };
+
         let authority = uri.authority().filter(|authority| !without_user(authority).is_empty());
-        let authority = authority.cloned().ok_or_else(|| wrong(&"no host in URL"))?;
+        let authority = authority.cloned().ok_or_else(|| invalid(&"no host in URL"))?;
         let port = match without_user(&authority).strip_prefix(authority.host()).unwrap_or_default() {
             "" | ":" => default_port,
-            port => port[1..].parse().map_err(|_| wrong(&format_args!("invalid port {port:?} after host")))?,
+            port => port[1..].parse().map_err(|_| invalid(&format_args!("invalid port {port:?} after host")))?,
         };
         // The zone of an IPv6 address follows an encoded percent sign (RFC 6874).
         let host = authority.host().replacen("%25", "%", 1);
-        Ok(Self { uri, authority, host, port, shown })
+        Ok(Self { uri, authority, host, port, redacted })
     }
 
-    /// The same URL, with this port unless it names one.
+    /// Sets the port unless the URL names one.
     pub(super) fn with_default_port(self, port: u16) -> Self {
         Self { port: self.authority.port_u16().unwrap_or(port), ..self }
     }
 
     /// Resolves the location of a redirect (RFC 3986, 5.2).
-    ///
-    /// # Errors
-    /// The location is invalid.
     pub fn join(&self, location: &str) -> Result<Self, UrlError> {
         let location = location.split('#').next().unwrap_or_default();
         let scheme = self.scheme();
@@ -83,6 +83,7 @@ impl HttpUrl {
             let path = without_dots(next.uri.path());
             return if path == next.uri.path() { Ok(next) } else { next.with_target(&path, next.uri.query()) };
         }
+
         let (path, query) = match location.split_once('?') {
             Some((path, query)) => (path, Some(query)),
             None => (location, self.uri.query().filter(|_| location.is_empty())),
@@ -186,13 +187,13 @@ impl HttpUrl {
 
 impl fmt::Display for HttpUrl {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.shown)
+        formatter.write_str(&self.redacted)
     }
 }
 
 impl fmt::Debug for HttpUrl {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.shown, formatter)
+        fmt::Debug::fmt(&self.redacted, formatter)
     }
 }
 
@@ -225,37 +226,37 @@ fn has_scheme(reference: &str, mark: &str) -> bool {
 
 /// Removes `.` and `..` from an absolute path (RFC 3986, 5.2.4).
 fn without_dots(path: &str) -> String {
-    let mut kept = Vec::new();
+    let mut segments = Vec::new();
     for segment in path.split('/').skip(1) {
         match segment {
             "." => {}
-            ".." => _ = kept.pop(),
-            segment => kept.push(segment),
+            ".." => _ = segments.pop(),
+            segment => segments.push(segment),
         }
     }
     // At the end of a path, they denote a directory.
     if path.ends_with("/.") || path.ends_with("/..") {
-        kept.push("");
+        segments.push("");
     }
-    format!("/{}", kept.join("/"))
+    format!("/{}", segments.join("/"))
 }
 
 /// Replaces the passwords of all URLs in a text: `http://user:***@host/`, as in error messages of Go's client. If a URL
 /// is malformed, this may hide more than the password.
 pub fn without_passwords(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
+    let mut redacted = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find("://") {
         let (before, after) = rest.split_at(at + "://".len());
-        shown.push_str(before);
+        redacted.push_str(before);
         rest = after;
         if let Some(password) = password(after) {
-            shown.push_str(&after[..password.start]);
-            shown.push_str(HIDDEN);
+            redacted.push_str(&after[..password.start]);
+            redacted.push_str(HIDDEN);
             rest = &after[password.end..];
         }
     }
-    shown + rest
+    redacted + rest
 }
 
 /// The position of the password in the text after a scheme.
@@ -265,7 +266,7 @@ fn password(rest: &str) -> Option<Range<usize>> {
     let start = authority.find(':')? + 1;
     let end = match authority.rfind('@') {
         Some(end) => end,
-        // A port that is not a number must be the start of a password that contains one of these characters.
+        // A port that is not a number must be the start of a password that contains `/`, `?` or `#`.
         None if !authority.starts_with('[') && !authority[start..].bytes().all(|byte| byte.is_ascii_digit()) => {
             word.rfind('@')?
         }

@@ -38,7 +38,7 @@ impl HostFiles {
     fn read(stamps: [Option<FileStamp>; 3]) -> Self {
         let texts = FILES.map(|path| read_text(path.as_ref()));
         // A file that could not be read, such as for a lack of descriptors, is read again by the next lookup.
-        let stamps = std::array::from_fn(|place| stamps[place].filter(|_| texts[place].is_ok()));
+        let stamps = std::array::from_fn(|index| stamps[index].filter(|_| texts[index].is_ok()));
         let [resolver, hosts, switch] = texts.map(Result::unwrap_or_default);
         Self {
             stamps,

@@ -65,22 +65,25 @@ pub async fn lookup(name: &str) -> Result<Vec<IpAddr>, ResolveError> {
     if let Some(addresses) = files.hosts.addresses(name) {
         return Ok(addresses.to_vec());
     }
+
     let last_label = name.trim_end_matches('.').rsplit('.').next().unwrap_or_default().to_ascii_lowercase();
     match last_label.as_str() {
         "localhost" => return Ok(LOOPBACK.to_vec()),
         "invalid" => return Err(ResolveError::NoSuchHost),
         _ => {}
     }
+
     // Such as `127.1` or `fe80::1%eth0`.
     let is_address = name.contains(':') || last_label.parse::<u32>().is_ok();
     let Some(servers) = files.servers.as_ref().filter(|_| !is_address) else {
-        return system::USUAL.lookup(name).await;
+        return system::DEFAULT.lookup(name).await;
     };
 
     match servers.search(name, &[RecordType::A, RecordType::AAAA]).await {
         Ok(records) => Ok(records.iter().filter_map(RData::ip_addr).collect()),
         Err(error) if files.has_other_sources => {
-            let threads = if matches!(error, ResolveError::Timeout) { &system::AFTER_TIMEOUT } else { &system::USUAL };
+            let threads =
+                if matches!(error, ResolveError::Timeout) { &system::AFTER_TIMEOUT } else { &system::DEFAULT };
             threads.lookup(name).await.or(Err(error))
         }
         Err(error) => Err(error),
@@ -125,7 +128,7 @@ pub async fn connected_socket(server: SocketAddr) -> io::Result<UdpSocket> {
     Ok(socket)
 }
 
-/// The items of all results. Without any, the error that says most.
+/// The items of all results. Without any, the most specific error.
 fn merged<T>(results: Vec<Result<Vec<T>, ResolveError>>) -> Result<Vec<T>, ResolveError> {
     let mut items = Vec::new();
     let mut failure = ResolveError::NoSuchHost;

@@ -48,6 +48,7 @@ impl NameServers {
         if addresses.is_empty() || text.contains("use-vc") {
             return None;
         }
+
         let search_list = match config.search() {
             [] => config.domain().into_iter().cloned().collect(),
             listed => listed.to_vec(),
@@ -83,8 +84,8 @@ impl NameServers {
         }
         let mut names: Vec<Name> =
             self.search_list.iter().filter_map(|domain| name.clone().append_domain(domain).ok()).collect();
-        let place = if text.matches('.').count() >= self.context.options.ndots { 0 } else { names.len() };
-        names.insert(place, name);
+        let index = if text.matches('.').count() >= self.context.options.ndots { 0 } else { names.len() };
+        names.insert(index, name);
         names
     }
 
@@ -117,6 +118,7 @@ impl NameServers {
             let response = own.answer(packet).await.ok_or(NetError::Timeout)?;
             return Ok(DnsError::from_response(DnsResponse::from_buffer(response)?)?);
         }
+
         let config = [NameServerConfig::udp_and_tcp(server)];
         let pool = NameServerPool::from_config(config, self.context.clone(), TokioRuntimeProvider::new());
         tokio::select! {

@@ -28,7 +28,7 @@ pub(super) fn at(server: SocketAddr) -> Option<&'static Arc<dyn OwnDns>> {
     OWN.get().filter(|own| is_served_by(server, own.listeners()))
 }
 
-/// Whether a packet for `destination` reaches one of these sockets of this host.
+/// Whether a packet for `destination` reaches any of these sockets of this host.
 pub fn is_served_by(destination: SocketAddr, listeners: &[SocketAddr]) -> bool {
     listeners.iter().filter(|listener| listener.port() == destination.port()).any(|listener| {
         let takes_all = listener.ip().is_unspecified() && (listener.is_ipv6() || destination.is_ipv4());
