@@ -5,6 +5,32 @@
 
 use std::collections::BTreeMap;
 
+use lictor_base::boolean;
+
+/// Why the arguments of a provider are invalid. It contains keys, never values.
+#[derive(Debug, thiserror::Error)]
+pub enum ArgumentError {
+    #[error("{0} has no value (write {0}=VALUE)")]
+    NoValue(String),
+    #[error("{0}: the closing quote is missing")]
+    UnclosedQuote(String),
+    #[error("{0} is given twice (remove one)")]
+    Repeated(String),
+    #[error("{0} is missing (add {0}=VALUE)")]
+    Required(&'static str),
+    /// Neither the key nor an alternative to it is set.
+    #[error("{key} is missing ({remedy})")]
+    Missing { key: &'static str, remedy: &'static str },
+    #[error("{key} is not {expected} ({remedy})")]
+    Invalid { key: &'static str, expected: &'static str, remedy: &'static str },
+    #[error("{0} and {1} belong together (add the other, or remove both)")]
+    Unpaired(&'static str, &'static str),
+    #[error("set either {0}, or {1}")]
+    ExactlyOneOf(&'static str, &'static str),
+    #[error("auth_url is for version 2 of the Identity API (use the URL for version 3)")]
+    OldIdentityApi,
+}
+
 /// The arguments of a provider.
 pub struct Arguments<'a> {
     values: BTreeMap<String, String>,
@@ -15,10 +41,7 @@ pub struct Arguments<'a> {
 
 impl<'a> Arguments<'a> {
     /// Parses the text. `variable` reads an environment variable.
-    ///
-    /// # Errors
-    /// The key with a syntax error, and the remedy.
-    pub fn parse(text: &str, variable: &'a dyn Fn(&str) -> Option<String>) -> Result<Self, String> {
+    pub fn parse(text: &str, variable: &'a dyn Fn(&str) -> Option<String>) -> Result<Self, ArgumentError> {
         let mut values = BTreeMap::new();
         let mut rest = text.trim();
         while !rest.is_empty() {
@@ -27,10 +50,11 @@ impl<'a> Arguments<'a> {
             let key = key.trim_matches('"');
             let after =
                 after.strip_prefix('=').filter(|after| !after.is_empty() && !after.starts_with(char::is_whitespace));
-            let after = after.ok_or_else(|| format!("{key} has no value (write {key}=VALUE)"))?;
-            let (value, after) = value(after).ok_or_else(|| format!("{key}: the closing quote is missing"))?;
+            let after = after.ok_or_else(|| ArgumentError::NoValue(key.into()))?;
+            let (value, after) = value(after).ok_or_else(|| ArgumentError::UnclosedQuote(key.into()))?;
+
             if values.insert(key.to_owned(), value).is_some() {
-                return Err(format!("{key} is given twice (remove one)"));
+                return Err(ArgumentError::Repeated(key.into()));
             }
             rest = after.trim_start();
         }
@@ -58,25 +82,18 @@ impl<'a> Arguments<'a> {
         (self.variable)(name).filter(|value| !value.is_empty())
     }
 
-    /// A required value.
-    ///
-    /// # Errors
-    /// It is missing.
-    pub fn required(&self, key: &str) -> Result<String, String> {
-        self.get(key).ok_or_else(|| format!("{key} is missing (add {key}=VALUE)"))
+    pub fn required(&self, key: &'static str) -> Result<String, ArgumentError> {
+        self.get(key).ok_or(ArgumentError::Required(key))
     }
 
     /// A boolean value in the format of Go's `strconv.ParseBool`.
-    ///
-    /// # Errors
-    /// The value is not a boolean.
-    pub fn flag(&self, key: &str, default: bool) -> Result<bool, String> {
-        match self.get(key).as_deref() {
-            None => Ok(default),
-            Some("1" | "t" | "T" | "true" | "TRUE" | "True") => Ok(true),
-            Some("0" | "f" | "F" | "false" | "FALSE" | "False") => Ok(false),
-            Some(_) => Err(format!("{key} is not a boolean (write true or false)")),
-        }
+    pub fn flag(&self, key: &'static str, default: bool) -> Result<bool, ArgumentError> {
+        let Some(text) = self.get(key) else { return Ok(default) };
+        boolean::parse(&text).ok_or(ArgumentError::Invalid {
+            key,
+            expected: "a boolean",
+            remedy: "write true or false",
+        })
     }
 
     /// Hides a value in all messages about this provider.
@@ -89,8 +106,7 @@ impl<'a> Arguments<'a> {
         self.warnings.push(warning);
     }
 
-    /// The warnings, and the values to hide.
-    pub fn into_findings(self) -> (Vec<String>, Vec<String>) {
+    pub fn into_warnings_and_secrets(self) -> (Vec<String>, Vec<String>) {
         (self.warnings, self.secrets)
     }
 }
@@ -101,6 +117,7 @@ fn value(text: &str) -> Option<(String, &str)> {
         let end = text.find(char::is_whitespace).unwrap_or(text.len());
         return Some((text[..end].into(), &text[end..]));
     };
+
     let mut value = String::new();
     let mut characters = text[1..].char_indices();
     while let Some((at, character)) = characters.next() {
@@ -142,6 +159,7 @@ mod tests {
                 let pairs = arguments.values.iter().map(|(key, value)| format!("{key}={value}"));
                 pairs.collect::<Vec<_>>().join("|")
             });
+            let parsed = parsed.map_err(|error| error.to_string());
             assert_eq!(parsed.as_deref().map_err(String::as_str), expected, "{text}");
         }
     }

@@ -22,7 +22,7 @@ const METADATA_LIMIT: Duration = Duration::from_secs(3);
 /// Size limit of a response. A page of 500 instances has a few megabytes.
 const BODY_BYTES_MAX: usize = 16 << 20;
 /// How often a throttled request is sent.
-const TRIES: u32 = 4;
+const ATTEMPTS_MAX: u32 = 4;
 /// The pause before a throttled request is repeated, if the API demands none. It doubles each time.
 const PAUSE: Duration = Duration::from_secs(1);
 /// A request is not repeated if the API demands a longer pause. The example in DigitalOcean's reference has 29 seconds.
@@ -63,9 +63,7 @@ pub struct Request {
 
 impl Request {
     pub fn get(url: impl Into<String>) -> Self {
-        let headers = Vec::new();
-        let body = Bytes::new();
-        Self { method: Method::GET, url: url.into(), headers, body, limit: REQUEST_LIMIT }
+        Self { method: Method::GET, url: url.into(), headers: Vec::new(), body: Bytes::new(), limit: REQUEST_LIMIT }
     }
 
     pub fn post(url: impl Into<String>, content_type: &str, body: String) -> Self {
@@ -89,7 +87,6 @@ impl Request {
         self
     }
 
-    /// Adds a bearer token.
     pub fn bearer(self, token: &str) -> Self {
         self.header(AUTHORIZATION, format!("Bearer {token}"))
     }
@@ -97,8 +94,9 @@ impl Request {
 
 /// A successful response.
 pub struct Reply {
-    /// The request's method and URL.
-    from: (Method, HttpUrl),
+    /// The request's method and URL, for messages.
+    method: Method,
+    url: HttpUrl,
     pub headers: HeaderMap,
     pub body: Bytes,
 }
@@ -122,16 +120,14 @@ impl Reply {
 
     /// The error for a body in another format than the documented one.
     pub fn invalid(&self, problem: &dyn std::fmt::Display) -> DiscoveryError {
-        RequestError::new(&self.from.0, &self.from.1, &format_args!("invalid response: {problem}")).into()
+        RequestError::new(&self.method, &self.url, &format_args!("invalid response: {problem}")).into()
     }
 }
 
 impl Client {
-    /// Creates a client for these endpoints.
     pub(super) fn new(endpoints: Endpoints, pause: Duration) -> Self {
-        let outbound = Arc::new(Outbound::default());
         Self {
-            outbound,
+            outbound: Arc::default(),
             accepts_any_certificate: false,
             server_name: String::new(),
             endpoints: Arc::new(endpoints),
@@ -139,13 +135,13 @@ impl Client {
         }
     }
 
-    /// The same client with other TLS settings.
+    /// A copy of the client with other TLS settings.
     pub(super) fn with_tls(&self, outbound: Option<Outbound>, accepts_any_certificate: bool) -> Self {
         let outbound = outbound.map_or_else(|| self.outbound.clone(), Arc::new);
         Self { outbound, accepts_any_certificate, ..self.clone() }
     }
 
-    /// The same client, which expects this name in certificates.
+    /// A client that expects this name in certificates.
     pub(super) fn with_server_name(self, server_name: String) -> Self {
         Self { server_name, ..self }
     }
@@ -162,6 +158,7 @@ impl Client {
                 HeaderValue::from_str(value).map_err(|_| format!("the value for {name} has invalid characters"))?;
             headers.insert(name, value);
         }
+
         let mut attempt = 1;
         let mut pause = self.pause;
         loop {
@@ -171,15 +168,17 @@ impl Client {
             if status.is_success() {
                 return Ok(reply);
             }
+
             let text = String::from_utf8_lossy(&reply.body);
-            let demanded = reply.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-            let next = demanded.map_or(pause, Duration::from_secs);
-            if attempt == TRIES || next > PAUSE_MAX || !is_throttled(status, &text) {
-                let reason = hidden(reason(&text), &request.headers);
+            let retry_after = reply.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+            let next = retry_after.map_or(pause, Duration::from_secs);
+            if attempt == ATTEMPTS_MAX || next > PAUSE_MAX || !is_throttled(status, &text) {
+                let reason = without_header_values(reason(&text), &request.headers);
                 let separator = if reason.is_empty() { "" } else { ": " };
                 let reason = format_args!("{}{separator}{reason}", status.as_u16());
                 return Err(RequestError::new(&request.method, &url, &reason).into());
             }
+
             tokio::time::sleep(next).await;
             attempt += 1;
             pause *= 2;
@@ -197,7 +196,7 @@ impl Client {
         let (head, body) = response.into_parts();
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
         let body = body.map_err(|error| RequestError::new(&request.method, url, &error))?.to_bytes();
-        Ok((head.status, Reply { from: (request.method.clone(), url.clone()), headers: head.headers, body }))
+        Ok((head.status, Reply { method: request.method.clone(), url: url.clone(), headers: head.headers, body }))
     }
 }
 
@@ -206,7 +205,7 @@ fn is_throttled(status: StatusCode, body: &str) -> bool {
         || THROTTLED.iter().any(|code| body.contains(code))
 }
 
-/// The message in an error response, in the formats of the supported APIs; empty if it has none. Identifiers of
+/// The message in an error response, in the formats of the supported APIs; otherwise empty. Identifiers of
 /// single requests are removed, so that the same error has the same message each time.
 pub fn reason(body: &str) -> String {
     let in_json = || {
@@ -218,6 +217,7 @@ pub fn reason(body: &str) -> String {
         direct.or_else(nested).map(str::to_owned)
     };
     let in_xml = || Some(format!("{}: {}", xml_element(body, "Code")?, xml_element(body, "Message")?));
+
     let message = in_json().or_else(in_xml).unwrap_or_default();
     let message = message.split("Trace ID:").next().unwrap_or_default();
     let words = message.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -230,8 +230,7 @@ pub fn xml_element<'a>(body: &'a str, name: &str) -> Option<&'a str> {
     rest.split_once(&format!("</{name}>")).map(|(text, _)| text)
 }
 
-/// Hides the values of the request's headers.
-fn hidden(reason: String, headers: &[(HeaderName, String)]) -> String {
+fn without_header_values(reason: String, headers: &[(HeaderName, String)]) -> String {
     let secrets = headers.iter().filter(|(name, _)| name != CONTENT_TYPE);
     without_secrets(reason, secrets.filter_map(|(_, value)| value.split_whitespace().last()))
 }

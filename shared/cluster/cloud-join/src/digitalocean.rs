@@ -6,13 +6,13 @@ use serde::Deserialize;
 
 use super::{
     DiscoveryError, Provider,
-    arguments::Arguments,
+    arguments::{ArgumentError, Arguments},
     client::{Client, Request},
 };
 
 pub const KEYS: [&str; 3] = ["region", "tag_name", "api_token"];
 /// The number of droplets in a response, the API's maximum.
-const PAGE: u32 = 200;
+const PAGE_SIZE: u32 = 200;
 
 /// The droplets to join.
 pub struct DigitalOcean {
@@ -23,7 +23,7 @@ pub struct DigitalOcean {
 }
 
 impl DigitalOcean {
-    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, String> {
+    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, ArgumentError> {
         let tag = arguments.required("tag_name")?;
         let token = arguments.required("api_token")?;
         arguments.hide(Some(&token));
@@ -38,7 +38,7 @@ impl Provider for DigitalOcean {
         let tag = query::encode(&self.tag);
         let mut found = Vec::new();
         for page in 1_u32.. {
-            let url = format!("{base}/v2/droplets?tag_name={tag}&per_page={PAGE}&page={page}");
+            let url = format!("{base}/v2/droplets?tag_name={tag}&per_page={PAGE_SIZE}&page={page}");
             let droplets: Page = client.send(&Request::get(url).bearer(&self.token)).await?.json()?;
             let wanted = |droplet: &Droplet| self.region.as_ref().is_none_or(|region| *region == droplet.region.slug);
             let networks = droplets.droplets.into_iter().filter(wanted).map(|droplet| droplet.networks.v4);

@@ -28,7 +28,7 @@ use async_trait::async_trait;
 use lictor_base::suggestion::nearest;
 use lictor_net::outbound::{RequestError, UrlError};
 
-use self::arguments::Arguments;
+use self::arguments::{ArgumentError, Arguments};
 pub use self::{
     aws::{
         bucket::{AddressingStyle, BucketAccess, BucketSession, BucketSettings, Encryption},
@@ -41,31 +41,39 @@ pub use self::{
 const LOOKUP_LIMIT: Duration = Duration::from_secs(60);
 
 /// A supported provider.
-struct Kind {
+struct ProviderKind {
     /// The values of the key `provider` that select it.
     names: &'static [&'static str],
     /// The other keys.
     keys: &'static [&'static str],
     /// Validates the arguments.
-    open: fn(&mut Arguments<'_>) -> Result<Arc<dyn Provider>, String>,
+    open: fn(&mut Arguments<'_>) -> Result<Arc<dyn Provider>, ArgumentError>,
 }
 
-const KINDS: [Kind; 7] = [
-    Kind { names: &["aws"], keys: &aws::KEYS, open: |arguments| Ok(Arc::new(aws::Aws::open(arguments)?)) },
-    Kind { names: &["gce"], keys: &gce::KEYS, open: |arguments| Ok(Arc::new(gce::Gce::open(arguments)?)) },
-    Kind { names: &["azure"], keys: &azure::KEYS, open: |arguments| Ok(Arc::new(azure::Azure::open(arguments)?)) },
-    Kind { names: &["k8s"], keys: &k8s::KEYS, open: |arguments| Ok(Arc::new(k8s::Kubernetes::open(arguments)?)) },
-    Kind {
+const KINDS: [ProviderKind; 7] = [
+    ProviderKind { names: &["aws"], keys: &aws::KEYS, open: |arguments| Ok(Arc::new(aws::Aws::open(arguments)?)) },
+    ProviderKind { names: &["gce"], keys: &gce::KEYS, open: |arguments| Ok(Arc::new(gce::Gce::open(arguments)?)) },
+    ProviderKind {
+        names: &["azure"],
+        keys: &azure::KEYS,
+        open: |arguments| Ok(Arc::new(azure::Azure::open(arguments)?)),
+    },
+    ProviderKind {
+        names: &["k8s"],
+        keys: &k8s::KEYS,
+        open: |arguments| Ok(Arc::new(k8s::Kubernetes::open(arguments)?)),
+    },
+    ProviderKind {
         names: &["digitalocean"],
         keys: &digitalocean::KEYS,
         open: |arguments| Ok(Arc::new(digitalocean::DigitalOcean::open(arguments)?)),
     },
-    Kind {
+    ProviderKind {
         names: &["os", "openstack"],
         keys: &openstack::KEYS,
         open: |arguments| Ok(Arc::new(openstack::OpenStack::open(arguments)?)),
     },
-    Kind { names: &["mdns"], keys: &mdns::KEYS, open: |arguments| Ok(Arc::new(mdns::Mdns::open(arguments)?)) },
+    ProviderKind { names: &["mdns"], keys: &mdns::KEYS, open: |arguments| Ok(Arc::new(mdns::Mdns::open(arguments)?)) },
 ];
 
 /// Finds members with the API of one cloud.
@@ -124,7 +132,8 @@ impl Source {
         entry: &str,
         variable: &dyn Fn(&str) -> Option<String>,
     ) -> Result<(Self, Vec<String>), (String, String)> {
-        let mut arguments = Arguments::parse(entry, variable).map_err(|problem| (written_name(entry), problem))?;
+        let mut arguments =
+            Arguments::parse(entry, variable).map_err(|problem| (written_name(entry), problem.to_string()))?;
         let name = arguments.get("provider").unwrap_or_default();
         if !cfg!(feature = "providers") {
             return Err((name, "this program was built without the feature `cloud` (set addresses instead)".into()));
@@ -133,10 +142,11 @@ impl Source {
             let known: Vec<&str> = KINDS.iter().map(|kind| kind.names[0]).collect();
             return Err((name, format!("this provider is not supported (use {}, or set addresses)", known.join(", "))));
         };
+
         let unknown = arguments.keys().filter(|key| *key != "provider" && !kind.keys.contains(key));
         let unknown: Vec<String> = unknown.map(|key| unknown_key(key, kind.keys)).collect();
-        let provider = (kind.open)(&mut arguments).map_err(|problem| (name, problem))?;
-        let (warnings, secrets) = arguments.into_findings();
+        let provider = (kind.open)(&mut arguments).map_err(|problem| (name, problem.to_string()))?;
+        let (warnings, secrets) = arguments.into_warnings_and_secrets();
         let source = Self { name: kind.names[0], text: entry.into(), provider, secrets };
         Ok((source, unknown.into_iter().chain(warnings).collect()))
     }

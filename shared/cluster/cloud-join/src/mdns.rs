@@ -16,7 +16,11 @@ use hickory_proto::{
 use lictor_base::duration;
 use tokio::{net::UdpSocket, time::Instant};
 
-use super::{DiscoveryError, Provider, arguments::Arguments, client::Client};
+use super::{
+    DiscoveryError, Provider,
+    arguments::{ArgumentError, Arguments},
+    client::Client,
+};
 
 pub const KEYS: [&str; 5] = ["service", "domain", "timeout", "v6", "v4"];
 /// How long to wait for responses.
@@ -36,15 +40,24 @@ pub struct Mdns {
 }
 
 impl Mdns {
-    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, String> {
+    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, ArgumentError> {
         let service = arguments.required("service")?;
         let domain = arguments.get("domain").unwrap_or_else(|| "local".into());
         let name = format!("{}.{}.", service.trim_matches('.'), domain.trim_matches('.'));
         let timeout = arguments.get("timeout").map(|text| duration::parse(&text)).transpose();
         Ok(Self {
-            service: Name::from_ascii(name)
-                .map_err(|_| "service is not a DNS name (write one, such as _lictor._tcp)")?,
-            timeout: timeout.map_err(|_| "timeout is not a duration (write one, such as 5s)")?.unwrap_or(TIMEOUT),
+            service: Name::from_ascii(name).map_err(|_| ArgumentError::Invalid {
+                key: "service",
+                expected: "a DNS name",
+                remedy: "write one, such as _lictor._tcp",
+            })?,
+            timeout: timeout
+                .map_err(|_| ArgumentError::Invalid {
+                    key: "timeout",
+                    expected: "a duration",
+                    remedy: "write one, such as 5s",
+                })?
+                .unwrap_or(TIMEOUT),
             v6: arguments.flag("v6", true)?,
             v4: arguments.flag("v4", true)?,
         })
@@ -81,11 +94,13 @@ impl Provider for Mdns {
     async fn addresses(&self, client: &Client) -> Result<Vec<String>, DiscoveryError> {
         let failed =
             |error: &dyn std::fmt::Display| DiscoveryError(format!("mDNS query for {}: {error}", self.service));
+
         let mut query = Message::query();
         query.add_query(Query::query(self.service.clone(), RecordType::PTR));
         let query = query.to_vec().map_err(|error| failed(&error))?;
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await.map_err(|error| failed(&error))?;
         socket.send_to(&query, client.endpoints.mdns).await.map_err(|error| failed(&error))?;
+
         let mut records = Vec::new();
         let mut packet = vec![0; MESSAGE_BYTES_MAX];
         let end = Instant::now() + self.timeout.min(TIMEOUT_MAX);

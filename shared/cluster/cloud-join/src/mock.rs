@@ -123,7 +123,7 @@ impl Mock {
         self.received().into_iter().map(|request| request.line).collect()
     }
 
-    /// A client whose endpoints are all at this server. It repeats throttled requests at once.
+    /// A client whose endpoints are all at this server. It repeats throttled requests immediately.
     pub fn client(&self) -> Client {
         Client::new(Endpoints::at(&self.url()), Duration::ZERO)
     }

@@ -9,7 +9,6 @@ use rustls::{
 
 use crate::DiscoveryError;
 
-/// Reads a file.
 pub async fn read(path: &Path) -> Result<Vec<u8>, DiscoveryError> {
     tokio::fs::read(path).await.map_err(|error| format!("cannot read {}: {error}", path.display()).into())
 }
@@ -21,13 +20,11 @@ pub fn roots(pem: &[u8]) -> Result<RootCertStore, DiscoveryError> {
     if roots.is_empty() { Err("no usable CA certificate".to_owned().into()) } else { Ok(roots) }
 }
 
-/// Parses certificates.
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, DiscoveryError> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     found.map_err(|error| format!("invalid certificate: {error}").into())
 }
 
-/// Parses a private key.
 pub fn key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, DiscoveryError> {
     PrivateKeyDer::from_pem_slice(pem).map_err(|error| format!("invalid private key: {error}").into())
 }

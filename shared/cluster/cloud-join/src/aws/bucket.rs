@@ -1,4 +1,4 @@
-//! The settings of a bucket, and what they lead to: its URL, its region and credentials. The client for S3 is in the server.
+//! Finds a bucket's URL, region and credentials from its settings. The client for S3 is in the server.
 
 use std::{fmt, net::Ipv4Addr, path::PathBuf, str::FromStr, sync::Arc};
 
@@ -13,7 +13,7 @@ use super::{
 use crate::{DiscoveryError, arguments::Arguments, client::Client};
 
 /// The region that compatible services expect unless they have their own.
-const USUAL_REGION: &str = "us-east-1";
+const DEFAULT_REGION: &str = "us-east-1";
 const REGION_REMEDY: &str = "set the bucket's region, or AWS_REGION";
 
 /// Where a folder or a file is, and the key for it. `Debug` hides the secret.
@@ -97,8 +97,8 @@ impl BucketAccess {
     /// # Errors
     /// The invalid setting, and the remedy.
     pub fn open(settings: &BucketSettings, variable: &dyn Fn(&str) -> Option<String>) -> Result<Self, String> {
-        let place = settings.url.strip_prefix("s3://").unwrap_or_default();
-        let (name, path) = place.split_once('/').unwrap_or((place, ""));
+        let location = settings.url.strip_prefix("s3://").unwrap_or_default();
+        let (name, path) = location.split_once('/').unwrap_or((location, ""));
         if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
             let url = without_passwords(&settings.url);
             return Err(format!("{url:?} names no bucket (write s3://BUCKET/FOLDER)"));
@@ -116,7 +116,7 @@ impl BucketAccess {
         let mut arguments = Arguments::of(&keys, variable);
         let in_environment = ["AWS_REGION", "AWS_DEFAULT_REGION"].into_iter().find_map(|name| arguments.variable(name));
         let default_region = match endpoint {
-            Some(_) => Some(Region::Known(USUAL_REGION.into())),
+            Some(_) => Some(Region::Known(DEFAULT_REGION.into())),
             None => Region::of_host(&arguments),
         };
         Ok(Self {
@@ -126,7 +126,7 @@ impl BucketAccess {
             addressing_style: settings.addressing_style,
             named_region: settings.region.clone().or(in_environment),
             default_region,
-            credentials: CredentialSources::open(&mut arguments)?,
+            credentials: CredentialSources::open(&mut arguments).map_err(|error| error.to_string())?,
             ca_bundle: ca_bundle(&arguments),
             client: Client::default(),
         })
@@ -157,7 +157,7 @@ impl BucketAccess {
         Ok(BucketSession { region, credentials, outbound: client.outbound })
     }
 
-    async fn region(&self, client: &Client) -> Result<String, String> {
+    async fn region(&self, client: &Client) -> Result<String, DiscoveryError> {
         if let Some(region) = &self.named_region {
             return Ok(region.clone());
         }
@@ -165,7 +165,7 @@ impl BucketAccess {
             return Ok(region);
         }
         let region = self.default_region.as_ref().ok_or_else(|| format!("the region is missing ({REGION_REMEDY})"))?;
-        region.find(client).await.map_err(|error| format!("the region is missing ({REGION_REMEDY}): {error}"))
+        region.find(client).await.map_err(|error| format!("the region is missing ({REGION_REMEDY}): {error}").into())
     }
 }
 

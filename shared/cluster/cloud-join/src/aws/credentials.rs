@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::profile::Profile;
 use crate::{
     DiscoveryError,
-    arguments::Arguments,
+    arguments::{ArgumentError, Arguments},
     client::{Client, Request, reason, without_secrets},
 };
 
@@ -43,7 +43,7 @@ impl Credentials {
 /// Where to look for credentials.
 pub struct CredentialSources {
     /// From the arguments or the environment.
-    given: Option<Credentials>,
+    explicit: Option<Credentials>,
     /// A role, and the file with the token of the Kubernetes service account that may assume it.
     web_identity: Option<(String, PathBuf)>,
     pub profile: Profile,
@@ -66,19 +66,21 @@ enum ContainerUrl {
 }
 
 impl CredentialSources {
-    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, String> {
+    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, ArgumentError> {
         let pair = |key_id: Option<String>, secret_key: Option<String>, session_token| {
             Some(Credentials { key_id: key_id?, secret_key: secret_key?, session_token })
         };
         let [key_id, secret_key] = ["access_key_id", "secret_access_key"].map(|key| arguments.get(key));
         if key_id.is_some() != secret_key.is_some() {
-            return Err("access_key_id and secret_access_key belong together (add the other, or remove both)".into());
+            return Err(ArgumentError::Unpaired("access_key_id", "secret_access_key"));
         }
+
         let variable = |name| arguments.variable(name);
-        let given = pair(key_id, secret_key, arguments.get("session_token")).or_else(|| {
+        let explicit = pair(key_id, secret_key, arguments.get("session_token")).or_else(|| {
             pair(variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY"), variable("AWS_SESSION_TOKEN"))
         });
         let web_identity = variable("AWS_ROLE_ARN").zip(variable("AWS_WEB_IDENTITY_TOKEN_FILE").map(PathBuf::from));
+
         let relative = variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI").map(ContainerUrl::Relative);
         let full = || variable("AWS_CONTAINER_CREDENTIALS_FULL_URI").map(ContainerUrl::Full);
         let container = relative.or_else(full).map(|url| Container {
@@ -87,18 +89,19 @@ impl CredentialSources {
             token_file: variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE").map(PathBuf::from),
         });
         let metadata = MetadataSource::of(arguments);
-        arguments.hide(given.as_ref().map(|credentials| &credentials.secret_key));
-        arguments.hide(given.as_ref().and_then(|credentials| credentials.session_token.as_ref()));
-        Ok(Self { given, web_identity, profile: Profile::of(arguments), container, metadata })
+
+        arguments.hide(explicit.as_ref().map(|credentials| &credentials.secret_key));
+        arguments.hide(explicit.as_ref().and_then(|credentials| credentials.session_token.as_ref()));
+        Ok(Self { explicit, web_identity, profile: Profile::of(arguments), container, metadata })
     }
 
     /// Returns the first credentials found.
     pub async fn find(&self, client: &Client, region: &str) -> Result<Credentials, DiscoveryError> {
-        if let Some(given) = &self.given {
-            return Ok(given.clone());
+        if let Some(explicit) = &self.explicit {
+            return Ok(explicit.clone());
         }
         if let Some((role, token)) = &self.web_identity {
-            return assume(role, &read(token).await?, client, region).await;
+            return assume_role(role, &read_token(token).await?, client, region).await;
         }
         if let Some(found) = self.profile.credentials().await? {
             return Ok(found);
@@ -111,21 +114,7 @@ impl CredentialSources {
                 "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or an agent's access_key_id and secret_access_key";
             return Err(format!("no AWS credentials ({remedy})").into());
         };
-        let roles = "/latest/meta-data/iam/security-credentials/";
-        let metadata = source.open(client).await;
-        // The status is 404 if the instance has no role.
-        let role = metadata.get(roles).await;
-        let role = role.map_err(|DiscoveryError(error)| {
-            format!("no AWS access key is set, and no role was found: {error} (attach an IAM role to the instance)")
-        })?;
-        let role = role.lines().next().unwrap_or_default();
-        let credentials = metadata.get(&format!("{roles}{role}")).await?;
-        serde_json::from_str(&credentials).map_err(|error| {
-            // The status is 200 also if EC2 cannot assume the role. The response then has a message.
-            let reason = Some(reason(&credentials)).filter(|reason| !reason.is_empty());
-            let reason = reason.unwrap_or_else(|| error.to_string());
-            format!("no credentials of the role {role}: {reason}").into()
-        })
+        source.role_credentials(client).await
     }
 }
 
@@ -136,7 +125,7 @@ impl Container {
             ContainerUrl::Full(url) => url.clone(),
         };
         let token = match &self.token_file {
-            Some(path) => Some(read(path).await?),
+            Some(path) => Some(read_token(path).await?),
             None => self.token.clone(),
         };
         let request = Request::metadata(Method::GET, url);
@@ -145,19 +134,19 @@ impl Container {
     }
 }
 
-/// Reads a file with a token.
-async fn read(path: &Path) -> Result<String, DiscoveryError> {
+async fn read_token(path: &Path) -> Result<String, DiscoveryError> {
     let text = tokio::fs::read_to_string(path).await;
     Ok(text.map_err(|error| format!("cannot read {}: {error}", path.display()))?.trim().to_owned())
 }
 
 /// Gets the credentials of a role with the operation `AssumeRoleWithWebIdentity` of STS.
-async fn assume(role: &str, token: &str, client: &Client, region: &str) -> Result<Credentials, DiscoveryError> {
+async fn assume_role(role: &str, token: &str, client: &Client, region: &str) -> Result<Credentials, DiscoveryError> {
     let [role, token] = [role, token].map(query::encode);
     let operation = "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleSessionName=lictor";
     let body = format!("{operation}&RoleArn={role}&WebIdentityToken={token}");
     let request = Request::post(client.endpoints.aws("sts", region), "application/x-www-form-urlencoded", body);
     let reply = client.send(&request).await?;
+
     let text = reply.text()?;
     let document = Document::parse(&text).map_err(|error| reply.invalid(&error))?;
     let value = |name: &str| {
@@ -182,6 +171,26 @@ impl MetadataSource {
         let in_ipv6 = || is("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE", "ipv6").then(|| METADATA_IPV6.to_owned());
         let url = arguments.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT").or_else(in_ipv6);
         (!is("AWS_EC2_METADATA_DISABLED", "true")).then_some(Self { url })
+    }
+
+    /// The credentials of the instance's role.
+    async fn role_credentials(&self, client: &Client) -> Result<Credentials, DiscoveryError> {
+        let roles = "/latest/meta-data/iam/security-credentials/";
+        let metadata = self.open(client).await;
+        // The status is 404 if the instance has no role.
+        let role = metadata.get(roles).await;
+        let role = role.map_err(|DiscoveryError(error)| {
+            format!("no AWS access key is set, and no role was found: {error} (attach an IAM role to the instance)")
+        })?;
+        let role = role.lines().next().unwrap_or_default();
+
+        let credentials = metadata.get(&format!("{roles}{role}")).await?;
+        serde_json::from_str(&credentials).map_err(|error| {
+            // The status is 200 also if EC2 cannot assume the role. The response then has a message.
+            let reason = Some(reason(&credentials)).filter(|reason| !reason.is_empty());
+            let reason = reason.unwrap_or_else(|| error.to_string());
+            format!("no credentials of the role {role}: {reason}").into()
+        })
     }
 
     /// Starts a session of version 2. Without one, version 1 is tried: with a hop limit of 1, a container gets no token.

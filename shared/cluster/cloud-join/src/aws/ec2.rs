@@ -11,7 +11,7 @@ use super::{
 /// The version of the EC2 API.
 const VERSION: &str = "2016-11-15";
 /// The number of instances in a response.
-const PAGE: u32 = 500;
+const PAGE_SIZE: u32 = 500;
 
 /// Which address of an instance to join.
 #[derive(Clone, Copy)]
@@ -72,7 +72,7 @@ async fn page(
     let parameters = [
         ("Action", "DescribeInstances".to_owned()),
         ("Version", VERSION.into()),
-        ("MaxResults", PAGE.to_string()),
+        ("MaxResults", PAGE_SIZE.to_string()),
         ("Filter.1.Name", format!("tag:{}", tag.key)),
         ("Filter.1.Value.1", tag.value.clone()),
         ("Filter.2.Name", "instance-state-name".into()),
@@ -81,12 +81,14 @@ async fn page(
     let parameters = parameters.into_iter().chain(next.map(|token| ("NextToken", token)));
     let body: Vec<String> = parameters.map(|(name, value)| format!("{name}={}", query::encode(&value))).collect();
     let reply = api.send("application/x-www-form-urlencoded", None, &body.join("&")).await?;
+
     let text = reply.text()?;
     let document = Document::parse(&text).map_err(|error| reply.invalid(&error))?;
     let root = document.root_element();
     if root.tag_name().name() != "DescribeInstancesResponse" {
         return Err(reply.invalid(&format_args!("unexpected element {}", root.tag_name().name())));
     }
+
     let instances = items(root, "reservationSet").flat_map(|reservation| items(reservation, "instancesSet"));
     let found = instances.flat_map(|instance| address.of_instance(instance)).collect();
     Ok((found, text_of(root, "nextToken")))

@@ -8,7 +8,7 @@ use super::{super::DiscoveryError, Api, Tag};
 /// The version of the ECS API, which is part of the names of its operations.
 const VERSION: &str = "AmazonEC2ContainerServiceV20141113";
 /// The maximum number of tasks in a request for their descriptions.
-const DESCRIBED: usize = 100;
+const DESCRIBE_TASKS_MAX: usize = 100;
 
 /// The tasks to join.
 pub struct Tasks {
@@ -27,21 +27,20 @@ impl Tasks {
         };
         let mut found = Vec::new();
         for cluster in clusters {
-            let mut wanted = json!({"cluster": cluster, "desiredStatus": "RUNNING"});
+            let mut parameters = json!({"cluster": cluster, "desiredStatus": "RUNNING"});
             if let Some(family) = &self.family {
-                wanted["family"] = family.as_str().into();
+                parameters["family"] = family.as_str().into();
             }
-            for tasks in arns(api, "ListTasks", wanted).await?.chunks(DESCRIBED) {
-                let wanted = json!({"cluster": cluster, "tasks": tasks, "include": ["TAGS"]});
-                let described: Descriptions = call(api, "DescribeTasks", &wanted).await?;
-                found.extend(described.tasks.into_iter().filter(|task| task.has(tag)).filter_map(Task::address));
+            for tasks in arns(api, "ListTasks", parameters).await?.chunks(DESCRIBE_TASKS_MAX) {
+                let parameters = json!({"cluster": cluster, "tasks": tasks, "include": ["TAGS"]});
+                let described: Descriptions = call(api, "DescribeTasks", &parameters).await?;
+                found.extend(described.tasks.into_iter().filter(|task| task.has_tag(tag)).filter_map(Task::address));
             }
         }
         Ok(found)
     }
 }
 
-/// Calls an operation.
 async fn call<T: DeserializeOwned>(api: &Api<'_>, operation: &str, parameters: &Value) -> Result<T, DiscoveryError> {
     let target = format!("{VERSION}.{operation}");
     api.send("application/x-amz-json-1.1", Some(&target), &parameters.to_string()).await?.json()
@@ -101,7 +100,7 @@ struct Detail {
 }
 
 impl Task {
-    fn has(&self, tag: &Tag) -> bool {
+    fn has_tag(&self, tag: &Tag) -> bool {
         self.tags.iter().any(|own| own.key == tag.key && own.value.as_ref() == Some(&tag.value))
     }
 

@@ -25,7 +25,7 @@ use self::{
 };
 use super::{
     DiscoveryError, Provider,
-    arguments::Arguments,
+    arguments::{ArgumentError, Arguments},
     client::{Client, REQUEST_LIMIT, Reply, Request},
     pem,
 };
@@ -73,7 +73,7 @@ enum Region {
 }
 
 impl Aws {
-    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, String> {
+    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, ArgumentError> {
         let address = AddressType::open(arguments);
         let members = match arguments.get("service").as_deref() {
             None | Some("ec2") => Members::Instances(address),
@@ -85,6 +85,7 @@ impl Aws {
                 Members::Instances(address)
             }
         };
+
         let region = Region::open(arguments)?;
         Ok(Self {
             tag: Tag { key: arguments.required("tag_key")?, value: arguments.required("tag_value")? },
@@ -103,6 +104,7 @@ impl Provider for Aws {
         let client = &trusting(client, self.ca_bundle.as_deref()).await?;
         let region = self.region.find(client).await?;
         let credentials = self.credentials.find(client, &region).await?;
+
         let service = match self.members {
             Members::Instances(_) => "ec2",
             Members::Tasks(_) => "ecs",
@@ -121,7 +123,7 @@ fn ca_bundle(arguments: &Arguments<'_>) -> Option<PathBuf> {
     arguments.variable("AWS_CA_BUNDLE").map(PathBuf::from)
 }
 
-/// The same client, which trusts only the CAs of the bundle if there is one.
+/// A copy of the client. With a bundle, it trusts only the CAs in that file.
 async fn trusting(client: &Client, ca_bundle: Option<&Path>) -> Result<Client, DiscoveryError> {
     let Some(path) = ca_bundle else { return Ok(client.clone()) };
     let roots = pem::read(path).await.and_then(|text| pem::roots(&text));
@@ -130,9 +132,11 @@ async fn trusting(client: &Client, ca_bundle: Option<&Path>) -> Result<Client, D
 }
 
 impl Region {
-    fn open(arguments: &Arguments<'_>) -> Result<Self, String> {
+    fn open(arguments: &Arguments<'_>) -> Result<Self, ArgumentError> {
         let region = arguments.get("region").or_else(|| arguments.variable("AWS_REGION")).map(Region::Known);
-        region.or_else(|| Self::of_host(arguments)).ok_or_else(|| "region is missing (add region=REGION)".into())
+        region
+            .or_else(|| Self::of_host(arguments))
+            .ok_or(ArgumentError::Missing { key: "region", remedy: "add region=REGION" })
     }
 
     /// The region of this task or instance; `None` if no metadata service may be asked.

@@ -50,14 +50,16 @@ impl Signable<'_> {
     fn authorization(&self, credentials: &Credentials) -> String {
         let date = self.date();
         let scope = format!("{}/{}/{}/aws4_request", &date[..8], self.region, self.service);
+
         let headers = self.all_headers(&date, credentials);
         let names: Vec<&str> = headers.iter().map(|(name, _)| *name).collect();
         let names = names.join(";");
         let lines: String = headers.iter().map(|(name, value)| format!("{name}:{}\n", value.trim())).collect();
-        let request = format!("POST\n/\n\n{lines}\n{names}\n{}", digest(self.body));
-        let text = format!("{ALGORITHM}\n{date}\n{scope}\n{}", digest(&request));
-        let first = format!("AWS4{}", credentials.secret_key);
-        let key = scope.split('/').fold(first.into_bytes(), |key, part| sign(&key, part));
+        let canonical_request = format!("POST\n/\n\n{lines}\n{names}\n{}", digest(self.body));
+        let text = format!("{ALGORITHM}\n{date}\n{scope}\n{}", digest(&canonical_request));
+
+        let secret = format!("AWS4{}", credentials.secret_key);
+        let key = scope.split('/').fold(secret.into_bytes(), |key, part| sign(&key, part));
         let signature = hex(sign(&key, &text));
         let id = &credentials.key_id;
         format!("{ALGORITHM} Credential={id}/{scope}, SignedHeaders={names}, Signature={signature}")

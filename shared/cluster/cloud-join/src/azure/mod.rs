@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 use super::{
     DiscoveryError, Provider,
-    arguments::Arguments,
+    arguments::{ArgumentError, Arguments},
     client::{Client, Request},
 };
 
@@ -30,11 +30,11 @@ pub const KEYS: [&str; 9] = [
     "msft_telemetry_opt_in",
 ];
 /// The version of the API for network interfaces.
-const INTERFACES: &str = "2023-09-01";
+const INTERFACES_VERSION: &str = "2023-09-01";
 /// The version of the API for the network interfaces of a scale set.
-const SCALE_SET_INTERFACES: &str = "2018-10-01";
+const SCALE_SET_VERSION: &str = "2018-10-01";
 /// The version of the metadata service's API.
-const IDENTITY: &str = "2018-02-01";
+const IDENTITY_VERSION: &str = "2018-02-01";
 
 /// The network interfaces to join.
 pub struct Azure {
@@ -58,17 +58,20 @@ struct Credentials {
 }
 
 impl Azure {
-    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, String> {
+    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, ArgumentError> {
         let value = |key, variable| arguments.get(key).or_else(|| arguments.variable(variable));
         let [tag_name, tag_value, resource_group, scale_set] =
             ["tag_name", "tag_value", "resource_group", "vm_scale_set"].map(|key| arguments.get(key));
         let members = match (tag_name, tag_value, resource_group, scale_set) {
             (Some(name), Some(value), None, None) => Members::Tag { name, value },
             (None, None, Some(resource_group), Some(name)) => Members::ScaleSet { resource_group, name },
-            _ => return Err("set either tag_name and tag_value, or resource_group and vm_scale_set".into()),
+            _ => return Err(ArgumentError::ExactlyOneOf("tag_name and tag_value", "resource_group and vm_scale_set")),
         };
+
         let subscription = value("subscription_id", "ARM_SUBSCRIPTION_ID");
-        let subscription = subscription.ok_or("subscription_id is missing (add subscription_id=ID)")?;
+        let subscription =
+            subscription.ok_or(ArgumentError::Missing { key: "subscription_id", remedy: "add subscription_id=ID" })?;
+
         let client_id = value("client_id", "ARM_CLIENT_ID");
         let secret = value("secret_access_key", "ARM_CLIENT_SECRET");
         let credentials = match (value("tenant_id", "ARM_TENANT_ID"), client_id.clone(), secret.clone()) {
@@ -98,7 +101,8 @@ impl Azure {
                 let resource = query::encode("https://management.azure.com/");
                 let identity = self.client_id.iter().map(|id| format!("&client_id={}", query::encode(id)));
                 let identity: String = identity.collect();
-                let path = format!("identity/oauth2/token?api-version={IDENTITY}&resource={resource}{identity}");
+                let path =
+                    format!("identity/oauth2/token?api-version={IDENTITY_VERSION}&resource={resource}{identity}");
                 let request = Request::metadata(Method::GET, format!("{}/metadata/{path}", endpoints.metadata));
                 request.header(HeaderName::from_static("metadata"), "true")
             }
@@ -112,17 +116,17 @@ impl Azure {
         let base = format!("{}/subscriptions/{subscription}", client.endpoints.azure_management);
         match &self.members {
             Members::Tag { .. } => {
-                format!("{base}/providers/Microsoft.Network/networkInterfaces?api-version={INTERFACES}")
+                format!("{base}/providers/Microsoft.Network/networkInterfaces?api-version={INTERFACES_VERSION}")
             }
             Members::ScaleSet { resource_group, name } => {
                 let [group, name] = [resource_group, name].map(|value| query::encode(value));
                 let set = format!("Microsoft.Compute/virtualMachineScaleSets/{name}/networkInterfaces");
-                format!("{base}/resourceGroups/{group}/providers/{set}?api-version={SCALE_SET_INTERFACES}")
+                format!("{base}/resourceGroups/{group}/providers/{set}?api-version={SCALE_SET_VERSION}")
             }
         }
     }
 
-    fn has(&self, interface: &Interface) -> bool {
+    fn matches(&self, interface: &Interface) -> bool {
         match &self.members {
             Members::Tag { name, value } => interface.tags.get(name) == Some(value),
             Members::ScaleSet { .. } => true,
@@ -134,12 +138,13 @@ impl Azure {
 impl Provider for Azure {
     async fn addresses(&self, client: &Client) -> Result<Vec<String>, DiscoveryError> {
         let token = self.token(client).await?;
+
         let mut found = Vec::new();
         let mut url = self.url(client);
         let api = HttpUrl::parse(&url)?;
         loop {
             let page: Page = client.send(&Request::get(&url).bearer(&token)).await?.json()?;
-            let interfaces = page.value.into_iter().filter(|interface| self.has(interface));
+            let interfaces = page.value.into_iter().filter(|interface| self.matches(interface));
             let configurations = interfaces.flat_map(|interface| interface.properties.ip_configurations);
             found.extend(configurations.filter_map(|configuration| configuration.properties.private_ip_address));
             match page.next_link.filter(|link| !link.is_empty()) {

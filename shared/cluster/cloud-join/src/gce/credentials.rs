@@ -21,13 +21,12 @@ use super::super::{
 pub const METADATA_FLAVOR: HeaderName = HeaderName::from_static("metadata-flavor");
 const SCOPE: &str = "https://www.googleapis.com/auth/compute.readonly";
 const FORM: &str = "application/x-www-form-urlencoded";
-/// How long the assertion for a token is valid, in seconds.
-const VALID: u64 = 600;
+const ASSERTION_LIFETIME_S: u64 = 600;
 
 /// Where to look for credentials.
 pub struct CredentialSource {
     /// A file that must exist.
-    given: Option<PathBuf>,
+    explicit: Option<PathBuf>,
     /// The file of the command-line tool, if it exists.
     default: Option<PathBuf>,
 }
@@ -55,14 +54,14 @@ struct Token {
 
 impl CredentialSource {
     pub fn open(arguments: &Arguments<'_>) -> Self {
-        let given = arguments.get("credentials_file").or_else(|| arguments.variable("GOOGLE_APPLICATION_CREDENTIALS"));
+        let explicit =
+            arguments.get("credentials_file").or_else(|| arguments.variable("GOOGLE_APPLICATION_CREDENTIALS"));
         let tool = |home| PathBuf::from(home).join(".config/gcloud/application_default_credentials.json");
-        Self { given: given.map(PathBuf::from), default: arguments.variable("HOME").map(tool) }
+        Self { explicit: explicit.map(PathBuf::from), default: arguments.variable("HOME").map(tool) }
     }
 
-    /// Gets a token.
     pub async fn token(&self, client: &Client) -> Result<String, DiscoveryError> {
-        if let Some(path) = self.given.as_ref().or(self.default.as_ref()) {
+        if let Some(path) = self.explicit.as_ref().or(self.default.as_ref()) {
             match tokio::fs::read(path).await {
                 Ok(text) => {
                     let file: Result<CredentialsFile, _> = serde_json::from_slice(&text);
@@ -70,12 +69,13 @@ impl CredentialSource {
                     let request = file.request(client).map_err(|problem| format!("{}: {problem}", path.display()))?;
                     return Ok(client.send(&request).await?.json::<Token>()?.access_token);
                 }
-                Err(error) if self.given.is_some() => {
+                Err(error) if self.explicit.is_some() => {
                     return Err(format!("cannot read {}: {error}", path.display()).into());
                 }
                 Err(_) => {}
             }
         }
+
         let metadata = &client.endpoints.google_metadata;
         let url = format!("{metadata}/computeMetadata/v1/instance/service-accounts/default/token");
         let request = Request::metadata(Method::GET, url).header(METADATA_FLAVOR, "Google");
@@ -108,11 +108,14 @@ impl CredentialsFile {
 fn assertion(account: &str, key: &str, key_id: Option<&str>, audience: &str) -> Result<String, String> {
     let key = PrivatePkcs8KeyDer::from_pem_slice(key.as_bytes()).map_err(|error| format!("private_key: {error}"))?;
     let key = KeyPair::from_pkcs8(key.secret_pkcs8_der()).map_err(|error| format!("private_key: {error}"))?;
+
     let now = Time::now().0 / 1000;
     let header = json!({"alg": "RS256", "typ": "JWT", "kid": key_id});
-    let claims = json!({"iss": account, "scope": SCOPE, "aud": audience, "iat": now, "exp": now + VALID});
+    let claims =
+        json!({"iss": account, "scope": SCOPE, "aud": audience, "iat": now, "exp": now + ASSERTION_LIFETIME_S});
     let part = |part: &serde_json::Value| BASE64_URL_SAFE_NO_PAD.encode(part.to_string());
     let text = format!("{}.{}", part(&header), part(&claims));
+
     let mut signature = vec![0; key.public().modulus_len()];
     let signed = key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), text.as_bytes(), &mut signature);
     signed.map_err(|_| "private_key: cannot sign")?;

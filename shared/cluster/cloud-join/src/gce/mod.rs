@@ -15,14 +15,14 @@ use serde::Deserialize;
 use self::credentials::{CredentialSource, METADATA_FLAVOR};
 use super::{
     DiscoveryError, Provider,
-    arguments::Arguments,
+    arguments::{ArgumentError, Arguments},
     client::{Client, Request},
 };
 
 pub const KEYS: [&str; 6] =
     ["project_name", "tag_value", "label_key", "label_value", "zone_pattern", "credentials_file"];
 /// The number of instances in a response.
-const PAGE: u32 = 500;
+const PAGE_SIZE: u32 = 500;
 
 /// The instances to join.
 pub struct Gce {
@@ -36,28 +36,36 @@ pub struct Gce {
 }
 
 impl Gce {
-    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, String> {
+    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, ArgumentError> {
         let tag = arguments.get("tag_value");
         let label = match (arguments.get("label_key"), arguments.get("label_value")) {
             (Some(key), Some(value)) => Some((key, value)),
             (None, None) => None,
-            _ => return Err("label_key and label_value belong together (add the other, or remove both)".into()),
+            _ => return Err(ArgumentError::Unpaired("label_key", "label_value")),
         };
         if tag.is_none() && label.is_none() {
-            return Err("tag_value is missing (add tag_value=TAG, or label_key and label_value)".into());
+            return Err(ArgumentError::Missing {
+                key: "tag_value",
+                remedy: "add tag_value=TAG, or label_key and label_value",
+            });
         }
+
         let zones = arguments.get("zone_pattern").map(|pattern| Regex::new(&format!("^(?:{pattern})$"))).transpose();
         Ok(Self {
             project: arguments.get("project_name"),
             tag,
             label,
-            zones: zones
-                .map_err(|_| "zone_pattern is not a valid regular expression (write one, such as us-west1-.*)")?,
+            zones: zones.map_err(|_| ArgumentError::Invalid {
+                key: "zone_pattern",
+                expected: "a valid regular expression",
+                remedy: "write one, such as us-west1-.*",
+            })?,
             credentials: CredentialSource::open(arguments),
         })
     }
 
-    /// The filter of the request, which keeps responses small. The API has refused filters by tag, so [`Self::has`] selects those.
+    /// The filter of the request, which keeps responses small. The API has refused filters by tag, so [`Self::matches`]
+    /// selects those.
     fn filter(&self) -> String {
         self.label.as_ref().map(|(key, value)| format!("(labels.{key}=\"{value}\")")).unwrap_or_default()
     }
@@ -67,7 +75,7 @@ impl Gce {
         self.zones.as_ref().is_none_or(|pattern| pattern.is_match(zone))
     }
 
-    fn has(&self, instance: &Instance) -> bool {
+    fn matches(&self, instance: &Instance) -> bool {
         instance.status == "RUNNING"
             && self.tag.as_ref().is_none_or(|tag| instance.tags.items.contains(tag))
             && self.label.as_ref().is_none_or(|(key, value)| instance.labels.get(key) == Some(value))
@@ -86,8 +94,9 @@ impl Provider for Gce {
             }
         };
         let token = self.credentials.token(client).await?;
+
         let url = format!(
-            "{}/compute/v1/projects/{}/aggregated/instances?returnPartialSuccess=true&maxResults={PAGE}&filter={}",
+            "{}/compute/v1/projects/{}/aggregated/instances?returnPartialSuccess=true&maxResults={PAGE_SIZE}&filter={}",
             client.endpoints.google_compute,
             query::encode(&project),
             query::encode(&self.filter())
@@ -97,7 +106,7 @@ impl Provider for Gce {
         loop {
             let page: Page = client.send(&Request::get(format!("{url}{next}")).bearer(&token)).await?.json()?;
             let scopes = page.items.into_iter().filter(|(scope, _)| self.has_zone(scope));
-            let instances = scopes.flat_map(|(_, scope)| scope.instances).filter(|instance| self.has(instance));
+            let instances = scopes.flat_map(|(_, scope)| scope.instances).filter(|instance| self.matches(instance));
             let addresses = instances.filter_map(|instance| instance.network_interfaces.into_iter().next()?.network_ip);
             found.extend(addresses);
             match page.next_page_token {

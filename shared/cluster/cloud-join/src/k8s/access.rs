@@ -48,19 +48,7 @@ impl Access {
     /// Reads the files.
     pub async fn open(&self, client: &Client) -> Result<ApiServer, DiscoveryError> {
         match self {
-            Self::Kubeconfig(list) => {
-                let within =
-                    |path: &Path, DiscoveryError(problem)| DiscoveryError(format!("{}: {problem}", path.display()));
-                let present: Vec<PathBuf> = std::env::split_paths(list).filter(|path| path.exists()).collect();
-                let mut merged = Kubeconfig::default();
-                // Missing files of a list are skipped. If there is none, reading says why.
-                for path in if present.is_empty() || list.exists() { std::slice::from_ref(list) } else { &present } {
-                    let text = String::from_utf8(read(path).await?);
-                    let text = text.map_err(|_| format!("{} is not UTF-8", path.display()))?;
-                    merged.add(&text, path.parent().unwrap_or(Path::new("."))).map_err(|error| within(path, error))?;
-                }
-                merged.api_server(client).await.map_err(|error| within(list, error))
-            }
+            Self::Kubeconfig(list) => open_kubeconfig(list, client).await,
             Self::InCluster(url) => {
                 let account = &client.endpoints.service_account;
                 let token = bearer(&read(&account.join("token")).await?);
@@ -70,6 +58,22 @@ impl Access {
             }
         }
     }
+}
+
+/// `list` is one file, or several that are separated by colons.
+async fn open_kubeconfig(list: &Path, client: &Client) -> Result<ApiServer, DiscoveryError> {
+    let with_path = |path: &Path, DiscoveryError(problem)| DiscoveryError(format!("{}: {problem}", path.display()));
+    let present: Vec<PathBuf> = std::env::split_paths(list).filter(|path| path.exists()).collect();
+    // Missing files of a list are skipped. If all are missing, reading `list` itself gives the error.
+    let files = if present.is_empty() || list.exists() { vec![list.to_owned()] } else { present };
+
+    let mut merged = Kubeconfig::default();
+    for path in &files {
+        let text = String::from_utf8(read(path).await?);
+        let text = text.map_err(|_| format!("{} is not UTF-8", path.display()))?;
+        merged.add(&text, path.parent().unwrap_or(Path::new("."))).map_err(|error| with_path(path, error))?;
+    }
+    merged.api_server(client).await.map_err(|error| with_path(list, error))
 }
 
 /// The `Authorization` header for the token in a file.

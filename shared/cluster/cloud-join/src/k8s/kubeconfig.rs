@@ -32,7 +32,7 @@ pub struct Kubeconfig {
     users: Vec<Named<User>>,
 }
 
-/// An entry of a list. Its content has a key of its own for each kind.
+/// An entry of a list. The key of its content depends on the list.
 #[derive(Deserialize)]
 struct Named<T> {
     name: String,
@@ -79,10 +79,10 @@ struct User {
 }
 
 impl Kubeconfig {
-    /// Adds a file in `folder`. What an earlier file has set stays, as with a list in `KUBECONFIG`.
+    /// Adds a file in `folder`. Earlier files take precedence, as with a list in `KUBECONFIG`.
     pub fn add(&mut self, text: &str, folder: &Path) -> Result<(), DiscoveryError> {
         let file: Self =
-            serde_json::from_value(yaml(text)?).map_err(|error| format!("not a kubeconfig file: {error}"))?;
+            serde_json::from_value(yaml_to_json(text)?).map_err(|error| format!("not a kubeconfig file: {error}"))?;
         if self.current_context.is_empty() {
             self.current_context = file.current_context;
         }
@@ -104,17 +104,23 @@ impl Kubeconfig {
             let advice = "use a token or a client certificate";
             return Err(format!("user {}: exec and auth-provider are not supported ({advice})", context.user).into());
         }
-        let ca =
-            data(cluster_folder, cluster.certificate_authority_data.as_ref(), cluster.certificate_authority.as_ref());
+
+        let ca = inline_or_file(
+            cluster_folder,
+            cluster.certificate_authority_data.as_ref(),
+            cluster.certificate_authority.as_ref(),
+        );
         let outbound = ca.await?.map(|pem| roots(&pem)).transpose()?.map(Outbound::trusting);
-        let chain = data(folder, user.client_certificate_data.as_ref(), user.client_certificate.as_ref()).await?;
-        let private = data(folder, user.client_key_data.as_ref(), user.client_key.as_ref()).await?;
-        let outbound = match (chain, private) {
-            (Some(chain), Some(private)) => {
-                Some(outbound.unwrap_or_default().identified_by(certificates(&chain)?, key(&private)?))
+        let chain =
+            inline_or_file(folder, user.client_certificate_data.as_ref(), user.client_certificate.as_ref()).await?;
+        let private_key = inline_or_file(folder, user.client_key_data.as_ref(), user.client_key.as_ref()).await?;
+        let outbound = match (chain, private_key) {
+            (Some(chain), Some(private_key)) => {
+                Some(outbound.unwrap_or_default().identified_by(certificates(&chain)?, key(&private_key)?))
             }
             _ => outbound,
         };
+
         Ok(ApiServer {
             client: client
                 .with_tls(outbound, cluster.insecure_skip_tls_verify)
@@ -145,12 +151,12 @@ fn entry<'a, T>(list: &'a [Named<T>], kind: &str, name: &str) -> Result<&'a Name
 }
 
 /// The content of a field that is either in the file, in base64, or in another file.
-async fn data(
+async fn inline_or_file(
     folder: &Path,
-    inside: Option<&String>,
+    inline: Option<&String>,
     file: Option<&String>,
 ) -> Result<Option<Vec<u8>>, DiscoveryError> {
-    match (inside, file) {
+    match (inline, file) {
         (Some(text), _) => {
             BASE64_STANDARD.decode(text).map(Some).map_err(|error| format!("invalid base64: {error}").into())
         }
@@ -160,7 +166,7 @@ async fn data(
 }
 
 /// Converts a YAML document without anchors to JSON. Plain `true`, `false` and `null` are not strings.
-fn yaml(text: &str) -> Result<Value, DiscoveryError> {
+fn yaml_to_json(text: &str) -> Result<Value, DiscoveryError> {
     // The open collections. A mapping also has the key whose value comes next.
     let mut open: Vec<(Value, Option<String>)> = Vec::new();
     for event in Parser::new_from_str(text) {
@@ -187,6 +193,7 @@ fn yaml(text: &str) -> Result<Value, DiscoveryError> {
             }
             _ => continue,
         };
+
         match open.last_mut() {
             None => return Ok(complete),
             Some((Value::Array(list), _)) => list.push(complete),

@@ -12,13 +12,17 @@ use lictor_base::query;
 use serde::Deserialize;
 
 use self::access::Access;
-use super::{DiscoveryError, Provider, arguments::Arguments, client::Client};
+use super::{
+    DiscoveryError, Provider,
+    arguments::{ArgumentError, Arguments},
+    client::Client,
+};
 
 pub const KEYS: [&str; 5] = ["kubeconfig", "namespace", "label_selector", "field_selector", "host_network"];
 /// The annotation of a pod with the port to join: a number, or the name of a port of its containers.
-const PORT: &str = "consul.hashicorp.com/auto-join-port";
+const PORT_ANNOTATION: &str = "consul.hashicorp.com/auto-join-port";
 /// The number of pods in a response.
-const PAGE: u32 = 250;
+const PAGE_SIZE: u32 = 250;
 
 /// The pods to join, and how to find the API server.
 pub struct Kubernetes {
@@ -31,20 +35,22 @@ pub struct Kubernetes {
 }
 
 impl Kubernetes {
-    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, String> {
+    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, ArgumentError> {
         let text = |key| arguments.get(key).unwrap_or_default();
         let home = || Some(PathBuf::from(arguments.variable("HOME")?).join(".kube/config"));
         let given = arguments.get("kubeconfig").or_else(|| arguments.variable("KUBECONFIG"));
-        let access = match (given, arguments.variable("KUBERNETES_SERVICE_HOST")) {
-            (Some(path), _) => Access::Kubeconfig(path.into()),
-            (None, Some(host)) => {
-                let port = arguments.variable("KUBERNETES_SERVICE_PORT").unwrap_or_else(|| "443".into());
-                Access::InCluster(format!("https://{}:{port}", bracketed(&host)))
-            }
-            (None, None) => {
-                Access::Kubeconfig(home().ok_or("kubeconfig is missing (add kubeconfig=FILE, or run in a pod)")?)
-            }
-        };
+        let access =
+            match (given, arguments.variable("KUBERNETES_SERVICE_HOST")) {
+                (Some(path), _) => Access::Kubeconfig(path.into()),
+                (None, Some(host)) => {
+                    let port = arguments.variable("KUBERNETES_SERVICE_PORT").unwrap_or_else(|| "443".into());
+                    Access::InCluster(format!("https://{}:{port}", bracketed(&host)))
+                }
+                (None, None) => Access::Kubeconfig(home().ok_or(ArgumentError::Missing {
+                    key: "kubeconfig",
+                    remedy: "add kubeconfig=FILE, or run in a pod",
+                })?),
+            };
         Ok(Self {
             namespace: arguments.get("namespace").unwrap_or_else(|| "default".into()),
             label_selector: text("label_selector"),
@@ -62,7 +68,8 @@ impl Kubernetes {
         if pod.status.phase != "Running" || !is_ready || address.is_empty() {
             return None;
         }
-        let Some(wanted) = pod.metadata.annotations.get(PORT).filter(|port| !port.is_empty()) else {
+
+        let Some(wanted) = pod.metadata.annotations.get(PORT_ANNOTATION).filter(|port| !port.is_empty()) else {
             return Some(address.clone());
         };
         let mut ports = pod.spec.containers.iter().flat_map(|container| &container.ports);
@@ -79,10 +86,11 @@ impl Kubernetes {
 impl Provider for Kubernetes {
     async fn addresses(&self, client: &Client) -> Result<Vec<String>, DiscoveryError> {
         let server = self.access.open(client).await?;
-        let pods = format!("/api/v1/namespaces/{}/pods?limit={PAGE}", query::encode(&self.namespace));
+        let pods = format!("/api/v1/namespaces/{}/pods?limit={PAGE_SIZE}", query::encode(&self.namespace));
         let selectors = [("labelSelector", &self.label_selector), ("fieldSelector", &self.field_selector)];
         let selectors = selectors.into_iter().filter(|(_, selector)| !selector.is_empty());
         let selectors: String = selectors.map(|(name, text)| format!("&{name}={}", query::encode(text))).collect();
+
         let mut found = Vec::new();
         let mut next = String::new();
         loop {
@@ -116,9 +124,8 @@ struct ListMeta {
     next: Option<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(default)]
-#[derive(Default)]
 struct Pod {
     metadata: PodMeta,
     spec: PodSpec,

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::{
     DiscoveryError, Provider,
-    arguments::Arguments,
+    arguments::{ArgumentError, Arguments},
     client::{Client, Request},
 };
 
@@ -38,7 +38,8 @@ const SUBJECT_TOKEN: &str = "x-subject-token";
 /// The servers to join.
 pub struct OpenStack {
     /// A metadata entry of the servers.
-    tag: (String, String),
+    tag_key: String,
+    tag_value: String,
     /// The Identity API, version 3.
     auth_url: String,
     region: String,
@@ -49,15 +50,19 @@ pub struct OpenStack {
 }
 
 impl OpenStack {
-    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, String> {
-        let tag = (arguments.required("tag_key")?, arguments.required("tag_value")?);
+    pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, ArgumentError> {
+        let tag_key = arguments.required("tag_key")?;
+        let tag_value = arguments.required("tag_value")?;
+
         let value = |key, variable| arguments.get(key).or_else(|| arguments.variable(variable));
-        let auth_url = value("auth_url", "OS_AUTH_URL").ok_or("auth_url is missing (add auth_url=URL)")?;
+        let auth_url = value("auth_url", "OS_AUTH_URL")
+            .ok_or(ArgumentError::Missing { key: "auth_url", remedy: "add auth_url=URL" })?;
         let auth_url = auth_url.trim_end_matches('/');
         if auth_url.ends_with("/v2.0") {
-            return Err("auth_url is for version 2 of the Identity API (use the URL for version 3)".into());
+            return Err(ArgumentError::OldIdentityApi);
         }
         let auth_url = if auth_url.ends_with("/v3") { auth_url.into() } else { format!("{auth_url}/v3") };
+
         let domain = match (value("domain_id", "OS_DOMAIN_ID"), value("domain_name", "OS_DOMAIN_NAME")) {
             (Some(id), _) => json!({"id": id}),
             (None, Some(name)) => json!({"name": name}),
@@ -68,6 +73,7 @@ impl OpenStack {
             (None, Some(name)) => Some(json!({"name": name, "domain": domain})),
             (None, None) => None,
         };
+
         let user = value("user_name", "OS_USERNAME");
         let password = value("password", "OS_PASSWORD");
         let token = value("token", "OS_AUTH_TOKEN");
@@ -77,13 +83,14 @@ impl OpenStack {
                 let user = json!({"name": name, "password": password, "domain": domain});
                 json!({"methods": ["password"], "password": {"user": user}})
             }
-            _ => return Err("user_name or password is missing (add both, or token)".into()),
+            _ => return Err(ArgumentError::Missing { key: "user_name or password", remedy: "add both, or token" }),
         };
+
         let region = value("region", "OS_REGION_NAME").unwrap_or_else(|| "RegionOne".into());
         let accepts_any_certificate = value("insecure", "OS_INSECURE").is_some();
         arguments.hide(password.as_ref());
         arguments.hide(token.as_ref());
-        Ok(Self { tag, auth_url, region, identity, project, accepts_any_certificate })
+        Ok(Self { tag_key, tag_value, auth_url, region, identity, project, accepts_any_certificate })
     }
 
     /// Gets a token, and the URL of the Compute API.
@@ -96,11 +103,13 @@ impl OpenStack {
                 json!({"id": own.project_id})
             }
         };
+
         let body = json!({"auth": {"identity": self.identity, "scope": {"project": project}}});
         let request = Request::post(format!("{}/auth/tokens", self.auth_url), "application/json", body.to_string());
         let reply = client.send(&request).await?;
         let token = reply.headers.get(SUBJECT_TOKEN).and_then(|token| token.to_str().ok());
         let token = token.ok_or_else(|| reply.invalid(&format_args!("no header {SUBJECT_TOKEN}")))?.to_owned();
+
         let Catalog { token: content } = reply.json()?;
         let services = content.catalog.into_iter().filter(|service| service.kind == "compute");
         let mut endpoints = services.flat_map(|service| service.endpoints);
@@ -116,15 +125,17 @@ impl Provider for OpenStack {
     async fn addresses(&self, client: &Client) -> Result<Vec<String>, DiscoveryError> {
         let client = &client.with_tls(None, self.accepts_any_certificate);
         let (token, compute) = self.authenticate(client).await?;
+
         let mut found = Vec::new();
         let mut parameters = "status=ACTIVE".to_owned();
         loop {
             let request = Request::get(format!("{compute}/servers/detail?{parameters}")).header(AUTH_TOKEN, &token);
             let page: Page = client.send(&request).await?.json()?;
             let servers =
-                page.servers.into_iter().filter(|server| server.metadata.get(&self.tag.0) == Some(&self.tag.1));
+                page.servers.into_iter().filter(|server| server.metadata.get(&self.tag_key) == Some(&self.tag_value));
             let addresses = servers.flat_map(|server| server.addresses.into_values().flatten());
             found.extend(addresses.filter(|address| address.kind == "fixed").map(|address| address.addr));
+
             // Only the parameters of the link are used: behind a proxy, it has the protocol and the host that the API
             // itself sees (Nova, `nova/api/openstack/common.py`).
             let next = page.links.iter().find(|link| link.rel == "next").and_then(|link| link.href.split_once('?'));
