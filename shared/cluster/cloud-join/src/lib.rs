@@ -28,10 +28,11 @@ use async_trait::async_trait;
 use lictor_base::suggestion::nearest;
 use lictor_net::outbound::{RequestError, UrlError};
 
-use self::arguments::{ArgumentError, Arguments};
+use self::arguments::Arguments;
 pub use self::{
+    arguments::ArgumentError,
     aws::{
-        bucket::{AddressingStyle, BucketAccess, BucketSession, BucketSettings, Encryption},
+        bucket::{AddressingStyle, BucketAccess, BucketSession, BucketSettings, BucketSettingsError, Encryption},
         credentials::Credentials as AwsCredentials,
     },
     client::{Client, reason as error_reason, xml_element},

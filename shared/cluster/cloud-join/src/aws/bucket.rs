@@ -10,7 +10,11 @@ use super::{
     credentials::{CredentialSources, Credentials},
     trusting,
 };
-use crate::{DiscoveryError, arguments::Arguments, client::Client};
+use crate::{
+    DiscoveryError,
+    arguments::{ArgumentError, Arguments},
+    client::Client,
+};
 
 /// The region that compatible services expect unless they have their own.
 const DEFAULT_REGION: &str = "us-east-1";
@@ -39,6 +43,21 @@ impl fmt::Debug for BucketSettings {
     }
 }
 
+/// An invalid setting of a bucket. Its URLs have no passwords.
+#[derive(Debug, thiserror::Error)]
+pub enum BucketSettingsError {
+    #[error("{0:?} names no bucket (write s3://BUCKET/FOLDER)")]
+    NoBucket(String),
+    #[error("the endpoint {0:?} is invalid (write https://HOST or http://HOST:PORT)")]
+    InvalidEndpoint(String),
+    #[error("the endpoint {0:?} has no host name (give one, or use the addressing style path)")]
+    NoHostName(String),
+    #[error("{0:?} is unknown (write path or virtual)")]
+    UnknownAddressingStyle(String),
+    #[error(transparent)]
+    Credentials(#[from] ArgumentError),
+}
+
 /// Where a request names the bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AddressingStyle {
@@ -50,13 +69,13 @@ pub enum AddressingStyle {
 }
 
 impl FromStr for AddressingStyle {
-    type Err = String;
+    type Err = BucketSettingsError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, BucketSettingsError> {
         match text {
             "path" => Ok(Self::Path),
             "virtual" => Ok(Self::Virtual),
-            _ => Err(format!("{text:?} is unknown (write path or virtual)")),
+            _ => Err(BucketSettingsError::UnknownAddressingStyle(text.into())),
         }
     }
 }
@@ -93,15 +112,14 @@ pub struct BucketSession {
 
 impl BucketAccess {
     /// Validates the settings without any I/O. `variable` reads an environment variable.
-    ///
-    /// # Errors
-    /// The invalid setting, and the remedy.
-    pub fn open(settings: &BucketSettings, variable: &dyn Fn(&str) -> Option<String>) -> Result<Self, String> {
+    pub fn open(
+        settings: &BucketSettings,
+        variable: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Self, BucketSettingsError> {
         let location = settings.url.strip_prefix("s3://").unwrap_or_default();
         let (name, path) = location.split_once('/').unwrap_or((location, ""));
         if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
-            let url = without_passwords(&settings.url);
-            return Err(format!("{url:?} names no bucket (write s3://BUCKET/FOLDER)"));
+            return Err(BucketSettingsError::NoBucket(without_passwords(&settings.url)));
         }
 
         let endpoint = settings.endpoint.as_deref().map(|url| url.trim_end_matches('/').to_owned());
@@ -126,7 +144,7 @@ impl BucketAccess {
             addressing_style: settings.addressing_style,
             named_region: settings.region.clone().or(in_environment),
             default_region,
-            credentials: CredentialSources::open(&mut arguments).map_err(|error| error.to_string())?,
+            credentials: CredentialSources::open(&mut arguments)?,
             ca_bundle: ca_bundle(&arguments),
             client: Client::default(),
         })
@@ -169,19 +187,18 @@ impl BucketAccess {
     }
 }
 
-fn validate_endpoint(url: &str, style: AddressingStyle) -> Result<(), String> {
-    let shown = without_passwords(url);
+fn validate_endpoint(url: &str, style: AddressingStyle) -> Result<(), BucketSettingsError> {
     let is_plain = |uri: &Uri| {
         matches!(uri.scheme_str(), Some("http" | "https")) && uri.path() == "/" && !url.contains(['@', '?', '#'])
     };
     let uri = url.parse::<Uri>().ok().filter(is_plain);
     let Some(host) = uri.as_ref().and_then(Uri::host) else {
-        return Err(format!("the endpoint {shown:?} is invalid (write https://HOST or http://HOST:PORT)"));
+        return Err(BucketSettingsError::InvalidEndpoint(without_passwords(url)));
     };
 
     let is_address = host.starts_with('[') || host.parse::<Ipv4Addr>().is_ok();
     if is_address && style == AddressingStyle::Virtual {
-        return Err(format!("the endpoint {shown:?} has no host name (give one, or use the addressing style path)"));
+        return Err(BucketSettingsError::NoHostName(without_passwords(url)));
     }
     Ok(())
 }
