@@ -137,7 +137,7 @@ impl<'a> QueryRow<'a> {
             id: query.id,
             name: &query.name,
             session: query.session.map(|session| session.to_string()).unwrap_or_default(),
-            token: if shows_token { &query.token.0 } else { query.token.shown() },
+            token: if shows_token { &query.token.0 } else { query.token.redacted() },
             template: template.unwrap_or(TemplateRow {
                 remove_empty_tags: query.service.sent_empty.has(SentEmpty::REMOVES_EMPTY_TAGS),
                 ..TemplateRow::default()
@@ -218,19 +218,17 @@ pub struct ExplanationRow<'a> {
 }
 
 /// Decodes the body that writes a query. Also returns the ID in the body. The caller sets the query's own ID.
-///
-/// # Errors
-/// Status 400 if the body cannot be decoded, 413 if it is too long, 500 if Consul rejects it with that status.
 pub fn query(body: &[u8]) -> Result<(PreparedQuery, SmolStr), BodyError> {
     if body.len() > MAX_BODY_BYTES {
         return Err(BodyError::TooLarge(MAX_BODY_BYTES));
     }
+
     let body = parse(body)?;
     let mut fields = Fields::of(&body, Strictness::Body)?;
     let id = fields.text("id")?;
     let session = fields.text("session")?;
     let (template, is_template) = fields.fields("template")?.map(template).transpose()?.unwrap_or_default();
-    let removes_tags_in_vain = !is_template && template.remove_empty_tags;
+    let has_unused_flag = !is_template && template.remove_empty_tags;
     let mut query = PreparedQuery {
         name: fields.text("name")?,
         session: None,
@@ -241,9 +239,10 @@ pub fn query(body: &[u8]) -> Result<(PreparedQuery, SmolStr), BodyError> {
         ..PreparedQuery::default()
     };
     fields.finish()?;
-    if removes_tags_in_vain {
+    if has_unused_flag {
         query.service.sent_empty.0 |= SentEmpty::REMOVES_EMPTY_TAGS.0;
     }
+
     validate_query(&query, session.is_empty())?;
     let no_session = |_| BodyError::Rejected(format!("raft apply failed: invalid session {:?}", session.as_str()));
     let session = if session.is_empty() { None } else { Some(Uuid::try_parse(&session).map_err(no_session)?) };
@@ -273,14 +272,15 @@ fn service(mut fields: Fields<'_>) -> Result<ServiceQuery, BodyError> {
         ("nodemeta", SentEmpty::META),
         ("servicemeta", SentEmpty::SERVICE_META),
     ]);
-    let failed_over = fields.fields("failover")?;
-    if let Some(failover) = &failed_over {
+    let failover_fields = fields.fields("failover")?;
+    if let Some(failover) = &failover_fields {
         sent_empty.0 |= failover.sent_empty([("datacenters", SentEmpty::DATACENTERS)]).0;
     }
+
     let service = ServiceQuery {
         sent_empty,
         service: fields.text("service")?,
-        failover: failed_over.map(failover).transpose()?.unwrap_or_default(),
+        failover: failover_fields.map(failover).transpose()?.unwrap_or_default(),
         only_passing: fields.flag("onlypassing")?,
         ignored_checks: fields.texts("ignorecheckids")?.into_iter().map(CheckId).collect(),
         near: fields.text("near")?,
@@ -289,6 +289,7 @@ fn service(mut fields: Fields<'_>) -> Result<ServiceQuery, BodyError> {
         service_meta: fields.map("servicemeta")?,
         connect: fields.flag("connect")?,
     };
+
     // Newer Consul versions can also find services of other clusters.
     for name in ["peer", "samenessgroup"] {
         if !fields.text(name)?.is_empty() {

@@ -1,8 +1,9 @@
 //! The level of a cluster: what all of its servers can apply and store.
 //!
-//! A release that adds a command, a stored field or a table, or that applies a command differently, has a new level. The leader
-//! commits the lowest level of all servers, and proposes nothing above it. So the previous release can take over any data directory
-//! until the level rises. `proto/levels.txt` has the level of everything that is stored, and [`Feature`] that of each behavior.
+//! A release that adds a command, a stored field or a table, or that applies a command differently, has a new level.
+//! The leader commits the lowest level of all servers, and proposes nothing above it. So the previous release can take
+//! over any data directory until the level rises. `proto/levels.txt` has the level of everything that is stored, and
+//! [`Feature`] that of each behavior.
 
 use std::fmt;
 

@@ -1,13 +1,14 @@
 //! Positions in the lineage of a registry, and their comparison.
 //!
-//! An index alone does not identify a state. A new cluster counts from 1 again, and servers that have lost the end of their
-//! log (`peers.json`, older disks) use indexes a second time. So the log is divided into *epochs*, each with an ID that no
-//! other lineage has, and a [`Position`] names an epoch and an index. Whatever resumes from a position, or keeps data of
-//! it, asks [`Lineage::continuity`] first.
+//! An index alone does not identify a state. A new cluster counts from 1 again, and servers that have lost the end of
+//! their log (`peers.json`, older disks) use indexes a second time. So the log is divided into *epochs*, each with an
+//! ID that no other lineage has, and a [`Position`] names an epoch and an index. Whatever resumes from a position, or
+//! keeps data of it, asks [`Lineage::continuity`] first.
 //!
 //! Servers derive the epochs from their log, so all of them have the same ones. Every change of the leader begins two:
-//! one with the election, and one with the leader's first command, whose timestamp makes the ID unique. A lineage can only
-//! branch at an election, because a restarted leader is elected anew.
+//! one with the election, and one with the leader's first command, whose timestamp makes the ID unique. A lineage can
+//! only branch at an election, because a restarted leader needs a new election. So no operator's action has to announce
+//! a new lineage.
 
 use std::{fmt, num::NonZeroU64, sync::Arc};
 
@@ -26,7 +27,8 @@ pub const MAX_EPOCHS: usize = 64;
 pub struct EpochId(pub NonZeroU64);
 
 impl EpochId {
-    /// The ID that these numbers determine. The result is stored and compared between versions, so it must never change.
+    /// The ID that these numbers determine. The result is stored and compared between versions, so it must never
+    /// change.
     pub fn derive(numbers: &[u64]) -> Self {
         let mut digest = Context::new(&SHA256);
         numbers.iter().for_each(|number| digest.update(&number.to_be_bytes()));
@@ -47,12 +49,17 @@ impl From<EpochId> for String {
     }
 }
 
-impl TryFrom<String> for EpochId {
-    type Error = String;
+/// A text that is not a hexadecimal number above 0.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not the ID of an epoch")]
+pub struct InvalidEpochId(String);
 
-    fn try_from(text: String) -> Result<Self, String> {
+impl TryFrom<String> for EpochId {
+    type Error = InvalidEpochId;
+
+    fn try_from(text: String) -> Result<Self, InvalidEpochId> {
         let number = u64::from_str_radix(&text, 16).ok().and_then(NonZeroU64::new);
-        number.map(Self).ok_or_else(|| format!("{text:?} is not the ID of an epoch"))
+        number.map(Self).ok_or(InvalidEpochId(text))
     }
 }
 
@@ -64,7 +71,6 @@ pub struct Epoch {
     pub id: EpochId,
     /// Its first index.
     pub start: Index,
-    /// What it begins with.
     pub cause: EpochCause,
 }
 
@@ -157,8 +163,8 @@ impl Lineage {
     /// Appends an epoch. It replaces one with the same start, which has no entries.
     pub(crate) fn begin(&mut self, epoch: Epoch) {
         let earlier = self.epochs.partition_point(|earlier| earlier.start < epoch.start);
-        let kept = &self.epochs[earlier.saturating_sub(MAX_EPOCHS - 1)..earlier];
-        self.epochs = kept.iter().copied().chain([epoch]).collect();
+        let retained = &self.epochs[earlier.saturating_sub(MAX_EPOCHS - 1)..earlier];
+        self.epochs = retained.iter().copied().chain([epoch]).collect();
     }
 }
 

@@ -48,17 +48,13 @@ pub enum AccessCommand {
 /// Policies and roles by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Named {
-    /// Names of policies.
     pub policies: Vec<SmolStr>,
-    /// Names of roles.
     pub roles: Vec<SmolStr>,
 }
 
 /// Whether a row must already exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Presence {
-    /// It must not exist.
     Absent,
-    /// It must exist.
     Present,
 }

@@ -1,4 +1,5 @@
-//! Reduces commands to level 1, so that a registration with a newer field is stored without it instead of being refused.
+//! Reduces commands to level 1, so that a registration with a newer field is stored without it instead of being
+//! refused.
 
 use std::mem::take;
 

@@ -1,6 +1,6 @@
 //! Every write to the registry, and its outcome.
 //!
-//! A handler validates a [`Command`], the leader proposes it, and only the catalog's `apply` interprets it. Fields that
+//! A handler validates a [`Command`], the leader proposes it, and only `state::apply` interprets it. Fields that
 //! only `apply` can know (indexes, a check's service name) are empty in a command.
 
 mod access;
@@ -22,7 +22,6 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-pub use self::restore::RestoreCommand;
 pub use self::{
     access::{AccessCommand, Named, Presence},
     coordination::{
@@ -31,6 +30,7 @@ pub use self::{
     },
     drains::{DrainCommand, NewDrain},
     queries::QueryCommand,
+    restore::RestoreCommand,
     timeline::TimelineCommand,
 };
 use crate::{
@@ -47,7 +47,7 @@ use crate::{
 pub enum Command {
     /// Register a node, optionally with a service and checks. Atomic.
     Register(Box<Registration>),
-    /// Remove a node, a service or a check. Removing one that does not exist is not an error.
+    /// Remove a node, a service or a check. It need not exist.
     Deregister(Deregistration),
     /// Set the coordinates of nodes; unknown nodes are skipped.
     UpdateCoordinates(Vec<NodeCoordinate>),
@@ -70,7 +70,7 @@ pub enum Command {
     Restore(RestoreCommand),
     /// Write a token, a policy, a role, or an auth method.
     Access(AccessCommand),
-    /// Give the cluster this ID, and with it level 2, unless it has one, and begin an epoch. Only a leader proposes it.
+    /// Begin an epoch. A cluster without an ID gets this one, and with it level 2. Only a leader proposes it.
     Identify(ClusterId),
     /// Raise the cluster's level. Only a leader proposes it.
     RaiseLevel(Arc<LevelRise>),
@@ -78,6 +78,7 @@ pub enum Command {
     Once(WriteId, Box<Command>),
     /// Execute another command, and name this author in the timeline. Without it, the author is the leader.
     By(Author, Box<Command>),
+    /// Configure the timeline, or remove entries from it.
     Timeline(TimelineCommand),
     /// Begin or end drains.
     Drain(DrainCommand),
@@ -123,7 +124,7 @@ impl Command {
         if let Self::Once(_, command) | Self::By(_, command) = self { command.plain() } else { self }
     }
 
-    /// The feature that the command needs although all of its fields are older.
+    /// A feature that the command needs beyond the levels of its fields (`proto/levels.txt`).
     pub fn feature(&self) -> Option<Feature> {
         match self.plain() {
             Self::Access(AccessCommand::Put { row: AccessRow::Servers(_), .. }) => Some(Feature::SecretRotation),
@@ -143,6 +144,7 @@ impl Command {
             Self::Once(_, command) => command.set_token(token),
             Self::By(author, _) => author.token = token,
             _ => {
+                // The empty update is only a placeholder while the command is moved.
                 let command = std::mem::replace(self, Self::UpdateCoordinates(Vec::new()));
                 *self = command.by(Author { token, ..Cause::Request.into() });
             }
@@ -200,7 +202,6 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Whether the command succeeded.
     pub fn is_done(&self) -> bool {
         matches!(self, Self::Done | Self::Committed(_))
     }

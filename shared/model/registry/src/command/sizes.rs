@@ -37,24 +37,24 @@ pub const CHECKS: usize = 512;
 /// Length of a key in bytes.
 pub const KEY_BYTES: usize = 8 * 1024;
 
-/// A value that exceeds its limit. `Display` gives the message that clients see.
+/// The first value that exceeds its limit. `Display` gives the message that clients see.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{what} is too large: {found} {unit} (at most {most})")]
+#[error("{what} is too large: {found} {unit} (at most {limit})")]
 pub struct TooLarge {
     what: &'static str,
     found: usize,
     unit: &'static str,
-    most: usize,
+    limit: usize,
 }
 
 type Checked = Result<(), TooLarge>;
 
-fn bytes(what: &'static str, text: &str, most: usize) -> Checked {
-    bounded(what, text.len(), "bytes", most)
+fn bytes(what: &'static str, text: &str, limit: usize) -> Checked {
+    bounded(what, text.len(), "bytes", limit)
 }
 
-fn bounded(what: &'static str, found: usize, unit: &'static str, most: usize) -> Checked {
-    if found <= most { Ok(()) } else { Err(TooLarge { what, found, unit, most }) }
+fn bounded(what: &'static str, found: usize, unit: &'static str, limit: usize) -> Checked {
+    if found <= limit { Ok(()) } else { Err(TooLarge { what, found, unit, limit }) }
 }
 
 fn names<const N: usize>(named: [(&'static str, &str); N]) -> Checked {
@@ -90,9 +90,6 @@ fn node(node: &Node) -> Checked {
 }
 
 /// Checks the sizes in a service.
-///
-/// # Errors
-/// Names the first value that is too large.
 pub fn service(service: &Service) -> Result<(), TooLarge> {
     names([
         ("The service's name", &service.name),
@@ -118,9 +115,6 @@ pub fn service(service: &Service) -> Result<(), TooLarge> {
 }
 
 /// Checks the sizes in a check's definition.
-///
-/// # Errors
-/// Names the first value that is too large.
 pub fn check_definition(id: &str, name: &str, notes: &str, runs: &CheckDefinition) -> Result<(), TooLarge> {
     names([("The check's ID", id), ("The check's name", name)])?;
     bytes("The check's notes", notes, OUTPUT_BYTES)?;
@@ -185,9 +179,6 @@ fn operation(operation: &Operation) -> Checked {
 
 impl Command {
     /// Checks all sizes in the command.
-    ///
-    /// # Errors
-    /// Names the first value that is too large.
     pub fn check_sizes(&self) -> Result<(), TooLarge> {
         match self {
             // The endpoints for these commands limit their bodies and each text in them.
@@ -264,10 +255,10 @@ mod tests {
             (OUTPUT_BYTES, |row, text| row.checks[0].notes = text.into()),
             (NAME_BYTES, |row, text| row.checks[0].kind = text.into()),
         ];
-        for (number, (most, change)) in changes.into_iter().enumerate() {
-            assert_eq!(of(|row| change(row, "x".repeat(most))), Ok(()), "{number}");
-            let refused = of(|row| change(row, "x".repeat(most + 1))).unwrap_err();
-            assert!(refused.ends_with(&format!("is too large: {} bytes (at most {most})", most + 1)), "{refused}");
+        for (number, (limit, change)) in changes.into_iter().enumerate() {
+            assert_eq!(of(|row| change(row, "x".repeat(limit))), Ok(()), "{number}");
+            let refused = of(|row| change(row, "x".repeat(limit + 1))).unwrap_err();
+            assert!(refused.ends_with(&format!("is too large: {} bytes (at most {limit})", limit + 1)), "{refused}");
         }
     }
 

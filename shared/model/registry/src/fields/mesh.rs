@@ -12,7 +12,7 @@ use super::{DefinitionError, Fields, fold};
 use crate::model::{MeshFields, mesh::CONNECT_PROXY};
 
 /// The type of a member.
-enum Form {
+enum MemberType {
     Text,
     Number,
     Flag,
@@ -22,59 +22,59 @@ enum Form {
     List(&'static [Member]),
 }
 
-type Member = (&'static str, Form);
+type Member = (&'static str, MemberType);
 
 /// Members of `Connect` that only other versions of Consul have.
 const CONNECT_IGNORED: [&str; 2] = ["proxy", "peermeta"];
 
 const PROXY: &[Member] = &[
-    ("DestinationServiceID", Form::Text),
-    ("LocalServiceAddress", Form::Text),
-    ("LocalServicePort", Form::Number),
-    ("LocalServiceSocketPath", Form::Text),
-    ("Mode", Form::Text),
-    ("TransparentProxy", Form::Object(&[("OutboundListenerPort", Form::Number), ("DialedDirectly", Form::Flag)])),
-    ("Config", Form::Free),
-    ("Upstreams", Form::List(UPSTREAM)),
-    ("MeshGateway", Form::Object(MESH_GATEWAY)),
-    ("Expose", Form::Object(&[("Checks", Form::Flag), ("Paths", Form::List(EXPOSED_PATH))])),
+    ("DestinationServiceID", MemberType::Text),
+    ("LocalServiceAddress", MemberType::Text),
+    ("LocalServicePort", MemberType::Number),
+    ("LocalServiceSocketPath", MemberType::Text),
+    ("Mode", MemberType::Text),
+    (
+        "TransparentProxy",
+        MemberType::Object(&[("OutboundListenerPort", MemberType::Number), ("DialedDirectly", MemberType::Flag)]),
+    ),
+    ("Config", MemberType::Free),
+    ("Upstreams", MemberType::List(UPSTREAM)),
+    ("MeshGateway", MemberType::Object(MESH_GATEWAY)),
+    ("Expose", MemberType::Object(&[("Checks", MemberType::Flag), ("Paths", MemberType::List(EXPOSED_PATH))])),
     // Of later Consul versions.
-    ("MutualTLSMode", Form::Text),
-    ("AccessLogs", Form::Free),
-    ("EnvoyExtensions", Form::Free),
+    ("MutualTLSMode", MemberType::Text),
+    ("AccessLogs", MemberType::Free),
+    ("EnvoyExtensions", MemberType::Free),
 ];
 
 const UPSTREAM: &[Member] = &[
-    ("DestinationType", Form::Text),
-    ("DestinationNamespace", Form::Text),
-    ("DestinationName", Form::Text),
-    ("Datacenter", Form::Text),
-    ("LocalBindAddress", Form::Text),
-    ("LocalBindPort", Form::Number),
-    ("LocalBindSocketPath", Form::Text),
-    ("LocalBindSocketMode", Form::Text),
-    ("Config", Form::Free),
-    ("MeshGateway", Form::Object(MESH_GATEWAY)),
-    ("CentrallyConfigured", Form::Flag),
+    ("DestinationType", MemberType::Text),
+    ("DestinationNamespace", MemberType::Text),
+    ("DestinationName", MemberType::Text),
+    ("Datacenter", MemberType::Text),
+    ("LocalBindAddress", MemberType::Text),
+    ("LocalBindPort", MemberType::Number),
+    ("LocalBindSocketPath", MemberType::Text),
+    ("LocalBindSocketMode", MemberType::Text),
+    ("Config", MemberType::Free),
+    ("MeshGateway", MemberType::Object(MESH_GATEWAY)),
+    ("CentrallyConfigured", MemberType::Flag),
     // Of later Consul versions.
-    ("DestinationPartition", Form::Text),
-    ("DestinationPeer", Form::Text),
+    ("DestinationPartition", MemberType::Text),
+    ("DestinationPeer", MemberType::Text),
 ];
 
-const MESH_GATEWAY: &[Member] = &[("Mode", Form::Text)];
+const MESH_GATEWAY: &[Member] = &[("Mode", MemberType::Text)];
 
 const EXPOSED_PATH: &[Member] = &[
-    ("ListenerPort", Form::Number),
-    ("Path", Form::Text),
-    ("LocalPathPort", Form::Number),
-    ("Protocol", Form::Text),
-    ("ParsedFromCheck", Form::Flag),
+    ("ListenerPort", MemberType::Number),
+    ("Path", MemberType::Text),
+    ("LocalPathPort", MemberType::Number),
+    ("Protocol", MemberType::Text),
+    ("ParsedFromCheck", MemberType::Flag),
 ];
 
 /// Takes the mesh fields of a service, and the definition of its proxy (`Connect.SidecarService`) as written.
-///
-/// # Errors
-/// A field has another type.
 pub fn read<'a>(fields: &mut Fields<'a>) -> Result<(MeshFields, Option<&'a Value>), DefinitionError> {
     let mut mesh =
         MeshFields { kind: fields.text("kind")?, socket_path: fields.text("socketpath")?, ..MeshFields::default() };
@@ -101,18 +101,18 @@ pub fn written(members: &Map<String, Value>) -> SmolStr {
 /// The members of an object that are set, in Consul's spelling.
 fn object(mut fields: Fields<'_>, members: &[Member]) -> Result<Map<String, Value>, DefinitionError> {
     let mut object = Map::new();
-    for (name, form) in members {
+    for (name, member_type) in members {
         let key = &fold(name);
-        let value = match form {
-            Form::Text => json!(fields.text(key)?),
-            Form::Number => json!(fields.number::<i64>(key)?.unwrap_or_default()),
-            Form::Flag => json!(fields.flag(key)?),
-            Form::Free => fields.take(key).map_or(Value::Null, |(_, value)| value.clone()),
-            Form::Object(members) => match fields.fields(key)? {
+        let value = match member_type {
+            MemberType::Text => json!(fields.text(key)?),
+            MemberType::Number => json!(fields.number::<i64>(key)?.unwrap_or_default()),
+            MemberType::Flag => json!(fields.flag(key)?),
+            MemberType::Free => fields.take(key).map_or(Value::Null, |(_, value)| value.clone()),
+            MemberType::Object(members) => match fields.fields(key)? {
                 Some(fields) => Value::Object(self::object(fields, members).map_err(|error| error.within(name))?),
                 None => Value::Null,
             },
-            Form::List(members) => list(&mut fields, name, members)?,
+            MemberType::List(members) => list(&mut fields, name, members)?,
         };
         if !is_empty(&value) {
             object.insert((*name).into(), value);
@@ -176,9 +176,6 @@ pub fn validate(mesh: &MeshFields, port: u16) -> Result<(), DefinitionError> {
 }
 
 /// Fails if there are problems, in the format that Consul's clients see.
-///
-/// # Errors
-/// The list of problems.
 pub fn refuse(problems: &[String]) -> Result<(), DefinitionError> {
     if problems.is_empty() {
         return Ok(());
@@ -200,34 +197,47 @@ fn problems_of_proxy(mesh: &MeshFields, port: u16) -> Vec<String> {
     refuse_if(destination == "*", "Proxy.DestinationServiceName must not be a wildcard for Connect proxy services");
     refuse_if(port == 0 && mesh.socket_path.is_empty(), "Port or SocketPath must be set for a connect-proxy");
     refuse_if(mesh.is_native, "A Proxy cannot also be Connect Native, only typical services");
+
     let proxy = settings(mesh);
-    let list = |value: Option<&Value>| value.and_then(Value::as_array).cloned().unwrap_or_default();
+    problems.extend(problems_of_upstreams(items(proxy.get("Upstreams"))));
+    problems.extend(problems_of_exposed_paths(items(proxy.get("Expose").and_then(|expose| expose.get("Paths")))));
+    problems
+}
+
+fn items(list: Option<&Value>) -> &[Value] {
+    list.and_then(Value::as_array).map_or(&[], Vec::as_slice)
+}
+
+fn problems_of_upstreams(upstreams: &[Value]) -> Vec<String> {
+    let mut problems = Vec::new();
     let mut destinations = BTreeSet::new();
     let mut addresses = BTreeSet::new();
-    for upstream in list(proxy.get("Upstreams")) {
+    for upstream in upstreams {
         let text = |name: &str| upstream[name].as_str().unwrap_or_default();
         let kind = text("DestinationType");
         let name = text("DestinationName");
         let port = upstream["LocalBindPort"].as_i64();
         let is_local = upstream["CentrallyConfigured"] != json!(true);
-        let at = if text("LocalBindSocketPath").is_empty() {
+        let bind = if text("LocalBindSocketPath").is_empty() {
             let address = if text("LocalBindAddress").is_empty() { "127.0.0.1" } else { text("LocalBindAddress") };
             port.map(|port| format!("{address}:{port}"))
         } else {
             Some(text("LocalBindSocketPath").to_owned())
         };
+
         if !matches!(kind, "" | "service" | "prepared_query") {
             problems.push(format!("unknown upstream destination type: {kind:?}"));
         } else if name.is_empty() {
             problems.push("upstream destination name cannot be empty".into());
         } else if name == "*" && is_local {
             problems.push("upstream destination name cannot be a wildcard".into());
-        } else if is_local && at.is_none() {
+        } else if is_local && bind.is_none() {
             problems.push("upstream local bind port or local socket path must be defined and nonzero".into());
         } else if is_local && port.is_some() && !text("LocalBindSocketPath").is_empty() {
             let problem = "only one of upstream local bind port or local socket path can be defined and nonzero";
             problems.push(problem.into());
         }
+
         let destination = format!(
             "[type={kind:?}, name={name:?}, namespace={:?}, datacenter={:?}]",
             text("DestinationNamespace"),
@@ -235,13 +245,18 @@ fn problems_of_proxy(mesh: &MeshFields, port: u16) -> Vec<String> {
         );
         if !name.is_empty() && !destinations.insert(destination.clone()) {
             problems.push(format!("upstreams cannot contain duplicates of {destination}"));
-        } else if let Some(at) = at.filter(|at| !addresses.insert(at.clone())) {
+        } else if let Some(bind) = bind.filter(|bind| !addresses.insert(bind.clone())) {
             problems.push(format!(
-                "upstreams cannot contain duplicates by local bind address and port; {at:?} is specified twice"
+                "upstreams cannot contain duplicates by local bind address and port; {bind:?} is specified twice"
             ));
         }
     }
-    for path in list(proxy.get("Expose").and_then(|expose| expose.get("Paths"))) {
+    problems
+}
+
+fn problems_of_exposed_paths(paths: &[Value]) -> Vec<String> {
+    let mut problems = Vec::new();
+    for path in paths {
         let port = path["ListenerPort"].as_i64().unwrap_or_default();
         let protocol = path["Protocol"].as_str();
         if !(1..=65_535).contains(&port) {
@@ -262,7 +277,8 @@ fn problems_of_gateway(mesh: &MeshFields, port: u16) -> Vec<String> {
     if port == 0 && kind != "ingress-gateway" {
         problems.push(format!("Port must be non-zero for a {kind}"));
     }
-    let senseless = [
+
+    let proxy_only = [
         ("DestinationServiceName", !mesh.destination.is_empty()),
         ("DestinationServiceID", proxy.contains_key("DestinationServiceID")),
         ("LocalServiceAddress", proxy.contains_key("LocalServiceAddress")),
@@ -270,7 +286,7 @@ fn problems_of_gateway(mesh: &MeshFields, port: u16) -> Vec<String> {
         ("LocalServiceSocketPath", proxy.contains_key("LocalServiceSocketPath")),
         ("Upstreams", proxy.contains_key("Upstreams")),
     ];
-    let senseless = senseless.into_iter().filter(|(_, is_set)| *is_set);
-    problems.extend(senseless.map(|(name, _)| format!("The Proxy.{name} configuration is invalid for a {kind}")));
+    let proxy_only = proxy_only.into_iter().filter(|(_, is_set)| *is_set);
+    problems.extend(proxy_only.map(|(name, _)| format!("The Proxy.{name} configuration is invalid for a {kind}")));
     problems
 }

@@ -23,9 +23,7 @@ use crate::model::SentEmpty;
 /// The tests of the settings use it to find out which keys a file may have.
 #[derive(Default)]
 pub struct DecodedKeys {
-    /// The fields that were taken.
     pub taken: Vec<String>,
-    /// The fields that were ignored.
     pub ignored: Vec<String>,
 }
 
@@ -41,11 +39,13 @@ const WITHOUT_EFFECT: [&str; 5] = ["namespace", "ns", "partition", "createindex"
 /// The source of an object, which decides how strictly it is decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strictness {
-    /// A configuration file: a duration needs a unit, and numbers and booleans may be in quotes, as templates write them.
+    /// A configuration file: a duration needs a unit, and numbers and booleans may be in quotes, as templates write
+    /// them.
     File,
     /// A request body: a number without a unit is in nanoseconds.
     Body,
-    /// A body whose unknown fields are ignored: a row from another node, or a request that has always been allowed to have some.
+    /// A body whose unknown fields are ignored: a row from another node, or a request that has always been allowed to
+    /// have some.
     Lenient,
 }
 
@@ -62,7 +62,7 @@ enum Problem {
     #[error("{0}")]
     Duration(DurationError),
     #[error("{key}: expected {expected}, found {found}")]
-    Shape { key: String, expected: &'static str, found: String },
+    WrongType { key: String, expected: &'static str, found: String },
     #[error("unknown {what} {written:?} ({advice})")]
     Unknown { what: &'static str, written: String, advice: String },
     #[error("{0}")]
@@ -71,8 +71,8 @@ enum Problem {
 
 impl DefinitionError {
     /// An error for an invalid definition whose fields could be decoded.
-    pub fn invalid(sentence: impl Into<String>) -> Self {
-        Self { path: Vec::new(), problem: Problem::Invalid(sentence.into()) }
+    pub fn invalid(message: impl Into<String>) -> Self {
+        Self { path: Vec::new(), problem: Problem::Invalid(message.into()) }
     }
 
     /// Whether the definition could not be decoded (`Request decode failed: ...`), rather than decoded and rejected.
@@ -106,7 +106,7 @@ pub fn fold(key: &str) -> String {
     key.chars().filter(|c| *c != '_').flat_map(char::to_lowercase).collect()
 }
 
-fn shape(key: &str, expected: &'static str, value: &Value) -> DefinitionError {
+fn wrong_type(key: &str, expected: &'static str, value: &Value) -> DefinitionError {
     let found = match value {
         Value::Null => "null".into(),
         Value::Bool(_) | Value::Number(_) => value.to_string(),
@@ -114,13 +114,14 @@ fn shape(key: &str, expected: &'static str, value: &Value) -> DefinitionError {
         Value::Array(_) => "a list".into(),
         Value::Object(_) => "an object".into(),
     };
-    DefinitionError { path: Vec::new(), problem: Problem::Shape { key: key.into(), expected, found } }
+    DefinitionError { path: Vec::new(), problem: Problem::WrongType { key: key.into(), expected, found } }
 }
 
-/// The fields of one object that have not been taken yet. Methods expect folded names.
+/// The fields of one object that have not been taken yet. Methods expect folded names. Those that take a type fail if
+/// the field, or a value in it, has another type.
 #[derive(Debug)]
 pub struct Fields<'a> {
-    left: BTreeMap<String, (&'a str, &'a Value)>,
+    remaining: BTreeMap<String, (&'a str, &'a Value)>,
     /// All requested names, for suggestions in the message about an unknown key.
     known: Vec<SmolStr>,
     strictness: Strictness,
@@ -135,34 +136,33 @@ impl<'a> Fields<'a> {
     pub fn of(value: &'a Value, strictness: Strictness) -> Result<Self, DefinitionError> {
         match value {
             Value::Object(map) => Ok(Self::of_map(map, strictness)),
-            Value::Null => Ok(Self { left: BTreeMap::new(), known: Vec::new(), strictness }),
-            other => Err(shape("the definition", "an object", other)),
+            Value::Null => Ok(Self { remaining: BTreeMap::new(), known: Vec::new(), strictness }),
+            other => Err(wrong_type("the definition", "an object", other)),
         }
     }
 
     pub fn of_map(map: &'a Map<String, Value>, strictness: Strictness) -> Self {
-        let left = map.iter().map(|(key, value)| (fold(key), (key.as_str(), value))).collect();
-        Self { left, known: Vec::new(), strictness }
+        let remaining = map.iter().map(|(key, value)| (fold(key), (key.as_str(), value))).collect();
+        Self { remaining, known: Vec::new(), strictness }
     }
 
-    /// How strictly this object is decoded.
     pub fn strictness(&self) -> Strictness {
         self.strictness
     }
 
     /// Whether a field is present and not null. Does not take it.
     pub fn has(&self, name: &str) -> bool {
-        self.left.get(name).is_some_and(|(_, value)| !value.is_null())
+        self.remaining.get(name).is_some_and(|(_, value)| !value.is_null())
     }
 
     /// Whether a field is present, even if it is null. Does not take it.
     pub fn is_written(&self, name: &str) -> bool {
-        self.left.contains_key(name)
+        self.remaining.contains_key(name)
     }
 
     /// Which of these lists and maps are present but empty. Does not take them.
     pub fn sent_empty<const N: usize>(&self, fields: [(&str, SentEmpty); N]) -> SentEmpty {
-        let is_empty = |name: &str| match self.left.get(name) {
+        let is_empty = |name: &str| match self.remaining.get(name) {
             Some((_, Value::Array(list))) => list.is_empty(),
             Some((_, Value::Object(map))) => map.is_empty(),
             _ => false,
@@ -173,10 +173,10 @@ impl<'a> Fields<'a> {
     /// Takes a field's value and its key as written. Null counts as absent.
     pub fn take(&mut self, name: &str) -> Option<(&'a str, &'a Value)> {
         ASKED.with_borrow_mut(|asked| asked.iter_mut().for_each(|asked| asked.taken.push(name.into())));
-        if !self.left.is_empty() {
+        if !self.remaining.is_empty() {
             self.known.push(name.into());
         }
-        self.left.remove(name).filter(|(_, value)| !value.is_null())
+        self.remaining.remove(name).filter(|(_, value)| !value.is_null())
     }
 
     /// Takes a single value. In files it may be in a list of one
@@ -191,45 +191,33 @@ impl<'a> Fields<'a> {
     }
 
     /// Takes a string; empty if absent.
-    ///
-    /// # Errors
-    /// The field has another type.
     pub fn text(&mut self, name: &str) -> Result<SmolStr, DefinitionError> {
         match self.take_one(name) {
             None => Ok(SmolStr::default()),
             Some((_, Value::String(text))) => Ok(text.into()),
-            Some((key, other)) => Err(shape(key, "a string", other)),
+            Some((key, other)) => Err(wrong_type(key, "a string", other)),
         }
     }
 
     /// Takes a list of strings; empty if absent.
-    ///
-    /// # Errors
-    /// The field has another type.
     pub fn texts(&mut self, name: &str) -> Result<Vec<SmolStr>, DefinitionError> {
         self.take(name).map_or(Ok(Vec::new()), |(key, value)| texts(key, value))
     }
 
     /// Takes a boolean; false if absent.
-    ///
-    /// # Errors
-    /// The field has another type.
     pub fn flag(&mut self, name: &str) -> Result<bool, DefinitionError> {
         Ok(self.optional_flag(name)?.unwrap_or_default())
     }
 
     /// Takes a boolean; `None` if absent.
-    ///
-    /// # Errors
-    /// The field has another type.
     pub fn optional_flag(&mut self, name: &str) -> Result<Option<bool>, DefinitionError> {
         match self.take_one(name) {
             None => Ok(None),
             Some((_, Value::Bool(flag))) => Ok(Some(*flag)),
             Some((key, quoted @ Value::String(text))) if self.strictness == Strictness::File => {
-                boolean::parse(text).map(Some).ok_or_else(|| shape(key, "true or false", quoted))
+                boolean::parse(text).map(Some).ok_or_else(|| wrong_type(key, "true or false", quoted))
             }
-            Some((key, other)) => Err(shape(key, "true or false", other)),
+            Some((key, other)) => Err(wrong_type(key, "true or false", other)),
         }
     }
 
@@ -240,8 +228,8 @@ impl<'a> Fields<'a> {
     pub fn number<T: TryFrom<i64>>(&mut self, name: &str) -> Result<Option<T>, DefinitionError> {
         let Some((key, value)) = self.take_one(name) else { return Ok(None) };
         let quoted = || value.as_str().filter(|_| self.strictness == Strictness::File)?.parse().ok();
-        let number = whole(value).or_else(quoted).ok_or_else(|| shape(key, "a whole number", value))?;
-        T::try_from(number).map(Some).map_err(|_| shape(key, "a number in range", value))
+        let number = integer(value).or_else(quoted).ok_or_else(|| wrong_type(key, "a whole number", value))?;
+        T::try_from(number).map(Some).map_err(|_| wrong_type(key, "a number in range", value))
     }
 
     /// Takes a duration; zero if absent or empty.
@@ -266,30 +254,24 @@ impl<'a> Fields<'a> {
                 Err(at_key(DurationError::MissingUnit(number.to_string())))
             }
             Value::Number(number) => {
-                let nanoseconds = number.as_i64().ok_or_else(|| shape(key, "a duration", value))?;
+                let nanoseconds = number.as_i64().ok_or_else(|| wrong_type(key, "a duration", value))?;
                 Ok(Some(Duration::from_nanos(u64::try_from(nanoseconds).unwrap_or(0))))
             }
-            other => Err(shape(key, "a duration such as \"10s\"", other)),
+            other => Err(wrong_type(key, "a duration such as \"10s\"", other)),
         }
     }
 
     /// Takes a map of strings; empty if absent.
-    ///
-    /// # Errors
-    /// The field or one of its values has another type.
     pub fn map(&mut self, name: &str) -> Result<BTreeMap<SmolStr, SmolStr>, DefinitionError> {
         let entries = self.object(name)?;
         let entry = |(key, value): (&'a str, &'a Value)| {
-            let text = text(value).ok_or_else(|| shape(key, "a string", value).within(name))?;
+            let text = text(value).ok_or_else(|| wrong_type(key, "a string", value).within(name))?;
             Ok((key.into(), text))
         };
         entries.into_iter().map(entry).collect()
     }
 
     /// Takes a map of lists of strings; empty if absent.
-    ///
-    /// # Errors
-    /// The field or one of its values has another type.
     pub fn map_of_texts(&mut self, name: &str) -> Result<BTreeMap<SmolStr, Vec<SmolStr>>, DefinitionError> {
         let entries = self.object(name)?;
         let texts = |key, value: &Value| if value.is_null() { Ok(Vec::new()) } else { texts(key, value) };
@@ -297,60 +279,45 @@ impl<'a> Fields<'a> {
     }
 
     /// Takes the entries of an object, in order; empty if absent.
-    ///
-    /// # Errors
-    /// The field has another type.
     pub fn object(&mut self, name: &str) -> Result<Vec<(&'a str, &'a Value)>, DefinitionError> {
         match self.take_one(name) {
             None => Ok(Vec::new()),
             Some((_, Value::Object(map))) => Ok(map.iter().map(|(key, value)| (key.as_str(), value)).collect()),
-            Some((key, other)) => Err(shape(key, "an object", other)),
+            Some((key, other)) => Err(wrong_type(key, "an object", other)),
         }
     }
 
     /// Takes an object as fields; `None` if absent.
-    ///
-    /// # Errors
-    /// The field has another type.
     pub fn fields(&mut self, name: &str) -> Result<Option<Self>, DefinitionError> {
         match self.take_one(name) {
             None => Ok(None),
             Some((_, Value::Object(map))) => Ok(Some(Self::of_map(map, self.strictness))),
-            Some((key, other)) => Err(shape(key, "an object", other)),
+            Some((key, other)) => Err(wrong_type(key, "an object", other)),
         }
     }
 
     /// Takes a list; empty if absent.
-    ///
-    /// # Errors
-    /// The field has another type.
     pub fn list(&mut self, name: &str) -> Result<&'a [Value], DefinitionError> {
         match self.take(name) {
             None => Ok(&[]),
             Some((_, Value::Array(list))) => Ok(list),
-            Some((key, other)) => Err(shape(key, "a list", other)),
+            Some((key, other)) => Err(wrong_type(key, "a list", other)),
         }
     }
 
     /// Takes a list of objects; empty if absent. A file may have a single object: one block of HCL.
-    ///
-    /// # Errors
-    /// The field has another type.
     pub fn blocks(&mut self, name: &str) -> Result<&'a [Value], DefinitionError> {
         match self.take(name) {
             None => Ok(&[]),
             Some((_, Value::Array(list))) => Ok(list),
             Some((_, one @ Value::Object(_))) if self.strictness == Strictness::File => Ok(std::slice::from_ref(one)),
-            Some((key, other)) => Err(shape(key, "an object or a list of them", other)),
+            Some((key, other)) => Err(wrong_type(key, "an object or a list of them", other)),
         }
     }
 
     /// Takes the items of two keys, one for a single item and one for a list, such as `check` and
     /// `checks`. The order is Consul's: the single item is first in a body and last in a file. In
     /// a file, both keys may have one or several items, because an HCL block can be either.
-    ///
-    /// # Errors
-    /// A key has another type.
     pub fn one_or_several(&mut self, one: &str, several: &str) -> Result<Vec<&'a Value>, DefinitionError> {
         if self.strictness != Strictness::File {
             let one = self.take(one).map(|(_, value)| value);
@@ -363,12 +330,12 @@ impl<'a> Fields<'a> {
     pub fn ignore(&mut self, names: &[&str]) -> Vec<&'a str> {
         let ignored = || names.iter().map(|name| String::from(*name));
         ASKED.with_borrow_mut(|asked| asked.iter_mut().for_each(|asked| asked.ignored.extend(ignored())));
-        names.iter().filter_map(|name| self.left.remove(*name)).map(|(key, _)| key).collect()
+        names.iter().filter_map(|name| self.remaining.remove(*name)).map(|(key, _)| key).collect()
     }
 
     /// Takes the keys of all fields that have not been taken.
     pub fn take_unknown(&mut self) -> Vec<&'a str> {
-        std::mem::take(&mut self.left).into_values().map(|(key, _)| key).collect()
+        std::mem::take(&mut self.remaining).into_values().map(|(key, _)| key).collect()
     }
 
     /// Checks that no unknown field is left.
@@ -381,11 +348,13 @@ impl<'a> Fields<'a> {
             Strictness::Body => true,
             Strictness::Lenient => return Ok(()),
         };
+
         let mut unknown = self
-            .left
+            .remaining
             .iter()
             .filter(|(folded, (_, value))| !is_body || !value.is_null() && !WITHOUT_EFFECT.contains(&folded.as_str()));
         let Some((folded, (written, _))) = unknown.next() else { return Ok(()) };
+
         let advice = match nearest(folded, self.known.iter().map(SmolStr::as_str)) {
             Some(name) => format!("did you mean {name:?}?"),
             None => "remove it".into(),
@@ -399,7 +368,7 @@ impl<'a> Fields<'a> {
 }
 
 /// Parses an integer, also if it is written as `8080.0`: some JSON encoders have only floating-point numbers.
-fn whole(value: &Value) -> Option<i64> {
+fn integer(value: &Value) -> Option<i64> {
     let as_float = || value.as_f64().filter(|number| number.fract() == 0.0)?.to_string().parse().ok();
     value.as_i64().or_else(as_float)
 }
@@ -410,6 +379,6 @@ fn text(value: &Value) -> Option<SmolStr> {
 }
 
 fn texts(key: &str, value: &Value) -> Result<Vec<SmolStr>, DefinitionError> {
-    let Value::Array(list) = value else { return Err(shape(key, "a list of strings", value)) };
-    list.iter().map(|item| text(item).ok_or_else(|| shape(key, "a list of strings", value))).collect()
+    let Value::Array(list) = value else { return Err(wrong_type(key, "a list of strings", value)) };
+    list.iter().map(|item| text(item).ok_or_else(|| wrong_type(key, "a list of strings", value))).collect()
 }

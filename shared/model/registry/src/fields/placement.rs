@@ -27,6 +27,7 @@ pub fn ports(fields: &mut Fields<'_>) -> Result<(u16, Vec<NamedPort>), Definitio
         port.map_err(|error| error.within(format!("port {}", number + 1)))
     };
     let ports: Vec<NamedPort> = fields.blocks("ports")?.iter().enumerate().map(read).collect::<Result<_, _>>()?;
+
     let invalid = |problem: String| Err(DefinitionError::invalid(format!("Invalid Ports: {problem}")));
     let mut names = BTreeSet::new();
     if let Some(repeated) = ports.iter().find(|port| !names.insert(Key::new(&port.name))) {
@@ -35,6 +36,7 @@ pub fn ports(fields: &mut Fields<'_>) -> Result<(u16, Vec<NamedPort>), Definitio
     if let [first, second, ..] = ports.iter().filter(|port| port.is_default).collect::<Vec<_>>()[..] {
         return invalid(format!("both {:?} and {:?} are the default; mark only one", &*first.name, &*second.name));
     }
+
     match NamedPort::default_of(&ports) {
         // Responses have both, and clients send rows back as they have read them.
         Some(default) if ![0, default].contains(&single) => {

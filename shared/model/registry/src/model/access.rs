@@ -1,5 +1,5 @@
 //! Access control data: tokens, their policies and roles, and the rules that create tokens
-//! at a login. Plain data: `acl` evaluates the permissions, `catalog` stores the rows.
+//! at a login. Plain data: `acl` evaluates the permissions, `state` stores the rows.
 
 use std::{fmt, sync::Arc};
 
@@ -67,7 +67,6 @@ pub struct Secret {
 }
 
 impl Secret {
-    /// Creates a secret from its text.
     pub fn new(text: impl Into<SmolStr>) -> Self {
         let text = text.into();
         Self { digest: SecretDigest::of(&text), text: Some(text) }
@@ -97,7 +96,6 @@ impl fmt::Debug for Secret {
 /// The permission to act as a service: to register it and to discover the services that it calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceIdentity {
-    /// The service's name.
     pub service: SmolStr,
     /// The datacenters where it applies; empty: all.
     pub datacenters: Vec<SmolStr>,
@@ -106,7 +104,6 @@ pub struct ServiceIdentity {
 /// The permission to act as a node, which its agent needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeIdentity {
-    /// The node's name.
     pub node: SmolStr,
     pub datacenter: SmolStr,
 }
@@ -122,7 +119,7 @@ pub struct TemplatedPolicy {
     pub datacenters: Vec<SmolStr>,
 }
 
-/// The permissions of a token or role.
+/// The permissions of a token or role. Their `Hash` in responses depends on the `Debug` output of this type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grants {
     /// Policy IDs. Deleted policies are ignored.
@@ -133,17 +130,14 @@ pub struct Grants {
     pub services: Vec<ServiceIdentity>,
     /// Nodes that the client may act as.
     pub nodes: Vec<NodeIdentity>,
-    /// Templated policies.
     pub templated: Vec<TemplatedPolicy>,
 }
 
-/// Nanoseconds, each below 1,000,000, that the times of a token have beyond their milliseconds. Lictor's own have none;
-/// those of Consul do, and keep them when its archive is restored.
+/// Nanoseconds, each below 1,000,000, that the times of a token have beyond their milliseconds. They are 0 unless the
+/// token comes from an archive of Consul.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubMillisecondNanos {
-    /// Of the time when it was created.
     pub created_ns: u32,
-    /// Of the time when it ends.
     pub expires_ns: u32,
 }
 
@@ -156,9 +150,7 @@ pub struct AccessToken {
     pub accessor_capitals: Capitals,
     /// The secret that the client sends.
     pub secret: Secret,
-    /// A description for operators.
     pub description: SmolStr,
-    /// The token's permissions.
     pub grants: Grants,
     /// Whether it is valid in this datacenter only.
     pub is_local: bool,
@@ -166,7 +158,6 @@ pub struct AccessToken {
     pub auth_method: SmolStr,
     /// When it expires; `None`: never.
     pub expires: Option<Time>,
-    /// The creation time.
     pub created: Time,
     /// The nanoseconds of those two times beyond the millisecond.
     #[serde(default)]
@@ -224,7 +215,6 @@ pub struct Policy {
     pub id: Uuid,
     /// Unique.
     pub name: SmolStr,
-    /// A description for operators.
     pub description: SmolStr,
     /// The rules as written, in HCL or JSON.
     pub rules: SmolStr,
@@ -243,9 +233,7 @@ pub struct Role {
     pub id: Uuid,
     /// Unique.
     pub name: SmolStr,
-    /// A description for operators.
     pub description: SmolStr,
-    /// The role's permissions.
     pub grants: Grants,
     /// The index of the creation.
     pub create_index: Index,
@@ -261,7 +249,6 @@ pub struct AuthMethod {
     /// The type, `jwt` or `kubernetes`.
     pub kind: SmolStr,
     pub display_name: SmolStr,
-    /// A description for operators.
     pub description: SmolStr,
     /// The lifetime of its tokens, in nanoseconds; 0: until the client logs out.
     pub max_token_ttl_ns: u64,
@@ -277,12 +264,19 @@ pub struct AuthMethod {
     pub modify_index: Index,
 }
 
+impl AuthMethod {
+    /// Consul's `TokenLocality`; `None` if the client did not set it. Terraform would plan a change on every run if a
+    /// response had a value that is not set.
+    pub fn token_locality(&self) -> Option<&'static str> {
+        if self.makes_global_tokens { Some("global") } else { self.names_locality.then_some("local") }
+    }
+}
+
 /// A binding rule: the permissions of clients that log in with an auth method.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BindingRule {
     /// The unique ID. It is never reused.
     pub id: Uuid,
-    /// A description for operators.
     pub description: SmolStr,
     pub auth_method: SmolStr,
     /// A filter on the verified claims that selects the clients; empty: all.

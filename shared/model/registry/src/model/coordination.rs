@@ -1,4 +1,4 @@
-//! Key-value pairs, and the sessions that lock keys. Plain data: `catalog` has the operations.
+//! Key-value pairs, and the sessions that lock keys. Plain data: `state` has the operations.
 //!
 //! Unlike names in the catalog, keys are case-sensitive, and any text is a valid key.
 
@@ -51,7 +51,7 @@ impl Behavior {
     }
 }
 
-/// A session, which can hold locks. It never changes. It ends when it is destroyed, when one of its checks turns
+/// A session, which can hold locks. It never changes. It ends when it is destroyed, when any of its checks turns
 /// critical or is removed, when its node is removed, or some time after its TTL has expired without a renewal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {

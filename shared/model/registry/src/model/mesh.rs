@@ -39,7 +39,7 @@ impl MeshFields {
     }
 }
 
-/// The mesh fields of a service. Most services have none, so this takes only the space of a pointer.
+/// The mesh fields of a service. Most services set no such field, so this takes only the space of a pointer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Mesh(Option<Box<MeshFields>>);

@@ -1,6 +1,6 @@
 //! The data model of the registry: nodes, services, checks, and the indexes that order their changes.
 //!
-//! Plain data, independent of wire formats: Consul's JSON is in `http::json`, protobuf
+//! Plain data, independent of wire formats: Consul's JSON is in `consul-json`, protobuf
 //! in the `proto` crate, DNS in `dns`. Names are compared case-insensitively, as in
 //! Consul. So maps use [`Key`], the folded form, while rows keep the name as written.
 
@@ -98,7 +98,7 @@ names! {
     CheckId;
 }
 
-/// A name folded to lower case: the key of all tables.
+/// A name folded to lower case: the key of the catalog's tables. For the key/value store, see [`KeyValue`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Key(SmolStr);
@@ -122,6 +122,7 @@ impl Key {
     pub fn compare(name: &str, other: &str) -> Ordering {
         let mut rest = name.as_bytes();
         let mut other_rest = other.as_bytes();
+
         // Names in one table often have the same beginning, so compare eight bytes at a time.
         while let Some((bytes, after)) = rest.split_first_chunk::<8>()
             && let Some(other_after) = other_rest.strip_prefix(bytes)
@@ -130,6 +131,7 @@ impl Key {
             rest = after;
             other_rest = other_after;
         }
+
         for (byte, other_byte) in rest.iter().zip(other_rest) {
             if !(byte | other_byte).is_ascii() {
                 return Self::new(name).cmp(&Self::new(other));
@@ -171,7 +173,6 @@ pub struct Node {
     pub address: SmolStr,
     /// Addresses by network: `lan`, `wan`, `lan_ipv4`, ...
     pub tagged_addresses: BTreeMap<SmolStr, SmolStr>,
-    /// User-defined key-value pairs.
     pub meta: Meta,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub locality: Option<Box<Locality>>,
@@ -238,9 +239,7 @@ pub struct ServiceAddress {
 /// The relative share of requests for an instance, by its status (SRV weight in DNS).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Weights {
-    /// The weight while passing.
     pub passing: u32,
-    /// The weight while in the warning state.
     pub warning: u32,
 }
 
@@ -254,7 +253,6 @@ impl Default for Weights {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Service {
-    /// The instance's node.
     pub node: NodeName,
     /// Unique on the node.
     pub id: ServiceId,
@@ -264,7 +262,7 @@ pub struct Service {
     pub tags: Vec<SmolStr>,
     /// An IP address or a host name; empty: the node's address.
     pub address: SmolStr,
-    /// The only port, or the default one of `ports`. 0 if unused.
+    /// The only port, or the default among `ports`. 0 if unused.
     pub port: u16,
     /// Empty unless the instance has named ports.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -272,7 +270,6 @@ pub struct Service {
     /// `None`: that of the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub locality: Option<Box<Locality>>,
-    /// User-defined key-value pairs.
     pub meta: Meta,
     /// Addresses by network.
     pub tagged_addresses: BTreeMap<SmolStr, ServiceAddress>,
@@ -283,9 +280,7 @@ pub struct Service {
     pub drain_weight: Option<u32>,
     /// Whether other clients may change its tags in the catalog without the agent reverting them.
     pub enable_tag_override: bool,
-    /// Its service mesh settings.
     pub mesh: Mesh,
-    /// How it was registered.
     pub origin: Origin,
     /// Whether the client sent `Meta` empty.
     #[serde(default)]
@@ -344,7 +339,6 @@ pub struct CheckDefinition {
     pub header: BTreeMap<SmolStr, Vec<SmolStr>>,
     /// The request's method; empty: GET.
     pub method: SmolStr,
-    /// The request's body.
     pub body: SmolStr,
     /// Do not follow redirects.
     pub disable_redirects: bool,
@@ -354,22 +348,22 @@ pub struct CheckDefinition {
     pub tls_skip_verify: bool,
     /// Connect to this `host:port`.
     pub tcp: SmolStr,
-    /// ... over TLS.
+    /// Use TLS for `tcp`.
     #[serde(default)]
     pub tcp_use_tls: bool,
     /// Send a datagram to this `host:port`.
     pub udp: SmolStr,
     /// Call the gRPC health service (v1) at this `host:port[/service]`.
     pub grpc: SmolStr,
-    /// ... over TLS.
+    /// Use TLS for `grpc`.
     pub grpc_use_tls: bool,
     /// Send an HTTP/2 ping to this `host:port`.
     pub h2ping: SmolStr,
-    /// ... over TLS.
+    /// Use TLS for `h2ping`.
     pub h2ping_use_tls: bool,
     /// Run this command; exit code 0 passes, 1 warns.
     pub script_args: Vec<SmolStr>,
-    /// ... inside this container.
+    /// Run `script_args` inside this container.
     pub docker_container_id: SmolStr,
     /// The shell for the command.
     pub shell: SmolStr,
@@ -411,25 +405,26 @@ impl CheckDefinition {
     }
 }
 
-/// A definition that is only shown in responses. Most are empty, and those take only the space of a pointer.
+/// A check's definition that responses return, but no agent runs. Most are empty, and those take only the space of a
+/// pointer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct ShownDefinition(Option<Box<CheckDefinition>>);
+pub struct RegisteredDefinition(Option<Box<CheckDefinition>>);
 
-impl ShownDefinition {
+impl RegisteredDefinition {
     /// The definition, unless it is empty.
     pub fn get(&self) -> Option<&CheckDefinition> {
         self.0.as_deref()
     }
 }
 
-impl From<CheckDefinition> for ShownDefinition {
+impl From<CheckDefinition> for RegisteredDefinition {
     fn from(definition: CheckDefinition) -> Self {
         Self((definition != *EMPTY_DEFINITION).then(|| Box::new(definition)))
     }
 }
 
-impl Deref for ShownDefinition {
+impl Deref for RegisteredDefinition {
     type Target = CheckDefinition;
     fn deref(&self) -> &CheckDefinition {
         self.0.as_deref().unwrap_or(&EMPTY_DEFINITION)
@@ -447,7 +442,6 @@ pub struct Check {
     pub id: CheckId,
     /// A display name.
     pub name: SmolStr,
-    /// The current status.
     pub status: Status,
     /// Notes for operators.
     pub notes: SmolStr,
@@ -463,12 +457,11 @@ pub struct Check {
     pub interval: SmolStr,
     /// The timeout shown in responses: a Go duration, or empty.
     pub timeout: SmolStr,
-    /// The definition that the client registered. It is shown in responses but never run.
-    pub definition: ShownDefinition,
-    /// What the node's own agent runs. It is stored so that the agent
-    /// can restore the check after a restart, and is not shown.
+    /// The definition that the client registered. Responses return it, but it is never run.
+    pub definition: RegisteredDefinition,
+    /// The definition that the node's own agent runs. It is stored so that the agent
+    /// can restore the check after a restart. Responses omit it.
     pub runs: Option<Box<CheckDefinition>>,
-    /// How it was registered.
     pub origin: Origin,
     /// When the status last changed, filled in by the catalog.
     pub since: Time,
@@ -480,7 +473,6 @@ pub struct Check {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeCoordinate {
-    /// The node's name.
     pub node: NodeName,
     pub coordinate: Coordinate,
 }
@@ -498,11 +490,11 @@ pub struct Autopilot {
     pub min_quorum: u32,
     /// How long a new server must be healthy before it votes.
     pub server_stabilization_time: Duration,
-    /// Stored and shown, without effect.
+    /// Stored and returned, without effect.
     pub redundancy_zone_tag: SmolStr,
-    /// Stored and shown, without effect.
+    /// Stored and returned, without effect.
     pub disable_upgrade_migration: bool,
-    /// Stored and shown, without effect.
+    /// Stored and returned, without effect.
     pub upgrade_version_tag: SmolStr,
     /// The index of the first write.
     pub create_index: Index,

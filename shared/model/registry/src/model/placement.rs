@@ -5,7 +5,7 @@ use smol_str::SmolStr;
 
 use super::{Meta, Service};
 
-/// The region and the zone of a node or an instance. At least one of them is set.
+/// The region and the zone of a node or an instance. They are never both empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Locality {
@@ -27,7 +27,7 @@ impl Locality {
     }
 }
 
-/// One of several ports of an instance.
+/// A port of an instance that has several.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NamedPort {

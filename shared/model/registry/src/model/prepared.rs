@@ -1,5 +1,5 @@
 //! Prepared queries: stored queries for instances of a service, executed by name
-//! or ID. Plain data: `catalog` stores and finds them, `prepared` executes them.
+//! or ID. Plain data: `state` stores and finds them, the crate `reads` executes them.
 
 use std::{fmt, sync::Arc};
 
@@ -125,14 +125,14 @@ impl Token {
         self.0.is_empty() || self.0 == Self::HIDDEN
     }
 
-    /// The text to show for the token.
-    pub fn shown(&self) -> &'static str {
+    /// The placeholder, or an empty text without a token.
+    pub fn redacted(&self) -> &'static str {
         if self.0.is_empty() { "" } else { Self::HIDDEN }
     }
 }
 
 impl fmt::Debug for Token {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.shown().fmt(formatter)
+        self.redacted().fmt(formatter)
     }
 }

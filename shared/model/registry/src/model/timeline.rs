@@ -1,5 +1,5 @@
-//! The timeline, which users know as the history: former values of keys, and events of the catalog and the cluster, each with
-//! its author. Plain data: `state::timeline` records and reads it.
+//! The timeline, which users know as the history: former values of keys, and events of the catalog and the cluster,
+//! each with its author. Plain data: `state::timeline` records and reads it.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -47,7 +47,7 @@ numbered! {
         Events = 1 "events",
     }
 
-    /// What has caused a command.
+    /// The origin of a command.
     Cause {
         /// A duty of the leader, such as ending an expired session.
         Leader = 0 "leader",
@@ -76,7 +76,7 @@ numbered! {
         Unlock = 5 "unlock",
         /// The key and its versions were removed.
         Purge = 6 "purge",
-        /// The same for all keys with this prefix.
+        /// All keys with this prefix and their versions were removed.
         PurgeTree = 7 "purge-tree",
     }
 
@@ -255,7 +255,7 @@ pub struct Event {
     pub service_id: ServiceId,
     /// The ID of a check, a policy, a role or a binding rule, or the accessor ID of a token.
     pub id: SmolStr,
-    /// The name of the same, or a token's description.
+    /// The name of that object, or a token's description.
     pub name: SmolStr,
     /// The status of a check before the change.
     pub was: Option<Status>,
@@ -321,12 +321,12 @@ pub struct Exclusions {
 }
 
 impl Exclusions {
-    /// Whether the key has one of the prefixes.
+    /// Whether the key has an excluded prefix.
     pub fn has(&self, key: &str) -> bool {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix.as_str()))
     }
 
-    /// What is kept of a key's former row.
+    /// A key's former row as the timeline records it.
     pub fn past(&self, row: Option<Arc<KeyValue>>) -> Past {
         match row {
             Some(row) if self.locked && row.session.is_some() => Past::Locked,
@@ -345,7 +345,7 @@ pub struct Head {
     pub term: u64,
     /// For each [`Log`]: it has all entries after this index, and no others.
     pub forgotten: [Mark; 2],
-    /// The last restore of an archive. The versions do not show what it has changed.
+    /// The last restore of an archive. The versions do not include its changes.
     pub restored: Mark,
     /// The index of the last event.
     pub last_event: Index,

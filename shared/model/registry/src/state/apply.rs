@@ -34,26 +34,26 @@ impl StateWithKeys {
         self.keys.forget(time);
         self.timeline.forget(time);
         self.forget_stale_restore(time);
+
         let mut changes = Changes::at(time);
-        let mut replaced = false;
-        let outcome = self.execute(command, &mut changes, &mut replaced);
+        let outcome = self.execute(command, &mut changes);
+
         let change = Change { position: self.position(), rows: changes.rows };
-        Applied { change, touched: changes.touched, outcome, replaced }
+        Applied { change, touched: changes.touched, outcome, replaced: changes.replaced }
     }
 }
 
 impl State {
-    fn execute(&mut self, command: &Command, changes: &mut Changes, replaced: &mut bool) -> Outcome {
-        let time = changes.time;
+    fn execute(&mut self, command: &Command, changes: &mut Changes) -> Outcome {
         match command {
             Command::Once(id, command) => self.earlier_outcome(*id).unwrap_or_else(|| {
-                let outcome = self.execute(command, changes, replaced);
+                let outcome = self.execute(command, changes);
                 self.writers.remember(*id, self.index, &outcome);
                 outcome
             }),
             Command::By(author, command) => {
                 changes.author = author.clone();
-                self.execute(command, changes, replaced)
+                self.execute(command, changes)
             }
             Command::Timeline(command) => {
                 self.write_timeline(command, changes);
@@ -61,8 +61,8 @@ impl State {
             }
             Command::Register(registration) => outcome(self.register(registration, changes)),
             Command::Drain(command) => outcome(self.write_drain(command, changes)),
-            Command::Deregister(what) => {
-                self.deregister(what, changes);
+            Command::Deregister(target) => {
+                self.deregister(target, changes);
                 Outcome::Done
             }
             Command::UpdateCoordinates(updates) => {
@@ -79,7 +79,7 @@ impl State {
             Command::Query(command) => outcome(self.write_query(command, changes)),
             Command::Access(command) => outcome(self.write_access(command, changes)),
             Command::Identify(cluster) => {
-                self.identify(*cluster, time);
+                self.identify(*cluster, changes.time);
                 Outcome::Done
             }
             Command::RaiseLevel(rise) => {
@@ -87,13 +87,7 @@ impl State {
                 Outcome::Done
             }
             Command::Transaction(operations) => self.transact(operations, changes),
-            Command::Restore(command) => match self.restore(command, changes) {
-                Ok(done) => {
-                    *replaced = done;
-                    Outcome::Done
-                }
-                Err(refusal) => Outcome::Refused(refusal),
-            },
+            Command::Restore(command) => outcome(self.restore(command, changes)),
         }
     }
 
@@ -105,14 +99,17 @@ impl State {
     pub(super) fn register(&mut self, registration: &Registration, changes: &mut Changes) -> Result<(), Refusal> {
         let node = &registration.node;
         let existing = self.nodes.get(&node.name.key()).map(|entry| entry.node.clone());
-        let keep = registration.skip_node_update && existing.is_some();
-        if !keep {
+        let writes_node = !registration.skip_node_update || existing.is_none();
+
+        // Validate first, because a refused command must change nothing.
+        if writes_node {
             self.refuse_taken_name(node, existing.as_deref())?;
         }
         for check in &registration.checks {
             self.refuse_unknown_service(node, registration.service.as_ref(), check)?;
         }
-        if !keep {
+
+        if writes_node {
             self.register_node(node, existing.as_deref(), changes);
         }
         if let Some(service) = &registration.service {
@@ -128,9 +125,8 @@ impl State {
 
     /// A name may be taken over by another node (with another ID) only if its current holder is not alive.
     fn refuse_taken_name(&self, node: &Node, existing: Option<&Node>) -> Result<(), Refusal> {
-        let Some((existing, (holder, id))) = existing.and_then(|e| Some((e, e.id.zip(node.id)?))) else {
-            return Ok(());
-        };
+        let Some(existing) = existing else { return Ok(()) };
+        let Some((holder, id)) = existing.id.zip(node.id) else { return Ok(()) };
         if holder == id || !self.is_alive(&existing.name) {
             return Ok(());
         }
@@ -153,11 +149,14 @@ impl State {
 
     fn register_node(&mut self, node: &Node, existing: Option<&Node>, changes: &mut Changes) {
         let mut row = Node { create_index: self.index, modify_index: self.index, ..node.clone() };
+
+        // A known ID under a new name renames the node. Its services and checks are removed.
         let renamed = node.id.and_then(|id| self.node_by_id(id)).filter(|old| old.name.key() != node.name.key());
         if let Some(old) = renamed.cloned() {
             row.create_index = old.create_index;
             self.deregister_node(&old.name, changes);
         }
+
         if let Some(old) = existing {
             row.create_index = old.create_index;
             row.id = row.id.or(old.id);
@@ -173,9 +172,10 @@ impl State {
         let mut row =
             Service { node: node.clone(), create_index: self.index, modify_index: self.index, ..service.clone() };
         let old = self.node_service(node, &row.id);
-        // Under the same name, the same drains select it. A sidecar, which shows its pending commands, does not know them.
-        let same = old.filter(|old| old.name.key() == row.name.key());
-        row.drain_weight = same.map_or_else(|| self.drain_weight(&row), |old| old.drain_weight);
+        // Under the same name, the same drains select it. Copy their weight, because a sidecar that applies its pending
+        // commands has no drains.
+        let same_name = old.filter(|old| old.name.key() == row.name.key());
+        row.drain_weight = same_name.map_or_else(|| self.drain_weight(&row), |old| old.drain_weight);
         if let Some(old) = old {
             row.create_index = old.create_index;
             let unchanged = Service { modify_index: old.modify_index, ..row.clone() };
@@ -183,8 +183,9 @@ impl State {
                 return;
             }
         }
+
         let row = Arc::new(row);
-        let has_new_name = same.is_none();
+        let has_new_name = same_name.is_none();
         let existed = old.is_some();
         self.change(Row::Service(row.clone()), changes);
         if has_new_name {
@@ -215,8 +216,8 @@ impl State {
         self.change(Row::Check(Arc::new(row)), changes);
     }
 
-    pub(super) fn deregister(&mut self, what: &Deregistration, changes: &mut Changes) {
-        match what {
+    pub(super) fn deregister(&mut self, target: &Deregistration, changes: &mut Changes) {
+        match target {
             Deregistration::Node(node) => self.deregister_node(node, changes),
             Deregistration::Service(node, id) => {
                 let Some(service) = self.node_service(node, id).cloned() else { return };
@@ -235,6 +236,7 @@ impl State {
         let name = entry.node.name.clone();
         let checks: Vec<_> = self.checks_about(&node.key(), &Key::default()).cloned().collect();
         let services: Vec<_> = self.node_services(node).cloned().collect();
+
         for service in services {
             self.deregister_service(&service, changes);
         }
@@ -269,10 +271,11 @@ impl State {
 
     fn set_autopilot(&mut self, new: &Autopilot, expected: Option<Index>, changes: &mut Changes) -> Outcome {
         let old = self.autopilot.clone();
-        let present = old.as_ref().map_or(Index(0), |old| old.modify_index);
-        if expected.is_some_and(|expected| expected != present) {
+        let current = old.as_ref().map_or(Index(0), |old| old.modify_index);
+        if expected.is_some_and(|expected| expected != current) {
             return Outcome::Mismatch;
         }
+
         let create_index = old.as_ref().map_or(self.index, |old| old.create_index);
         let row = Autopilot { create_index, modify_index: self.index, ..new.clone() };
         let unchanged = old.is_some_and(|old| Autopilot { modify_index: old.modify_index, ..row.clone() } == *old);
@@ -282,11 +285,12 @@ impl State {
         Outcome::Done
     }
 
+    /// Writes a row as part of a command: records it, updates the tables, and ends the sessions that depend on it.
     pub(super) fn change(&mut self, row: Row, changes: &mut Changes) {
         self.record_row(&row, changes);
         self.put(&row, &mut changes.touched);
-        // Before the rows of its consequences, which may change the same check again.
-        changes.tell(row.clone());
+        // Add the row first, because ending a session may change the same check again.
+        changes.push_row(row.clone());
         self.end_sessions_of(&row, changes);
     }
 }
@@ -300,15 +304,17 @@ pub(super) struct Changes {
     /// The leader's timestamp of the command.
     pub time: Time,
     pub author: Author,
+    /// The rows that sidecars receive.
     rows: Vec<Row>,
-    /// The touched topics.
     pub touched: ChangedTopics,
+    /// Whether a restore has replaced the whole state.
+    pub replaced: bool,
 }
 
 impl Changes {
     /// Creates an empty set of changes for a command with this timestamp.
     pub fn at(time: Time) -> Self {
-        Self { time, author: Author::default(), rows: Vec::new(), touched: ChangedTopics::new() }
+        Self { time, author: Author::default(), rows: Vec::new(), touched: ChangedTopics::new(), replaced: false }
     }
 
     /// Creates an empty set of changes for a part of the command.
@@ -316,8 +322,8 @@ impl Changes {
         Self { author: self.author.clone(), ..Self::at(self.time) }
     }
 
-    /// Adds a row, in the form that other nodes may see.
-    pub fn tell(&mut self, row: Row) {
+    /// Adds a row for the sidecars. The caller has removed its secrets.
+    pub fn push_row(&mut self, row: Row) {
         self.rows.push(row);
     }
 

@@ -1,11 +1,11 @@
 //! Partial states: in a large registry, a sidecar copies only the services and nodes that its host uses.
 //!
 //! [`State::part`] computes the changes of a service or a node since an earlier state, and [`State::absorb_parts`]
-//! applies them to a copy. For every copied topic, the copy has the same rows, order and index as the whole state. Prepared
-//! queries, access control and the autopilot configuration are always copied ([`State::common_part`]).
+//! applies them to a copy. For every copied topic, the copy has the same rows, order and index as the whole state.
+//! Prepared queries, access control and the autopilot configuration are always copied ([`State::common_part`]).
 //!
-//! A copied service has rows in `names`, `instances` and `addressed` only, because an instance contains its node and checks. A copied
-//! node has rows in `nodes`, `services` and `checks` only.
+//! A copied service has rows in `names`, `instances` and `addressed` only, because an instance contains its node and
+//! checks. A copied node has rows in `nodes`, `services` and `checks` only.
 
 use std::sync::{
     Arc,
@@ -53,6 +53,7 @@ impl State {
                 Part::Node(part) => self.put_node_part(part),
                 Part::Common(part) => self.put_common_part(part, &mut touched),
             }
+
             let Some(topic) = topic else { continue };
             if let Some(copied) = &mut self.copied {
                 copied.entry(topic.clone()).or_default();
@@ -104,6 +105,7 @@ impl State {
         }
         part.removed_services.iter().for_each(|id| _ = self.services.remove(&[key.as_str(), id.as_str()]));
         part.removed_checks.iter().for_each(|id| _ = self.remove_check_row(key.as_str(), id.as_str()));
+
         let Some((node, index)) = &part.node else { return };
         self.nodes.insert(key.clone(), NodeEntry { node: node.clone(), index: *index });
         if let Some(id) = node.id {
@@ -172,11 +174,13 @@ impl State {
         let mut touched = ChangedTopics::new();
         for service in own.cloned().collect::<Vec<_>>() {
             let key = service.name.key();
-            let id = (service.node.key(), service.id.key());
-            let none = ServiceEntry { name: service.name.clone(), index: Index(0), instances: 0 };
-            let mut entry = self.names.get(&key).cloned().unwrap_or(none);
-            self.refresh_instance(&id.0, &id.1, &mut touched);
-            let Some(instance) = self.instances.get(&(key.clone(), id.0, id.1)) else { continue };
+            let node = service.node.key();
+            let id = service.id.key();
+            let empty = ServiceEntry { name: service.name.clone(), index: Index(0), instances: 0 };
+            let mut entry = self.names.get(&key).cloned().unwrap_or(empty);
+            self.refresh_instance(&node, &id, &mut touched);
+            let Some(instance) = self.instances.get(&(key.clone(), node, id)) else { continue };
+
             let rows = [instance.node.modify_index, service.modify_index];
             let newest = instance.checks.iter().map(|check| check.modify_index).chain(rows).max().unwrap_or_default();
             // Lower than the servers' index of the service, so that its other instances are a change when they arrive.
@@ -253,12 +257,12 @@ impl State {
         can_lack && !copied.contains_key(topic) && !self.has_own_only(topic)
     }
 
-    /// Records the use of this state, as long as it is whole.
+    /// Records the use of this state, while it is whole.
     pub fn record_uses(&mut self, marks: Arc<UseMarks>) {
         self.use_marks = Some(marks);
     }
 
-    /// The services and nodes that were used since the last call.
+    /// The services and nodes used since the last call.
     pub fn take_used(&self) -> Vec<Topic> {
         let Some(copied) = &self.copied else {
             return self.use_marks.iter().flat_map(|marks| marks.take(self)).collect();

@@ -1,7 +1,8 @@
-//! What a sidecar's host and an archive may hold. Everything that servers send to a host, and that it stores, passes through here.
+//! What a sidecar's host and an archive may hold. Everything that servers send to a host, and that it stores, passes
+//! through here.
 //!
-//! `tables` says which tables they get. Of these, a host gets no secrets of tokens and queries, and only the definitions of its
-//! own checks: they may contain credentials. An archive gets no secrets of tokens.
+//! `tables` defines which tables they get. Of these, a host gets no secrets of tokens and queries, and only the
+//! definitions of its own checks: they may contain credentials. An archive gets no secrets of tokens.
 
 use std::sync::Arc;
 
@@ -105,15 +106,16 @@ impl Change {
 }
 
 impl Part {
-    /// The part for the host of `node`, or for every host if that is empty. A host reads its definitions from its node's part.
+    /// The part for the host of `node`, or for every host if that is empty. A host reads its definitions from its
+    /// node's part.
     #[must_use]
     pub fn for_host(mut self, node: &Key) -> Self {
         match &mut self {
             Self::Service(part) => {
-                let anybody = Key::default();
-                let private = |instance: &&mut Arc<Instance>| instance.checks.iter().any(|c| is_private(c, &anybody));
+                let any_host = Key::default();
+                let private = |instance: &&mut Arc<Instance>| instance.checks.iter().any(|c| is_private(c, &any_host));
                 for instance in part.instances.iter_mut().filter(private) {
-                    let checks = instance.checks.iter().map(|check| check_for(check, &anybody)).collect();
+                    let checks = instance.checks.iter().map(|check| check_for(check, &any_host)).collect();
                     *instance =
                         Arc::new(Instance { node: instance.node.clone(), service: instance.service.clone(), checks });
                 }

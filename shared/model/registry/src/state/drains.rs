@@ -1,21 +1,24 @@
 //! The table of drains, and their effect on the catalog.
 //!
-//! Only servers have the table. Its effect is part of the catalog's rows, so it reaches every host like a registration: a
-//! drained instance has a critical maintenance check, and one with another weight has `drain_weight`. Both are added by the
-//! command that registers the instance, so it is never served in between. Clients cannot change such a check.
+//! Only servers have the table. Its effect is part of the catalog's rows, so it reaches every host like a registration:
+//! a drained instance has a critical maintenance check, and one with another weight has `drain_weight`. Both are added
+//! by the command that registers the instance, so it is never served in between. Clients cannot change such a check.
+//!
+//! So sidecars, other datacenters and Consul's clients need nothing new. `drain_weight` is separate from the registered
+//! weights, so that an agent never takes it for its own.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use imbl::OrdMap;
 use lictor_base::{
     error_phrases::{FORCE_EMPTY_DRAIN, FORCE_LAST_DRAIN},
-    time::{Time, moment},
+    time::moment,
 };
 
-use super::{Instance, Row, State, Steering, apply::Changes};
+use super::{Instance, Row, State, Steering, apply::Changes, keys::time_after};
 use crate::{
     command::{DrainCommand, NewDrain, Refusal},
-    model::{Check, Drain, Key, MAINTENANCE, SERVICE_MAINTENANCE_NAME, Selector, Service, Status},
+    model::{Check, Drain, Key, MAINTENANCE, SERVICE_MAINTENANCE_NAME, Selector, Service, ServiceName, Status},
 };
 
 /// Limit on the number of drains.
@@ -23,6 +26,21 @@ const MAX_DRAINS: usize = 65_536;
 
 /// The drains by the keys of their selectors.
 pub(super) type Drains = OrdMap<(Key, Key, Key), Arc<Drain>>;
+
+/// Why a drain was not begun or ended. [`Refusal::Drain`] stores the message, so all servers must have the same one.
+#[derive(Debug, thiserror::Error)]
+enum DrainError {
+    #[error("The limit of {MAX_DRAINS} drains is reached: end some")]
+    TooMany,
+    #[error("No instance of {0} is registered: check the names, or {FORCE_EMPTY_DRAIN}")]
+    NoInstance(Selector),
+    #[error("The drain would leave {:?} without a healthy instance: {FORCE_LAST_DRAIN}", .0.as_str())]
+    LastHealthy(ServiceName),
+    #[error("There is no drain of {selector}, but one of {other}: end that one")]
+    OtherSelector { selector: Selector, other: Box<Selector> },
+    #[error("There is no drain of {0}")]
+    NotFound(Selector),
+}
 
 impl State {
     /// All drains, by service, node and ID.
@@ -75,38 +93,41 @@ impl State {
     }
 
     pub(super) fn write_drain(&mut self, command: &DrainCommand, changes: &mut Changes) -> Result<(), Refusal> {
+        let refusal = |error: DrainError| Refusal::Drain(error.to_string());
         match command {
-            DrainCommand::Begin(new) => self.begin_drain(new, changes).map_err(Refusal::Drain),
-            DrainCommand::End(selector) => self.end_drains(selector, changes).map_err(Refusal::Drain),
+            DrainCommand::Begin(new) => self.begin_drain(new, changes).map_err(refusal),
+            DrainCommand::End(selector) => self.end_drains(selector, changes).map_err(refusal),
             DrainCommand::Expire => {
-                let over: Vec<_> = self.drains().filter(|drain| drain.until <= changes.time).cloned().collect();
-                over.iter().for_each(|drain| _ = self.drains.remove(&drain.selector.key()));
-                let services: BTreeSet<Key> = over.iter().map(|drain| drain.selector.service.key()).collect();
-                for service in services {
-                    self.apply_drains_to(
-                        &Selector { service: service.as_str().into(), ..Selector::default() },
-                        changes,
-                    );
-                }
+                self.expire_drains(changes);
                 Ok(())
             }
         }
     }
 
-    fn begin_drain(&mut self, new: &NewDrain, changes: &mut Changes) -> Result<(), String> {
+    fn expire_drains(&mut self, changes: &mut Changes) {
+        let expired: Vec<_> = self.drains().filter(|drain| drain.until <= changes.time).cloned().collect();
+        expired.iter().for_each(|drain| _ = self.drains.remove(&drain.selector.key()));
+
+        let services: BTreeSet<Key> = expired.iter().map(|drain| drain.selector.service.key()).collect();
+        for service in services {
+            self.apply_drains_to(&Selector { service: service.as_str().into(), ..Selector::default() }, changes);
+        }
+    }
+
+    fn begin_drain(&mut self, new: &NewDrain, changes: &mut Changes) -> Result<(), DrainError> {
         let NewDrain { selector, weight, reason, duration, is_forced } = new.clone();
         let is_new = !self.drains.contains_key(&selector.key());
         if is_new && self.drains.len() >= MAX_DRAINS {
-            return Err(format!("The limit of {MAX_DRAINS} drains is reached: end some"));
+            return Err(DrainError::TooMany);
         }
         if !is_forced && is_new && self.selected_by(&selector).next().is_none() {
-            return Err(format!("No instance of {selector} is registered: check the names, or {FORCE_EMPTY_DRAIN}"));
+            return Err(DrainError::NoInstance(selector));
         }
         if !is_forced && weight.is_none() && self.selects_last_served(&selector) {
-            let service = selector.service.as_str();
-            return Err(format!("The drain would leave {service:?} without a healthy instance: {FORCE_LAST_DRAIN}"));
+            return Err(DrainError::LastHealthy(selector.service));
         }
-        let until = Time(changes.time.0.saturating_add(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)));
+
+        let until = time_after(changes.time, duration);
         let drain = Drain { selector, weight, reason, until, stamp: self.stamp(changes) };
         self.drains.insert(new.selector.key(), Arc::new(drain));
         self.apply_drains_to(&new.selector, changes);
@@ -123,20 +144,21 @@ impl State {
         served.peek().is_some() && served.all(|(instance, _)| selector.selects(&instance.service))
     }
 
-    fn end_drains(&mut self, selector: &Selector, changes: &mut Changes) -> Result<(), String> {
+    fn end_drains(&mut self, selector: &Selector, changes: &mut Changes) -> Result<(), DrainError> {
         let of_service = || self.drains_of(&selector.service).map(|drain| &drain.selector);
         let ended: Vec<_> = of_service().filter(|own| selector.covers(own)).map(Selector::key).collect();
         if ended.is_empty() {
             let selected: Vec<_> = self.selected_by(selector).collect();
             let wider = selected.iter().find_map(|service| self.drains_on(service).next());
             if let Some(other) = wider.map(|drain| &drain.selector).or(of_service().find(|own| own.covers(selector))) {
-                return Err(format!("There is no drain of {selector}, but one of {other}: end that one"));
+                return Err(DrainError::OtherSelector { selector: selector.clone(), other: Box::new(other.clone()) });
             }
             // A client may have copied a drain's check from another registry.
             if selected.iter().all(|service| self.drain_check(service).is_none()) {
-                return Err(format!("There is no drain of {selector}"));
+                return Err(DrainError::NotFound(selector.clone()));
             }
         }
+
         ended.iter().for_each(|key| _ = self.drains.remove(key));
         self.apply_drains_to(selector, changes);
         Ok(())
@@ -158,7 +180,7 @@ impl State {
         }
     }
 
-    /// Adds or updates the check of a drained instance. Removes that of another one, if it `may_have_one`.
+    /// Adds or updates the check of a drained instance. If the instance is not drained and `may_have_one`, removes it.
     pub(super) fn update_drain_check(&mut self, service: &Service, may_have_one: bool, changes: &mut Changes) {
         if let Some(drain) = self.removing_drain(service) {
             let check = Check {

@@ -18,8 +18,8 @@ impl State {
         Lineage { index: self.index, restored: self.indexes.restored, ..self.lineage.clone() }
     }
 
-    /// How often a restore or another lineage has replaced the view that this state comes from. While the number stays the
-    /// same, later states of the view have higher indexes and contain the changes of earlier ones.
+    /// How often a restore or another lineage has replaced the view that this state comes from. While the number stays
+    /// the same, later states of the view have higher indexes and contain the changes of earlier ones.
     pub fn replacements(&self) -> u64 {
         self.replacements
     }

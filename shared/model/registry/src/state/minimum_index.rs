@@ -1,12 +1,12 @@
 //! Floors: minimum indexes for topics whose rows alone would make the index decrease or stay the same.
 //!
 //! The indexes in the tables are those of the servers' log. Two kinds of changes have no log index: results of this
-//! node that it shows while the servers accept no writes, and the switch to a newly formed cluster. For these,
+//! node that it serves while the servers accept no writes, and the switch to a newly formed cluster. For these,
 //! [`State::raise_indexes_over`] keeps the guarantee for readers: **an index never decreases, and grows with every
-//! change of its topic**. It sets the index to one more than the previously shown index. Once the servers' index of a
-//! topic exceeds its floor, the floor is dropped. Servers never have floors, other nodes only in these cases.
+//! change of its topic**. It sets the index to one more than the index that readers saw before. Once the servers' index
+//! of a topic exceeds its floor, the floor is dropped. Servers never have floors, other nodes only in these cases.
 //!
-//! Floors are not part of the registry: [`StateWithKeys::records`] and `apply` ignore them. Their number is limited by that of
+//! Floors are not part of the registry: snapshots and commands ignore them. Their number is limited by that of
 //! the rows, because all missing rows share one floor.
 
 use std::{collections::HashMap, sync::Arc};
@@ -25,12 +25,12 @@ pub(super) struct Floors {
     nodes_gone: Index,
     /// The floor of all prepared queries that do not exist.
     queries_gone: Index,
-    /// The highest floor that an evicted copy has shown. A new copy may be of the same topic, so it starts above this.
+    /// The highest floor that an evicted copy had. A new copy may be of the same topic, so it starts above this.
     /// It is never dropped, because the servers' index of that topic may never reach it.
     evicted: Index,
     /// The floor of all topics, set when another registry has replaced the previous one.
     all: Index,
-    /// The highest index ever shown.
+    /// The highest index that readers ever saw.
     highest: Index,
 }
 
@@ -45,11 +45,34 @@ impl Floors {
         };
         self.topics.get(topic).copied().unwrap_or_default().max(gone).max(self.all)
     }
+
+    /// Sets the floor of a topic or, if its row does not exist, of all missing rows of that table.
+    fn raise(&mut self, state: &State, topic: &Topic, floor: Index) {
+        self.highest = self.highest.max(floor);
+        match topic {
+            Topic::Service(key) if !state.names.contains_key(key) => self.services_gone = floor,
+            Topic::Proxies(key) if !state.has_proxies(key) => self.services_gone = floor,
+            Topic::Node(key) if !state.nodes.contains_key(key) => self.nodes_gone = floor,
+            Topic::Query(id) if state.query(*id).is_none() => self.queries_gone = floor,
+            _ => _ = self.topics.insert(topic.clone(), floor),
+        }
+    }
+
+    /// Whether the state's own indexes have reached all floors.
+    fn are_obsolete(&self, state: &State) -> bool {
+        self.topics.is_empty()
+            && self.evicted == Index(0)
+            && self.all == Index(0)
+            && self.services_gone <= state.indexes.services_gone
+            && self.nodes_gone <= state.indexes.nodes_gone
+            && self.queries_gone <= state.indexes.queries_gone
+            && self.highest <= state.index
+    }
 }
 
 impl State {
-    /// The highest index that this state or a previously shown one has returned. A client that waits for a higher one
-    /// must have got it from another node.
+    /// The highest index that this state or an earlier state of its view has returned. A client that waits for a higher
+    /// one must have got it from another node.
     pub fn highest_index(&self) -> Index {
         self.floors.as_ref().map_or(self.index, |floors| self.index.max(floors.highest))
     }
@@ -68,47 +91,35 @@ impl State {
         self.index_of(topic) > self.index_of_rows(topic)
     }
 
-    /// Prepares this state to be shown after `previous`, from which it differs only in the `touched` topics.
+    /// Prepares this state to follow `previous` in a view. They differ only in the `touched` topics.
     pub fn raise_indexes_over(&mut self, previous: &Self, touched: &ChangedTopics) {
         let mut floors = previous.floors.as_deref().cloned().unwrap_or_default();
         floors.services_gone = floors.services_gone.max(previous.indexes.services_gone);
         floors.nodes_gone = floors.nodes_gone.max(previous.indexes.nodes_gone);
         floors.queries_gone = floors.queries_gone.max(previous.indexes.queries_gone);
         floors.topics.retain(|topic, _| !touched.contains(topic));
+
+        // Without floors, `index_of` returns the index of the rows.
         self.floors = None;
         for topic in touched {
-            let shown = if previous.lacks(topic) { floors.evicted } else { previous.index_of(topic) };
+            let previous_index = if previous.lacks(topic) { floors.evicted } else { previous.index_of(topic) };
             if self.lacks(topic) {
                 if previous.is_raised(topic) {
-                    floors.evicted = floors.evicted.max(shown);
+                    floors.evicted = floors.evicted.max(previous_index);
                 }
                 continue;
             }
-            if self.index_of(topic).max(floors.of(self, topic)) > shown {
+            if self.index_of(topic).max(floors.of(self, topic)) > previous_index {
                 continue;
             }
-            let floor = Index(shown.0 + 1);
-            floors.highest = floors.highest.max(floor);
-            match topic {
-                Topic::Service(key) if !self.names.contains_key(key) => floors.services_gone = floor,
-                Topic::Proxies(key) if !self.has_proxies(key) => floors.services_gone = floor,
-                Topic::Node(key) if !self.nodes.contains_key(key) => floors.nodes_gone = floor,
-                Topic::Query(id) if self.query(*id).is_none() => floors.queries_gone = floor,
-                _ => _ = floors.topics.insert(topic.clone(), floor),
-            }
+            floors.raise(self, topic, Index(previous_index.0 + 1));
         }
+
         floors.highest = floors.highest.max(previous.index);
-        let passed = floors.topics.is_empty()
-            && floors.evicted == Index(0)
-            && floors.all == Index(0)
-            && floors.services_gone <= self.indexes.services_gone
-            && floors.nodes_gone <= self.indexes.nodes_gone
-            && floors.queries_gone <= self.indexes.queries_gone
-            && floors.highest <= self.index;
-        self.floors = (!passed).then(|| Arc::new(floors));
+        self.floors = (!floors.are_obsolete(self)).then(|| Arc::new(floors));
     }
 
-    /// Prepares this state of another registry to be shown after `previous`. All indexes grow.
+    /// Prepares this state of another registry to follow `previous` in a view. All indexes grow.
     pub fn raise_all_indexes_over(&mut self, previous: &Self) {
         let floor = Index(previous.highest_index().0 + 1);
         self.floors = Some(Arc::new(Floors { all: floor, highest: floor, ..Floors::default() }));

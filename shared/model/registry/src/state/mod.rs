@@ -1,4 +1,5 @@
-//! The catalog: an immutable state with structural sharing, changed only by [`StateWithKeys::apply`] and [`State::absorb`].
+//! The registry: an immutable state with structural sharing, changed only by [`StateWithKeys::apply`] and
+//! [`State::absorb`].
 //!
 //! No I/O, clock, randomness or async: replaying a log gives identical rows and indexes on every server, and a sidecar
 //! that absorbs the servers' changes has the same state as they have.
@@ -16,18 +17,22 @@
 //! | `proxies` | service name, name of its proxies' service | how many instances these are |
 //! | `coordinates` | node | the node's network coordinate |
 //! | `instances` | service name, node, service ID | node, service and checks combined, for answering queries |
-//! | `addressed` | address, node, service ID | the service of such an instance, if it has an address of its own |
+//! | `addressed` | address, node, service ID | the service of such an instance, if it has its own address |
 //!
 //! The state also contains the autopilot configuration. Separate modules hold the tables of prepared queries
-//! (`queries`), tokens and policies (`access`), keys (`keys`), sessions (`sessions`), drains (`drains`) and past changes (`timeline`); sidecars do not
-//! have the last four. `transaction` covers all tables, `restore` replaces the whole state, and `lineage` says which
-//! state of which registry this is.
+//! (`queries`), tokens and policies (`access`), keys (`keys`), sessions (`sessions`), drains (`drains`) and past
+//! changes (`timeline`); sidecars do not have the last four. `transaction` covers all tables, `restore` replaces the
+//! whole state, and `lineage` identifies the state and its registry.
 //!
-//! A clone costs a few reference counts. `row_set` orders rows by names in them, so that large tables need no keys. `tables`
-//! says where each table goes, `rows` inserts and removes rows, `apply` executes commands, `topic` defines what a reader can wait for, `difference` compares
-//! two states, `stored` lists what a database must change to follow a state, `copies` handles states with only some services
-//! and nodes, `parts` computes their changes, `use_marks` records what a sidecar uses, `minimum_index` handles changes without a
-//! log index, and `view` passes a state to its readers.
+//! A clone costs a few reference counts. The main modules:
+//!
+//! - `tables` defines where each table goes, `rows` inserts and removes rows, and `apply` executes commands.
+//! - `with_keys` has the only type that reads keys and the timeline.
+//! - `row_set` orders rows by names in them, so that large tables need no keys.
+//! - `topic` defines what a reader can wait for, and `minimum_index` handles changes without a log index.
+//! - `difference` compares two states, and `stored` lists the edits with which a database follows a state.
+//! - `copies` handles states with only some services and nodes, `parts` computes their changes, and `use_marks` records
+//!   which of them a sidecar uses.
 
 mod access;
 mod apply;
@@ -73,7 +78,7 @@ pub use self::{
     keys::rows::{StoredKeys, after_prefix},
     parts::{CommonPart, NodePart, Part, ServicePart},
     protection::Protection,
-    queries::template::{TemplateError, check as check_template},
+    queries::template::{PlaceholderError, TemplateError, check as check_template},
     queries::{IsTemplate, MAX_QUERY_NAME_BYTES},
     restore::{MAX_SAVED_INDEX, RESTORE_LIMIT},
     rows::{Change, Loader, Record, Row},
@@ -132,7 +137,7 @@ lictor_sys::thread_safe! {
         writers: writers::Writers,
         /// Empty on sidecars.
         timeline: timeline::Timeline,
-        /// What a restored archive of Consul had and nothing here uses; empty on sidecars.
+        /// The unused records of a restored Consul archive; empty on sidecars.
         consul: Vector<Arc<ConsulRecord>>,
         indexes: Indexes,
         /// The cluster and the epochs. Its indexes are not kept up to date: see [`State::lineage`].
@@ -142,7 +147,7 @@ lictor_sys::thread_safe! {
         ahead: u64,
         /// A restore in progress.
         staged: Option<Arc<Staged>>,
-        /// The minimum indexes shown; usually `None`.
+        /// The minimum indexes of topics; usually `None`.
         floors: Option<Arc<Floors>>,
         /// The services and nodes that a partial state has; `None`: the state is whole (see `copies`).
         copied: Option<CopiedTopics>,
@@ -193,7 +198,7 @@ impl Instance {
         if self.service.address.is_empty() { &self.node.address } else { &self.service.address }
     }
 
-    /// The service's locality or, if it has none, the node's.
+    /// The service's locality, or else the node's.
     pub fn locality(&self) -> Option<&crate::model::Locality> {
         self.service.locality.as_deref().or(self.node.locality.as_deref())
     }
@@ -219,7 +224,7 @@ impl State {
         self.index
     }
 
-    /// What a restored archive of Consul had and nothing here uses, in its order.
+    /// The unused records of a restored Consul archive, in its order.
     pub fn consul_records(&self) -> impl Iterator<Item = &Arc<ConsulRecord>> {
         self.consul.iter()
     }
@@ -239,7 +244,6 @@ impl State {
         self.nodes.get(&Key::new(name)).map(|entry| &entry.node)
     }
 
-    /// The node with this ID.
     pub fn node_by_id(&self, id: Uuid) -> Option<&Arc<Node>> {
         self.ids.get(&id).and_then(|key| self.nodes.get(key)).map(|entry| &entry.node)
     }
@@ -296,14 +300,13 @@ impl State {
         self.instances.values()
     }
 
-    /// The instances whose service has this address of its own, in any letter case. The cost does not depend on the number
-    /// of other instances.
+    /// The instances with this service address (not the node's), in any letter case. The cost does not depend on the
+    /// number of other instances.
     pub fn instances_at(&self, address: &str) -> impl Iterator<Item = &Arc<Instance>> {
         let services = self.addressed.below([address]);
         services.filter_map(|service| self.instances.get(&(service.name.key(), service.node.key(), service.id.key())))
     }
 
-    /// The number of nodes.
     pub fn node_count(&self) -> usize {
         self.nodes.len()
     }
@@ -336,8 +339,10 @@ impl State {
     }
 
     /// The index of the topic's last change. It is never 0, so that clients can pass it to a blocking query, and never
-    /// decreases among the states that a view shows (see `minimum_index`). Only if a partial state does not have the
+    /// decreases among the states of a view (see `minimum_index`). Only if a partial state does not have the
     /// topic, it is 0.
+    ///
+    /// In a state without its keys, every key and prefix has the index of the last change of any key.
     pub fn index_of(&self, topic: &Topic) -> Index {
         if self.lacks(topic) { Index(0) } else { self.index_of_rows(topic).max(self.floor_of(topic)) }
     }
@@ -353,7 +358,7 @@ impl State {
             Topic::Checks => self.indexes.checks,
             Topic::Status(status) => self.indexes.by_status[*status as usize],
             Topic::Coordinates => self.indexes.coordinates,
-            // Without the rows, any change of a key may be one of this topic.
+            // Without the rows, any change of a key may concern this topic.
             Topic::Key(_) | Topic::Prefix(_) if self.keys.rows.is_detached => self.keys.index,
             Topic::Key(key) => self.keys.index_of(key),
             Topic::Prefix(prefix) => self.keys.index_below(prefix),

@@ -9,11 +9,8 @@ use crate::model::{Check, Index, Key, Node, Service};
 /// The changes of one topic for a node that copies it, or the topic's whole content.
 #[derive(Clone, Debug)]
 pub enum Part {
-    /// Changes of a service.
     Service(ServicePart),
-    /// Changes of a node.
     Node(NodePart),
-    /// Changes of the common tables.
     Common(CommonPart),
 }
 
@@ -126,11 +123,13 @@ impl State {
         if since.is_some_and(|since| since.nodes.get(key) == entry) {
             return None;
         }
+
         let name = key.as_str();
         let before = since.into_iter().flat_map(|since| since.node_services(name));
         let (services, removed_services) = diff(before, self.node_services(name), |service| service.id.key());
         let before = since.into_iter().flat_map(|since| since.node_checks(name));
         let (checks, removed_checks) = diff(before, self.node_checks(name), |check| check.id.key());
+
         let node = entry.map(|entry| (entry.node.clone(), entry.index));
         let is_whole = since.is_none();
         Some(NodePart { key: key.clone(), node, is_whole, services, checks, removed_services, removed_checks })
@@ -143,6 +142,7 @@ impl State {
         if since.is_some_and(|since| since.common_index() == self.common_index()) {
             return None;
         }
+
         let mut rows = Vec::new();
         let before = since.cloned().unwrap_or_default();
         for group in CommonTables::all() {
@@ -178,7 +178,8 @@ impl State {
     }
 }
 
-/// Compares two versions of a list that is sorted by `id`. Returns the new and changed rows, and the IDs of removed rows.
+/// Compares two versions of a list that is sorted by `id`. Returns the new and changed rows, and the IDs of removed
+/// rows.
 fn diff<'a, R: 'a, Id: Ord>(
     before: impl Iterator<Item = &'a Arc<R>>,
     after: impl Iterator<Item = &'a Arc<R>>,
@@ -201,6 +202,7 @@ fn diff<'a, R: 'a, Id: Ord>(
             Ordering::Greater => changed.extend(after.next().cloned()),
         }
     }
+
     removed.extend(before.map(|row| id(row)));
     changed.extend(after.cloned());
     (changed, removed)

@@ -53,22 +53,23 @@ impl State {
     /// The instances of a service whose status is `worst` or better, and the protected ones, by node and ID.
     pub fn served(&self, name: &str, worst: Status, protection: Option<Protection>) -> Vec<&Arc<Instance>> {
         let mut vanished = Vec::new();
-        let mut kept: Vec<&Arc<Instance>> = self.instances(name).collect();
-        kept.retain(|instance| {
+        let mut candidates: Vec<&Arc<Instance>> = self.instances(name).collect();
+        candidates.retain(|instance| {
             let served = instance.status() <= worst;
             let gone = if served || protection.is_none() { None } else { instance.vanished(worst) };
             vanished.extend(gone);
             served || gone.is_some()
         });
+
         if let Some(protection) = protection.filter(|_| !vanished.is_empty()) {
-            let healthy = kept.len() - vanished.len();
+            let healthy = candidates.len() - vanished.len();
             let spans = protection.spans(vanished, healthy);
-            kept.retain(|instance| {
+            candidates.retain(|instance| {
                 let protected = |since: Time| spans.iter().any(|(first, last)| (*first..=*last).contains(&since));
                 !instance.is_protected(worst) || instance.vanished(worst).is_some_and(protected)
             });
         }
-        kept
+        candidates
     }
 }
 
@@ -84,7 +85,7 @@ impl Protection {
                 end += 1;
             }
             let together = end - begin;
-            if as_share(together) > self.threshold * as_share(healthy + together) {
+            if as_float(together) > self.threshold * as_float(healthy + together) {
                 let last = vanished[end - 1];
                 match spans.last_mut() {
                     Some(span) if span.1 >= *first => span.1 = last,
@@ -97,7 +98,7 @@ impl Protection {
 }
 
 #[allow(clippy::cast_precision_loss, reason = "a service has far fewer than 2^52 instances")]
-fn as_share(count: usize) -> f64 {
+fn as_float(count: usize) -> f64 {
     count as f64
 }
 

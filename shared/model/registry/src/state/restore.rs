@@ -6,7 +6,7 @@
 //!
 //! **Indexes.** Rows keep their saved indexes. The registry's index continues from the higher of the current and the
 //! saved one, because it must neither decrease nor be lower than that of a row. If the saved one was higher (in a new
-//! cluster), the registry's indexes are *ahead* of the log from then on. Every topic shows at least
+//! cluster), the registry's indexes are *ahead* of the log from then on. Every topic has at least
 //! [`Indexes::restored`](super::Indexes), so that all waiting readers see a higher index.
 
 use std::{sync::Arc, time::Duration};
@@ -53,8 +53,8 @@ impl State {
         self.indexes.restored
     }
 
-    /// Executes a command. Returns whether the whole state was replaced.
-    pub(super) fn restore(&mut self, command: &RestoreCommand, changes: &mut Changes) -> Result<bool, Refusal> {
+    /// Executes a command. Its last step sets `changes.replaced`.
+    pub(super) fn restore(&mut self, command: &RestoreCommand, changes: &mut Changes) -> Result<(), Refusal> {
         let time = changes.time;
         match command {
             RestoreCommand::Begin(id) => self.begin_restore(*id, time),
@@ -69,11 +69,11 @@ impl State {
                 self.expect_restore(*id, *parts)?;
                 self.finish_restore(*saved);
                 self.record_restore(*saved, changes);
-                return Ok(true);
+                changes.replaced = true;
             }
             RestoreCommand::Abandon(id) => self.staged = self.staged.take().filter(|staged| staged.id != *id),
         }
-        Ok(false)
+        Ok(())
     }
 
     pub(super) fn begin_restore(&mut self, id: Uuid, time: Time) {
@@ -107,10 +107,13 @@ impl State {
         let index = self.index.max(Index(saved.min(MAX_SAVED_INDEX).0 + 1));
         let ahead = self.ahead + (index.0 - self.index.0);
         let mut state = Arc::unwrap_or_clone(staged).loader.finish(index).0;
+
         // The saved state may itself be the result of a restore.
         state.ahead = ahead;
         state.indexes.restored = index;
         state.staged = None;
+
+        // These belong to the cluster, not to the saved data.
         state.lineage = self.lineage.clone();
         state.writers = self.writers.clone();
         state.timeline = self.timeline.clone();

@@ -1,5 +1,5 @@
-//! Tables whose rows contain the names that order them. Such a table needs a pointer for each row, and no keys. Names are
-//! compared as [`Key`]s.
+//! Tables whose rows contain the names that order them. Such a table needs a pointer for each row, and no keys. Names
+//! are compared as [`Key`]s.
 
 use std::{
     cmp::Ordering,
@@ -54,18 +54,18 @@ impl Order<Check> for BySubject {
 
 /// Rows in this order, at most one with the same names.
 pub(super) struct RowSet<R, O> {
-    rows: OrdMap<Slot<R, O>, Unknown>,
+    rows: OrdMap<OrderedRow<R, O>, NeverEqual>,
 }
 
-/// A row in its place.
-struct Slot<R, O>(Arc<R>, PhantomData<fn() -> O>);
+/// A row that compares in the order `O`.
+struct OrderedRow<R, O>(Arc<R>, PhantomData<fn() -> O>);
 
-/// The value of each row's entry. It equals no other, so that a search for differences reports each pair of rows with the
-/// same names. [`RowSet::changes`] compares them.
+/// The value of each row's entry. It equals no other, so that a search for differences reports each pair of rows with
+/// the same names. [`RowSet::changes`] compares them.
 #[derive(Clone)]
-struct Unknown;
+struct NeverEqual;
 
-impl PartialEq for Unknown {
+impl PartialEq for NeverEqual {
     fn eq(&self, _: &Self) -> bool {
         false
     }
@@ -74,17 +74,16 @@ impl PartialEq for Unknown {
 impl<R, O: Order<R>> RowSet<R, O> {
     /// The row with these names.
     pub fn get(&self, names: &[&str]) -> Option<&Arc<R>> {
-        self.rows.get_key_value(names).map(|(slot, _)| &slot.0)
+        self.rows.get_key_value(names).map(|(ordered, _)| &ordered.0)
     }
 
-    /// All rows.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<R>> {
-        self.rows.keys().map(|slot| &slot.0)
+        self.rows.keys().map(|ordered| &ordered.0)
     }
 
     /// The rows whose first names are these.
     pub fn below<const N: usize>(&self, first: [&str; N]) -> impl Iterator<Item = &Arc<R>> {
-        let rows = self.rows.range::<_, [&str]>((Included(&first[..]), Unbounded)).map(|(slot, _)| &slot.0);
+        let rows = self.rows.range::<_, [&str]>((Included(&first[..]), Unbounded)).map(|(ordered, _)| &ordered.0);
         rows.take_while(move |row| first.iter().zip(O::names(row)).all(|(name, own)| Key::compare(name, own).is_eq()))
     }
 
@@ -97,12 +96,12 @@ impl<R, O: Order<R>> RowSet<R, O> {
 
     /// Inserts a row, or replaces the one with the same names.
     pub fn put(&mut self, row: Arc<R>) {
-        self.rows.insert(Slot(row, PhantomData), Unknown);
+        self.rows.insert(OrderedRow(row, PhantomData), NeverEqual);
     }
 
     /// Removes the row with these names.
     pub fn remove(&mut self, names: &[&str]) -> Option<Arc<R>> {
-        self.rows.remove_with_key(names).map(|(slot, _)| slot.0)
+        self.rows.remove_with_key(names).map(|(ordered, _)| ordered.0)
     }
 
     /// Removes the row with the names of this one.
@@ -143,7 +142,7 @@ impl<R: fmt::Debug, O: Order<R>> fmt::Debug for RowSet<R, O> {
     }
 }
 
-impl<R, O> Clone for Slot<R, O> {
+impl<R, O> Clone for OrderedRow<R, O> {
     fn clone(&self) -> Self {
         Self(self.0.clone(), PhantomData)
     }
@@ -159,36 +158,36 @@ fn compare(names: &[&str], others: [&str; 3]) -> Ordering {
     Ordering::Equal
 }
 
-impl<R, O: Order<R>> Ord for Slot<R, O> {
+impl<R, O: Order<R>> Ord for OrderedRow<R, O> {
     fn cmp(&self, other: &Self) -> Ordering {
         compare(&O::names(&self.0), O::names(&other.0))
     }
 }
 
-impl<R, O: Order<R>> PartialOrd for Slot<R, O> {
+impl<R, O: Order<R>> PartialOrd for OrderedRow<R, O> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl<R, O: Order<R>> Eq for Slot<R, O> {}
+impl<R, O: Order<R>> Eq for OrderedRow<R, O> {}
 
-impl<R, O: Order<R>> PartialEq for Slot<R, O> {
+impl<R, O: Order<R>> PartialEq for OrderedRow<R, O> {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
 /// The names of a row in a search. Missing ones are empty.
-impl<R, O: Order<R>> Comparable<Slot<R, O>> for [&str] {
-    fn compare(&self, slot: &Slot<R, O>) -> Ordering {
-        compare(self, O::names(&slot.0))
+impl<R, O: Order<R>> Comparable<OrderedRow<R, O>> for [&str] {
+    fn compare(&self, ordered: &OrderedRow<R, O>) -> Ordering {
+        compare(self, O::names(&ordered.0))
     }
 }
 
-impl<R, O: Order<R>> Equivalent<Slot<R, O>> for [&str] {
-    fn equivalent(&self, slot: &Slot<R, O>) -> bool {
-        self.compare(slot).is_eq()
+impl<R, O: Order<R>> Equivalent<OrderedRow<R, O>> for [&str] {
+    fn equivalent(&self, ordered: &OrderedRow<R, O>) -> bool {
+        self.compare(ordered).is_eq()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Inserts rows into the tables and removes them, one by one (changes) or all together (snapshots).
 //!
-//! [`State::put`] is the only function that modifies the tables. `apply` calls it on a server, `absorb` on a sidecar,
-//! and the [`Loader`] after a restart, so all three maintain the same indexes.
+//! [`State::put`] is the only function that modifies the catalog of a whole state. `apply` calls it on a server,
+//! `absorb` on a sidecar, and the [`Loader`] after a restart, so all three maintain the same indexes.
 
 use std::sync::Arc;
 
@@ -28,27 +28,19 @@ use crate::{
 /// One row of a change. `...Gone` removes a row; its dependent rows are removed earlier in the same change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Row {
-    /// A new or changed node.
     Node(Arc<Node>),
     /// A removed node. Its services and checks were removed before.
     NodeGone(NodeName),
-    /// A new or changed instance.
     Service(Arc<Service>),
     /// A removed instance. Its checks were removed before.
     ServiceGone(NodeName, ServiceId),
-    /// A new or changed check.
     Check(Arc<Check>),
-    /// A removed check.
     CheckGone(NodeName, CheckId),
-    /// A new or changed coordinate.
     Coordinate(Arc<NodeCoordinate>),
-    /// A removed coordinate.
     CoordinateGone(NodeName),
-    /// The new autopilot configuration.
     Autopilot(Arc<Autopilot>),
     /// A new or changed prepared query. In a change, it has no token.
     Query(Arc<PreparedQuery>),
-    /// A removed prepared query.
     QueryGone(Uuid),
     /// A row of the access control tables. In a change, it has no secrets.
     Access(AccessRow),
@@ -63,21 +55,18 @@ pub struct Change {
     pub rows: Vec<Row>,
 }
 
-/// A part of a complete state, in a snapshot or at the start of a watch stream.
+/// A part of a complete state, in a snapshot or at the start of a watch stream. [`Table`](super::Table) defines which
+/// records sidecars and archives get.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Record {
     /// A node with the index of the last change on it.
     Node(Arc<Node>, Index),
-    /// An instance.
     Service(Arc<Service>),
     Check(Arc<Check>),
     /// A service with the index of its last change.
     ServiceIndex(ServiceName, Index),
-    /// A node's coordinate.
     Coordinate(Arc<NodeCoordinate>),
-    /// The autopilot configuration.
     Autopilot(Arc<Autopilot>),
-    /// A prepared query.
     Query(Arc<PreparedQuery>),
     /// A row of the access control tables, never a removal.
     Access(AccessRow),
@@ -98,13 +87,13 @@ pub enum Record {
     Consul(Arc<ConsulRecord>),
     /// A restore in progress, and when its last part was received.
     Restoring(Uuid, Time),
-    /// The next of its received parts.
+    /// A received part of that restore.
     Staged(Arc<[Record]>),
-    /// The last write of a writer. Archives have neither this nor the next.
+    /// The last write of a writer.
     LastWrite(Arc<super::LastWrite>),
     /// The index of the latest write whose writer was forgotten.
     WritesForgotten(Index),
-    /// The settings and bounds of the timeline. Archives have neither this nor the next three.
+    /// The settings and bounds of the timeline.
     TimelineHead(Head),
     /// Entries of the timeline.
     Timeline(Block),
@@ -177,6 +166,7 @@ impl State {
         if let Some(id) = node.id {
             self.ids.insert(id, key.clone());
         }
+
         self.indexes.nodes = self.index;
         touched.insert(Topic::Nodes);
         touched.insert(Topic::Node(key.clone()));
@@ -190,6 +180,7 @@ impl State {
         {
             self.ids.remove(&id);
         }
+
         self.indexes.nodes = self.index;
         self.indexes.nodes_gone = self.index;
         touched.insert(Topic::Nodes);
@@ -201,21 +192,22 @@ impl State {
         let id = service.id.key();
         let name = service.name.key();
         let old = self.services.insert(service.clone());
-        // The new one first: a proxy that is registered again does not go.
+
+        // Add before removing, so that the count of a re-registered proxy never drops to 0.
         self.add_proxy(service);
         if let Some(old) = &old {
             self.remove_proxy(old, touched);
         }
+
         let same_name = old.as_ref().is_some_and(|old| old.name.key() == name);
-        if let Some(old) = old
-            && !same_name
-        {
-            self.remove_instance(old.name.key(), &node, &id, touched);
-        }
         if !same_name {
-            let fresh = || ServiceEntry { name: service.name.clone(), index: self.index, instances: 0 };
-            self.names.entry(name).or_insert_with(fresh).instances += 1;
+            if let Some(old) = old {
+                self.remove_instance(old.name.key(), &node, &id, touched);
+            }
+            let new_entry = || ServiceEntry { name: service.name.clone(), index: self.index, instances: 0 };
+            self.names.entry(name).or_insert_with(new_entry).instances += 1;
         }
+
         self.touch_services(&node, touched);
         self.refresh_service(service, &node, touched);
     }
@@ -268,33 +260,30 @@ impl State {
 
     fn remove_address(&mut self, service: &Arc<Service>) {
         // In a partial state, a renamed instance may arrive under its new name first.
-        if self
-            .addressed
-            .get(&[&service.address, &service.node, &service.id])
-            .is_some_and(|row| Arc::ptr_eq(row, service))
-        {
+        let indexed = self.addressed.get(&[&service.address, &service.node, &service.id]);
+        if indexed.is_some_and(|row| Arc::ptr_eq(row, service)) {
             self.addressed.remove_row(service);
         }
     }
 
     fn put_check(&mut self, check: &Arc<Check>, touched: &mut ChangedTopics) {
         let node = check.node.key();
-        let about = check.service_id.key();
+        let service_id = check.service_id.key();
         if let Some(old) = self.insert_check_row(check) {
             self.touch_check(&old, touched);
-            let was_about = old.service_id.key();
-            if was_about != about {
-                self.refresh_about(&node, &was_about, touched);
+            let old_service_id = old.service_id.key();
+            if old_service_id != service_id {
+                self.refresh_checked_instances(&node, &old_service_id, touched);
             }
         }
         self.touch_check(check, touched);
-        self.refresh_about(&node, &about, touched);
+        self.refresh_checked_instances(&node, &service_id, touched);
     }
 
     fn remove_check(&mut self, node: Key, id: Key, touched: &mut ChangedTopics) {
         let Some(old) = self.remove_check_row(node.as_str(), id.as_str()) else { return };
         self.touch_check(&old, touched);
-        self.refresh_about(&node, &old.service_id.key(), touched);
+        self.refresh_checked_instances(&node, &old.service_id.key(), touched);
     }
 
     /// Inserts a check into its table and the secondary indexes. Returns the row that it replaces.
@@ -341,7 +330,7 @@ impl State {
     }
 
     /// Rebuilds the instances that a check concerns: that of one service, or all on the node.
-    fn refresh_about(&mut self, node: &Key, service_id: &Key, touched: &mut ChangedTopics) {
+    fn refresh_checked_instances(&mut self, node: &Key, service_id: &Key, touched: &mut ChangedTopics) {
         if service_id.as_str().is_empty() {
             self.refresh_node(node, touched);
         } else {
@@ -362,16 +351,19 @@ impl State {
         }
     }
 
+    /// Rebuilds the [`Instance`] of a service from its node and checks.
     fn refresh_service(&mut self, service: &Arc<Service>, node_key: &Key, touched: &mut ChangedTopics) {
         let Some(entry) = self.nodes.get(node_key) else { return };
-        let own = Key::default();
+        let no_service = Key::default();
         let id = service.id.key();
-        let checks = self.checks_about(node_key, &own).chain(self.checks_about(node_key, &id)).cloned().collect();
+        let checks =
+            self.checks_about(node_key, &no_service).chain(self.checks_about(node_key, &id)).cloned().collect();
         let instance = Instance { node: entry.node.clone(), service: service.clone(), checks };
         let name = service.name.key();
         if let Some(proxied) = service.proxied() {
             touched.insert(Topic::Proxies(proxied));
         }
+
         self.insert_instance_row((name.clone(), node_key.clone(), id), Arc::new(instance));
         if let Some(entry) = self.names.get_mut(&name) {
             entry.index = self.index;
@@ -385,6 +377,7 @@ impl State {
 pub struct Loader {
     state: State,
     touched: ChangedTopics,
+    /// Loading a row overwrites indexes, so the saved ones are set at the end.
     node_indexes: Vector<(Key, Index)>,
     service_indexes: Vector<(ServiceName, Index)>,
     indexes: Indexes,
@@ -415,7 +408,7 @@ impl Loader {
                 let former_holder = keys.rows.get(&row.key).and_then(|former| former.session);
                 keys.put(row, former_holder, Index(0));
             }
-            Record::KeyGone(key, index, due) => self.state.keys.put_gone(key, index, due),
+            Record::KeyGone(key, index, due) => self.state.keys.put_tombstone(key, index, due),
             Record::LockDelay(key, due) => self.state.keys.put_delay(key, due),
             Record::Session(session) => self.state.sessions.put(session),
             Record::CoordinationIndexes(indexes) => {
@@ -426,7 +419,7 @@ impl Loader {
                 state.sessions.gone = indexes.sessions_gone;
                 state.ahead = indexes.ahead;
             }
-            Record::Consul(foreign) => self.state.consul.push_back(foreign),
+            Record::Consul(record) => self.state.consul.push_back(record),
             Record::Restoring(id, time) => self.state.begin_restore(id, time),
             Record::Staged(records) => self.state.stage(records),
             Record::LastWrite(write) => self.state.writers.put(write),
@@ -462,6 +455,7 @@ impl Loader {
                 entry.name = name;
             }
         }
+
         state.indexes = self.indexes;
         state.index = index;
         state.keys.rows.loaded = index;

@@ -5,8 +5,8 @@
 //! its prepared queries are deleted. The leader detects an expired time to live and destroys the session with a
 //! command, since this module has no clock.
 //!
-//! A check of the kind `session` follows the sessions of its node that have the name in its definition: it passes when one
-//! begins, and turns critical when the last one ends.
+//! A check of the kind `session` follows the sessions of its node that have the name in its definition: it passes when
+//! one begins, and turns critical when the last one ends.
 
 use std::sync::Arc;
 
@@ -20,7 +20,6 @@ use crate::{
     model::{Check, Index, Key, NodeName, SESSION, Session, Status},
 };
 
-/// The tables.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sessions {
     pub rows: OrdMap<Uuid, Arc<Session>>,
@@ -62,7 +61,6 @@ impl Sessions {
 }
 
 impl State {
-    /// The session with this ID.
     pub fn session(&self, id: Uuid) -> Option<&Arc<Session>> {
         self.sessions.rows.get(&id)
     }
@@ -77,7 +75,6 @@ impl State {
         self.sessions.on_node(&Key::new(node)).cloned().collect()
     }
 
-    /// Executes a command.
     pub(super) fn write_session(&mut self, command: &SessionCommand, changes: &mut Changes) -> Result<(), Refusal> {
         match command {
             SessionCommand::Create(session) => self.create_session(session, changes),
@@ -92,6 +89,7 @@ impl State {
         if self.session(session.id).is_some() {
             return Ok(());
         }
+
         let node = self.node(&session.node).ok_or(Refusal::MissingNode)?.name.clone();
         for id in session.checks() {
             let check = self.node_check(&node, id).ok_or_else(|| Refusal::MissingCheck(id.clone()))?;
@@ -99,6 +97,7 @@ impl State {
                 return Err(Refusal::CriticalCheck(id.clone()));
             }
         }
+
         let row = Session { node, create_index: self.index, modify_index: self.index, ..session.clone() };
         self.touch_session(&row, changes);
         let row = Arc::new(row);
@@ -111,12 +110,12 @@ impl State {
         check.kind == SESSION && self.level().has(Feature::SessionChecks)
     }
 
-    fn update_session_checks(&mut self, session: &Session, status: Status, words: &str, changes: &mut Changes) {
+    fn update_session_checks(&mut self, session: &Session, status: Status, description: &str, changes: &mut Changes) {
         let checks = self.node_checks(&session.node);
         let checks =
             checks.filter(|check| self.follows_sessions(check) && check.definition.session_name == session.name);
         for check in checks.cloned().collect::<Vec<_>>() {
-            let output = format!("Session '{}' {words}", session.id).into();
+            let output = format!("Session '{}' {description}", session.id).into();
             self.register_check(&check.node, &Check { status, output, ..Check::clone(&check) }, changes);
         }
     }
@@ -132,6 +131,7 @@ impl State {
         let Some(session) = self.sessions.remove(id) else { return };
         self.sessions.gone = self.index;
         self.touch_session(&session, changes);
+
         self.release_session_keys(&session, changes);
         self.end_queries_of(id, changes);
         if self.sessions.on_node(&session.node.key()).all(|other| other.name != session.name) {

@@ -1,7 +1,7 @@
 //! Lookup policies: which instances of a service DNS, `lictor.v1` and xDS return, beyond their health.
 //!
-//! The policies are metadata of the instances. These may differ while a service is updated, so the last registration decides.
-//! A pure function of the instances and of the asking agent, so it needs no server.
+//! The policies are metadata of the instances. These may differ while a service is updated, so the last registration
+//! decides. A pure function of the instances and of the asking agent, so it needs no server.
 
 use smol_str::SmolStr;
 
@@ -100,8 +100,9 @@ pub struct Steering<'a> {
 }
 
 impl<'a> Steering<'a> {
-    /// `candidates` are the instances that match the lookup, each with whether it is healthy. Nearby instances are preferred
-    /// while at least half of them are healthy. Without an `requester`, as in another datacenter, none is nearby.
+    /// `candidates` are the instances that match the lookup, each with whether it is healthy. Nearby instances are
+    /// preferred while at least half of them are healthy. Without a `requester`, as in another datacenter, none is
+    /// nearby.
     pub fn of<'i>(
         candidates: impl IntoIterator<Item = (&'i Instance, bool)>,
         requester: Option<&'a Requester>,
@@ -109,17 +110,19 @@ impl<'a> Steering<'a> {
         let candidates: Vec<_> = candidates.into_iter().collect();
         let latest = candidates.iter().map(|(instance, _)| &instance.service).max_by_key(|row| row.modify_index);
         let policies = latest.map(|service| Policies::of(&service.meta)).unwrap_or_default();
+
         let only_near = requester.zip(policies.prefer).filter(|(requester, vicinity)| {
             let near = || candidates.iter().filter(|(instance, _)| requester.is_near(instance, *vicinity));
             // `discovery_protection` calls critical instances healthy. They must not displace distant ones that are.
             let healthy = near().filter(|(own, is_healthy)| *is_healthy && own.status() != Status::Critical).count();
             healthy > 0 && 2 * healthy >= near().count()
         });
+
         let serves_unhealthy = policies.has_last_resort && candidates.iter().all(|(_, is_healthy)| !is_healthy);
         Self { policies, only_near, serves_unhealthy }
     }
 
-    /// The verdict on one of the candidates.
+    /// The verdict on a candidate.
     pub fn verdict(&self, instance: &Instance, is_healthy: bool) -> Verdict {
         match is_healthy {
             true if self.is_distant(instance) => Verdict::Distant,

@@ -1,11 +1,11 @@
 //! The rows of a state as a database stores them, and the edits that turn the stored rows of one state into those of
 //! another.
 //!
-//! Every record of [`StateWithKeys::records`] has a table and a key there. A [`Loader`](super::Loader) that reads all tables in
-//! the order of [`Table::stored`], each in the order of its keys, builds the same state again.
+//! Every record of [`StateWithKeys::records`] has a table and a key there. A [`Loader`](super::Loader) that reads all
+//! tables in the order of [`Table::stored`], each in the order of its keys, builds the same state again.
 //!
-//! States with a common lineage share subtrees of their tables. So the cost of [`StateWithKeys::edits`] depends on the number of
-//! changed rows, not on the size of the state.
+//! States with a common lineage share subtrees of their tables. So the cost of [`StateWithKeys::edits`] depends on the
+//! number of changed rows, not on the size of the state.
 
 use std::sync::Arc;
 
@@ -33,12 +33,13 @@ pub struct Edit {
 
 impl StateWithKeys {
     /// The edits that turn the stored records of `old` into those of this state, in the order of tables. No
-    /// records are stored for `State::default()`. The removal of [`StateWithKeys::deleted_trees`] comes first and is not included.
+    /// records are stored for the default state. The removal of [`StateWithKeys::deleted_trees`] comes first and is not
+    /// included.
     pub fn edits<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = Edit> + 'a {
         Table::ALL.iter().flat_map(move |table| self.table_edits(*table, old))
     }
 
-    /// The edits of the locks that sessions hold, if these are stored beside the keys: the lock, and whether it is new.
+    /// The edits of the locks that sessions hold, if these are stored with the keys: the lock, and whether it is new.
     pub fn lock_edits<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = (&'a HeldLock, bool)> + 'a {
         old.keys.held.diff(&self.keys.held).map(|item| match item {
             SetDiffItem::Add(lock) => (lock, true),

@@ -1,5 +1,6 @@
 //! The tables of the registry. One row here says where a table goes: to a server's disk, to which sidecars, and into
-//! archives. All lists of tables derive from these rows. Two exhaustive matches below give a table's records and their changes.
+//! archives. All lists of tables derive from these rows. Two exhaustive matches below give a table's records and their
+//! changes.
 //!
 //! `CONTRIBUTING.md` describes how to add a table.
 
@@ -14,7 +15,7 @@ use crate::model::{Index, Status, timeline::Log};
 /// Where a server's database has a table. The names are part of the stored format.
 #[derive(Clone, Copy)]
 pub(super) enum Storage {
-    /// In a table of its own, with this name.
+    /// In a separate table with this name.
     Rows(&'static str),
     /// It has at most one record, under this key of the table `single`.
     Single(&'static str),
@@ -25,8 +26,8 @@ pub(super) enum Storage {
 pub(super) enum Sidecars {
     /// No sidecar.
     None,
-    /// Those that copy the whole catalog; the others get parts of it, or nothing. A change of these topics is worth
-    /// writing the stored state.
+    /// Those that copy the whole catalog; the others get parts of it, or nothing. A change of these topics makes them
+    /// store their state again.
     Whole(&'static [Topic]),
     /// All of them, as a part of this group.
     All(CommonTables),
@@ -37,6 +38,13 @@ pub(super) enum Sidecars {
 enum Archives {
     Yes,
     No,
+}
+
+/// Where a table goes: one row of `tables!`.
+struct Destinations {
+    storage: Storage,
+    sidecars: Sidecars,
+    archives: Archives,
 }
 
 /// Defines [`Table`] from rows `Name: storage, sidecars, archives;`, in the order in which the tables must be loaded.
@@ -52,10 +60,12 @@ macro_rules! tables {
             /// All tables, in the order in which they must be loaded.
             pub const ALL: &[Self] = &[$(Self::$table,)*];
 
-            fn description(self) -> (Storage, Sidecars, Archives) {
+            fn destinations(self) -> Destinations {
                 use {Archives::*, CommonTables::*, Sidecars::*, Storage::*};
                 match self {
-                    $(Self::$table => const { ($storage, $sidecars, $archives) },)*
+                    $(Self::$table => const {
+                        Destinations { storage: $storage, sidecars: $sidecars, archives: $archives }
+                    },)*
                 }
             }
         }
@@ -68,6 +78,8 @@ const CHECK_TOPICS: &[Topic] =
     &[Topic::Checks, Topic::Status(Status::Passing), Topic::Status(Status::Warning), Topic::Status(Status::Critical)];
 
 tables! {
+    // Table: on disk, to sidecars, in archives;
+
     /// Nodes, by folded name.
     Nodes: Rows("nodes"), Whole(NODE_TOPICS), Yes;
     /// Checks, by node and ID. They come before the services, so that loading builds each instance once.
@@ -104,7 +116,7 @@ tables! {
     Writers: Rows("writers"), None, No;
     /// Blocks of the timeline's changes of keys, by the place of their oldest entry.
     Versions: Rows("versions"), None, No;
-    /// Blocks of its events, likewise.
+    /// Blocks of the timeline's events, by the place of their oldest entry.
     Events: Rows("events"), None, No;
     /// The purges of versions, by key or prefix.
     Purges: Rows("purges"), None, No;
@@ -145,7 +157,7 @@ impl Table {
         }
     }
 
-    /// One table for each that the database has, in the order in which they must be loaded.
+    /// The database's tables, in the order in which they must be loaded. One variant stands for all of `single`.
     pub fn stored() -> impl Iterator<Item = Self> + Send {
         Self::ALL.chunk_by(|one, other| one.name() == other.name()).map(|same| same[0])
     }
@@ -157,15 +169,15 @@ impl Table {
     }
 
     pub(super) fn storage(self) -> Storage {
-        self.description().0
+        self.destinations().storage
     }
 
     pub(super) fn sidecars(self) -> Sidecars {
-        self.description().1
+        self.destinations().sidecars
     }
 
     pub(super) fn is_archived(self) -> bool {
-        self.description().2 == Archives::Yes
+        self.destinations().archives == Archives::Yes
     }
 }
 
@@ -181,8 +193,8 @@ impl CommonTables {
     /// Each group once.
     pub fn all() -> impl Iterator<Item = Self> {
         let group = |table: &Table| if let Sidecars::All(group) = table.sidecars() { Some(group) } else { None };
-        let is_first = move |at: usize, own| Table::ALL[..at].iter().all(|earlier| group(earlier) != Some(own));
-        Table::ALL.iter().enumerate().filter_map(move |(at, table)| group(table).filter(|own| is_first(at, *own)))
+        let is_first = move |at: usize, wanted| Table::ALL[..at].iter().all(|earlier| group(earlier) != Some(wanted));
+        Table::ALL.iter().enumerate().filter_map(move |(at, table)| group(table).filter(|wanted| is_first(at, *wanted)))
     }
 
     /// The topic of its changes, if readers can wait for them.
@@ -197,7 +209,7 @@ impl CommonTables {
 
 type Records<'a> = Box<dyn Iterator<Item = Record> + Send + 'a>;
 
-fn each<'a, T: 'a>(
+fn records_from<'a, T: 'a>(
     rows: impl Iterator<Item = &'a Arc<T>> + Send + 'a,
     record: impl Fn(Arc<T>) -> Record + Send + 'a,
 ) -> Records<'a> {
@@ -207,40 +219,43 @@ fn each<'a, T: 'a>(
 impl State {
     /// The records of these tables, in an order that a [`Loader`](super::Loader) accepts.
     pub(super) fn records_of(&self, is_wanted: impl Fn(Table) -> bool) -> impl Iterator<Item = Record> {
-        Table::ALL.iter().filter(move |table| is_wanted(**table)).flat_map(|table| self.table(*table))
+        Table::ALL.iter().filter(move |table| is_wanted(**table)).flat_map(|table| self.table_records(*table))
     }
 
-    pub(super) fn table(&self, table: Table) -> Records<'_> {
+    pub(super) fn table_records(&self, table: Table) -> Records<'_> {
         let access = &self.access;
         let keys = &self.keys;
         let timeline = &self.timeline;
         let staged = self.staged.iter();
         let single = |record: Option<Record>| -> Records<'_> { Box::new(record.into_iter()) };
+
         match table {
             Table::Nodes => Box::new(self.nodes.values().map(|entry| Record::Node(entry.node.clone(), entry.index))),
-            Table::Checks => each(self.checks.iter(), Record::Check),
-            Table::Services => each(self.services.iter(), Record::Service),
+            Table::Checks => records_from(self.checks.iter(), Record::Check),
+            Table::Services => records_from(self.services.iter(), Record::Service),
             Table::ServiceIndexes => {
                 Box::new(self.names.values().map(|entry| Record::ServiceIndex(entry.name.clone(), entry.index)))
             }
-            Table::Coordinates => each(self.coordinates.values(), Record::Coordinate),
-            Table::Queries => each(self.queries(), Record::Query),
-            Table::Policies => each(access.policies.values(), |row| Record::Access(AccessRow::Policy(row))),
-            Table::Roles => each(access.roles.values(), |row| Record::Access(AccessRow::Role(row))),
-            Table::Tokens => each(access.tokens.values(), |row| Record::Access(AccessRow::Token(row))),
-            Table::AuthMethods => each(access.auth_methods.values(), |row| Record::Access(AccessRow::AuthMethod(row))),
+            Table::Coordinates => records_from(self.coordinates.values(), Record::Coordinate),
+            Table::Queries => records_from(self.queries(), Record::Query),
+            Table::Policies => records_from(access.policies.values(), |row| Record::Access(AccessRow::Policy(row))),
+            Table::Roles => records_from(access.roles.values(), |row| Record::Access(AccessRow::Role(row))),
+            Table::Tokens => records_from(access.tokens.values(), |row| Record::Access(AccessRow::Token(row))),
+            Table::AuthMethods => {
+                records_from(access.auth_methods.values(), |row| Record::Access(AccessRow::AuthMethod(row)))
+            }
             Table::BindingRules => {
-                each(access.binding_rules.values(), |row| Record::Access(AccessRow::BindingRule(row)))
+                records_from(access.binding_rules.values(), |row| Record::Access(AccessRow::BindingRule(row)))
             }
             Table::Keys => Box::new(keys.rows.below("").map(Record::Key)),
             Table::DeletedKeys => {
-                Box::new(keys.gone().map(|(key, index, due)| Record::KeyGone(key.clone(), index, due)))
+                Box::new(keys.tombstones().map(|(key, index, due)| Record::KeyGone(key.clone(), index, due)))
             }
             Table::LockDelays => Box::new(keys.delays().map(|(key, due)| Record::LockDelay(key.clone(), due))),
-            Table::Sessions => each(self.sessions(), Record::Session),
-            Table::Drains => each(self.drains(), Record::Drain),
-            Table::Consul => each(self.consul_records(), Record::Consul),
-            Table::Writers => each(self.writers.rows.values(), Record::LastWrite),
+            Table::Sessions => records_from(self.sessions(), Record::Session),
+            Table::Drains => records_from(self.drains(), Record::Drain),
+            Table::Consul => records_from(self.consul_records(), Record::Consul),
+            Table::Writers => records_from(self.writers.rows.values(), Record::LastWrite),
             Table::Versions => Box::new(timeline.records(Log::Versions)),
             Table::Events => Box::new(timeline.records(Log::Events)),
             Table::Purges => Box::new(timeline.purges.iter().map(|(scope, mark)| Record::Purge(scope.clone(), *mark))),
@@ -248,14 +263,14 @@ impl State {
                 timeline.series.iter().map(|(check, (end, series))| Record::Series(check.clone(), *series, *end)),
             ),
             Table::TimelineHead => single(timeline.head_record()),
-            Table::Autopilot => each(self.autopilot.iter(), Record::Autopilot),
+            Table::Autopilot => records_from(self.autopilot.iter(), Record::Autopilot),
             Table::Bootstrapped => single(
                 (access.bootstrapped > Index(0))
                     .then_some(Record::Access(AccessRow::Bootstrapped(access.bootstrapped))),
             ),
             Table::CoordinationIndexes => single(Some(Record::CoordinationIndexes(self.coordination_indexes()))),
             Table::Lineage => single(self.lineage_record()),
-            Table::Level => each(self.rise.iter(), Record::Level),
+            Table::Level => records_from(self.rise.iter(), Record::Level),
             Table::Indexes => single(Some(Record::Indexes(self.indexes))),
             Table::Restoring => Box::new(staged.map(|staged| Record::Restoring(staged.id, staged.time))),
             Table::ServerSecret => {
@@ -273,6 +288,7 @@ impl State {
         let keys = &self.keys;
         let old_keys = &old.keys;
         let row = Record::Access;
+
         match table {
             Table::Nodes => edits(table, &old.nodes, &self.nodes, |_, entry| Record::Node(entry.node, entry.index)),
             Table::Checks => row_edits(table, &old.checks, &self.checks, Record::Check),
@@ -294,9 +310,11 @@ impl State {
                 row(AccessRow::BindingRule(new))
             }),
             Table::Keys => Box::new(key_edits(&old_keys.rows, &keys.rows)),
-            Table::DeletedKeys => edits(table, &old_keys.gone.rows, &keys.gone.rows, |key, (due, index)| {
-                Record::KeyGone(key.clone(), index, due)
-            }),
+            Table::DeletedKeys => {
+                edits(table, &old_keys.tombstones.rows, &keys.tombstones.rows, |key, (due, index)| {
+                    Record::KeyGone(key.clone(), index, due)
+                })
+            }
             Table::LockDelays => edits(table, &old_keys.delays.rows, &keys.delays.rows, |key, (due, ())| {
                 Record::LockDelay(key.clone(), due)
             }),
@@ -320,8 +338,8 @@ impl State {
             | Table::ServerSecret
             | Table::WritesForgotten => {
                 let (Storage::Single(key) | Storage::Rows(key)) = table.storage();
-                let record = self.table(table).next();
-                let has_changed = record != old.table(table).next();
+                let record = self.table_records(table).next();
+                let has_changed = record != old.table_records(table).next();
                 Box::new(has_changed.then(|| Edit { table, key: key.into(), record }).into_iter())
             }
         }
@@ -332,7 +350,7 @@ impl State {
         CommonTables::all().filter_map(CommonTables::topic)
     }
 
-    /// The indexes of a sidecar's state whose changes are worth storing it.
+    /// A sidecar stores its state again when any of these indexes changes.
     pub fn significant_indexes(&self) -> impl Iterator<Item = Index> {
         let of_tables = Table::ALL.iter().flat_map(|table| match table.sidecars() {
             Sidecars::Whole(topics) if !self.is_partial() => topics,

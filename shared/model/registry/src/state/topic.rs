@@ -32,7 +32,8 @@ pub enum Topic {
     Coordinates,
     /// One key.
     Key(SmolStr),
-    /// All keys with this prefix. A change touches the topics of its keys, or this one if it deletes all of them at once.
+    /// All keys with this prefix. A change touches the topics of its keys, or this one if it deletes the tree as a
+    /// whole.
     Prefix(SmolStr),
     /// All sessions.
     Sessions,
@@ -101,6 +102,7 @@ pub fn for_each_woken<W>(waiting: &BTreeMap<Topic, W>, touched: &Topic, mut wake
     if let Some(waiting) = waiting.get(touched) {
         wake(touched, waiting);
     }
+
     let (key, mut upper) = match touched {
         Topic::Key(key) => (key, Bound::Included(Topic::Prefix(key.clone()))),
         Topic::Prefix(prefix) => {
@@ -117,6 +119,7 @@ pub fn for_each_woken<W>(waiting: &BTreeMap<Topic, W>, touched: &Topic, mut wake
         }
         _ => return,
     };
+
     // Search from the key itself downwards. In sorted order, all prefixes of a text come before it, the longer ones
     // later. An entry in between that is not a prefix limits the length of the next candidate.
     let lower = Topic::Prefix(SmolStr::default());

@@ -3,8 +3,6 @@
 //! The operations run on a clone of the state, which costs a few reference counts. The clone replaces the state only if
 //! all of them succeed. For a read-only transaction the clone is discarded, so no command is needed.
 
-use std::sync::Arc;
-
 use lictor_base::error_phrases::{LOCK_DELAY, LOCK_HELD, STALE_INDEX};
 
 use super::{State, StateWithKeys, apply::Changes};
@@ -21,13 +19,45 @@ const MAX_RESULT_BYTES: usize = 8 << 20;
 /// Size counted for each key in addition to its name and value.
 const ROW_BYTES: usize = 64;
 
+/// Why an operation fails. [`OperationError`] stores the message, so all servers must have the same one.
+#[derive(Debug, thiserror::Error)]
+enum OperationFailure<'a> {
+    #[error("key {0:?} doesn't exist")]
+    KeyMissing(&'a str),
+    #[error("key {0:?} exists")]
+    KeyExists(&'a str),
+    #[error("failed to check index, key {0:?} doesn't exist")]
+    IndexOfMissingKey(&'a str),
+    #[error("failed index check for key {key:?}, current modify index {found} != {expected}")]
+    WrongIndex { key: &'a str, found: Index, expected: Index },
+    #[error("failed to check session, key {0:?} doesn't exist")]
+    SessionOfMissingKey(&'a str),
+    #[error("failed session check for key {key:?}, current session {holder:?} != {wanted:?}")]
+    WrongSession { key: &'a str, holder: String, wanted: String },
+    #[error("failed to set key {0:?}, {STALE_INDEX}")]
+    StaleKeyWrite(&'a str),
+    #[error("failed to delete key {0:?}, {STALE_INDEX}")]
+    StaleKeyDeletion(&'a str),
+    #[error("failed to lock key {0:?} due to {LOCK_DELAY}")]
+    LockDelay(&'a str),
+    #[error("failed to lock key {0:?}, lock is {LOCK_HELD}")]
+    LockHeld(&'a str),
+    #[error("failed to unlock key {0:?}, lock isn't held, or is held by another session")]
+    LockNotHeld(&'a str),
+    #[error("{0} doesn't exist")]
+    RowMissing(&'a CatalogName),
+    #[error("failed to set {0}, {STALE_INDEX}")]
+    StaleRowWrite(CatalogName),
+    #[error("failed to delete {0}, {STALE_INDEX}")]
+    StaleRowDeletion(&'a CatalogName),
+    #[error("{0}")]
+    Refused(Refusal),
+}
+
 impl StateWithKeys {
-    /// Returns the results of a read-only transaction.
-    ///
-    /// # Errors
-    /// The errors of the operations. The state is not changed in any case.
+    /// Returns the results of a read-only transaction. Never changes the state.
     pub fn read_transaction(&self, operations: &[Operation]) -> Result<Vec<OperationResult>, Vec<OperationError>> {
-        self.clone().operate_all(operations, &mut Changes::at(lictor_base::time::Time(0)))
+        self.clone().execute_operations(operations, &mut Changes::at(lictor_base::time::Time(0)))
     }
 }
 
@@ -35,18 +65,18 @@ impl State {
     /// Executes all operations, or none.
     pub(super) fn transact(&mut self, operations: &[Operation], changes: &mut Changes) -> Outcome {
         let mut next = self.clone();
-        let mut made = changes.part();
-        match next.operate_all(operations, &mut made) {
+        let mut tentative = changes.part();
+        match next.execute_operations(operations, &mut tentative) {
             Ok(results) => {
                 *self = next;
-                changes.add(made);
+                changes.add(tentative);
                 Outcome::Committed(results)
             }
             Err(errors) => Outcome::Aborted(errors),
         }
     }
 
-    fn operate_all(
+    fn execute_operations(
         &mut self,
         operations: &[Operation],
         changes: &mut Changes,
@@ -55,9 +85,9 @@ impl State {
         let mut errors = Vec::new();
         let mut bytes = 0;
         for (place, operation) in (0..).zip(operations) {
-            match self.operate(operation, changes) {
+            match self.execute_operation(operation, changes) {
                 Ok(found) => {
-                    bytes += found.iter().map(weight).sum::<usize>();
+                    bytes += found.iter().map(result_bytes).sum::<usize>();
                     if bytes <= MAX_RESULT_BYTES {
                         results.extend(found);
                         continue;
@@ -66,16 +96,23 @@ impl State {
                     errors.push(OperationError { place, reason });
                     break;
                 }
-                Err(reason) => errors.push(OperationError { place, reason }),
+                Err(failure) => errors.push(OperationError { place, reason: failure.to_string() }),
             }
         }
         if errors.is_empty() { Ok(results) } else { Err(errors) }
     }
 
-    fn operate(&mut self, operation: &Operation, changes: &mut Changes) -> Result<Vec<OperationResult>, String> {
+    fn execute_operation<'a>(
+        &mut self,
+        operation: &'a Operation,
+        changes: &mut Changes,
+    ) -> Result<Vec<OperationResult>, OperationFailure<'a>> {
         match operation {
-            Operation::Key(command) => self.operate_key(command, changes),
-            Operation::GetKey(key) => Ok(vec![OperationResult::Key((*self.present(key)?).clone())]),
+            Operation::Key(command) => self.execute_key_operation(command, changes),
+            Operation::GetKey(key) => {
+                let row = self.keys.rows.get(key).ok_or(OperationFailure::KeyMissing(key))?;
+                Ok(vec![OperationResult::Key((*row).clone())])
+            }
             Operation::GetKeyOrEmpty(key) => {
                 let absent = || KeyValue { key: key.clone(), ..KeyValue::default() };
                 let row = self.keys.rows.get(key).map_or_else(absent, |row| (*row).clone());
@@ -83,36 +120,30 @@ impl State {
             }
             Operation::GetTree(prefix) => Ok(self.get_tree(prefix)),
             Operation::CheckIndex(key, expected) => {
-                let row = self.present(key).map_err(|reason| format!("failed to check index, {reason}"))?;
+                let row = self.keys.rows.get(key).ok_or(OperationFailure::IndexOfMissingKey(key))?;
                 let found = row.modify_index;
                 if found != *expected {
-                    return Err(format!(
-                        "failed index check for key {key:?}, current modify index {found} != {expected}"
-                    ));
+                    return Err(OperationFailure::WrongIndex { key, found, expected: *expected });
                 }
                 Ok(vec![without_value(&row)])
             }
             Operation::CheckSession(key, session) => {
-                let row = self.present(key).map_err(|reason| format!("failed to check session, {reason}"))?;
+                let row = self.keys.rows.get(key).ok_or(OperationFailure::SessionOfMissingKey(key))?;
                 if row.session.unwrap_or_default() != *session {
                     let holder = row.session.map(|id| id.to_string()).unwrap_or_default();
                     let wanted = if session.is_nil() { String::new() } else { session.to_string() };
-                    return Err(format!(
-                        "failed session check for key {key:?}, current session {holder:?} != {wanted:?}"
-                    ));
+                    return Err(OperationFailure::WrongSession { key, holder, wanted });
                 }
                 Ok(vec![without_value(&row)])
             }
-            Operation::CheckAbsent(key) if self.keys.rows.get(key).is_some() => Err(format!("key {key:?} exists")),
+            Operation::CheckAbsent(key) if self.keys.rows.get(key).is_some() => Err(OperationFailure::KeyExists(key)),
             Operation::CheckAbsent(_) => Ok(Vec::new()),
             Operation::Put(row, expected) => self.put_row(row, *expected, changes),
-            Operation::Get(name) => {
-                self.find(name).map(|found| vec![found]).ok_or_else(|| format!("{name} doesn't exist"))
-            }
+            Operation::Get(name) => self.find(name).map(|found| vec![found]).ok_or(OperationFailure::RowMissing(name)),
             Operation::Remove(name, expected) => {
                 if let Some(found) = self.find(name) {
                     if expected.is_some_and(|expected| expected != modify_index(&found)) {
-                        return Err(format!("failed to delete {name}, {STALE_INDEX}"));
+                        return Err(OperationFailure::StaleRowDeletion(name));
                     }
                     self.deregister(&name.deregistration(), changes);
                 }
@@ -131,41 +162,34 @@ impl State {
         let found = self.keys.rows.below(prefix).map(|row| OperationResult::Key((*row).clone()));
         let within_limit = found.take_while(|row| {
             let has_room = bytes <= MAX_RESULT_BYTES;
-            bytes += weight(row);
+            bytes += result_bytes(row);
             has_room
         });
         within_limit.collect()
     }
 
-    fn present(&self, key: &str) -> Result<Arc<KeyValue>, String> {
-        self.keys.rows.get(key).ok_or_else(|| format!("key {key:?} doesn't exist"))
-    }
+    fn execute_key_operation<'a>(
+        &mut self,
+        command: &'a KeyCommand,
+        changes: &mut Changes,
+    ) -> Result<Vec<OperationResult>, OperationFailure<'a>> {
+        if let KeyCommand::Acquire(entry, _) = command
+            && self.is_lock_delayed(&entry.key, changes.time)
+        {
+            return Err(OperationFailure::LockDelay(&entry.key));
+        }
 
-    fn operate_key(&mut self, command: &KeyCommand, changes: &mut Changes) -> Result<Vec<OperationResult>, String> {
-        let (key, failure) = match command {
-            KeyCommand::Set(entry) => (Some(&entry.key), String::new()),
-            KeyCommand::Cas(entry, _) => {
-                (Some(&entry.key), format!("failed to set key {:?}, {STALE_INDEX}", entry.key))
+        let key = command.key();
+        let is_done = self.write_key(command, changes).map_err(OperationFailure::Refused)?;
+        match command {
+            KeyCommand::Cas(..) if !is_done => Err(OperationFailure::StaleKeyWrite(key)),
+            KeyCommand::Acquire(..) if !is_done => Err(OperationFailure::LockHeld(key)),
+            KeyCommand::Release(..) if !is_done => Err(OperationFailure::LockNotHeld(key)),
+            KeyCommand::DeleteCas(..) if !is_done => Err(OperationFailure::StaleKeyDeletion(key)),
+            KeyCommand::Set(_) | KeyCommand::Cas(..) | KeyCommand::Acquire(..) | KeyCommand::Release(..) => {
+                Ok(self.keys.rows.get(key).map(|row| without_value(&row)).into_iter().collect())
             }
-            KeyCommand::Acquire(entry, _) if self.is_held_back(&entry.key, changes.time) => {
-                return Err(format!("failed to lock key {:?} due to {LOCK_DELAY}", entry.key));
-            }
-            KeyCommand::Acquire(entry, _) => {
-                (Some(&entry.key), format!("failed to lock key {:?}, lock is {LOCK_HELD}", entry.key))
-            }
-            KeyCommand::Release(entry, _) => {
-                let reason = "lock isn't held, or is held by another session";
-                (Some(&entry.key), format!("failed to unlock key {:?}, {reason}", entry.key))
-            }
-            KeyCommand::DeleteCas(key, _) => (None, format!("failed to delete key {key:?}, {STALE_INDEX}")),
-            KeyCommand::Delete(_) | KeyCommand::DeleteTree(_) => (None, String::new()),
-        };
-        match self.write_key(command, changes) {
-            Ok(true) => {
-                Ok(key.and_then(|key| self.keys.rows.get(key)).map(|row| without_value(&row)).into_iter().collect())
-            }
-            Ok(false) => Err(failure),
-            Err(refusal) => Err(refusal.to_string()),
+            KeyCommand::Delete(_) | KeyCommand::DeleteCas(..) | KeyCommand::DeleteTree(_) => Ok(Vec::new()),
         }
     }
 
@@ -174,16 +198,17 @@ impl State {
         row: &CatalogRow,
         expected: Option<Index>,
         changes: &mut Changes,
-    ) -> Result<Vec<OperationResult>, String> {
+    ) -> Result<Vec<OperationResult>, OperationFailure<'static>> {
         let name = row.name();
-        let present = self.find(&name).map_or(Index(0), |found| modify_index(&found));
-        if expected.is_some_and(|expected| expected != present) {
-            return Err(format!("failed to set {name}, {STALE_INDEX}"));
+        let current = self.find(&name).map_or(Index(0), |found| modify_index(&found));
+        if expected.is_some_and(|expected| expected != current) {
+            return Err(OperationFailure::StaleRowWrite(name));
         }
         if name.host().is_some_and(|node| self.node(node).is_none()) {
-            return Err(Refusal::MissingNode.to_string());
+            return Err(OperationFailure::Refused(Refusal::MissingNode));
         }
-        self.register(&row.registration(), changes).map_err(|refusal| refusal.to_string())?;
+
+        self.register(&row.registration(), changes).map_err(OperationFailure::Refused)?;
         Ok(self.find(&name).into_iter().collect())
     }
 
@@ -242,7 +267,7 @@ fn modify_index(found: &OperationResult) -> Index {
     }
 }
 
-fn weight(found: &OperationResult) -> usize {
+fn result_bytes(found: &OperationResult) -> usize {
     match found {
         OperationResult::Key(row) => row.key.len() + row.value.len() + ROW_BYTES,
         // The size is limited by that of the registrations.

@@ -1,5 +1,5 @@
-//! Which services and nodes of a whole state were used. A sidecar needs to know when the registry has become so large that
-//! it copies only these.
+//! Which services and nodes of a whole state were used. A sidecar needs to know when the registry has become so large
+//! that it copies only these.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -11,8 +11,8 @@ use super::{State, Topic};
 /// 65,536 marks in 8 KiB.
 const WORDS: usize = 1024;
 
-/// Marks of used topics, chosen by hash. Topics that share a mark count as used together, so that a few copies more than
-/// needed are kept.
+/// Marks of used topics, chosen by hash. Topics that share a mark count as used together, so that a few copies more
+/// than needed are kept.
 #[derive(Debug)]
 pub struct UseMarks([AtomicU64; WORDS]);
 
@@ -24,14 +24,14 @@ impl Default for UseMarks {
 
 impl UseMarks {
     pub(super) fn set(&self, topic: &Topic) {
-        let (word, bit) = place(topic);
+        let (word, bit) = mark_position(topic);
         // Most uses find the mark. They leave its cache line shared between the processors.
         if self.0[word].load(Relaxed) & bit == 0 {
             self.0[word].fetch_or(bit, Relaxed);
         }
     }
 
-    /// The services and nodes of a state that were used since the last call.
+    /// The state's services and nodes used since the last call.
     pub(super) fn take(&self, state: &State) -> Vec<Topic> {
         let marks: Vec<u64> = self.0.iter().map(|word| word.swap(0, Relaxed)).collect();
         if marks.iter().all(|word| *word == 0) {
@@ -40,7 +40,7 @@ impl UseMarks {
         let services = state.names.keys().cloned().map(Topic::Service);
         let topics = services.chain(state.nodes.keys().cloned().map(Topic::Node));
         let is_used = |topic: &Topic| {
-            let (word, bit) = place(topic);
+            let (word, bit) = mark_position(topic);
             marks[word] & bit != 0
         };
         topics.filter(is_used).collect()
@@ -48,7 +48,7 @@ impl UseMarks {
 }
 
 /// The word and the bit of a topic's mark.
-fn place(topic: &Topic) -> (usize, u64) {
+fn mark_position(topic: &Topic) -> (usize, u64) {
     let mut hasher = DefaultHasher::new();
     topic.hash(&mut hasher);
     let hash = hasher.finish();

@@ -4,10 +4,11 @@ use std::ops::{Deref, DerefMut};
 
 use super::State;
 
-/// A [`State`] with its keys and the entries of its timeline. Only this type reads them, applies commands, and is stored or saved.
+/// A [`State`] with its keys and the entries of its timeline. Only this type reads them, applies commands, and is
+/// stored or saved.
 ///
-/// On a server it refers to one version of the database, which can reuse no space while the value exists. To keep a state
-/// for longer, use [`Self::without_keys`].
+/// On a server it refers to one version of the database, which can reuse no space while the value exists. To keep a
+/// state for longer, use [`Self::without_keys`].
 #[derive(Clone, Debug, Default)]
 pub struct StateWithKeys(pub(super) State);
 
@@ -21,7 +22,7 @@ impl StateWithKeys {
     }
 }
 
-/// For sidecars, which store no keys.
+/// For sidecars, which store no keys. It does not undo [`StateWithKeys::without_keys`]: the result has no keys.
 impl From<State> for StateWithKeys {
     fn from(state: State) -> Self {
         Self(state)

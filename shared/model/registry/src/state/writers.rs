@@ -1,7 +1,7 @@
 //! Applies a write with a [`WriteId`] at most once, however often the log has it.
 //!
-//! A writer sends one write at a time, so the state keeps only its last one, with the outcome. Beyond [`MAX_BYTES`], the older
-//! half of the writers is forgotten. A write of an unknown writer is refused if it may have been among them.
+//! A writer sends one write at a time, so the state keeps only its last one, with the outcome. Beyond [`MAX_BYTES`],
+//! the older half of the writers is forgotten. A write of an unknown writer is refused if it may have been among them.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::{
 
 /// Limit on the estimated memory of all last writes: about 65,000 of them.
 const MAX_BYTES: usize = 8 << 20;
-/// The estimated memory of one without results.
+/// The estimated memory of a last write without results.
 const WRITE_BYTES: usize = 128;
 /// A larger outcome is not kept.
 const MAX_OUTCOME_BYTES: usize = 32 << 10;
@@ -30,7 +30,7 @@ pub struct LastWrite {
     pub sequence: u64,
     /// Where it was applied.
     pub index: Index,
-    /// What a repetition returns.
+    /// The outcome that a retry gets.
     pub outcome: Outcome,
 }
 
@@ -38,7 +38,7 @@ pub struct LastWrite {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Writers {
     pub rows: OrdMap<u64, Arc<LastWrite>>,
-    /// The index of the latest write that was forgotten.
+    /// The index of the latest forgotten write.
     pub forgotten: Index,
     bytes: usize,
 }

@@ -1,7 +1,7 @@
 //! Tells a reader of many topics which of them have changed in the base, so that it does not have to compare them all.
 //!
-//! The writer marks changed topics under the lock with which it publishes the base, and a reader takes the marks and the
-//! base under the same lock. So the marks are always those of the changes up to that state.
+//! The writer marks changed topics under the lock with which it publishes the base, and a reader takes the marks and
+//! the base under the same lock. So the marks are always those of the changes up to that state.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -11,7 +11,7 @@ use std::{
 
 use tokio::sync::Notify;
 
-use super::{Reader, Shared, Step};
+use super::{Reader, Shared, Update};
 use crate::state::{State, Topic};
 
 type TrackerId = u64;
@@ -31,8 +31,8 @@ struct Marks {
 }
 
 impl Trackers {
-    /// Marks the topics of a step. Returns the trackers to notify once the lock is released.
-    pub fn mark(&mut self, step: &Step<'_>) -> Vec<Arc<Notify>> {
+    /// Marks the topics of an update. Returns the trackers to notify once the lock is released.
+    pub fn mark(&mut self, update: &Update<'_>) -> Vec<Arc<Notify>> {
         let mut woken = Vec::new();
         let mark = |(topic, trackers): (&Topic, &BTreeSet<TrackerId>)| {
             for id in trackers {
@@ -43,11 +43,11 @@ impl Trackers {
                 marks.topics.insert(topic.clone());
             }
         };
-        match step {
-            Step::ChangedTopics(touched) => {
+        match update {
+            Update::ChangedTopics(touched) => {
                 touched.iter().filter_map(|topic| self.by_topic.get_key_value(topic)).for_each(mark);
             }
-            Step::Whole | Step::Reset { .. } => self.by_topic.iter().for_each(mark),
+            Update::Whole | Update::Reset { .. } => self.by_topic.iter().for_each(mark),
         }
         woken
     }
@@ -62,8 +62,8 @@ impl Trackers {
     }
 }
 
-/// Collects the changes of a set of topics in the base of a view. It stores at most one mark for each topic, however long
-/// nobody takes them. [`Topic::Prefix`] cannot be tracked.
+/// Collects the changes of a set of topics in the base of a view. It stores at most one mark for each topic, however
+/// rarely the reader takes them. [`Topic::Prefix`] cannot be tracked.
 pub struct ChangeTracker {
     shared: Arc<Shared>,
     id: TrackerId,

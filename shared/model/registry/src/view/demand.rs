@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, mem, time::Duration};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::{
     sync::Notify,
     time::{Instant, timeout_at},
@@ -10,12 +10,13 @@ use tokio::{
 
 use crate::{model::Index, state::Topic};
 
-/// Limit on the topics that wait for a request. While no server can be reached, clients may ask for any number of names.
+/// Limit on the topics that wait for a request. While no server can be reached, clients may ask for any number of
+/// names.
 const MAX_TOPICS: usize = 4096;
 
-/// A host that starts an application asks for several services at once. Their copies are requested together after this time,
-/// so that they do not delay the first answers.
-const COLLECTING_TIME: Duration = Duration::from_millis(100);
+/// A host that starts an application asks for several services in quick succession. Their copies are requested together
+/// after this time, so that they do not delay the first answers.
+const BATCH_DELAY: Duration = Duration::from_millis(100);
 
 /// Topics and an index that readers wait for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,9 +55,9 @@ impl PendingDemand {
         self.change(Duration::ZERO, |demand| demand.add_topic(topic));
     }
 
-    /// Adds a topic that nobody waits for yet.
+    /// Adds a topic that no reader waits for yet.
     pub fn add_topic_for_later(&self, topic: &Topic) {
-        self.change(COLLECTING_TIME, |demand| demand.add_topic(topic));
+        self.change(BATCH_DELAY, |demand| demand.add_topic(topic));
     }
 
     pub fn add_index(&self, index: Index) {
@@ -65,7 +66,7 @@ impl PendingDemand {
 
     fn change(&self, delay: Duration, change: impl FnOnce(&mut Demand)) {
         let due = Instant::now() + delay;
-        let mut pending = self.pending();
+        let mut pending = self.pending.lock();
         change(&mut pending.demand);
         let is_earlier = pending.due.is_none_or(|former| due < former);
         if is_earlier {
@@ -79,7 +80,7 @@ impl PendingDemand {
     pub async fn take(&self) -> Demand {
         loop {
             let due = {
-                let mut pending = self.pending();
+                let mut pending = self.pending.lock();
                 if pending.due.is_some_and(|due| due <= Instant::now()) {
                     return mem::take(&mut *pending).demand;
                 }
@@ -92,10 +93,6 @@ impl PendingDemand {
                 Some(due) => _ = timeout_at(due, changed).await,
             }
         }
-    }
-
-    fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock()
     }
 }
 
@@ -113,10 +110,10 @@ mod tests {
         let pending = PendingDemand::default();
         let start = Instant::now();
         pending.add_topic_for_later(&service("a"));
-        tokio::time::advance(COLLECTING_TIME / 2).await;
+        tokio::time::advance(BATCH_DELAY / 2).await;
         pending.add_topic_for_later(&service("b"));
         assert_eq!(pending.take().await.topics, [service("a"), service("b")].into());
-        assert!((COLLECTING_TIME..2 * COLLECTING_TIME).contains(&start.elapsed()), "{:?}", start.elapsed());
+        assert!((BATCH_DELAY..2 * BATCH_DELAY).contains(&start.elapsed()), "{:?}", start.elapsed());
     }
 
     #[tokio::test(start_paused = true)]

@@ -5,17 +5,17 @@
 //! woken once, when the index is reached. A reader of many topics uses a [`ChangeTracker`].
 //!
 //! **Two layers.** The *base* is the state received from the servers. Only the writer changes it; streams
-//! resume from its index, and the agent compares its own services with it. The *shown* state is the base plus
+//! resume from its index, and the agent compares its own services with it. The *visible* state is the base plus
 //! those commands of this node that could not yet be sent to the servers ([`Reader::set_pending`]). Usually there
 //! are none, and both are the same state.
 //!
-//! **Indexes.** The index of a topic in the shown state never decreases, and it grows whenever a response about the
-//! topic changes, whatever happens on the servers, this node and the network (`catalog::minimum_index`). So a response
+//! **Indexes.** The index of a topic in the visible state never decreases, and it grows whenever a response about the
+//! topic changes, whatever happens on the servers, this node and the network (`state::minimum_index`). So a response
 //! may be cached while the indexes of its topics stay the same. [`State::index`] is the index of the base. It decreases
 //! only when a state of another lineage replaces it ([`Writer::replace_lineage`], [`State::replacements`]).
 //!
-//! **Keys.** A state with keys refers to one version of a server's database, which can reuse no space until that state is
-//! dropped. So readers get snapshots without keys, and may keep them for any time. Only [`Reader::read_keys`] and
+//! **Keys.** A state with keys refers to one version of a server's database, which can reuse no space until that state
+//! is dropped. So readers get snapshots without keys, and may keep them for any time. Only [`Reader::read_keys`] and
 //! [`Reader::base_with_keys`] return a [`StateWithKeys`].
 //!
 //! **Partial states.** In a large registry, the base of a sidecar has only some services and nodes. [`Reader::copy`]
@@ -72,23 +72,26 @@ pub fn new() -> (Writer, Reader) {
 
 #[derive(Default)]
 struct Shared {
-    /// The shown state, without its keys.
-    state: ArcSwap<State>,
-    /// The shown state. Stored first, so it is never older than `state`.
-    state_with_keys: ArcSwap<StateWithKeys>,
-    /// Locked while the shown state is computed.
+    /// The visible state, without its keys.
+    visible: ArcSwap<State>,
+    /// The visible state. Stored first, so it is never older than `visible`.
+    visible_with_keys: ArcSwap<StateWithKeys>,
+    /// Locked while the visible state is computed.
     layers: Mutex<Layers>,
     /// Records the use of whole states, if that is needed.
     use_marks: OnceLock<Arc<UseMarks>>,
-    topics: Mutex<BTreeMap<Topic, Arc<Notify>>>,
-    reaching: Mutex<BTreeMap<Index, Vec<oneshot::Sender<()>>>>,
+    /// Wakes the readers that wait for a topic. An entry is removed with its last [`Waiting`].
+    subscribers: Mutex<BTreeMap<Topic, Arc<Notify>>>,
+    /// The callers of [`Reader::reach`].
+    index_waiters: Mutex<BTreeMap<Index, Vec<oneshot::Sender<()>>>>,
     demand: PendingDemand,
     /// The number of readers that need the whole registry.
     whole_readers: AtomicUsize,
+    /// See [`Reader::is_withheld`].
     is_withheld: AtomicBool,
 }
 
-/// The parts of the shown state.
+/// The parts of the visible state.
 #[derive(Default)]
 struct Layers {
     /// The base, without its keys.
@@ -97,19 +100,35 @@ struct Layers {
     /// The readers that track changes of the base.
     trackers: Trackers,
     /// This node's commands that could not yet be sent to the servers, and when they were created.
-    local: Vec<Command>,
-    local_time: Time,
-    /// The topics that these commands change in the shown state.
-    local_touched: ChangedTopics,
+    pending: Vec<Command>,
+    pending_time: Time,
+    /// The topics that these commands change in the visible state.
+    pending_touched: ChangedTopics,
+}
+
+impl Layers {
+    /// Applies the pending commands to a copy of the base, unless that is empty. Returns the topics that they change,
+    /// and those that the previous commands changed, because these may change back now.
+    fn apply_pending(&mut self, state: &mut StateWithKeys) -> ChangedTopics {
+        let index = state.index();
+        let mut touched = std::mem::take(&mut self.pending_touched);
+        if index > Index(0) {
+            for command in &self.pending {
+                self.pending_touched.extend(state.apply(index, self.pending_time, command).touched);
+            }
+        }
+        touched.extend(self.pending_touched.iter().cloned());
+        touched
+    }
 }
 
 /// How a new state differs from the previous one.
-enum Step<'a> {
+enum Update<'a> {
     /// Changes touched these topics.
     ChangedTopics(&'a ChangedTopics),
     /// The whole state was replaced.
     Whole,
-    /// The whole state was replaced by one that may have other rows at the same indexes.
+    /// The whole state was replaced, and may now have other rows at the same indexes.
     Reset {
         /// Whether it is known to belong to another lineage.
         has_diverged: bool,
@@ -127,13 +146,12 @@ impl Writer {
         self.shared.layers.lock().base_with_keys.clone()
     }
 
-    /// Creates a reader of this view.
     pub fn reader(&self) -> Reader {
         Reader { shared: self.shared.clone() }
     }
 
-    /// Returns what readers wait for and a partial state does not have, as soon as there is anything. Cancel-safe, for one
-    /// caller at a time.
+    /// Returns what readers wait for and a partial state does not have, as soon as there is anything. Cancel-safe, for
+    /// one caller at a time.
     pub async fn demand(&self) -> Demand {
         self.shared.demand.take().await
     }
@@ -151,7 +169,7 @@ impl Writer {
     /// Records whether the servers refuse to send their state to this node. A change wakes all waiting readers.
     pub fn set_withheld(&mut self, is_withheld: bool) {
         if self.shared.is_withheld.swap(is_withheld, Relaxed) != is_withheld {
-            self.shared.wake(&Step::Whole);
+            self.shared.wake(&Update::Whole);
         }
     }
 
@@ -159,105 +177,118 @@ impl Writer {
     ///
     /// A state older than the current one is ignored.
     pub fn publish(&mut self, state: impl Into<StateWithKeys>, touched: &ChangedTopics) {
-        self.shared.put(state.into(), &Step::ChangedTopics(touched));
+        self.shared.set_base(state.into(), &Update::ChangedTopics(touched));
     }
 
     /// Publishes a complete state (a snapshot) and wakes all waiting readers. A state
     /// older than the current one is ignored.
     pub fn replace(&mut self, state: impl Into<StateWithKeys>) {
-        self.shared.put(state.into(), &Step::Whole);
+        self.shared.set_base(state.into(), &Update::Whole);
     }
 
-    /// Publishes the complete state of another lineage, whatever its index. Wakes all waiting readers and raises the index
-    /// of every topic.
+    /// Publishes the complete state of another lineage, whatever its index. Wakes all waiting readers and raises the
+    /// index of every topic.
     pub fn replace_lineage(&mut self, state: impl Into<StateWithKeys>) {
-        self.shared.put(state.into(), &Step::Reset { has_diverged: true });
+        self.shared.set_base(state.into(), &Update::Reset { has_diverged: true });
     }
 
-    /// As [`Writer::replace`], for a state of which nobody can tell whether it continues the current one. Raises the index of
+    /// As [`Writer::replace`], for a state that may or may not continue the current one. Raises the index of
     /// every topic, so that no cached response stays valid.
     pub fn reload(&mut self, state: impl Into<StateWithKeys>) {
-        self.shared.put(state.into(), &Step::Reset { has_diverged: false });
+        self.shared.set_base(state.into(), &Update::Reset { has_diverged: false });
     }
 }
 
 impl Shared {
-    fn put(&self, mut state: StateWithKeys, step: &Step<'_>) {
-        self.use_marks.get().iter().for_each(|marks| state.record_uses(Arc::clone(marks)));
+    /// Replaces the base and wakes its readers. Ignores an older state, unless it belongs to another lineage.
+    fn set_base(&self, mut state: StateWithKeys, update: &Update<'_>) {
+        if let Some(marks) = self.use_marks.get() {
+            state.record_uses(Arc::clone(marks));
+        }
+
         let mut layers = self.layers.lock();
         let index = state.index();
         let base = &layers.base;
-        let has_diverged = matches!(step, Step::Reset { has_diverged: true });
+        let has_diverged = matches!(update, Update::Reset { has_diverged: true });
         if index < base.index() && !has_diverged {
             return;
         }
+
         let is_restored = base.index() > Index(0) && state.restored() != base.restored();
         state.replacements = base.replacements + u64::from(has_diverged || is_restored);
         layers.base_with_keys = Arc::new(state);
         layers.base = Arc::new(layers.base_with_keys.without_keys());
-        self.show(&mut layers, step);
-        let trackers = layers.trackers.mark(step);
+        self.refresh_visible(&mut layers, update);
+        let trackers = layers.trackers.mark(update);
         drop(layers);
+
         trackers.iter().for_each(|tracker| tracker.notify_one());
-        let mut reaching = self.reaching.lock();
-        let later = reaching.split_off(&Index(index.0 + 1));
-        let reached = std::mem::replace(&mut *reaching, later);
-        drop(reaching);
+        self.wake_index_waiters(index);
+    }
+
+    /// Wakes the readers that wait for this index or a lower one.
+    fn wake_index_waiters(&self, index: Index) {
+        let mut waiters = self.index_waiters.lock();
+        let later = waiters.split_off(&Index(index.0 + 1));
+        let reached = std::mem::replace(&mut *waiters, later);
+        drop(waiters);
+
         for caller in reached.into_values().flatten() {
             // An error means that the caller gave up and dropped its receiver.
             let _ = caller.send(());
         }
     }
 
-    /// Computes the shown state from the layers, and wakes the readers that wait for a topic that differs.
-    fn show(&self, layers: &mut Layers, step: &Step<'_>) {
-        let previous = self.state_with_keys.load();
-        let plain = layers.local.is_empty() && layers.local_touched.is_empty() && !previous.has_floors();
-        if plain && !matches!(step, Step::Reset { .. }) {
-            self.state_with_keys.store(layers.base_with_keys.clone());
-            self.state.store(layers.base.clone());
-            return self.wake(step);
+    /// Computes the visible state from the layers, and wakes the readers that wait for a topic that differs.
+    fn refresh_visible(&self, layers: &mut Layers, update: &Update<'_>) {
+        let previous = self.visible_with_keys.load();
+        let equals_base = layers.pending.is_empty() && layers.pending_touched.is_empty() && !previous.has_floors();
+        if equals_base && !matches!(update, Update::Reset { .. }) {
+            self.visible_with_keys.store(layers.base_with_keys.clone());
+            self.visible.store(layers.base.clone());
+            return self.wake(update);
         }
+
         let mut state = StateWithKeys::clone(&layers.base_with_keys);
-        let index = state.index();
-        // Include the topics that the previous commands changed, because they may change back now.
-        let mut touched = std::mem::take(&mut layers.local_touched);
-        for command in layers.local.iter().filter(|_| index > Index(0)) {
-            layers.local_touched.extend(state.apply(index, layers.local_time, command).touched);
-        }
-        touched.extend(layers.local_touched.iter().cloned());
-        match step {
-            Step::ChangedTopics(others) => {
-                touched.extend(others.iter().cloned());
+        let mut touched = layers.apply_pending(&mut state);
+        match update {
+            Update::ChangedTopics(in_base) => {
+                touched.extend(in_base.iter().cloned());
                 state.raise_indexes_over(&previous, &touched);
             }
             // The differences are unknown, so raise the index of every topic.
-            Step::Whole | Step::Reset { .. } => state.raise_all_indexes_over(&previous),
+            Update::Whole | Update::Reset { .. } => state.raise_all_indexes_over(&previous),
         }
+
         let state = Arc::new(state);
-        self.state_with_keys.store(state.clone());
-        self.state.store(Arc::new(state.without_keys()));
-        match step {
-            Step::ChangedTopics(_) => self.wake(&Step::ChangedTopics(&touched)),
+        self.visible_with_keys.store(state.clone());
+        self.visible.store(Arc::new(state.without_keys()));
+        match update {
+            Update::ChangedTopics(_) => self.wake(&Update::ChangedTopics(&touched)),
             whole => self.wake(whole),
         }
     }
 
-    fn wake(&self, step: &Step<'_>) {
+    /// Wakes the subscribers of the topics that an update may have changed.
+    fn wake(&self, update: &Update<'_>) {
         let mut waiting: Vec<(Topic, Arc<Notify>)> = Vec::new();
         {
-            let topics = self.topics.lock();
-            let mut keep = |topic: &Topic, notify: &Arc<Notify>| waiting.push((topic.clone(), notify.clone()));
-            match step {
-                Step::ChangedTopics(touched) => {
-                    touched.iter().for_each(|topic| for_each_woken(&topics, topic, &mut keep))
+            let topics = self.subscribers.lock();
+            let mut collect = |topic: &Topic, notify: &Arc<Notify>| waiting.push((topic.clone(), notify.clone()));
+            match update {
+                Update::ChangedTopics(touched) => {
+                    touched.iter().for_each(|topic| for_each_woken(&topics, topic, &mut collect))
                 }
-                Step::Whole | Step::Reset { .. } => topics.iter().for_each(|(topic, notify)| keep(topic, notify)),
+                Update::Whole | Update::Reset { .. } => {
+                    topics.iter().for_each(|(topic, notify)| collect(topic, notify))
+                }
             }
         }
+
         // Without holding the lock: there may be ten thousand waiting readers, while others subscribe and unsubscribe.
         waiting.iter().for_each(|(_, notify)| notify.notify_waiters());
-        let mut topics = self.topics.lock();
+
+        let mut topics = self.subscribers.lock();
         for (topic, notify) in waiting {
             drop(notify);
             forget_if_unused(&mut topics, &topic);
@@ -290,26 +321,27 @@ impl Reader {
 
     /// Calls `read` with the current snapshot, including its keys. The caller must limit how long it keeps a clone.
     pub fn read_keys<T>(&self, read: impl FnOnce(&StateWithKeys) -> T) -> T {
-        read(&self.shared.state_with_keys.load())
+        read(&self.shared.visible_with_keys.load())
     }
 
     /// Replaces this node's pending commands, which are applied on top of the base. They cannot be sent to the servers
-    /// at the moment. Called only by the node's agent. An empty view shows them together with its first state.
+    /// at the moment. Called only by the node's agent. An empty view applies them to its first state.
     pub fn set_pending(&self, commands: Vec<Command>, time: Time) {
         let mut layers = self.shared.layers.lock();
-        if commands.is_empty() && layers.local.is_empty() {
+        if commands.is_empty() && layers.pending.is_empty() {
             return;
         }
-        layers.local = commands;
-        layers.local_time = time;
+
+        layers.pending = commands;
+        layers.pending_time = time;
         if layers.base.index() > Index(0) {
-            self.shared.show(&mut layers, &Step::ChangedTopics(&ChangedTopics::new()));
+            self.shared.refresh_visible(&mut layers, &Update::ChangedTopics(&ChangedTopics::new()));
         }
     }
 
     /// The current snapshot, without keys.
     pub fn load(&self) -> arc_swap::Guard<Arc<State>> {
-        self.shared.state.load()
+        self.shared.visible.load()
     }
 
     /// Whether the servers answer, but refuse to send their state to this node. The view is then empty or outdated, and
@@ -320,28 +352,29 @@ impl Reader {
 
     /// Wakes the subscribers of a topic, because something outside of the view has changed for them.
     pub fn wake(&self, topic: Topic) {
-        self.shared.wake(&Step::ChangedTopics(&[topic].into_iter().collect()));
+        self.shared.wake(&Update::ChangedTopics(&[topic].into_iter().collect()));
     }
 
     /// The current snapshot without keys, for long-term use.
     pub fn load_full(&self) -> Arc<State> {
-        self.shared.state.load_full()
+        self.shared.visible.load_full()
     }
 
     /// Returns when the view has reached `index`. Cancel-safe.
     pub async fn reach(&self, index: Index) {
         let reached = {
-            let mut reaching = self.shared.reaching.lock();
+            let mut index_waiters = self.shared.index_waiters.lock();
             // Checked under the lock: the writer stores the state first and takes the lock afterwards.
             if self.load().index() >= index {
                 return;
             }
             let (sender, receiver) = oneshot::channel();
-            let callers = reaching.entry(index).or_default();
+            let callers = index_waiters.entry(index).or_default();
             callers.retain(|caller| !caller.is_closed());
             callers.push(sender);
             receiver
         };
+
         if self.load().is_partial() {
             self.shared.demand.add_index(index);
         }
@@ -349,15 +382,16 @@ impl Reader {
         let _ = reached.await;
     }
 
-    /// Returns a snapshot with everything about a service or a node. Use that snapshot, because the next may lack the topic
-    /// again. A partial state without it first gets a copy, which takes a round trip to a server. Never returns if there is
-    /// no server, so callers need a time limit. Cancel-safe.
+    /// Returns a snapshot with everything about a service or a node. Use that snapshot, because the next may lack the
+    /// topic again. A partial state without it first gets a copy, which takes a round trip to a server. Never returns
+    /// if there is no server, so callers need a time limit. Cancel-safe.
     pub async fn copy(&self, topic: &Topic) -> Arc<State> {
         // An empty state may become a partial one.
         let covering = || Some(self.load_full()).filter(|state| state.index() > Index(0) && state.covers(topic));
         if let Some(state) = covering() {
             return state;
         }
+
         let waiting = self.wait_for(topic);
         loop {
             let next = waiting.next();
@@ -374,13 +408,14 @@ impl Reader {
         self.shared.demand.add_topic(topic);
     }
 
-    /// Requests a copy of a service or a node that a server has just answered for. It is made a little later, together with
-    /// others.
+    /// Requests a copy of a service or a node that a server has just answered for. It is made a little later, together
+    /// with others.
     pub fn request_copy_later(&self, topic: &Topic) {
         self.shared.demand.add_topic_for_later(topic);
     }
 
-    /// Requires the whole registry, even on a node that usually copies only a part, until the returned value is dropped.
+    /// Requires the whole registry, even on a node that usually copies only a part, until the returned value is
+    /// dropped.
     #[must_use]
     pub fn require_whole(&self) -> RequiresWhole {
         self.shared.whole_readers.fetch_add(1, Relaxed);
@@ -402,23 +437,23 @@ impl Reader {
     /// Subscribes to changes of a topic until the returned handle is dropped.
     #[must_use]
     pub fn wait_for(&self, topic: &Topic) -> Waiting {
-        let notify = self.shared.topics.lock().entry(topic.clone()).or_default().clone();
+        let notify = self.shared.subscribers.lock().entry(topic.clone()).or_default().clone();
         Waiting { shared: self.shared.clone(), topic: topic.clone(), notify: Some(notify) }
     }
 
     /// Whether a topic has subscribers.
     pub fn is_waited_for(&self, topic: &Topic) -> bool {
-        self.shared.topics.lock().contains_key(topic)
+        self.shared.subscribers.lock().contains_key(topic)
     }
 
     /// The services and nodes with subscribers.
     pub fn copies_waited_for(&self) -> Vec<Topic> {
-        self.shared.topics.lock().keys().filter(|topic| topic.can_be_copied()).cloned().collect()
+        self.shared.subscribers.lock().keys().filter(|topic| topic.can_be_copied()).cloned().collect()
     }
 
     /// The number of topics with subscribers, for metrics and tests.
     pub fn topics_waited_for(&self) -> usize {
-        self.shared.topics.lock().len()
+        self.shared.subscribers.lock().len()
     }
 }
 
@@ -435,6 +470,7 @@ impl Drop for RequiresWhole {
 pub struct Waiting {
     shared: Arc<Shared>,
     topic: Topic,
+    /// `None` only during `drop`, which must release it under the lock.
     notify: Option<Arc<Notify>>,
 }
 
@@ -452,7 +488,7 @@ impl Waiting {
 
 impl Drop for Waiting {
     fn drop(&mut self) {
-        let mut topics = self.shared.topics.lock();
+        let mut topics = self.shared.subscribers.lock();
         self.notify = None;
         forget_if_unused(&mut topics, &self.topic);
     }

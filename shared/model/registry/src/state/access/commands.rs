@@ -29,11 +29,10 @@ impl State {
         self.record_access(&row, changes);
         self.put_access(&row, &mut changes.touched);
         if let Some(row) = row.for_sidecars() {
-            changes.tell(Row::Access(row));
+            changes.push_row(Row::Access(row));
         }
     }
 
-    /// Executes a command.
     pub(in crate::state) fn write_access(
         &mut self,
         command: &AccessCommand,
@@ -83,10 +82,11 @@ impl State {
                 _ => {}
             }
         }
+
         for row in rows {
             match row {
                 AccessRow::AuthMethodGone(name) => self.remove_auth_method(name, changes),
-                row if self.access.has_gone(row) => self.change_access(row.clone(), changes),
+                row if self.access.removes_existing(row) => self.change_access(row.clone(), changes),
                 _ => {}
             }
         }
@@ -104,15 +104,17 @@ impl State {
             };
             self.change_policy(policy, self.index, changes);
         }
+
         if self.access_token(ANONYMOUS).is_none() {
             let token = AccessToken::new(ANONYMOUS, Secret::new(ANONYMOUS_SECRET));
             self.create_token(AccessToken { description: "Anonymous Token".into(), ..token }, changes);
         }
+
         let Some(secret) = management else { return };
         if self.access_token_by_secret(secret.digest()).is_none() {
             let token = AccessToken::new(accessor, secret.clone());
             let token = AccessToken { description: "Initial Management Token".into(), ..token };
-            self.create_token(managing(token), changes);
+            self.create_token(with_management_policy(token), changes);
         }
         if self.access.bootstrapped == Index(0) {
             self.change_access(AccessRow::Bootstrapped(self.index), changes);
@@ -135,7 +137,7 @@ impl State {
         self.check_bootstrap(reset)?;
         self.initialise(None, Uuid::nil(), changes);
         self.refuse_taken(token)?;
-        self.create_token(managing(token.clone()), changes);
+        self.create_token(with_management_policy(token.clone()), changes);
         self.change_access(AccessRow::Bootstrapped(self.index), changes);
         Ok(())
     }
@@ -149,6 +151,7 @@ impl State {
     ) -> Result<(), Refusal> {
         let old = self.access_token(token.accessor).cloned();
         let grants = self.with_named(&token.grants, named)?;
+
         match (presence, old) {
             (Presence::Absent, None) => {
                 self.refuse_taken(token)?;
@@ -201,6 +204,7 @@ impl State {
                 policy.name
             )));
         }
+
         match (presence, old) {
             (Presence::Absent, None) => {
                 refuse_full(self.access.policies.len(), "policies")?;
@@ -214,10 +218,10 @@ impl State {
                         "Changing the Rules and Datacenters of the builtin global-management policy is not permitted",
                     );
                 }
-                let create_index = old.create_index;
-                let modify_index = old.modify_index;
-                if (Policy { create_index, modify_index, ..policy.clone() }) != *old {
-                    self.change_policy(policy.clone(), create_index, changes);
+                let unchanged =
+                    Policy { create_index: old.create_index, modify_index: old.modify_index, ..policy.clone() };
+                if unchanged != *old {
+                    self.change_policy(policy.clone(), old.create_index, changes);
                 }
                 Ok(())
             }
@@ -244,6 +248,7 @@ impl State {
             return Err(Refusal::Access(format!("Invalid Role: A Role with Name {:?} already exists", role.name)));
         }
         let role = Role { grants: self.with_named(&role.grants, named)?, ..role.clone() };
+
         match (presence, self.access_role(role.id).cloned()) {
             (Presence::Absent, None) => {
                 refuse_full(self.access.roles.len(), "roles")?;
@@ -251,10 +256,9 @@ impl State {
                 Ok(())
             }
             (Presence::Present, Some(old)) => {
-                let create_index = old.create_index;
-                let modify_index = old.modify_index;
-                if (Role { create_index, modify_index, ..role.clone() }) != *old {
-                    self.change_role(role, create_index, changes);
+                let unchanged = Role { create_index: old.create_index, modify_index: old.modify_index, ..role.clone() };
+                if unchanged != *old {
+                    self.change_role(role, old.create_index, changes);
                 }
                 Ok(())
             }
@@ -277,19 +281,18 @@ impl State {
         if let Some(id) = grants.roles.iter().find(|id| self.access_role(**id).is_none()) {
             return Err(Refusal::Access(format!("No such ACL role with ID {:?}", id.to_string())));
         }
-        let find = |is_role: bool, name: &str| match is_role {
-            true => self.access_role_named(name).map(|role| role.id),
-            false => self.access_policy_named(name).map(|policy| policy.id),
-        };
-        for (is_role, names) in [(false, &named.policies), (true, &named.roles)] {
-            for name in names {
-                let kind = if is_role { "role" } else { "policy" };
-                let missing = || Refusal::Access(format!("No such ACL {kind} with name {:?}", name.as_str()));
-                let id = find(is_role, name).ok_or_else(missing)?;
-                let list = if is_role { &mut grants.roles } else { &mut grants.policies };
-                if !list.contains(&id) {
-                    list.push(id);
-                }
+
+        let missing = |kind: &str, name: &str| Refusal::Access(format!("No such ACL {kind} with name {name:?}"));
+        for name in &named.policies {
+            let id = self.access_policy_named(name).ok_or_else(|| missing("policy", name))?.id;
+            if !grants.policies.contains(&id) {
+                grants.policies.push(id);
+            }
+        }
+        for name in &named.roles {
+            let id = self.access_role_named(name).ok_or_else(|| missing("role", name))?.id;
+            if !grants.roles.contains(&id) {
+                grants.roles.push(id);
             }
         }
         Ok(grants)
@@ -335,6 +338,7 @@ impl State {
             self.binding_rules().filter(|rule| rule.auth_method == *name).map(|rule| rule.id).collect();
         let tokens: Vec<Uuid> =
             self.access_tokens().filter(|token| token.auth_method == *name).map(|token| token.accessor).collect();
+
         rules.into_iter().for_each(|id| self.change_access(AccessRow::BindingRuleGone(id), changes));
         tokens.into_iter().for_each(|accessor| self.change_access(AccessRow::TokenGone(accessor), changes));
         self.change_access(AccessRow::AuthMethodGone(name.clone()), changes);
@@ -397,18 +401,18 @@ impl State {
                 let create_index = self.binding_rule(rule.id).map_or(self.index, |old| old.create_index);
                 self.change_binding_rule((**rule).clone(), create_index, changes);
             }
-            row if self.access.has_gone(row) => self.change_access(row.clone(), changes),
+            row if self.access.removes_existing(row) => self.change_access(row.clone(), changes),
             _ => {}
         }
     }
 }
 
-fn managing(token: AccessToken) -> AccessToken {
+fn with_management_policy(token: AccessToken) -> AccessToken {
     AccessToken { grants: Grants { policies: vec![MANAGEMENT_POLICY], ..Grants::default() }, ..token }
 }
 
-fn refuse<T>(sentence: &str) -> Result<T, Refusal> {
-    Err(Refusal::Access(sentence.into()))
+fn refuse<T>(message: &str) -> Result<T, Refusal> {
+    Err(Refusal::Access(message.into()))
 }
 
 fn refuse_full(rows: usize, what: &str) -> Result<(), Refusal> {

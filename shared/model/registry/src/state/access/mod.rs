@@ -23,23 +23,14 @@ use crate::model::{AccessToken, AuthMethod, BindingRule, Index, Policy, Role, Se
 pub enum AccessRow {
     /// A new or changed token. In a change, it has no secret.
     Token(Arc<AccessToken>),
-    /// A deleted token.
     TokenGone(Uuid),
-    /// A new or changed policy.
     Policy(Arc<Policy>),
-    /// A deleted policy.
     PolicyGone(Uuid),
-    /// A new or changed role.
     Role(Arc<Role>),
-    /// A deleted role.
     RoleGone(Uuid),
-    /// A new or changed auth method.
     AuthMethod(Arc<AuthMethod>),
-    /// A deleted auth method.
     AuthMethodGone(SmolStr),
-    /// A new or changed binding rule.
     BindingRule(Arc<BindingRule>),
-    /// A deleted binding rule.
     BindingRuleGone(Uuid),
     /// The ACL system was bootstrapped at this index.
     Bootstrapped(Index),
@@ -122,7 +113,7 @@ impl AccessTables {
     }
 
     /// Whether the row removes something that exists.
-    pub(super) fn has_gone(&self, row: &AccessRow) -> bool {
+    pub(super) fn removes_existing(&self, row: &AccessRow) -> bool {
         match row {
             AccessRow::TokenGone(accessor) => self.tokens.contains_key(accessor),
             AccessRow::PolicyGone(id) => self.policies.contains_key(id),
@@ -191,12 +182,10 @@ impl State {
         self.access.policies.values()
     }
 
-    /// The policy with this ID.
     pub fn access_policy(&self, id: Uuid) -> Option<&Arc<Policy>> {
         self.access.policies.get(&id)
     }
 
-    /// The policy with this name.
     pub fn access_policy_named(&self, name: &str) -> Option<&Arc<Policy>> {
         self.access.policy_names.get(name).and_then(|id| self.access_policy(*id))
     }
@@ -206,12 +195,10 @@ impl State {
         self.access.roles.values()
     }
 
-    /// The role with this ID.
     pub fn access_role(&self, id: Uuid) -> Option<&Arc<Role>> {
         self.access.roles.get(&id)
     }
 
-    /// The role with this name.
     pub fn access_role_named(&self, name: &str) -> Option<&Arc<Role>> {
         self.access.role_names.get(name).and_then(|id| self.access_role(*id))
     }
@@ -221,7 +208,6 @@ impl State {
         self.access.auth_methods.values()
     }
 
-    /// The auth method with this name.
     pub fn auth_method(&self, name: &str) -> Option<&Arc<AuthMethod>> {
         self.access.auth_methods.get(name)
     }
@@ -231,7 +217,6 @@ impl State {
         self.access.binding_rules.values()
     }
 
-    /// The binding rule with this ID.
     pub fn binding_rule(&self, id: Uuid) -> Option<&Arc<BindingRule>> {
         self.access.binding_rules.get(&id)
     }
@@ -252,13 +237,14 @@ impl State {
         Self { access: self.access.clone(), ..Self::default() }
     }
 
-    /// Whether a token, a policy or a role of an earlier state was changed or deleted. New ones take no permission away.
+    /// Whether a token, a policy or a role of an earlier state was changed or deleted. New ones take no permission
+    /// away.
     pub fn revokes_access_since(&self, earlier: &Self) -> bool {
         self.access.changes(&earlier.access).any(|row| match row {
             AccessRow::Token(token) => earlier.access.tokens.contains_key(&token.accessor),
             AccessRow::Policy(policy) => earlier.access.policies.contains_key(&policy.id),
             AccessRow::Role(role) => earlier.access.roles.contains_key(&role.id),
-            gone => earlier.access.has_gone(&gone),
+            gone => earlier.access.removes_existing(&gone),
         })
     }
 }

@@ -19,7 +19,6 @@ impl<V: Clone> Expiring<V> {
         self.rows.insert(text, (due, value));
     }
 
-    /// Removes an entry.
     pub fn remove(&mut self, text: &SmolStr) {
         if let Some((due, _)) = self.rows.remove(text) {
             self.due.remove(&(due, text.clone()));
@@ -42,13 +41,13 @@ impl<V: Clone> Expiring<V> {
         rows.take_while(move |(text, _)| text.starts_with(prefix)).map(|(_, (_, value))| value)
     }
 
-    /// Removes at most `at_once` expired entries, and more if otherwise more than `limit` would remain. Entries are
+    /// Removes at most `batch_size` expired entries, and more if otherwise more than `limit` would remain. Entries are
     /// removed in the order of their expiry. Returns the removed values.
-    pub fn forget(&mut self, now: Time, at_once: usize, limit: usize) -> Vec<V> {
+    pub fn forget(&mut self, now: Time, batch_size: usize, limit: usize) -> Vec<V> {
         let mut forgotten = Vec::new();
         while let Some((due, text)) = self.due.get_min() {
             let over_limit = self.rows.len() > limit;
-            let is_due = *due <= now && forgotten.len() < at_once;
+            let is_due = *due <= now && forgotten.len() < batch_size;
             if !over_limit && !is_due {
                 break;
             }

@@ -1,11 +1,11 @@
 //! The tables of keys and locks, the implementation of each [`KeyCommand`], and the indexes.
 //!
-//! **Deleted keys** are remembered for a while with the index of their deletion, so that a reader waiting for the key
-//! or a prefix sees a higher index. They expire by the timestamps of commands, and each command removes a few of them.
-//! So no separate command is needed, and all servers remove the same ones. Every missing key has at least the index of
-//! the latest expired deletion, so an index does not decrease when a deletion expires.
+//! **Deleted keys** leave a tombstone for a while, with the index of their deletion, so that a reader waiting for the
+//! key or a prefix sees a higher index. They expire by the timestamps of commands, and each command removes a few of
+//! them. So no separate command is needed, and all servers remove the same ones. Every missing key has at least the
+//! index of the latest expired deletion, so an index does not decrease when a deletion expires.
 //!
-//! **A large tree** is deleted as a whole, and its deletion expires at once: nothing is remembered for each key. Its rows
+//! **A large tree** is deleted as a whole, and its deletion expires immediately: its keys get no tombstones. Its rows
 //! leave the database with the next commit (`keys::rows`).
 //!
 //! **Lock delays** (a lock lost with its session cannot be acquired for a while) expire by the same timestamps.
@@ -35,25 +35,24 @@ use crate::{
 };
 
 /// How long a deletion is remembered: Consul's `tombstone_ttl`.
-const GONE_FOR: Duration = Duration::from_secs(15 * 60);
+const TOMBSTONE_TTL: Duration = Duration::from_secs(15 * 60);
 /// Limit on the remembered deletions, and on the lock delays. The oldest ones are removed first.
 const MAX_REMEMBERED: usize = 1 << 18;
 /// Limit on the expired entries that one command removes, to bound its duration.
-const FORGOTTEN_AT_ONCE: usize = 256;
+const MAX_EXPIRED_PER_COMMAND: usize = 256;
 /// A tree with more keys is deleted as a whole. All servers must use the same number.
 pub(super) const MAX_DELETED_ONE_BY_ONE: usize = 64;
 
 /// A key that a session has locked.
 pub type HeldLock = (Uuid, SmolStr);
 
-/// The tables.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Keys {
     pub rows: KeyRows,
     /// The keys that each session has locked.
     pub held: OrdSet<HeldLock>,
     /// The deleted keys with the indexes of their deletion.
-    pub gone: Expiring<Index>,
+    pub tombstones: Expiring<Index>,
     /// The locks that cannot be acquired yet.
     pub delays: Expiring<()>,
     /// The index of the last change of any key.
@@ -67,7 +66,7 @@ impl Keys {
     pub fn index_of(&self, key: &SmolStr) -> Index {
         match self.rows.get(key) {
             Some(row) => row.modify_index,
-            None => self.gone.get(key).map_or(self.forgotten, |(_, index)| *index),
+            None => self.tombstones.get(key).map_or(self.forgotten, |(_, index)| *index),
         }
     }
 
@@ -76,20 +75,20 @@ impl Keys {
         if prefix.is_empty() {
             return self.index;
         }
-        let deleted = self.gone.below(prefix).copied().fold(self.forgotten, Index::max);
+        let deleted = self.tombstones.below(prefix).copied().fold(self.forgotten, Index::max);
         self.rows.index_below(prefix, deleted)
     }
 
     /// Removes expired entries.
     pub fn forget(&mut self, now: Time) {
-        let forgotten = self.gone.forget(now, FORGOTTEN_AT_ONCE, MAX_REMEMBERED);
+        let forgotten = self.tombstones.forget(now, MAX_EXPIRED_PER_COMMAND, MAX_REMEMBERED);
         self.forgotten = forgotten.into_iter().max().unwrap_or_default().max(self.forgotten);
-        self.delays.forget(now, FORGOTTEN_AT_ONCE, MAX_REMEMBERED);
+        self.delays.forget(now, MAX_EXPIRED_PER_COMMAND, MAX_REMEMBERED);
     }
 
     /// The remembered deletions: key, index and expiry time.
-    pub fn gone(&self) -> impl Iterator<Item = (&SmolStr, Index, Time)> {
-        self.gone.iter().map(|(key, (due, index))| (key, *index, *due))
+    pub fn tombstones(&self) -> impl Iterator<Item = (&SmolStr, Index, Time)> {
+        self.tombstones.iter().map(|(key, (due, index))| (key, *index, *due))
     }
 
     /// The lock delays: key and expiry time.
@@ -97,9 +96,10 @@ impl Keys {
         self.delays.iter().map(|(key, (due, ()))| (key, *due))
     }
 
-    /// Inserts a row unchanged, at this index of the state. `former_holder` is the session that has locked the key so far.
+    /// Inserts a row unchanged, at this index of the state. `former_holder` is the session that has locked the key so
+    /// far.
     pub fn put(&mut self, row: Arc<KeyValue>, former_holder: Option<Uuid>, at: Index) {
-        self.gone.remove(&row.key);
+        self.tombstones.remove(&row.key);
         if row.session != former_holder {
             self.held.extend(row.session.map(|session| (session, row.key.clone())));
             former_holder.map(|session| self.held.remove(&(session, row.key.clone())));
@@ -107,12 +107,10 @@ impl Keys {
         self.rows.insert(row, at);
     }
 
-    /// Inserts a deletion.
-    pub fn put_gone(&mut self, key: SmolStr, index: Index, due: Time) {
-        self.gone.insert(key, due, index);
+    pub fn put_tombstone(&mut self, key: SmolStr, index: Index, due: Time) {
+        self.tombstones.insert(key, due, index);
     }
 
-    /// Inserts a lock delay.
     pub fn put_delay(&mut self, key: SmolStr, due: Time) {
         self.delays.insert(key, due, ());
     }
@@ -129,19 +127,19 @@ impl StateWithKeys {
         self.keys.rows.below(prefix)
     }
 
-    /// As [`StateWithKeys::keys_below`], from `start` on, which must not sort before the prefix.
+    /// As [`Self::keys_below`], from `start` on, which must not sort before the prefix.
     pub fn keys_from<'a>(&'a self, prefix: &'a str, start: &'a str) -> impl Iterator<Item = Arc<KeyValue>> + 'a {
         self.keys.rows.scan(prefix, start)
     }
 
-    /// The names of [`StateWithKeys::keys_from`]. Decodes no values.
+    /// The names of [`Self::keys_from`]. Decodes no values.
     pub fn key_names_from<'a>(&'a self, prefix: &'a str, start: &'a str) -> impl Iterator<Item = SmolStr> + 'a {
         self.keys.rows.scan(prefix, start)
     }
 
     /// Uses the keys in a database that has those of this state at the index `at`, and keeps only later changes in
-    /// memory. Returns false, and keeps the keys, if all of them were replaced after that, or the state is older. Does the same for
-    /// the timeline ([`StateWithKeys::has_stored_timeline`]).
+    /// memory. Returns false, and keeps the keys, if all of them were replaced after that, or the state is older. Does
+    /// the same for the timeline ([`Self::has_stored_timeline`]).
     pub fn store_keys(&mut self, stored: &Arc<dyn StoredKeys>, at: Index) -> bool {
         if at > self.index {
             return false;
@@ -150,31 +148,33 @@ impl StateWithKeys {
         self.keys.rows.store(stored, at)
     }
 
-    /// The estimated memory of the keys and entries of the timeline that are newer than the last [`StateWithKeys::store_keys`], in bytes.
+    /// The estimated memory of the keys and entries of the timeline that are newer than the last [`Self::store_keys`],
+    /// in bytes.
     pub fn changed_key_bytes(&self) -> usize {
         self.keys.rows.changed_bytes + self.timeline.logs.memory()
     }
 
-    /// The prefixes of the trees that were deleted as a whole since the last [`StateWithKeys::store_keys`]. A database must remove
-    /// their rows before it writes the [`StateWithKeys::edits`].
+    /// The prefixes of the trees deleted as a whole since the last [`Self::store_keys`]. A database must remove
+    /// their rows before it writes the [`Self::edits`].
     pub fn deleted_trees(&self) -> impl Iterator<Item = &SmolStr> {
         self.keys.rows.deleted_trees.keys()
     }
 
-    /// Adds the locks that sessions hold to a state that was loaded without its keys.
+    /// Adds the locks that sessions hold to a state loaded without its keys.
     pub fn load_locks(&mut self, locks: impl IntoIterator<Item = HeldLock>) {
         self.keys.held = locks.into_iter().collect();
     }
 
     /// Removes all keys and locks, to find the edits of a database without keys.
     pub fn forget_keys(&mut self) {
-        (self.keys.rows, self.keys.held) = Default::default();
+        self.keys.rows = KeyRows::default();
+        self.keys.held = OrdSet::new();
     }
 }
 
 impl State {
     /// Whether a lock delay prevents acquiring the key at `now`.
-    pub(super) fn is_held_back(&self, key: &SmolStr, now: Time) -> bool {
+    pub(super) fn is_lock_delayed(&self, key: &SmolStr, now: Time) -> bool {
         self.keys.delays.get(key).is_some_and(|(until, ())| *until > now)
     }
 
@@ -183,8 +183,8 @@ impl State {
         match command {
             KeyCommand::Set(entry) => self.put_entry(entry, None, changes),
             KeyCommand::Cas(entry, expected) => {
-                let present = self.keys.rows.get(&entry.key).map_or(Index(0), |row| row.modify_index);
-                if present != *expected {
+                let current = self.keys.rows.get(&entry.key).map_or(Index(0), |row| row.modify_index);
+                if current != *expected {
                     return Ok(false);
                 }
                 self.put_entry(entry, None, changes);
@@ -213,12 +213,14 @@ impl State {
         if self.session(session).is_none() {
             return Err(Refusal::NoSession(session));
         }
-        let (holder, lock_index) =
-            self.keys.rows.get(&entry.key).map_or((None, 0), |old| (old.session, old.lock_index));
+
+        let old = self.keys.rows.get(&entry.key);
+        let holder = old.as_ref().and_then(|old| old.session);
+        let lock_index = old.map_or(0, |old| old.lock_index);
         let lock = match holder {
             Some(holder) if holder != session => return Ok(false),
             Some(_) => Lock { session: Some(session), lock_index },
-            None if self.is_held_back(&entry.key, changes.time) => return Ok(false),
+            None if self.is_lock_delayed(&entry.key, changes.time) => return Ok(false),
             None => Lock { session: Some(session), lock_index: lock_index + 1 },
         };
         self.put_entry(entry, Some(lock), changes);
@@ -240,6 +242,7 @@ impl State {
             create_index: self.index,
             modify_index: self.index,
         };
+
         if let Some(old) = &old {
             row.create_index = old.create_index;
             let unchanged = KeyValue { modify_index: old.modify_index, ..row.clone() };
@@ -258,6 +261,7 @@ impl State {
             _ if old.is_some() => KeyOperation::Update,
             _ => KeyOperation::Create,
         };
+
         self.record_key(&row.key, operation, old, changes);
         self.keys.index = self.index;
         changes.touched.insert(Topic::Key(row.key.clone()));
@@ -268,22 +272,24 @@ impl State {
         let Some(old) = self.keys.rows.get(key) else { return };
         self.note_deletion(&Scope::key(key.clone()));
         self.record_key(key, operation, Some(old.clone()), changes);
+
         self.keys.rows.remove(key, self.index);
         if let Some(session) = old.session {
             self.keys.held.remove(&(session, key.clone()));
         }
-        self.keys.put_gone(key.clone(), self.index, after(changes.time, GONE_FOR));
+        self.keys.put_tombstone(key.clone(), self.index, time_after(changes.time, TOMBSTONE_TTL));
         self.keys.index = self.index;
         changes.touched.insert(Topic::Key(key.clone()));
     }
 
     fn delete_tree(&mut self, prefix: &SmolStr, changes: &mut Changes) {
         let limit = if self.level().has(Feature::WholeTreeDeletion) { MAX_DELETED_ONE_BY_ONE } else { usize::MAX };
-        let keys: Vec<_> = self.keys.rows.scan::<SmolStr>(prefix, prefix).take(limit.saturating_add(1)).collect();
+        let keys: Vec<_> = self.keys.rows.names_below(prefix).take(limit.saturating_add(1)).collect();
         if keys.len() <= limit {
             // The timeline is read backwards, and then has them in their order.
             return keys.iter().rev().for_each(|key| self.delete_key(key, KeyOperation::DeleteTree, changes));
         }
+
         self.note_deletion(&Scope::prefix(prefix.clone()));
         self.record_tree(prefix, changes);
         self.keys.rows.remove_tree(prefix, self.index);
@@ -310,7 +316,7 @@ impl State {
                 }
             }
             if !session.lock_delay.is_zero() {
-                self.keys.put_delay(key, after(changes.time, session.lock_delay));
+                self.keys.put_delay(key, time_after(changes.time, session.lock_delay));
             }
         }
     }
@@ -322,6 +328,6 @@ struct Lock {
     lock_index: u64,
 }
 
-fn after(time: Time, span: Duration) -> Time {
+pub(super) fn time_after(time: Time, span: Duration) -> Time {
     Time(time.0.saturating_add(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))
 }

@@ -1,14 +1,15 @@
 //! The rows of keys: those on disk, and in memory those that changed since.
 //!
-//! A server has its keys in a database ([`StoredKeys`]), because there may be millions. Changed rows stay in memory until
-//! the database contains them; [`KeyRows::store`] then replaces them by the new version of the database. A version never
+//! A server has its keys in a database ([`StoredKeys`]), because there may be millions, most of them rarely used. The
+//! catalog is all in memory, so lookups of services never wait for a disk. Changed rows stay in memory until the
+//! database contains them; [`KeyRows::store`] then replaces them by the new version of the database. A version never
 //! changes, so neither does a state that refers to it. Without a database, all rows are in memory.
 //!
-//! A deleted tree is one entry in memory, however many keys it had. It hides the rows that were written before it, until a
+//! A deleted tree is one entry in memory, however many keys it had. It hides the rows written before it, until a
 //! commit of the database has removed them.
 //!
 //! While a version is in use, the database can reuse no space that later writes free. So most readers get a state whose
-//! rows are detached (`view`).
+//! rows are detached (`StateWithKeys::without_keys`).
 
 use std::{
     iter::{self, Peekable},
@@ -38,7 +39,7 @@ pub trait StoredKeys: StoredTimeline {
     fn index_below(&self, prefix: &str) -> Index;
 }
 
-/// The first text that sorts after all texts with this prefix. `None` if there is none.
+/// The first text that sorts after all texts with this prefix. `None` if no text does.
 pub fn after_prefix(prefix: &str) -> Option<String> {
     prefix.char_indices().rev().find_map(|(at, last)| {
         let next = (last..=char::MAX).nth(1)?;
@@ -84,22 +85,21 @@ impl Scanned for SmolStr {
 /// The estimated memory of a changed row in addition to its key and its value.
 const ROW_BYTES: usize = 256;
 
-/// The rows.
 #[derive(Clone, Debug, Default)]
 pub(in crate::state) struct KeyRows {
     stored: Option<Arc<dyn StoredKeys>>,
     /// The index of the state whose rows `stored` has.
     stored_at: Index,
     pub changed: OrdMap<SmolStr, ChangedKey>,
-    /// The estimated memory of all rows that were inserted into `changed`, including those that were replaced there.
+    /// The estimated memory of all rows inserted into `changed`, including replaced ones.
     pub changed_bytes: usize,
-    /// The trees that were deleted after the stored version, by prefix. A tree is newer than the trees around it.
+    /// The trees deleted after the stored version, by prefix. A tree is newer than the trees around it.
     pub deleted_trees: OrdMap<SmolStr, DeletedTree>,
     /// Grows with each deleted tree. It orders the changes within a transaction, which have the same index.
     generation: u64,
     /// The index at which all rows were loaded into memory. A database of an earlier state does not match them.
     pub loaded: Index,
-    /// Whether the rows exist, but cannot be read through this state.
+    /// Whether the rows exist, but cannot be read through this state. Only `State::index_of` needs to know.
     pub is_detached: bool,
 }
 
@@ -135,16 +135,12 @@ impl KeyRows {
         *self = Self { is_detached: has_rows, ..Self::default() };
     }
 
-    fn stored(&self) -> Option<&dyn StoredKeys> {
-        self.stored.as_deref()
-    }
-
     /// The row of this key.
     pub fn get(&self, key: &str) -> Option<Arc<KeyValue>> {
         match self.changed.get(key) {
             Some(changed) => changed.row.clone().filter(|_| !self.is_hidden(key, changed)),
             None if self.deleted_tree_of(key).is_some() => None,
-            None => self.stored()?.get(key),
+            None => self.stored.as_deref()?.get(key),
         }
     }
 
@@ -176,7 +172,7 @@ impl KeyRows {
 
     /// The stored keys outside of deleted trees. Each such tree costs one search.
     fn stored_from<'a, T: Scanned>(&'a self, prefix: &'a str, start: &'a str) -> impl Iterator<Item = T> + 'a {
-        let seek = move |key: &str| self.stored().map(|stored| T::stored_from(stored, key));
+        let seek = move |key: &str| self.stored.as_deref().map(|stored| T::stored_from(stored, key));
         let mut rest = seek(start);
         iter::from_fn(move || {
             loop {
@@ -187,12 +183,13 @@ impl KeyRows {
         })
     }
 
-    /// The index of the last change of the keys with this prefix. `deleted` is at least the index of their last deletion.
+    /// The index of the last change of the keys with this prefix. `deleted` is at least the index of their last
+    /// deletion.
     pub fn index_below(&self, prefix: &str, deleted: Index) -> Index {
         let changed = self.changed_from(prefix, prefix).filter_map(|(_, changed)| changed.row.as_ref());
         let latest = changed.map(|row| row.modify_index).fold(deleted, Index::max);
         // Stored rows are read only if none of them was replaced or deleted since.
-        let stored = self.stored().filter(|_| latest < self.stored_at);
+        let stored = self.stored.as_deref().filter(|_| latest < self.stored_at);
         stored.map_or(latest, |stored| stored.index_below(prefix).max(latest))
     }
 
@@ -209,13 +206,18 @@ impl KeyRows {
         }
     }
 
+    /// The keys that start with `prefix`, in byte order. Decodes no rows.
+    pub fn names_below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = SmolStr> + 'a {
+        self.scan(prefix, prefix)
+    }
+
     /// Inserts a row at this index of the state.
     pub fn insert(&mut self, row: Arc<KeyValue>, at: Index) {
         self.change(row.key.clone(), ChangedKey { at, generation: self.generation, row: Some(row) });
     }
 
-    /// Removes a row at this index of the state. The deletion is kept even if no row is on disk, because a database may be
-    /// storing an earlier state.
+    /// Removes a row at this index of the state. The deletion is kept even if no row is on disk, because a database may
+    /// be storing an earlier state.
     pub fn remove(&mut self, key: &SmolStr, at: Index) {
         self.change(key.clone(), ChangedKey { at, generation: self.generation, row: None });
     }
@@ -235,8 +237,8 @@ impl KeyRows {
         self.changed.insert(key, changed);
     }
 
-    /// Uses the rows in `stored`, which has those of this state's lineage at the index `at`. Keeps only later changes in
-    /// memory. Returns false, and does nothing, if the rows were loaded after that.
+    /// Uses the rows in `stored`, which has those of this state's lineage at the index `at`. Keeps only later changes
+    /// in memory. Returns false, and does nothing, if the rows were loaded after that.
     pub fn store(&mut self, stored: &Arc<dyn StoredKeys>, at: Index) -> bool {
         if self.loaded > at {
             return false;

@@ -25,7 +25,6 @@ pub(super) const MAX_QUERIES: u32 = 4096;
 /// Length limit in bytes of a name to look up, since it is inserted into the texts of a template.
 pub const MAX_QUERY_NAME_BYTES: usize = 512;
 
-/// The tables.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Queries {
     pub rows: OrdMap<Uuid, Arc<PreparedQuery>>,
@@ -105,6 +104,7 @@ impl State {
         if let Some(query) = as_id(id_or_name).and_then(|id| self.query(id)) {
             return if query.template.is_some() { Err(IsTemplate) } else { Ok(Some(query.clone())) };
         }
+
         let name = Key::new(id_or_name);
         let named = self.queries.names.get(&name).and_then(|id| self.query(*id));
         if let Some(query) = named.filter(|query| query.template.is_none()) {
@@ -113,7 +113,6 @@ impl State {
         Ok(self.queries.template(&name).map(|renderer| Arc::new(renderer.render(id_or_name))))
     }
 
-    /// Executes a command.
     pub(super) fn write_query(&mut self, command: &QueryCommand, changes: &mut Changes) -> Result<(), Refusal> {
         match command {
             QueryCommand::Create(query) if self.query(query.id).is_some() => Ok(()),
@@ -145,6 +144,7 @@ impl State {
         if let Some(session) = query.session.filter(|session| self.session(*session).is_none()) {
             return Err(Refusal::NoSession(session));
         }
+
         let create_index = old.map_or(self.index, |old| old.create_index);
         let row = PreparedQuery { create_index, modify_index: self.index, ..query.clone() };
         if let Some(old) = old {
@@ -153,9 +153,10 @@ impl State {
                 return Ok(());
             }
         }
+
         let row = Arc::new(row);
         self.put(&Row::Query(row.clone()), &mut changes.touched);
-        changes.tell(Row::Query(row.without_secret()));
+        changes.push_row(Row::Query(row.without_secret()));
         Ok(())
     }
 
@@ -196,7 +197,6 @@ impl State {
         self.touch_query(query.id, touched);
     }
 
-    /// Removes a row.
     pub(super) fn remove_query(&mut self, id: Uuid, touched: &mut ChangedTopics) {
         self.queries.remove(id);
         self.indexes.queries_gone = self.index;

@@ -14,10 +14,7 @@
 //! template is rejected when the query is written ([`check`]). If one exists nevertheless (written by a server of
 //! another version), invalid texts stay unchanged and invalid expressions do not match.
 
-use std::{
-    fmt,
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
 use regex::{Regex, RegexBuilder};
 use smol_str::SmolStr;
@@ -34,29 +31,28 @@ const NESTING: u32 = 50;
 pub enum TemplateError {
     /// The regular expression is invalid or too large.
     #[error("Bad Template.Regexp '{expression}': {reason}")]
-    Expression {
-        expression: SmolStr,
-        /// The error.
-        reason: String,
-    },
+    Expression { expression: SmolStr, reason: String },
     /// A text contains an unknown placeholder.
     #[error(
         "Bad format '{text}': {problem} (there are name.full, name.prefix, name.suffix, agent.segment and match(N))"
     )]
-    Text {
-        text: String,
-        /// The error.
-        problem: String,
-    },
+    Text { text: String, problem: PlaceholderError },
 }
 
-/// Validates a template.
-///
-/// # Errors
-/// [`TemplateError`]. A query that is not a template is always valid.
+/// Why a text cannot be split at its placeholders.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PlaceholderError {
+    #[error("a '${{' has no '}}'")]
+    Unterminated,
+    #[error("unknown placeholder '{0}'")]
+    Unknown(String),
+}
+
+/// Validates a template. Any other query is valid.
 pub fn check(query: &PreparedQuery) -> Result<(), TemplateError> {
     let Some(template) = &query.template else { return Ok(()) };
     compile(template)?;
+
     let mut first = Ok(());
     let mut service = query.service.clone();
     for_each_text(&mut service, |text| {
@@ -107,6 +103,7 @@ impl Renderer {
         // The name starts with the prefix, in any letter case.
         let suffix = name.get(query.name.len()..).unwrap_or_default();
         let prefix = query.name.clone();
+
         for_each_text(&mut query.service, |text| {
             let Ok(parts) = parts(text) else { return };
             let rendered = parts.into_iter().map(|part| match part {
@@ -119,6 +116,7 @@ impl Renderer {
             });
             *text = rendered.collect::<String>().into();
         });
+
         if template.remove_empty_tags {
             query.service.tags.retain(|tag| !tag.is_empty());
         }
@@ -126,20 +124,20 @@ impl Renderer {
     }
 }
 
-/// Calls `show` for every text that may contain placeholders.
-fn for_each_text(service: &mut ServiceQuery, mut show: impl FnMut(&mut SmolStr)) {
+/// Calls `visit` for every text that may contain placeholders.
+fn for_each_text(service: &mut ServiceQuery, mut visit: impl FnMut(&mut SmolStr)) {
     let ServiceQuery { service, failover, ignored_checks, near, tags, node_meta, service_meta, .. } = service;
-    show(service);
-    failover.datacenters.iter_mut().for_each(&mut show);
+    visit(service);
+    failover.datacenters.iter_mut().for_each(&mut visit);
     failover.targets.iter_mut().for_each(|target| {
-        show(&mut target.datacenter);
-        show(&mut target.peer);
+        visit(&mut target.datacenter);
+        visit(&mut target.peer);
     });
-    ignored_checks.iter_mut().for_each(|id| show(&mut id.0));
-    show(near);
-    tags.iter_mut().for_each(&mut show);
-    node_meta.values_mut().for_each(&mut show);
-    service_meta.values_mut().for_each(&mut show);
+    ignored_checks.iter_mut().for_each(|id| visit(&mut id.0));
+    visit(near);
+    tags.iter_mut().for_each(&mut visit);
+    node_meta.values_mut().for_each(&mut visit);
+    service_meta.values_mut().for_each(&mut visit);
 }
 
 /// A part of a text.
@@ -154,8 +152,8 @@ enum Part<'t> {
     Group(Option<usize>),
 }
 
-/// Splits a text at its placeholders, or returns an error message.
-fn parts(text: &str) -> Result<Vec<Part<'_>>, String> {
+/// Splits a text at its placeholders.
+fn parts(text: &str) -> Result<Vec<Part<'_>>, PlaceholderError> {
     let mut parts = Vec::new();
     let mut rest = text;
     while let Some(at) = rest.find("${") {
@@ -165,7 +163,7 @@ fn parts(text: &str) -> Result<Vec<Part<'_>>, String> {
             rest = after;
             continue;
         }
-        let (inside, behind) = after.split_once('}').ok_or("a '${' has no '}'")?;
+        let (inside, behind) = after.split_once('}').ok_or(PlaceholderError::Unterminated)?;
         parts.extend([Part::Text(&rest[..at]), part(inside)?]);
         rest = behind;
     }
@@ -173,17 +171,17 @@ fn parts(text: &str) -> Result<Vec<Part<'_>>, String> {
     Ok(parts)
 }
 
-fn part(inside: &str) -> Result<Part<'static>, String> {
+fn part(inside: &str) -> Result<Part<'static>, PlaceholderError> {
     match inside.trim() {
         "name.full" => Ok(Part::Full),
         "name.prefix" => Ok(Part::Prefix),
         "name.suffix" => Ok(Part::Suffix),
         "agent.segment" => Ok(Part::Segment),
         other => {
-            let unknown = |what: &dyn fmt::Display| format!("unknown placeholder '{what}'");
+            let unknown = || PlaceholderError::Unknown(other.into());
             let call = other.strip_prefix("match").map(str::trim_start);
             let argument = call.and_then(|call| call.strip_prefix('(')?.strip_suffix(')'));
-            let number = argument.and_then(|text| text.trim().parse::<i64>().ok()).ok_or_else(|| unknown(&other))?;
+            let number = argument.and_then(|text| text.trim().parse::<i64>().ok()).ok_or_else(unknown)?;
             Ok(Part::Group(usize::try_from(number).ok()))
         }
     }

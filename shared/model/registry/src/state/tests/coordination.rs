@@ -129,7 +129,7 @@ fn a_deletion_is_a_change_and_its_index_outlives_it() {
     log.apply(&set("a/y", "2"));
     log.now.0 += 15 * 60_000;
     log.apply(&set("b", "2"));
-    assert_eq!(log.state.keys.gone().count(), 0, "forgotten after a while");
+    assert_eq!(log.state.keys.tombstones().count(), 0, "forgotten after a while");
     assert_eq!((log.index_of("a/x"), log.index_of("a/y"), log.index_below("a/")), (15, 16, 16));
     assert_eq!((log.index_of("never"), log.index_below("never")), (15, 15));
 }
@@ -145,7 +145,7 @@ fn a_large_tree_leaves_no_tombstones_once_all_servers_can_delete_it_as_a_whole()
         let written = log.index;
         log.apply(&Command::Transaction(fill("a/")));
         let applied = log.apply(&Command::Key(KeyCommand::DeleteTree("a/".into())));
-        assert_eq!((log.state.keys.gone().count(), applied.touched.len()), (tombstones, tombstones.max(1)));
+        assert_eq!((log.state.keys.tombstones().count(), applied.touched.len()), (tombstones, tombstones.max(1)));
         assert_eq!([log.index_of("a/1"), log.index_below("a/1"), log.index_below("a")], [log.index; 3]);
         assert_eq!((log.state.keys_below("").count(), log.index_of("b")), (1, written));
     }

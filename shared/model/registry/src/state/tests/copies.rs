@@ -17,11 +17,11 @@ use crate::{
 enum Event {
     /// The servers apply a command.
     Applied(Command),
-    /// The copy receives what has changed.
+    /// The copy receives the changes.
     Received,
     /// The copy's node asks for a topic for the first time.
     Added(Topic),
-    /// Nobody has used a topic for a long time.
+    /// No client has used a topic for a long time.
     Forgotten(Topic),
     /// The servers restore the same rows, with other indexes of topics.
     Restored,

@@ -292,7 +292,8 @@ pub(super) fn assert_addresses_are_indexed(state: &State) {
 }
 
 proptest! {
-    /// A copy that absorbs all changes, one loaded from records, and one loaded from a database equal the original state.
+    /// A copy that absorbs all changes, one loaded from records, and one loaded from a database equal the original
+    /// state.
     #[test]
     fn copies_are_equal(commands in prop::collection::vec(any_command(), 1..60)) {
         let mut log = Log::new();

@@ -32,7 +32,8 @@ impl StateWithKeys {
         })
     }
 
-    /// The place from which a scan sees whether the events up to `from` are superseded by a later one of a flapping check.
+    /// The place from which a scan sees whether the events up to `from` are superseded by a later event of a flapping
+    /// check.
     fn end_of_series(&self, from: Place) -> Place {
         let last = (from != Place::END).then(|| self.timeline.entries(Log::Events, from, Index(0), "").next());
         let Some(last) = last.flatten() else { return from };

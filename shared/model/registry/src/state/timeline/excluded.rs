@@ -1,6 +1,7 @@
 //! Whether excluded keys have changed, although they have no history.
 //!
-//! Existing keys have their indexes, but tombstones expire, and a large tree leaves none. So the head has the last deletion.
+//! Existing keys have their indexes, but tombstones expire, and a large tree leaves none. So the head has the last
+//! deletion.
 
 use crate::{
     level::Feature,
@@ -20,19 +21,18 @@ impl StateWithKeys {
 }
 
 impl State {
-    /// Call it before the keys of a scope are deleted.
+    /// Updates the head's index of the last deletion. Call it before the keys of a scope are deleted.
     pub(in crate::state) fn note_deletion(&mut self, deleted: &Scope) {
         let Some(exclusions) = &self.timeline.head.exclusions else { return };
         if !self.level().has(Feature::ExcludedDeletions) {
             return;
         }
-        let loses_keys = |prefix: &str| {
-            deleted.has(prefix) && self.keys.rows.scan::<smol_str::SmolStr>(prefix, prefix).next().is_some()
-        };
+
+        let loses_keys = |prefix: &str| deleted.has(prefix) && self.keys.rows.names_below(prefix).next().is_some();
         let last = match exclusions.has(&deleted.key) || exclusions.prefixes.iter().any(|prefix| loses_keys(prefix)) {
             true => self.index,
             false => self.timeline.head.excluded_deleted.unwrap_or_else(|| {
-                let tombstones = exclusions.prefixes.iter().flat_map(|prefix| self.keys.gone.below(prefix));
+                let tombstones = exclusions.prefixes.iter().flat_map(|prefix| self.keys.tombstones.below(prefix));
                 tombstones.copied().fold(self.keys.forgotten, Index::max)
             }),
         };

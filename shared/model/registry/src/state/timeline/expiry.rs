@@ -1,6 +1,7 @@
 //! Decides which entries expire. The leader proposes the result, so that all servers remove the same ones.
 //!
-//! Each expiry makes the servers commit their databases. So it waits until it can remove a share of the limit at once.
+//! Each expiry makes the servers commit their databases. So it waits until it can remove a share of the limit in one
+//! command.
 
 use std::time::Duration;
 
@@ -8,17 +9,14 @@ use lictor_base::time::Time;
 
 use crate::{
     command::TimelineCommand,
-    model::{
-        Index,
-        timeline::{Log, Mark, Place},
-    },
+    model::{Index, timeline::Log},
     state::StateWithKeys,
 };
 
 /// Entries are kept for up to this part of their age limit longer.
-const AGE_PART: u32 = 64;
+const AGE_SLACK_DIVISOR: u32 = 64;
 /// A timeline that is too large loses this part of its size limit in addition.
-const SIZE_PART: u64 = 16;
+const SIZE_SLACK_DIVISOR: u64 = 16;
 
 /// The limits of the timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,25 +32,24 @@ impl StateWithKeys {
         self.timeline.head.exclusions.as_ref()?;
         let by_age = Log::ALL.iter().filter_map(|log| Some((*log, self.too_old(*log, retention.max_age, now)?)));
         let mut excesses = self.too_large(retention.max_bytes).into_iter().chain(by_age);
-        excesses.find_map(|(log, index)| Some(TimelineCommand::Expire(log, self.last_mark(log, index)?)))
+        excesses.find_map(|(log, index)| Some(TimelineCommand::Expire(log, self.timeline.last_mark(log, index)?)))
     }
 
-    fn last_mark(&self, log: Log, index: Index) -> Option<Mark> {
-        self.timeline.entries(log, Place::end_of(index), Index(0), "").next().map(|entry| entry.stamp.at)
-    }
-
-    /// Until the next commit, the sizes include expired entries. These are the oldest, so the result is the same without them.
+    /// Until the next commit, the sizes include expired entries. These are the oldest, so the result is the same
+    /// without them.
     fn too_large(&self, max_bytes: u64) -> Option<(Log, Index)> {
         let logs = &self.timeline.logs;
         let total: u64 = Log::ALL.iter().map(|log| logs.bytes(*log)).sum();
         let log = *Log::ALL.iter().max_by_key(|log| logs.bytes(**log)).filter(|_| total > max_bytes)?;
-        let mut excess = total - max_bytes + max_bytes / SIZE_PART;
+
+        let mut excess = total - max_bytes + max_bytes / SIZE_SLACK_DIVISOR;
         let first_kept = logs.sizes(log).find(|(_, bytes)| {
             let is_kept = excess == 0;
             excess = excess.saturating_sub(*bytes);
             is_kept
         });
         let Some((first_kept, _)) = first_kept else { return Some((log, self.index)) };
+
         // The entries of one command expire together, even if they fill more blocks than necessary.
         let is_first = logs.sizes(log).next().is_some_and(|(first, _)| first == first_kept);
         Some((log, Index(first_kept.0 - u64::from(!is_first))))
@@ -62,8 +59,8 @@ impl StateWithKeys {
         let ago = |age: Duration| Time(now.0.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)));
         let forgotten = self.timeline.head.forgotten[log as usize].index;
         let first = self.timeline.logs.sizes(log).map(|(index, _)| index).find(|index| *index > forgotten);
-        let oldest = self.last_mark(log, first.unwrap_or(self.index))?;
-        if oldest.time > ago(max_age.saturating_add(max_age / AGE_PART)) {
+        let oldest = self.timeline.last_mark(log, first.unwrap_or(self.index))?;
+        if oldest.time > ago(max_age.saturating_add(max_age / AGE_SLACK_DIVISOR)) {
             return None;
         }
         Some(self.timeline.index_at(log, ago(max_age), self.index).unwrap_or(oldest.index))

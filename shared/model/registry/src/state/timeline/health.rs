@@ -40,13 +40,14 @@ struct Replay {
 }
 
 impl Replay {
-    /// Notes that the instance has had its state from this time on.
-    fn fill(&mut self, since: Time, (start, end): (Time, Time)) {
+    /// Notes that the instance has had its state from `since` on. The slots span `start` to `end`.
+    fn fill(&mut self, since: Time, start: Time, end: Time) {
         let since = since.clamp(start, self.until);
         let slots = &mut self.health.slots;
         let count = slots.len() as u128;
         let length = u128::from(end.0 - start.0).max(1);
         let slot_of = |time: Time| (u128::from(time.0 - start.0) * count / length).min(count - 1) as usize;
+
         let worst = self.checks.values().copied().max().unwrap_or(Status::Passing);
         let state = if self.is_registered { Slot::Registered(worst) } else { Slot::Unregistered };
         // The states between the events of one command never existed.
@@ -69,7 +70,8 @@ impl Replay {
 }
 
 impl StateWithKeys {
-    /// The health of a service's present instances in `slots` equal parts of a period that ends now. `slots` must not be 0.
+    /// The health of a service's present instances in `slots` equal parts of a period that ends now. `slots` must not
+    /// be 0.
     ///
     /// # Errors
     /// No timeline is recorded.
@@ -82,30 +84,34 @@ impl StateWithKeys {
         let head = &self.timeline.head;
         let name = Key::new(service);
         head.exclusions.as_ref().ok_or(Incomplete::NotRecorded)?;
-        let period = (period.0.min(period.1), period.1);
-        let known = head.forgotten[Log::Events as usize].max(head.restored);
+        let (start, end) = period;
+        let start = start.min(end);
+        let complete_since = head.forgotten[Log::Events as usize].max(head.restored);
+
         let mut by_node: HashMap<Key, Vec<Replay>> = HashMap::new();
         for instance in self.instances(service) {
             let checks = instance.checks.iter().map(|check| (check.id.key(), check.status)).collect();
             let health = InstanceHealth { instance: instance.clone(), slots: vec![Slot::Unknown; slots] };
-            let replay = Replay { health, until: period.1, is_registered: true, checks };
+            let replay = Replay { health, until: end, is_registered: true, checks };
             by_node.entry(instance.node.name.key()).or_default().push(replay);
         }
-        let entries = self.timeline.entries(Log::Events, Place::END, known.index, "");
-        for entry in entries.take_while(|entry| entry.stamp.at.time > period.0) {
+
+        let entries = self.timeline.entries(Log::Events, Place::END, complete_since.index, "");
+        for entry in entries.take_while(|entry| entry.stamp.at.time > start) {
             let Some(event) = entry.event().filter(|event| event.service.is_empty() || event.service.key() == name)
             else {
                 continue;
             };
             for replay in by_node.get_mut(&event.node.key()).into_iter().flatten() {
                 if event.service_id.is_empty() || event.service_id.key() == replay.health.instance.service.id.key() {
-                    replay.fill(entry.stamp.at.time, period);
+                    replay.fill(entry.stamp.at.time, start, end);
                     replay.undo(event);
                 }
             }
         }
+
         let mut replays: Vec<Replay> = by_node.into_values().flatten().collect();
-        replays.iter_mut().for_each(|replay| replay.fill(known.time, period));
+        replays.iter_mut().for_each(|replay| replay.fill(complete_since.time, start, end));
         replays.sort_by_cached_key(|replay| {
             (replay.health.instance.node.name.key(), replay.health.instance.service.id.key())
         });

@@ -1,10 +1,14 @@
-//! The entries of both logs: those on disk, and in memory those that were appended since.
+//! The entries of both logs: those on disk, and in memory those appended since.
 //!
-//! The database has [`Block`]s of entries, because a row for each would cost more than the write that it records. Each commit packs
-//! the recent entries, so servers have the same entries in different blocks. As with keys, a state refers to one version of the database.
+//! The database has [`Block`]s of entries, because a row for each would cost more than the write that it records. Each
+//! commit packs the recent entries, so servers have the same entries in different blocks. As with keys, a state refers
+//! to one version of the database.
 //!
-//! A tree that is deleted as a whole is one item in memory: the rows of all keys just before the deletion, which costs a few
-//! reference counts. Its entries are read from there until a commit has written them.
+//! The logs have no index, because an index by key would cost each write a random page of the database. Readers scan
+//! instead, and search a block for their key before they decode it.
+//!
+//! A tree that is deleted as a whole is one item in memory: the rows of all keys just before the deletion, which costs
+//! a few reference counts. Its entries are read from there until a commit has written them.
 
 use std::{fmt, iter, sync::Arc};
 
@@ -23,7 +27,7 @@ use crate::{
 const BLOCK_BYTES: usize = 63 << 10;
 /// The most bytes that an entry has in a block in addition to its texts.
 const STORED_ENTRY_BYTES: usize = 48;
-/// The same for its author.
+/// The most bytes that an entry's author has in addition to its texts.
 const STORED_AUTHOR_BYTES: usize = 32;
 /// The estimated memory of a recent entry in addition to its stored size.
 const MEMORY_BYTES: usize = 320;
@@ -32,8 +36,8 @@ const NUMBERS_PER_ITEM: u64 = 1 << 32;
 
 /// The timeline in one version of a database. The methods do not fail, like those of `StoredKeys`.
 pub trait StoredTimeline: fmt::Debug + Send + Sync {
-    /// The blocks that have the entries from a place back to those after an index, the newest first. May omit blocks in which no
-    /// key contains `text`.
+    /// The blocks that have the entries from a place back to those after an index, the newest first. May omit blocks in
+    /// which no key contains `text`.
     fn blocks(&self, log: Log, from: Place, after: Index, text: &str) -> Box<dyn Iterator<Item = Block> + Send>;
 
     /// The place and the bytes of each block, the oldest first.
@@ -46,7 +50,7 @@ pub trait StoredTimeline: fmt::Debug + Send + Sync {
 /// Both logs.
 #[derive(Clone, Debug, Default)]
 pub(in crate::state) struct Logs {
-    stored: Option<Arc<dyn StoredTimeline>>,
+    pub(super) stored: Option<Arc<dyn StoredTimeline>>,
     /// The index of the state whose entries `stored` has.
     pub(super) stored_at: Index,
     /// The later items of each log, the oldest first.
@@ -60,12 +64,17 @@ pub(in crate::state) struct Logs {
 #[derive(Debug)]
 enum Item {
     Entry(Entry),
-    Tree(Arc<Stamp>, u64, Box<DeletedTree>),
+    /// Its entries have the numbers from `number` on.
+    Tree {
+        stamp: Arc<Stamp>,
+        number: u64,
+        tree: Box<TreeSnapshot>,
+    },
 }
 
 /// The keys with a prefix, just before their deletion.
 #[derive(Debug)]
-pub(super) struct DeletedTree {
+pub(super) struct TreeSnapshot {
     pub prefix: SmolStr,
     pub rows: KeyRows,
     pub exclusions: Arc<Exclusions>,
@@ -75,7 +84,7 @@ impl Item {
     fn stamp_and_number(&self) -> (&Arc<Stamp>, u64) {
         match self {
             Self::Entry(entry) => (&entry.stamp, entry.number),
-            Self::Tree(stamp, number, _) => (stamp, *number),
+            Self::Tree { stamp, number, .. } => (stamp, *number),
         }
     }
 
@@ -91,7 +100,7 @@ impl Item {
     fn entries(&self) -> impl Iterator<Item = Entry> + Send {
         let (entry, tree) = match self {
             Self::Entry(entry) => (Some(entry.clone()), None),
-            Self::Tree(stamp, lowest, tree) => {
+            Self::Tree { stamp, number: lowest, tree } => {
                 let rows = tree.rows.below(&tree.prefix).filter(|row| !tree.exclusions.has(&row.key));
                 let numbers = (*lowest..lowest + NUMBERS_PER_ITEM).rev();
                 let entries = rows.zip(numbers).map(|(row, number)| {
@@ -108,10 +117,6 @@ impl Item {
 }
 
 impl Logs {
-    pub(super) fn stored(&self) -> Option<&dyn StoredTimeline> {
-        self.stored.as_deref()
-    }
-
     /// The estimated memory of the recent entries, in bytes.
     pub fn memory(&self) -> usize {
         self.recent.iter().zip(self.recent_bytes).map(|(items, bytes)| items.len() * MEMORY_BYTES + bytes).sum()
@@ -119,17 +124,18 @@ impl Logs {
 
     /// The stored size of a log once it is committed, in bytes.
     pub(super) fn bytes(&self, log: Log) -> u64 {
-        self.stored().map_or(0, |stored| stored.bytes(log)) + self.recent_bytes[log as usize] as u64
+        self.stored.as_deref().map_or(0, |stored| stored.bytes(log)) + self.recent_bytes[log as usize] as u64
     }
 
     /// The parts of a log, the oldest first: the index at which each begins, and its share of [`Logs::bytes`].
     pub(super) fn sizes(&self, log: Log) -> impl Iterator<Item = (Index, u64)> {
-        let stored = self.stored().into_iter().flat_map(move |stored| stored.block_sizes(log));
+        let stored = self.stored.as_deref().into_iter().flat_map(move |stored| stored.block_sizes(log));
         let recent = self.recent[log as usize].iter().map(|item| (item.index(), item.bytes() as u64));
         stored.map(|(place, bytes)| (place.index, bytes)).chain(recent)
     }
 
-    /// The entries from a place back to those after an index, the newest first. May omit entries without `text` in their key.
+    /// The entries from a place back to those after an index, the newest first. May omit entries without `text` in
+    /// their key.
     pub(super) fn entries<'a>(
         &'a self,
         log: Log,
@@ -137,7 +143,7 @@ impl Logs {
         after: Index,
         text: &'a str,
     ) -> impl Iterator<Item = Entry> + Send + 'a {
-        let stored = self.stored().filter(|_| after < self.stored_at);
+        let stored = self.stored.as_deref().filter(|_| after < self.stored_at);
         let blocks = stored.into_iter().flat_map(move |stored| stored.blocks(log, from, after, text));
         let stored = blocks.flat_map(|block| (0..block.entries().len()).map(move |at| block.entries()[at].clone()));
         let stored = stored.skip_while(move |entry| entry.place() > from);
@@ -164,8 +170,8 @@ impl Logs {
         self.recent[log].push_back(Arc::new(item));
     }
 
-    pub(super) fn push_tree(&mut self, stamp: Arc<Stamp>, number: u64, tree: DeletedTree) {
-        self.recent[Log::Versions as usize].push_back(Arc::new(Item::Tree(stamp, number, Box::new(tree))));
+    pub(super) fn push_tree(&mut self, stamp: Arc<Stamp>, number: u64, tree: TreeSnapshot) {
+        self.recent[Log::Versions as usize].push_back(Arc::new(Item::Tree { stamp, number, tree: Box::new(tree) }));
     }
 
     /// Loads the entries of a block into memory. The blocks of a log must come in ascending or in descending order.
@@ -173,14 +179,15 @@ impl Logs {
         let log = block.log() as usize;
         let items: Vector<_> = block.entries().iter().rev().map(|entry| Arc::new(Item::Entry(entry.clone()))).collect();
         self.recent_bytes[log] += items.iter().map(|item| item.bytes()).sum::<usize>();
+
         let present = std::mem::take(&mut self.recent[log]);
         let place = block.place();
         let last = present.back().map(|item| (item.index(), item.stamp_and_number().1));
         self.recent[log] = if last < Some((place.index, place.number)) { present + items } else { items + present };
     }
 
-    /// Uses the entries in `stored`, which has those of this state's lineage at the index `at`. Keeps only later ones in memory. Does
-    /// nothing if the entries were loaded after that.
+    /// Uses the entries in `stored`, which has those of this state's lineage at the index `at`. Keeps only later ones
+    /// in memory. Does nothing if the entries were loaded after that.
     pub fn store(&mut self, stored: Arc<dyn StoredTimeline>, at: Index) {
         if self.loaded > at || self.stored.as_ref().is_some_and(|current| Arc::ptr_eq(current, &stored)) {
             return;

@@ -7,11 +7,12 @@
 //! | purges | key or prefix | the index up to which its versions were removed |
 //! | series | node, check ID | the recent changes of a check's status |
 //!
-//! Commands append the entries while they are applied (`recording`), so all servers have the same ones. The first two tables are
-//! on disk (`logs`). They have no index: a reader scans backwards from the newest entry (`versions`, `events`, `health`).
+//! Commands append the entries while they are applied (`recording`), so all servers have the same ones. The first two
+//! tables are on disk (`logs`). They have no index: a reader scans backwards from the newest entry (`versions`,
+//! `events`, `health`).
 //!
-//! **Limits.** The size of a log depends on when a server has committed it. So the leader decides what expires (`expiry`), and
-//! proposes that as a command.
+//! **Limits.** The size of a log depends on when a server has committed it. So the leader decides what expires
+//! (`expiry`), and proposes that as a command.
 //!
 //! Sidecars and archives get none of this, and a restore keeps it.
 
@@ -57,9 +58,8 @@ const MAX_PURGES: usize = 1 << 16;
 /// Limit on the series. The oldest ones end first.
 const MAX_SERIES: usize = 1 << 16;
 /// Limit on the ended series that one command removes, to bound its duration.
-const ENDED_AT_ONCE: usize = 256;
+const MAX_ENDED_PER_COMMAND: usize = 256;
 
-/// The tables.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Timeline {
     pub head: Head,
@@ -82,7 +82,8 @@ impl Log {
 }
 
 impl Timeline {
-    /// The entries from a place back to those after an index, the newest first. May omit entries without `text` in their key.
+    /// The entries from a place back to those after an index, the newest first. May omit entries without `text` in
+    /// their key.
     fn entries<'a>(
         &'a self,
         log: Log,
@@ -121,24 +122,28 @@ impl Timeline {
         latest
     }
 
-    /// The index of a log's last entry at or before a time. `None` if it has none.
+    /// The index and time of a log's last entry at or before an index.
+    fn last_mark(&self, log: Log, index: Index) -> Option<Mark> {
+        self.entries(log, Place::end_of(index), Index(0), "").next().map(|entry| entry.stamp.at)
+    }
+
+    /// The index of a log's last entry at or before a time, found by binary search up to `highest`.
     fn index_at(&self, log: Log, time: Time, highest: Index) -> Option<Index> {
-        let last_mark = |index| self.entries(log, Place::end_of(index), Index(0), "").next().map(|last| last.stamp.at);
         let mut low = self.head.forgotten[log as usize].index.0;
         let mut high = highest.0;
         while low < high {
             let middle = low + (high - low).div_ceil(2);
-            match last_mark(Index(middle)) {
+            match self.last_mark(log, Index(middle)) {
                 Some(mark) if mark.time > time => high = mark.index.0 - 1,
                 _ => low = middle,
             }
         }
-        last_mark(Index(low)).map(|mark| mark.index)
+        self.last_mark(log, Index(low)).map(|mark| mark.index)
     }
 
     /// Removes the series that have ended.
     pub fn forget(&mut self, now: Time) {
-        self.series.forget(now, ENDED_AT_ONCE, MAX_SERIES);
+        self.series.forget(now, MAX_ENDED_PER_COMMAND, MAX_SERIES);
     }
 
     fn expire(&mut self, log: Log, up_to: Mark, now: Index) {
@@ -146,6 +151,7 @@ impl Timeline {
         if up_to.index <= forgotten.index || up_to.index > now {
             return;
         }
+
         *forgotten = up_to;
         self.hidden_at = now;
         if log == Log::Versions {
@@ -198,14 +204,17 @@ impl Timeline {
     /// The edits that bring the stored version of a log to this state.
     pub fn log_edits(&self, log: Log) -> Edits<'_> {
         let edit = move |place: Place, record| Edit { table: log.table(), key: place.to_bytes().into(), record };
+
         let changed = self
             .blocks_with_hidden_entries(log)
             .filter(|block| block.entries().iter().any(|entry| self.is_hidden(entry)));
         let rewritten = changed.flat_map(move |block| {
-            let kept = block.entries().iter().filter(|entry| !self.is_hidden(entry)).cloned();
-            let kept = logs::pack(kept).map(|kept| edit(kept.place(), Some(Record::Timeline(kept))));
-            [edit(block.place(), None)].into_iter().chain(kept).collect::<Vec<_>>()
+            let remaining = block.entries().iter().filter(|entry| !self.is_hidden(entry)).cloned();
+            let remaining =
+                logs::pack(remaining).map(|remaining| edit(remaining.place(), Some(Record::Timeline(remaining))));
+            [edit(block.place(), None)].into_iter().chain(remaining).collect::<Vec<_>>()
         });
+
         let recent = self.logs.recent(log, Place::END, Index(0));
         let recent = recent.filter(|entry| !self.has_hidden_entries() || !self.is_hidden(entry));
         Box::new(rewritten.chain(logs::pack(recent).map(move |new| edit(new.place(), Some(Record::Timeline(new))))))
@@ -214,7 +223,7 @@ impl Timeline {
     /// The stored blocks that may have hidden entries.
     fn blocks_with_hidden_entries(&self, log: Log) -> impl Iterator<Item = Block> {
         let forgotten = self.head.forgotten[log as usize].index;
-        let stored = self.logs.stored().filter(|_| self.has_hidden_entries());
+        let stored = self.logs.stored.as_deref().filter(|_| self.has_hidden_entries());
         stored.into_iter().flat_map(move |stored| {
             let purges = self.purges.iter().filter(|(_, at)| log == Log::Versions && at.index > self.logs.stored_at);
             let text = purges.map(|(scope, _)| scope.key.as_str()).reduce(common_prefix);
@@ -236,14 +245,14 @@ impl Timeline {
 }
 
 impl StateWithKeys {
-    /// Whether the database still has what was deleted as a whole, purged or has expired, until its next commit.
+    /// Whether the database still has deleted trees, or purged or expired entries, until its next commit.
     pub fn has_pending_removals(&self) -> bool {
         self.timeline.has_hidden_entries() || self.deleted_trees().next().is_some()
     }
 
     /// Whether the timeline continues one in a database. Otherwise its [`StateWithKeys::edits`] are for empty tables.
     pub fn has_stored_timeline(&self) -> bool {
-        self.timeline.logs.stored().is_some()
+        self.timeline.logs.stored.is_some()
     }
 }
 
@@ -253,7 +262,6 @@ impl State {
         &self.timeline.head
     }
 
-    /// Executes a command.
     pub(super) fn write_timeline(&mut self, command: &TimelineCommand, changes: &mut Changes) {
         let now = Mark { index: self.index, time: changes.time };
         match command {

@@ -1,11 +1,12 @@
-//! Appends the entries for the changes of a command. Each function is called before its change, while the state has the former row.
+//! Appends the entries for the changes of a command. Each function is called before its change, while the state has the
+//! former row.
 
 use std::{sync::Arc, time::Duration};
 
 use lictor_base::{duration, text::beginning, time::Time};
 use smol_str::SmolStr;
 
-use super::logs::DeletedTree;
+use super::logs::TreeSnapshot;
 use crate::{
     model::{
         Check, Grants, Index, KeyValue, MAINTENANCE, Node, SERF_HEALTH, Service, Status,
@@ -78,7 +79,7 @@ impl State {
             return;
         };
         let (stamp, number) = self.next_item(Log::Versions, changes);
-        let tree = DeletedTree { prefix: prefix.clone(), rows: self.keys.rows.clone(), exclusions };
+        let tree = TreeSnapshot { prefix: prefix.clone(), rows: self.keys.rows.clone(), exclusions };
         self.timeline.logs.push_tree(stamp, number, tree);
     }
 
@@ -87,7 +88,7 @@ impl State {
         self.append(Log::Versions, Content::Version(version), changes);
     }
 
-    /// Records a restore that has just replaced the state by one that was saved at this index.
+    /// Records a restore that has just replaced the state. `saved` is the index of the archive.
     pub(in crate::state) fn record_restore(&mut self, saved: Index, changes: &mut Changes) {
         if self.is_recording() {
             self.timeline.head.restored = Mark { index: self.index, time: changes.time };
@@ -101,6 +102,7 @@ impl State {
         if !self.is_recording() {
             return;
         }
+
         let event = match row {
             Row::Node(node) => Some(node_event(self.node(&node.name), node)),
             Row::NodeGone(node) => Some(Event { action: Action::Removed, node: node.clone(), ..Event::default() }),
@@ -131,32 +133,25 @@ impl State {
         if !self.is_recording() {
             return;
         }
+
         let node = service.node.key();
         let id = service.id.key();
         let may_reap = matches!(changes.author.cause, Cause::Agent | Cause::Leader);
-        let reason = self.checks_about(&node, &id).filter(|_| may_reap).find_map(|check| {
-            let limit = check.runs.as_ref()?.removes_service_after().filter(|_| check.status == Status::Critical)?;
-            let critical = Duration::from_secs((changes.time.0.saturating_sub(check.since.0) + 500) / 1000);
-            let is_due = critical + REPORT_DELAY >= limit;
-            let name = &check.name;
-            let critical = duration::show(critical);
-            let limit = duration::show(limit);
-            is_due.then(|| {
-                format!("check {name:?} was critical for {critical}; DeregisterCriticalServiceAfter is {limit}")
-            })
-        });
+        let reason =
+            self.checks_about(&node, &id).filter(|_| may_reap).find_map(|check| reap_reason(check, changes.time));
         let detail = reason.unwrap_or_default().into();
         self.record(Event { action: Action::Removed, detail, ..about_service(service) }, changes);
     }
 
-    /// The event for a check that gets this status, or is removed. A passing check comes and goes without one, because it does
-    /// not affect the health of an instance.
+    /// The event for a check that gets this status, or is removed. A passing check comes and goes without one, because
+    /// it does not affect the health of an instance.
     fn check_event(&mut self, check: &Check, is: Option<Status>, time: Time) -> Option<Event> {
         let old = self.node_check(&check.node, &check.id).cloned();
         let was = old.as_ref().map(|old| old.status);
         if was.unwrap_or(Status::Passing) == is.unwrap_or(Status::Passing) {
             return None;
         }
+
         let (kind, detail) = match check.kind.as_str() {
             _ if check.id.as_str() == SERF_HEALTH => (EventKind::Node, &check.output),
             MAINTENANCE => (EventKind::Maintenance, &check.notes),
@@ -172,6 +167,7 @@ impl State {
             }
             _ => shortened(detail),
         };
+
         Some(Event {
             kind,
             action,
@@ -197,15 +193,21 @@ impl State {
         series
     }
 
-    /// Records the change of a row of access control, with what it granted before. Secrets and the configurations of auth methods,
-    /// which may contain some, are left out.
+    /// Records the change of a row of access control, with its former grants. Secrets and the configurations of auth
+    /// methods, which may contain some, are left out.
     pub(in crate::state) fn record_access(&mut self, row: &AccessRow, changes: &mut Changes) {
+        if !self.is_recording() {
+            return;
+        }
+
         let access = &self.access;
+        // Each closure returns the name and the detail of the former row.
         let token = |id| access.tokens.get(id).map(|old| (old.description.clone(), self.describe(&old.grants)));
         let policy = |id| access.policies.get(id).map(|old| (old.name.clone(), old.rules.clone()));
         let role = |id| access.roles.get(id).map(|old| (old.name.clone(), self.describe(&old.grants)));
         let method = |name| access.auth_methods.get(name).map(|old| (old.name.clone(), SmolStr::default()));
         let rule = |id| access.binding_rules.get(id).map(|old| (old.auth_method.clone(), old.selector.clone()));
+
         let (kind, id, old, new_name) = match row {
             AccessRow::Token(new) => {
                 (EventKind::Token, Some(new.accessor), token(&new.accessor), Some(&new.description))
@@ -226,6 +228,7 @@ impl State {
         if old.is_none() && new_name.is_none() {
             return;
         }
+
         let action = action(old.is_some(), new_name.is_some());
         let (old_name, detail) = old.unwrap_or_default();
         let id = id.map(|id| id.to_string().into()).unwrap_or_default();
@@ -246,6 +249,19 @@ impl State {
     }
 }
 
+/// Explains the removal of a service if this check has been critical for long enough to cause it.
+fn reap_reason(check: &Check, now: Time) -> Option<String> {
+    let limit = check.runs.as_ref()?.removes_service_after().filter(|_| check.status == Status::Critical)?;
+    let critical = Duration::from_secs((now.0.saturating_sub(check.since.0) + 500) / 1000);
+    if critical + REPORT_DELAY < limit {
+        return None;
+    }
+
+    let critical = duration::show(critical);
+    let limit = duration::show(limit);
+    Some(format!("check {:?} was critical for {critical}; DeregisterCriticalServiceAfter is {limit}", check.name))
+}
+
 fn action(existed: bool, exists: bool) -> Action {
     match (existed, exists) {
         (true, true) => Action::Changed,
@@ -254,6 +270,7 @@ fn action(existed: bool, exists: bool) -> Action {
     }
 }
 
+/// Shares the memory of a text that is short enough.
 fn shortened(text: &SmolStr) -> SmolStr {
     if text.len() <= MAX_TEXT_BYTES { text.clone() } else { beginning(text, MAX_TEXT_BYTES).into() }
 }
@@ -268,8 +285,10 @@ fn node_event(old: Option<&Arc<Node>>, new: &Node) -> Event {
     let detail = old.map_or_else(
         || new.address.clone(),
         |old| {
+            let has_moved = old.address != new.address;
+            let moved = if has_moved { format!("address {} to {}", old.address, new.address) } else { String::new() };
             differences([
-                (&format!("address {} to {}", old.address, new.address), old.address != new.address),
+                (&moved, has_moved),
                 ("ID", old.id != new.id),
                 ("tagged addresses", old.tagged_addresses != new.tagged_addresses),
                 ("metadata", old.meta != new.meta),
@@ -281,19 +300,22 @@ fn node_event(old: Option<&Arc<Node>>, new: &Node) -> Event {
 }
 
 fn about_service(service: &Service) -> Event {
-    let node = service.node.clone();
-    let service_id = service.id.clone();
-    let service = service.name.clone();
-    Event { kind: EventKind::Service, node, service, service_id, ..Event::default() }
+    Event {
+        kind: EventKind::Service,
+        node: service.node.clone(),
+        service: service.name.clone(),
+        service_id: service.id.clone(),
+        ..Event::default()
+    }
 }
 
 fn service_event(old: Option<&Arc<Service>>, new: &Service) -> Event {
-    let place = |service: &Service| format!("{} port {}", service.address, service.port).trim_start().to_owned();
+    let endpoint = |service: &Service| format!("{} port {}", service.address, service.port).trim_start().to_owned();
     let detail = old.map_or_else(
-        || place(new).into(),
+        || endpoint(new).into(),
         |old| {
             let has_moved = (&old.address, old.port) != (&new.address, new.port);
-            let moved = if has_moved { format!("{} to {}", place(old), place(new)) } else { String::new() };
+            let moved = if has_moved { format!("{} to {}", endpoint(old), endpoint(new)) } else { String::new() };
             let drained = new.drain_weight.map(|weight| format!("weight {weight} by a drain"));
             differences([
                 (&moved, has_moved),

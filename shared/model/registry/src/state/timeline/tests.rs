@@ -150,7 +150,7 @@ enum Step {
     /// The database gets the state, but the state machine learns of that only later.
     SlowCommit,
     Restart,
-    /// The server is replaced by one that gets a snapshot.
+    /// The server is replaced, and its successor gets a snapshot.
     Snapshot,
     Expire(u64, u64),
     Restore,

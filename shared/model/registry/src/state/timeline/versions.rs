@@ -1,7 +1,7 @@
 //! Reads the versions of keys: their changes, their rows at an earlier index, and the differences between two indexes.
 //!
-//! The first change of a key after an index has the key's row at that index. Without such a change, the present row applies.
-//! What this rule cannot answer is reported as [`Incomplete`] or as a [`Gap`].
+//! The first change of a key after an index has the key's row at that index. Without such a change, the present row
+//! applies. What this rule cannot answer is reported as [`Incomplete`] or as a [`Gap`].
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -139,6 +139,7 @@ impl<'a> Window<'a> {
         {
             return;
         }
+
         let bytes = |key: &str, past: &Past| key.len() + if let Past::Row(row) = past { row.value.len() } else { 0 };
         self.bytes += bytes(key, &past);
         self.bytes -= self.rows.insert(key.clone(), past).map_or(0, |former| bytes(key, &former));
@@ -149,7 +150,8 @@ impl<'a> Window<'a> {
     }
 }
 
-/// The row at an index, given the next known row. `Err` if that was written later, which is not recorded while a key is locked.
+/// The row at an index, given the next known row. `Err` if that row is newer, because updates of a locked key are not
+/// recorded.
 fn row_at(past: Past, at: Index) -> Result<Option<Arc<KeyValue>>, GapReason> {
     match past {
         Past::Absent => Ok(None),
@@ -213,6 +215,7 @@ impl StateWithKeys {
         let purged = purged.map(|(scope, mark)| Gap { scope: scope.clone(), reason: GapReason::Purged(*mark) });
         let restored = Some(self.timeline.head.restored).filter(|restored| restored.index > after);
         let restored = restored.map(|mark| Gap { scope: scope.clone(), reason: GapReason::Restored(mark) });
+
         let narrowed = |gap: Gap| if gap.scope.covers(scope) { Gap { scope: scope.clone(), ..gap } } else { gap };
         let gaps = excluded.chain(purged).chain(restored).map(narrowed);
         let visible_parts =
@@ -245,6 +248,7 @@ impl StateWithKeys {
                 window.put(&row.key.clone(), Past::Row(row));
             }
         }
+
         for (key, past) in window.rows {
             match row_at(past, at) {
                 Ok(row) => page.rows.extend(row),
@@ -254,7 +258,8 @@ impl StateWithKeys {
         Ok(KeyPage { next: window.end, ..page })
     }
 
-    /// The keys that differ between two indexes, as [`StateWithKeys::keys_index_at`] returns them. `from` is the lower one.
+    /// The keys that differ between two indexes, as [`StateWithKeys::keys_index_at`] returns them. `from` is the lower
+    /// one.
     ///
     /// # Errors
     /// None of the keys is known at these indexes.
@@ -275,12 +280,14 @@ impl StateWithKeys {
                 before.put(key, Past::Locked);
             }
         }
+
         let mut after = self.changed_since(scope, to, Window::new(limits, before.end.clone()));
         for key in before.rows.keys() {
             if !after.is_past_end(key) && !after.rows.contains_key(key) {
                 after.put(key, self.key(key).map_or(Past::Absent, Past::Row));
             }
         }
+
         for (key, before) in before.rows {
             let Some(after) = after.rows.remove(&key) else { break };
             let content = |row: &Option<Arc<KeyValue>>| row.as_ref().map(|row| (row.value.clone(), row.flags));
