@@ -8,13 +8,13 @@ use thiserror::Error;
 use super::{MAX_DEPTH, MAX_PATTERNS, MAX_TEXT_BYTES};
 
 /// The start of all of Consul's messages about filters.
-const LEAD: &str = "Failed to create boolean expression evaluator";
+const PREFIX: &str = "Failed to create boolean expression evaluator";
 
 /// Why a filter was rejected. `Display` is the complete message for the client, as Consul words it.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FilterError {
     /// A syntax error at `position`.
-    #[error("{}: {position}: no match found, expected: {expected}", LEAD)]
+    #[error("{}: {position}: no match found, expected: {expected}", PREFIX)]
     Syntax {
         /// The furthest position that the parser reached.
         position: Position,
@@ -22,22 +22,21 @@ pub enum FilterError {
         expected: String,
     },
     /// A syntax error with a specific message, such as an unterminated string.
-    #[error("{}: {position}: rule {rule:?}: {complaint}", LEAD)]
+    #[error("{}: {position}: rule {rule:?}: {message}", PREFIX)]
     Rule {
         position: Position,
         /// The grammar rule.
         rule: &'static str,
-        /// The specific message.
-        complaint: &'static str,
+        message: &'static str,
     },
     /// The row type has no such field.
-    #[error("{}: Selector {selector:?} is not valid", LEAD)]
+    #[error("{}: Selector {selector:?} is not valid", PREFIX)]
     Selector {
         /// The selector, its parts joined by dots.
         selector: String,
     },
     /// The field's type does not support the operator.
-    #[error("{}: Invalid match operator {operator:?} for selector {selector:?}", LEAD)]
+    #[error("{}: Invalid match operator {operator:?} for selector {selector:?}", PREFIX)]
     Operator {
         /// The operator's name, such as `Not Equal`.
         operator: &'static str,
@@ -45,7 +44,7 @@ pub enum FilterError {
         selector: String,
     },
     /// The value does not have the field's type.
-    #[error("{}: Failed to coerce value {value:?} for selector {selector:?}: it is not {wanted}", LEAD)]
+    #[error("{}: Failed to coerce value {value:?} for selector {selector:?}: it is not {wanted}", PREFIX)]
     Value {
         /// The value as written, without quotes.
         value: String,
@@ -54,8 +53,8 @@ pub enum FilterError {
         /// The type, with its article.
         wanted: &'static str,
     },
-    /// The value of `matches` is not a regular expression, or compiles to one that is too large.
-    #[error("{}: Failed to compile regular expression {pattern:?}: {reason}", LEAD)]
+    /// The value of `matches` is not a regular expression, or is too large when compiled.
+    #[error("{}: Failed to compile regular expression {pattern:?}: {reason}", PREFIX)]
     Pattern {
         /// The regular expression as written.
         pattern: String,
@@ -63,19 +62,16 @@ pub enum FilterError {
         reason: String,
     },
     /// The text is longer than [`MAX_TEXT_BYTES`].
-    #[error("{}: the expression has {bytes} bytes, at most {} are allowed", LEAD, MAX_TEXT_BYTES)]
-    TooLong {
-        /// The text's length.
-        bytes: usize,
-    },
+    #[error("{}: the expression has {bytes} bytes, at most {} are allowed", PREFIX, MAX_TEXT_BYTES)]
+    TooLong { bytes: usize },
     /// Parentheses and `not`s are nested more than [`MAX_DEPTH`] levels deep.
-    #[error("{}: {position}: more than {} levels of parentheses and \"not\"", LEAD, MAX_DEPTH)]
+    #[error("{}: {position}: more than {} levels of parentheses and \"not\"", PREFIX, MAX_DEPTH)]
     TooDeep {
         /// The position of the first excess level.
         position: Position,
     },
     /// There are more than [`MAX_PATTERNS`] regular expressions.
-    #[error("{}: more than {} regular expressions", LEAD, MAX_PATTERNS)]
+    #[error("{}: more than {} regular expressions", PREFIX, MAX_PATTERNS)]
     TooManyPatterns,
 }
 

@@ -6,11 +6,11 @@ use serde_json::Value;
 use super::{
     Expression, FilterError, MAX_PATTERNS, Match, Schema, Selector, Test,
     pattern::Pattern,
-    schema::{Field, Kind},
+    schema::{Field, FieldType},
 };
 
 /// The value of a field that a row omits.
-static LEFT_OUT: Value = Value::Null;
+static OMITTED: Value = Value::Null;
 
 /// An expression bound to a row type.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub(super) enum Condition {
     Any(Vec<Condition>),
     All(Vec<Condition>),
     Not(Box<Condition>),
-    Probe(Probe),
+    Comparison(Comparison),
 }
 
 impl Condition {
@@ -27,7 +27,7 @@ impl Condition {
             Condition::Any(conditions) => conditions.iter().any(|condition| condition.holds(row)),
             Condition::All(conditions) => conditions.iter().all(|condition| condition.holds(row)),
             Condition::Not(condition) => !condition.holds(row),
-            Condition::Probe(probe) => probe.holds(row, &probe.path),
+            Condition::Comparison(comparison) => comparison.holds(row, &comparison.path),
         }
     }
 
@@ -38,8 +38,8 @@ impl Condition {
                 conditions.iter().flat_map(Condition::fields).collect()
             }
             Condition::Not(condition) => condition.fields(),
-            Condition::Probe(probe) => match probe.path.first() {
-                Some(Step::Field(name)) => vec![name],
+            Condition::Comparison(comparison) => match comparison.path.first() {
+                Some(PathStep::Field(name)) => vec![name],
                 _ => Vec::new(),
             },
         }
@@ -49,8 +49,8 @@ impl Condition {
     pub(super) fn required_text(&self, field: &str) -> Option<&str> {
         match self {
             Condition::All(conditions) => conditions.iter().find_map(|condition| condition.required_text(field)),
-            Condition::Probe(Probe { path, negated: false, check: Check::Text(text) }) => {
-                matches!(path[..], [Step::Field(name)] if name == field).then_some(text)
+            Condition::Comparison(Comparison { path, negated: false, predicate: Predicate::Text(text) }) => {
+                matches!(path[..], [PathStep::Field(name)] if name == field).then_some(text)
             }
             _ => None,
         }
@@ -59,14 +59,14 @@ impl Condition {
 
 /// A path into the row, and the test for the value at its end.
 #[derive(Debug)]
-pub(super) struct Probe {
-    path: Vec<Step>,
+pub(super) struct Comparison {
+    path: Vec<PathStep>,
     negated: bool,
-    check: Check,
+    predicate: Predicate,
 }
 
 #[derive(Debug)]
-enum Step {
+enum PathStep {
     Field(&'static str),
     Key(String),
     EachElement,
@@ -74,52 +74,52 @@ enum Step {
 
 /// A test whose value has the field's type.
 #[derive(Debug)]
-enum Check {
+enum Predicate {
     Text(String),
     Number(i64),
     Flag(bool),
-    HasPart(String),
+    HasSubstring(String),
     HasElement(String),
     HasKey(String),
     Empty,
     Pattern(Pattern),
 }
 
-impl Probe {
-    fn holds(&self, row: &Value, path: &[Step]) -> bool {
+impl Comparison {
+    fn holds(&self, row: &Value, path: &[PathStep]) -> bool {
         match path.split_first() {
-            None => self.check.holds(row) != self.negated,
-            Some((Step::Field(name), rest)) => self.holds(row.get(name).unwrap_or(&LEFT_OUT), rest),
-            Some((Step::Key(key), rest)) => match row.get(key) {
+            None => self.predicate.holds(row) != self.negated,
+            Some((PathStep::Field(name), rest)) => self.holds(row.get(name).unwrap_or(&OMITTED), rest),
+            Some((PathStep::Key(key), rest)) => match row.get(key) {
                 Some(value) => self.holds(value, rest),
-                None => matches!(self.check, Check::Empty) != self.negated,
+                None => matches!(self.predicate, Predicate::Empty) != self.negated,
             },
-            Some((Step::EachElement, rest)) => {
+            Some((PathStep::EachElement, rest)) => {
                 row.as_array().is_some_and(|elements| elements.iter().any(|element| self.holds(element, rest)))
             }
         }
     }
 }
 
-impl Check {
+impl Predicate {
     fn holds(&self, value: &Value) -> bool {
         let text = || value.as_str().unwrap_or_default();
         match self {
-            Check::Text(wanted) => text() == wanted,
-            Check::Number(wanted) if value.is_null() => *wanted == 0,
-            Check::Number(wanted) => value.as_i64() == Some(*wanted),
-            Check::Flag(wanted) => value.as_bool().unwrap_or_default() == *wanted,
-            Check::HasPart(wanted) => text().contains(wanted),
-            Check::HasElement(wanted) => {
+            Predicate::Text(wanted) => text() == wanted,
+            Predicate::Number(wanted) if value.is_null() => *wanted == 0,
+            Predicate::Number(wanted) => value.as_i64() == Some(*wanted),
+            Predicate::Flag(wanted) => value.as_bool().unwrap_or_default() == *wanted,
+            Predicate::HasSubstring(wanted) => text().contains(wanted),
+            Predicate::HasElement(wanted) => {
                 value.as_array().is_some_and(|elements| elements.iter().any(|element| element == wanted))
             }
-            Check::HasKey(wanted) => value.get(wanted).is_some(),
-            Check::Empty => match value {
+            Predicate::HasKey(wanted) => value.get(wanted).is_some(),
+            Predicate::Empty => match value {
                 Value::Array(elements) => elements.is_empty(),
                 Value::Object(entries) => entries.is_empty(),
                 _ => value.is_null(),
             },
-            Check::Pattern(pattern) => pattern.is_match(text()),
+            Predicate::Pattern(pattern) => pattern.is_match(text()),
         }
     }
 }
@@ -144,7 +144,7 @@ impl Binder<'_> {
             Expression::Or(operands) => Condition::Any(self.conditions(operands)?),
             Expression::And(operands) => Condition::All(self.conditions(operands)?),
             Expression::Not(operand) => Condition::Not(Box::new(self.condition(operand)?)),
-            Expression::Match(comparison) => Condition::Probe(self.probe(comparison)?),
+            Expression::Match(comparison) => Condition::Comparison(self.comparison(comparison)?),
         })
     }
 
@@ -152,29 +152,35 @@ impl Binder<'_> {
         expressions.iter().map(|expression| self.condition(expression)).collect()
     }
 
-    fn probe(&mut self, comparison: &Match) -> Result<Probe, FilterError> {
+    fn comparison(&mut self, comparison: &Match) -> Result<Comparison, FilterError> {
         let Match { selector, negated, test } = comparison;
         let (path, kind) =
             resolve(selector, self.schema).ok_or_else(|| FilterError::Selector { selector: selector.dotted() })?;
-        let unlike =
+
+        let wrong_type =
             |value: &String, wanted| FilterError::Value { value: value.clone(), selector: selector.dotted(), wanted };
-        let check = match (test, kind) {
-            (Test::Equal(value), Kind::Text) => Check::Text(value.clone()),
-            (Test::Equal(value), Kind::Number) => {
-                Check::Number(value.parse().map_err(|_| unlike(value, "an integer"))?)
+        let predicate = match (test, kind) {
+            (Test::Equal(value), FieldType::Text) => Predicate::Text(value.clone()),
+            (Test::Equal(value), FieldType::Number) => {
+                Predicate::Number(value.parse().map_err(|_| wrong_type(value, "an integer"))?)
             }
-            (Test::Equal(value), Kind::Flag) => Check::Flag(flag(value).ok_or_else(|| unlike(value, "true or false"))?),
-            (Test::In(value), Kind::Text) => Check::HasPart(value.clone()),
-            (Test::In(value), Kind::TextList) => Check::HasElement(value.clone()),
-            (Test::In(value), Kind::TextMap | Kind::StructMap(_)) => Check::HasKey(value.clone()),
-            (Test::Empty, Kind::TextList | Kind::TextMap | Kind::StructList(_) | Kind::StructMap(_)) => Check::Empty,
-            (Test::Matches(pattern), Kind::Text) => Check::Pattern(self.pattern(pattern)?),
+            (Test::Equal(value), FieldType::Flag) => {
+                Predicate::Flag(flag(value).ok_or_else(|| wrong_type(value, "true or false"))?)
+            }
+            (Test::In(value), FieldType::Text) => Predicate::HasSubstring(value.clone()),
+            (Test::In(value), FieldType::TextList) => Predicate::HasElement(value.clone()),
+            (Test::In(value), FieldType::TextMap | FieldType::StructMap(_)) => Predicate::HasKey(value.clone()),
+            (
+                Test::Empty,
+                FieldType::TextList | FieldType::TextMap | FieldType::StructList(_) | FieldType::StructMap(_),
+            ) => Predicate::Empty,
+            (Test::Matches(pattern), FieldType::Text) => Predicate::Pattern(self.pattern(pattern)?),
             _ => {
                 let operator = operator_name(test, *negated);
                 return Err(FilterError::Operator { operator, selector: selector.dotted() });
             }
         };
-        Ok(Probe { path, negated: *negated, check })
+        Ok(Comparison { path, negated: *negated, predicate })
     }
 
     fn pattern(&mut self, pattern: &str) -> Result<Pattern, FilterError> {
@@ -187,37 +193,37 @@ impl Binder<'_> {
 }
 
 /// Returns the steps to the field that a selector names, and the field's type.
-fn resolve(selector: &Selector, schema: &Schema) -> Option<(Vec<Step>, Kind)> {
+fn resolve(selector: &Selector, schema: &Schema) -> Option<(Vec<PathStep>, FieldType)> {
     let mut steps = Vec::new();
-    let mut kind = Kind::Struct(schema.fields);
+    let mut kind = FieldType::Struct(schema.fields);
     for part in &selector.path {
         kind = match kind {
-            Kind::Struct(fields) => enter(fields, part, &mut steps)?,
-            Kind::StructList(fields) => {
-                steps.push(Step::EachElement);
+            FieldType::Struct(fields) => enter(fields, part, &mut steps)?,
+            FieldType::StructList(fields) => {
+                steps.push(PathStep::EachElement);
                 enter(fields, part, &mut steps)?
             }
-            Kind::TextMap => {
-                steps.push(Step::Key(part.clone()));
-                Kind::Text
+            FieldType::TextMap => {
+                steps.push(PathStep::Key(part.clone()));
+                FieldType::Text
             }
-            Kind::TextListMap => {
-                steps.push(Step::Key(part.clone()));
-                Kind::TextList
+            FieldType::TextListMap => {
+                steps.push(PathStep::Key(part.clone()));
+                FieldType::TextList
             }
-            Kind::StructMap(fields) => {
-                steps.push(Step::Key(part.clone()));
-                Kind::Struct(fields)
+            FieldType::StructMap(fields) => {
+                steps.push(PathStep::Key(part.clone()));
+                FieldType::Struct(fields)
             }
-            Kind::Text | Kind::Number | Kind::Flag | Kind::TextList => return None,
+            FieldType::Text | FieldType::Number | FieldType::Flag | FieldType::TextList => return None,
         };
     }
     Some((steps, kind))
 }
 
-fn enter(fields: &'static [Field], name: &str, steps: &mut Vec<Step>) -> Option<Kind> {
+fn enter(fields: &'static [Field], name: &str, steps: &mut Vec<PathStep>) -> Option<FieldType> {
     let field = fields.iter().find(|field| field.name == name)?;
-    steps.push(Step::Field(field.name));
+    steps.push(PathStep::Field(field.name));
     Some(field.kind)
 }
 

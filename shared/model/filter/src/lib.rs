@@ -2,8 +2,8 @@
 //!
 //! [`Filter::parse`] parses the text (`parse.rs`) into an [`Expression`] and validates it against the
 //! [`Schema`] of the row type (`schema.rs` has the tables). [`Filter::matches`] then evaluates it for
-//! each row, in the form of Consul's JSON (`projection.rs`, `evaluate.rs`). The language is documented by Consul (HTTP API,
-//! "Filtering"). Here, selectors may also be JSON pointers (`"/Meta/a.b"`). Three rules are deliberate:
+//! each row, in the form of Consul's JSON (`projection.rs`, `evaluate.rs`). The language is documented by Consul (HTTP
+//! API, "Filtering"). Here, selectors may also be JSON pointers (`"/Meta/a.b"`). Three rules are deliberate:
 //!
 //! - Below a list of structs, a comparison holds if it holds for **any** element; this includes `!=`. An empty list
 //!   never matches.
@@ -12,7 +12,7 @@
 //! - `matches` uses the syntax of the `regex` crate, but `\d`, `\w`, `\s` are ASCII classes, as in Consul. Go's
 //!   `\Q...\E` is not supported.
 //!
-//! This module does not depend on the catalog, HTTP or status codes. All sizes are
+//! This crate does not depend on the catalog, HTTP or status codes. All sizes are
 //! limited: [`MAX_TEXT_BYTES`], [`MAX_DEPTH`], [`MAX_PATTERNS`], [`MAX_PATTERN_BYTES`].
 
 mod error;
@@ -62,9 +62,6 @@ impl Filter {
     }
 
     /// Validates a parsed expression against the row type.
-    ///
-    /// # Errors
-    /// As [`Filter::parse`].
     pub fn of(expression: &Expression, schema: &Schema) -> Result<Self, FilterError> {
         let condition = evaluate::bind(expression, schema)?;
         Ok(Self { fields: condition.fields(), condition })

@@ -17,7 +17,7 @@ pub(super) fn parse(text: &str) -> Result<Expression, FilterError> {
     if text.len() > MAX_TEXT_BYTES {
         return Err(FilterError::TooLong { bytes: text.len() });
     }
-    let mut parser = Parser { text, at: 0, depth: 0, furthest: 0, wanted: BTreeSet::new(), failure: None };
+    let mut parser = Parser { text, at: 0, depth: 0, furthest: 0, expected: BTreeSet::new(), failure: None };
     let expression = parser.whole();
     match (parser.failure.take(), expression) {
         (Some(failure), _) => Err(failure),
@@ -41,13 +41,13 @@ fn in_pointer(character: char) -> bool {
 
 /// A token that an alternative expected.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Wanted {
+enum Expected {
     Word(&'static str),
     Class(&'static str),
     End,
 }
 
-const SPACE: Wanted = Wanted::Class(r"[ \t\r\n]");
+const SPACE: Expected = Expected::Class(r"[ \t\r\n]");
 
 struct Parser<'a> {
     text: &'a str,
@@ -56,7 +56,7 @@ struct Parser<'a> {
     depth: usize,
     furthest: usize,
     /// The tokens expected at `furthest`.
-    wanted: BTreeSet<Wanted>,
+    expected: BTreeSet<Expected>,
     /// The first error that rules out all other alternatives.
     failure: Option<FilterError>,
 }
@@ -68,7 +68,7 @@ impl Parser<'_> {
         let expression = self.disjunction()?;
         self.spaces();
         if self.at < self.text.len() {
-            return self.want(Wanted::End);
+            return self.record_expected(Expected::End);
         }
         Some(expression)
     }
@@ -104,7 +104,7 @@ impl Parser<'_> {
         let negated = self.attempt(|parser| {
             parser.word("not")?;
             parser.spaces()?;
-            parser.deeper(Self::negation)
+            parser.nested(Self::negation)
         });
         match negated {
             Some(Expression::Not(twice)) => Some(*twice),
@@ -118,10 +118,10 @@ impl Parser<'_> {
             return self.comparison().map(Expression::Match);
         }
         self.spaces();
-        let expression = self.deeper(Self::disjunction)?;
+        let expression = self.nested(Self::disjunction)?;
         self.spaces();
         if self.word(")").is_none() {
-            return self.complain("grouping", "Unmatched parentheses");
+            return self.fail_rule("grouping", "Unmatched parentheses");
         }
         Some(expression)
     }
@@ -137,7 +137,7 @@ impl Parser<'_> {
         self.spaces()?;
         match self.selector() {
             Some(selector) => Some(Match { selector, negated, test: Test::In(value) }),
-            None => self.complain("match", "Invalid selector"),
+            None => self.fail_rule("match", "Invalid selector"),
         }
     }
 
@@ -154,6 +154,7 @@ impl Parser<'_> {
         if !spaced {
             return None;
         }
+
         if self.word("is").is_some() {
             self.spaces()?;
             let negated = self.not();
@@ -209,10 +210,10 @@ impl Parser<'_> {
     fn index(&mut self) -> Option<String> {
         self.word("[")?;
         self.spaces();
-        let Some(key) = self.string() else { return self.complain("index", "Invalid index") };
+        let Some(key) = self.string() else { return self.fail_rule("index", "Invalid index") };
         self.spaces();
         if self.word("]").is_none() {
-            return self.complain("index", "Unclosed index expression");
+            return self.fail_rule("index", "Unclosed index expression");
         }
         Some(key)
     }
@@ -260,7 +261,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Runs a rule one level deeper, up to [`MAX_DEPTH`].
-    fn deeper<T>(&mut self, rule: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
+    fn nested<T>(&mut self, rule: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
         if self.depth == MAX_DEPTH {
             return self.fail(FilterError::TooDeep { position: Position::of(self.text, self.at) });
         }
@@ -270,19 +271,19 @@ impl<'a> Parser<'a> {
         result
     }
 
-    fn want<T>(&mut self, wanted: Wanted) -> Option<T> {
+    fn record_expected<T>(&mut self, expected: Expected) -> Option<T> {
         if self.at > self.furthest {
             self.furthest = self.at;
-            self.wanted.clear();
+            self.expected.clear();
         }
         if self.at == self.furthest {
-            self.wanted.insert(wanted);
+            self.expected.insert(expected);
         }
         None
     }
 
-    fn complain<T>(&mut self, rule: &'static str, complaint: &'static str) -> Option<T> {
-        self.fail(FilterError::Rule { position: Position::of(self.text, self.at), rule, complaint })
+    fn fail_rule<T>(&mut self, rule: &'static str, message: &'static str) -> Option<T> {
+        self.fail(FilterError::Rule { position: Position::of(self.text, self.at), rule, message })
     }
 
     fn fail<T>(&mut self, failure: FilterError) -> Option<T> {
@@ -291,18 +292,19 @@ impl<'a> Parser<'a> {
     }
 
     fn no_match(&self) -> FilterError {
-        let end = self.wanted.contains(&Wanted::End);
+        let end = self.expected.contains(&Expected::End);
         let mut expected: Vec<String> = self
-            .wanted
+            .expected
             .iter()
-            .filter_map(|wanted| match wanted {
-                Wanted::Word(word) => Some(format!("{word:?}")),
-                Wanted::Class(class) => Some((*class).into()),
-                Wanted::End => None,
+            .filter_map(|expected| match expected {
+                Expected::Word(word) => Some(format!("{word:?}")),
+                Expected::Class(class) => Some((*class).into()),
+                Expected::End => None,
             })
             .collect();
         expected.sort();
         expected.extend(end.then(|| "EOF".into()));
+
         let last = expected.pop().unwrap_or_default();
         let expected = if expected.is_empty() { last } else { format!("{} or {last}", expected.join(", ")) };
         FilterError::Syntax { position: Position::of(self.text, self.furthest), expected }
@@ -317,7 +319,7 @@ impl<'a> Parser<'a> {
 
     fn word(&mut self, word: &'static str) -> Option<()> {
         if !self.rest().starts_with(word) {
-            return self.want(Wanted::Word(word));
+            return self.record_expected(Expected::Word(word));
         }
         self.at += word.len();
         Some(())
@@ -326,23 +328,23 @@ impl<'a> Parser<'a> {
     /// One or more whitespace characters.
     fn spaces(&mut self) -> Option<()> {
         let taken = self.take_while(|character| matches!(character, ' ' | '\t' | '\r' | '\n'));
-        self.want::<()>(SPACE);
+        self.record_expected::<()>(SPACE);
         (!taken.is_empty()).then_some(())
     }
 
     fn identifier(&mut self) -> Option<String> {
         if !self.rest().starts_with(|first: char| first.is_ascii_alphabetic()) {
-            return self.want(Wanted::Class("[a-zA-Z]"));
+            return self.record_expected(Expected::Class("[a-zA-Z]"));
         }
         let name = self.take_while(|character| character.is_ascii() && in_identifier(character as u8));
-        self.want::<()>(Wanted::Class("[a-zA-Z0-9_/]"));
+        self.record_expected::<()>(Expected::Class("[a-zA-Z0-9_/]"));
         Some(name.into())
     }
 
     /// One or more digits.
     fn digits(&mut self) -> Option<String> {
         let digits = self.take_while(|character| character.is_ascii_digit());
-        self.want::<()>(Wanted::Class("[0-9]"));
+        self.record_expected::<()>(Expected::Class("[0-9]"));
         (!digits.is_empty()).then(|| digits.into())
     }
 
@@ -353,7 +355,7 @@ impl<'a> Parser<'a> {
         let _sign = self.word("-");
         if self.word("0").is_none() {
             if !self.rest().starts_with(|first: char| first.is_ascii_digit()) {
-                return self.want(Wanted::Class("[1-9]"));
+                return self.record_expected(Expected::Class("[1-9]"));
             }
             self.digits()?;
         }
@@ -362,7 +364,7 @@ impl<'a> Parser<'a> {
             parser.digits()
         });
         if !self.rest().is_empty() && !self.rest().starts_with([' ', '\t', '\r', '\n', ')']) {
-            return self.complain("number", "Invalid number literal");
+            return self.fail_rule("number", "Invalid number literal");
         }
         Some(self.text[start..self.at].into())
     }
@@ -373,7 +375,7 @@ impl<'a> Parser<'a> {
             let raw = self.take_while(|character| character != '`');
             return match self.word("`") {
                 Some(()) => Some(raw.into()),
-                None => self.complain("string", "Unterminated string literal"),
+                None => self.fail_rule("string", "Unterminated string literal"),
             };
         }
         self.word("\"")?;
@@ -384,11 +386,11 @@ impl<'a> Parser<'a> {
                 return Some(unquoted);
             }
             if self.word("\\").is_none() || self.rest().is_empty() {
-                return self.complain("string", "Unterminated string literal");
+                return self.fail_rule("string", "Unterminated string literal");
             }
             match self.escape() {
                 Some(character) => unquoted.push(character),
-                None => return self.complain("string", "invalid syntax"),
+                None => return self.fail_rule("string", "invalid syntax"),
             }
         }
     }

@@ -1,7 +1,8 @@
 //! The regular expressions of filters.
 //!
-//! A few characters can compile to hundreds of kilobytes, and thousands of filters wait in blocking queries. So a filter owns only the
-//! text. The process keeps the expressions that it has compiled last, and compiles another one again when a row is tested.
+//! A few characters can compile to hundreds of kilobytes, and thousands of filters wait in blocking queries. So a
+//! filter owns only the text. The process keeps the expressions that it has compiled last, and compiles another one
+//! again when a row is tested.
 
 use std::{
     collections::VecDeque,
@@ -13,8 +14,8 @@ use regex::{Regex, RegexBuilder};
 
 use super::{FilterError, MAX_DEPTH, MAX_PATTERN_BYTES, MAX_PATTERNS};
 
-/// The number of compiled expressions that are kept.
-const KEPT: usize = 8 * MAX_PATTERNS;
+/// The number of compiled expressions in the cache.
+const CACHE_CAPACITY: usize = 8 * MAX_PATTERNS;
 
 static COMPILED: Mutex<VecDeque<Arc<Regex>>> = Mutex::new(VecDeque::new());
 
@@ -29,16 +30,16 @@ impl Pattern {
     pub fn new(text: &str) -> Result<Self, FilterError> {
         let compiled = compile(text).map_err(|error| {
             // The message of a syntax error spans several lines; the last one has the reason.
-            let drawn = error.to_string();
-            let reason = drawn.lines().last().unwrap_or_default().trim_start_matches("error: ").into();
+            let message = error.to_string();
+            let reason = message.lines().last().unwrap_or_default().trim_start_matches("error: ").into();
             FilterError::Pattern { pattern: text.into(), reason }
         })?;
         Ok(Self { text: text.into(), compiled: Mutex::new(Arc::downgrade(&compiled)) })
     }
 
     pub fn is_match(&self, text: &str) -> bool {
-        let kept = self.compiled.lock().upgrade();
-        let compiled = kept.unwrap_or_else(|| {
+        let cached = self.compiled.lock().upgrade();
+        let compiled = cached.unwrap_or_else(|| {
             let compiled = compile(&self.text).expect("it has compiled before");
             *self.compiled.lock() = Arc::downgrade(&compiled);
             compiled
@@ -49,8 +50,8 @@ impl Pattern {
 
 fn compile(text: &str) -> Result<Arc<Regex>, regex::Error> {
     let text = with_ascii_classes(text);
-    if let Some(kept) = COMPILED.lock().iter().find(|kept| kept.as_str() == text) {
-        return Ok(kept.clone());
+    if let Some(cached) = COMPILED.lock().iter().find(|cached| cached.as_str() == text) {
+        return Ok(cached.clone());
     }
 
     let compiled = RegexBuilder::new(&text)
@@ -59,9 +60,9 @@ fn compile(text: &str) -> Result<Arc<Regex>, regex::Error> {
         .nest_limit(u32::try_from(MAX_DEPTH).unwrap_or(u32::MAX))
         .build()
         .map(Arc::new)?;
-    let mut kept = COMPILED.lock();
-    kept.push_front(compiled.clone());
-    kept.truncate(KEPT);
+    let mut cache = COMPILED.lock();
+    cache.push_front(compiled.clone());
+    cache.truncate(CACHE_CAPACITY);
     Ok(compiled)
 }
 
@@ -69,27 +70,27 @@ fn compile(text: &str) -> Result<Arc<Regex>, regex::Error> {
 /// expressions (RE2 syntax, "Perl character classes"). A class inside brackets adds its characters to them, so
 /// this works there too. The compiled expressions are also several times smaller than with Unicode classes.
 fn with_ascii_classes(pattern: &str) -> String {
-    let mut written_out = String::with_capacity(pattern.len());
+    let mut expanded = String::with_capacity(pattern.len());
     let mut characters = pattern.chars();
     while let Some(character) = characters.next() {
         if character != '\\' {
-            written_out.push(character);
+            expanded.push(character);
             continue;
         }
         match characters.next() {
-            Some('d') => written_out.push_str("[0-9]"),
-            Some('D') => written_out.push_str("[^0-9]"),
-            Some('s') => written_out.push_str(r"[\t\n\f\r ]"),
-            Some('S') => written_out.push_str(r"[^\t\n\f\r ]"),
-            Some('w') => written_out.push_str("[0-9A-Za-z_]"),
-            Some('W') => written_out.push_str("[^0-9A-Za-z_]"),
+            Some('d') => expanded.push_str("[0-9]"),
+            Some('D') => expanded.push_str("[^0-9]"),
+            Some('s') => expanded.push_str(r"[\t\n\f\r ]"),
+            Some('S') => expanded.push_str(r"[^\t\n\f\r ]"),
+            Some('w') => expanded.push_str("[0-9A-Za-z_]"),
+            Some('W') => expanded.push_str("[^0-9A-Za-z_]"),
             other => {
-                written_out.push('\\');
-                written_out.extend(other);
+                expanded.push('\\');
+                expanded.extend(other);
             }
         }
     }
-    written_out
+    expanded
 }
 
 #[cfg(test)]
@@ -98,7 +99,8 @@ mod tests {
 
     #[test]
     fn a_pattern_works_after_its_compiled_form_was_dropped() {
-        let patterns: Vec<_> = (0..=KEPT).map(|number| Pattern::new(&format!("^kept-{number}$")).unwrap()).collect();
+        let patterns: Vec<_> =
+            (0..=CACHE_CAPACITY).map(|number| Pattern::new(&format!("^kept-{number}$")).unwrap()).collect();
         assert_eq!(patterns[0].compiled.lock().strong_count(), 0);
         assert!(patterns[0].is_match("kept-0") && !patterns[0].is_match("kept-1"));
     }

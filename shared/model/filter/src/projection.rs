@@ -1,4 +1,5 @@
-//! Converts only those fields of a row to JSON that a filter tests. Converting whole rows would be most of a filter's cost.
+//! Converts only those fields of a row to JSON that a filter tests. Converting whole rows would be most of a filter's
+//! cost.
 
 use serde::{
     Serialize, Serializer,

@@ -13,12 +13,12 @@ pub struct Schema {
 pub(super) struct Field {
     /// The field's key in the JSON.
     pub(super) name: &'static str,
-    pub(super) kind: Kind,
+    pub(super) kind: FieldType,
 }
 
 /// The type of a field; it decides which operators the field supports.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Kind {
+pub(super) enum FieldType {
     /// `==`, `in` (substring), `matches`.
     Text,
     /// An integer: `==`.
@@ -49,21 +49,21 @@ pub static HEALTH_CHECK: Schema = Schema { fields: CHECK };
 /// `/health/service/:name`, `/health/connect/:name`: an instance with its node and checks.
 pub static HEALTH_SERVICE: Schema = Schema {
     fields: &[
-        field("Node", Kind::Struct(NODE)),
-        field("Service", Kind::Struct(SERVICE)),
-        field("Checks", Kind::StructList(CHECK)),
+        field("Node", FieldType::Struct(NODE)),
+        field("Service", FieldType::Struct(SERVICE)),
+        field("Checks", FieldType::StructList(CHECK)),
     ],
 };
 /// `/internal/ui/nodes`: a node with its services and checks.
 pub static NODE_DUMP: Schema = Schema {
     fields: &[
-        field("ID", Kind::Text),
-        field("Node", Kind::Text),
-        field("Address", Kind::Text),
-        field("TaggedAddresses", Kind::TextMap),
-        field("Meta", Kind::TextMap),
-        field("Services", Kind::StructList(SERVICE)),
-        field("Checks", Kind::StructList(CHECK)),
+        field("ID", FieldType::Text),
+        field("Node", FieldType::Text),
+        field("Address", FieldType::Text),
+        field("TaggedAddresses", FieldType::TextMap),
+        field("Meta", FieldType::TextMap),
+        field("Services", FieldType::StructList(SERVICE)),
+        field("Checks", FieldType::StructList(CHECK)),
     ],
 };
 /// `/agent/services`: each of the agent's services.
@@ -73,135 +73,137 @@ pub static AGENT_CHECK: Schema = Schema { fields: CHECK };
 /// `/agent/members`: a member of a pool.
 pub static MEMBER: Schema = Schema {
     fields: &[
-        field("Name", Kind::Text),
-        field("Addr", Kind::Text),
-        field("Port", Kind::Number),
-        field("Tags", Kind::TextMap),
-        field("Status", Kind::Number),
-        field("ProtocolMin", Kind::Number),
-        field("ProtocolMax", Kind::Number),
-        field("ProtocolCur", Kind::Number),
-        field("DelegateMin", Kind::Number),
-        field("DelegateMax", Kind::Number),
-        field("DelegateCur", Kind::Number),
+        field("Name", FieldType::Text),
+        field("Addr", FieldType::Text),
+        field("Port", FieldType::Number),
+        field("Tags", FieldType::TextMap),
+        field("Status", FieldType::Number),
+        field("ProtocolMin", FieldType::Number),
+        field("ProtocolMax", FieldType::Number),
+        field("ProtocolCur", FieldType::Number),
+        field("DelegateMin", FieldType::Number),
+        field("DelegateMax", FieldType::Number),
+        field("DelegateCur", FieldType::Number),
     ],
 };
 
 /// The verified claims at a login (`acl::login`): `value.NAME` and `list.NAME`, as in Consul's binding rules.
-pub static LOGIN: Schema = Schema { fields: &[field("value", Kind::TextMap), field("list", Kind::TextListMap)] };
+pub static LOGIN: Schema =
+    Schema { fields: &[field("value", FieldType::TextMap), field("list", FieldType::TextListMap)] };
 
 /// The service account of a login with an auth method of type `kubernetes`, as in Consul's binding rules.
-pub static KUBERNETES_LOGIN: Schema = Schema { fields: &[field("serviceaccount", Kind::Struct(SERVICE_ACCOUNT))] };
+pub static KUBERNETES_LOGIN: Schema = Schema { fields: &[field("serviceaccount", FieldType::Struct(SERVICE_ACCOUNT))] };
 
 const SERVICE_ACCOUNT: &[Field] =
-    &[field("namespace", Kind::Text), field("name", Kind::Text), field("uid", Kind::Text)];
+    &[field("namespace", FieldType::Text), field("name", FieldType::Text), field("uid", FieldType::Text)];
 
-const fn field(name: &'static str, kind: Kind) -> Field {
+const fn field(name: &'static str, kind: FieldType) -> Field {
     Field { name, kind }
 }
 
 const NODE: &[Field] = &[
-    field("ID", Kind::Text),
-    field("Node", Kind::Text),
-    field("Address", Kind::Text),
-    field("Datacenter", Kind::Text),
-    field("TaggedAddresses", Kind::TextMap),
-    field("Meta", Kind::TextMap),
-    field("Locality", Kind::Struct(LOCALITY)),
-    field("PeerName", Kind::Text),
+    field("ID", FieldType::Text),
+    field("Node", FieldType::Text),
+    field("Address", FieldType::Text),
+    field("Datacenter", FieldType::Text),
+    field("TaggedAddresses", FieldType::TextMap),
+    field("Meta", FieldType::TextMap),
+    field("Locality", FieldType::Struct(LOCALITY)),
+    field("PeerName", FieldType::Text),
 ];
 
 const SERVICE: &[Field] = &[
-    field("Kind", Kind::Text),
-    field("ID", Kind::Text),
-    field("Service", Kind::Text),
-    field("Tags", Kind::TextList),
-    field("Address", Kind::Text),
-    field("TaggedAddresses", Kind::StructMap(SERVICE_ADDRESS)),
-    field("Meta", Kind::TextMap),
-    field("Port", Kind::Number),
-    field("Ports", Kind::StructList(NAMED_PORT)),
-    field("Locality", Kind::Struct(LOCALITY)),
-    field("SocketPath", Kind::Text),
-    field("Weights", Kind::Struct(WEIGHTS)),
-    field("EnableTagOverride", Kind::Flag),
-    field("Proxy", Kind::Struct(PROXY)),
-    field("Connect", Kind::Struct(CONNECT)),
-    field("PeerName", Kind::Text),
+    field("Kind", FieldType::Text),
+    field("ID", FieldType::Text),
+    field("Service", FieldType::Text),
+    field("Tags", FieldType::TextList),
+    field("Address", FieldType::Text),
+    field("TaggedAddresses", FieldType::StructMap(SERVICE_ADDRESS)),
+    field("Meta", FieldType::TextMap),
+    field("Port", FieldType::Number),
+    field("Ports", FieldType::StructList(NAMED_PORT)),
+    field("Locality", FieldType::Struct(LOCALITY)),
+    field("SocketPath", FieldType::Text),
+    field("Weights", FieldType::Struct(WEIGHTS)),
+    field("EnableTagOverride", FieldType::Flag),
+    field("Proxy", FieldType::Struct(PROXY)),
+    field("Connect", FieldType::Struct(CONNECT)),
+    field("PeerName", FieldType::Text),
 ];
 
 const SERVICE_ON_NODE: &[Field] = &[
-    field("ID", Kind::Text),
-    field("Node", Kind::Text),
-    field("Address", Kind::Text),
-    field("Datacenter", Kind::Text),
-    field("TaggedAddresses", Kind::TextMap),
-    field("NodeMeta", Kind::TextMap),
-    field("ServiceKind", Kind::Text),
-    field("ServiceID", Kind::Text),
-    field("ServiceName", Kind::Text),
-    field("ServiceTags", Kind::TextList),
-    field("ServiceAddress", Kind::Text),
-    field("ServiceTaggedAddresses", Kind::StructMap(SERVICE_ADDRESS)),
-    field("ServiceWeights", Kind::Struct(WEIGHTS)),
-    field("ServiceMeta", Kind::TextMap),
-    field("ServicePort", Kind::Number),
-    field("ServicePorts", Kind::StructList(NAMED_PORT)),
-    field("ServiceLocality", Kind::Struct(LOCALITY)),
-    field("ServiceSocketPath", Kind::Text),
-    field("ServiceEnableTagOverride", Kind::Flag),
-    field("ServiceProxy", Kind::Struct(PROXY)),
-    field("ServiceConnect", Kind::Struct(CONNECT)),
-    field("PeerName", Kind::Text),
+    field("ID", FieldType::Text),
+    field("Node", FieldType::Text),
+    field("Address", FieldType::Text),
+    field("Datacenter", FieldType::Text),
+    field("TaggedAddresses", FieldType::TextMap),
+    field("NodeMeta", FieldType::TextMap),
+    field("ServiceKind", FieldType::Text),
+    field("ServiceID", FieldType::Text),
+    field("ServiceName", FieldType::Text),
+    field("ServiceTags", FieldType::TextList),
+    field("ServiceAddress", FieldType::Text),
+    field("ServiceTaggedAddresses", FieldType::StructMap(SERVICE_ADDRESS)),
+    field("ServiceWeights", FieldType::Struct(WEIGHTS)),
+    field("ServiceMeta", FieldType::TextMap),
+    field("ServicePort", FieldType::Number),
+    field("ServicePorts", FieldType::StructList(NAMED_PORT)),
+    field("ServiceLocality", FieldType::Struct(LOCALITY)),
+    field("ServiceSocketPath", FieldType::Text),
+    field("ServiceEnableTagOverride", FieldType::Flag),
+    field("ServiceProxy", FieldType::Struct(PROXY)),
+    field("ServiceConnect", FieldType::Struct(CONNECT)),
+    field("PeerName", FieldType::Text),
 ];
 
 const CHECK: &[Field] = &[
-    field("Node", Kind::Text),
-    field("CheckID", Kind::Text),
-    field("Name", Kind::Text),
-    field("Status", Kind::Text),
-    field("Notes", Kind::Text),
-    field("Output", Kind::Text),
-    field("ServiceID", Kind::Text),
-    field("ServiceName", Kind::Text),
-    field("ServiceTags", Kind::TextList),
-    field("Type", Kind::Text),
-    field("Interval", Kind::Text),
-    field("Timeout", Kind::Text),
-    field("ExposedPort", Kind::Number),
-    field("PeerName", Kind::Text),
+    field("Node", FieldType::Text),
+    field("CheckID", FieldType::Text),
+    field("Name", FieldType::Text),
+    field("Status", FieldType::Text),
+    field("Notes", FieldType::Text),
+    field("Output", FieldType::Text),
+    field("ServiceID", FieldType::Text),
+    field("ServiceName", FieldType::Text),
+    field("ServiceTags", FieldType::TextList),
+    field("Type", FieldType::Text),
+    field("Interval", FieldType::Text),
+    field("Timeout", FieldType::Text),
+    field("ExposedPort", FieldType::Number),
+    field("PeerName", FieldType::Text),
 ];
 
-const SERVICE_ADDRESS: &[Field] = &[field("Address", Kind::Text), field("Port", Kind::Number)];
+const SERVICE_ADDRESS: &[Field] = &[field("Address", FieldType::Text), field("Port", FieldType::Number)];
 
-const NAMED_PORT: &[Field] = &[field("Name", Kind::Text), field("Port", Kind::Number), field("Default", Kind::Flag)];
+const NAMED_PORT: &[Field] =
+    &[field("Name", FieldType::Text), field("Port", FieldType::Number), field("Default", FieldType::Flag)];
 
-const LOCALITY: &[Field] = &[field("Region", Kind::Text), field("Zone", Kind::Text)];
+const LOCALITY: &[Field] = &[field("Region", FieldType::Text), field("Zone", FieldType::Text)];
 
-const WEIGHTS: &[Field] = &[field("Passing", Kind::Number), field("Warning", Kind::Number)];
+const WEIGHTS: &[Field] = &[field("Passing", FieldType::Number), field("Warning", FieldType::Number)];
 
-const CONNECT: &[Field] = &[field("Native", Kind::Flag)];
+const CONNECT: &[Field] = &[field("Native", FieldType::Flag)];
 
-const MESH_GATEWAY: &[Field] = &[field("Mode", Kind::Text)];
+const MESH_GATEWAY: &[Field] = &[field("Mode", FieldType::Text)];
 
 const PROXY: &[Field] = &[
-    field("DestinationServiceName", Kind::Text),
-    field("DestinationServiceID", Kind::Text),
-    field("LocalServiceAddress", Kind::Text),
-    field("LocalServicePort", Kind::Number),
-    field("LocalServiceSocketPath", Kind::Text),
-    field("Mode", Kind::Text),
-    field("TransparentProxy", Kind::Struct(&[field("OutboundListenerPort", Kind::Number)])),
-    field("MeshGateway", Kind::Struct(MESH_GATEWAY)),
-    field("Upstreams", Kind::StructList(UPSTREAM)),
+    field("DestinationServiceName", FieldType::Text),
+    field("DestinationServiceID", FieldType::Text),
+    field("LocalServiceAddress", FieldType::Text),
+    field("LocalServicePort", FieldType::Number),
+    field("LocalServiceSocketPath", FieldType::Text),
+    field("Mode", FieldType::Text),
+    field("TransparentProxy", FieldType::Struct(&[field("OutboundListenerPort", FieldType::Number)])),
+    field("MeshGateway", FieldType::Struct(MESH_GATEWAY)),
+    field("Upstreams", FieldType::StructList(UPSTREAM)),
 ];
 
 const UPSTREAM: &[Field] = &[
-    field("DestinationType", Kind::Text),
-    field("DestinationNamespace", Kind::Text),
-    field("DestinationName", Kind::Text),
-    field("Datacenter", Kind::Text),
-    field("LocalBindAddress", Kind::Text),
-    field("LocalBindPort", Kind::Number),
-    field("MeshGateway", Kind::Struct(MESH_GATEWAY)),
+    field("DestinationType", FieldType::Text),
+    field("DestinationNamespace", FieldType::Text),
+    field("DestinationName", FieldType::Text),
+    field("Datacenter", FieldType::Text),
+    field("LocalBindAddress", FieldType::Text),
+    field("LocalBindPort", FieldType::Number),
+    field("MeshGateway", FieldType::Struct(MESH_GATEWAY)),
 ];

@@ -10,9 +10,9 @@ fn judge(expression: &str, schema: &Schema, row: &Value) -> bool {
     Filter::parse(expression, schema).unwrap_or_else(|error| panic!("{expression}: {error}")).matches(row)
 }
 
-fn complaint(expression: &str, schema: &Schema) -> String {
-    let sentence = Filter::parse(expression, schema).expect_err(expression).to_string();
-    sentence.strip_prefix("Failed to create boolean expression evaluator: ").expect("Consul's words").into()
+fn error_message(expression: &str, schema: &Schema) -> String {
+    let message = Filter::parse(expression, schema).expect_err(expression).to_string();
+    message.strip_prefix("Failed to create boolean expression evaluator: ").expect("Consul's words").into()
 }
 
 #[track_caller]
@@ -133,7 +133,7 @@ fn patterns_have_ascii_classes() {
         let row = json!({"Node": text});
         assert_eq!(judge(&format!("Node matches `{pattern}`"), &schema::CATALOG_NODE, &row), expected, "{pattern}");
     }
-    assert!(complaint("Node matches \"\\\\\"", &schema::CATALOG_NODE).starts_with("Failed to compile"));
+    assert!(error_message("Node matches \"\\\\\"", &schema::CATALOG_NODE).starts_with("Failed to compile"));
 }
 
 #[test]
@@ -245,8 +245,8 @@ fn errors_say_what_and_where() {
         ),
     ];
     for (expression, expected) in table {
-        let complaint = complaint(expression, &schema::CATALOG_NODE);
-        assert!(complaint.starts_with(expected), "{expression}: {complaint}");
+        let message = error_message(expression, &schema::CATALOG_NODE);
+        assert!(message.starts_with(expected), "{expression}: {message}");
     }
     let table = [
         ("ServicePort == http", r#"Failed to coerce value "http" for selector "ServicePort": it is not an integer"#),
@@ -260,7 +260,7 @@ fn errors_say_what_and_where() {
         ),
     ];
     for (expression, expected) in table {
-        assert_eq!(complaint(expression, &schema::CATALOG_SERVICE), expected, "{expression}");
+        assert_eq!(error_message(expression, &schema::CATALOG_SERVICE), expected, "{expression}");
     }
 }
 
@@ -269,18 +269,18 @@ fn limits() {
     let nodes = &schema::CATALOG_NODE;
     let parentheses = |depth| format!("{}Node==a{}", "(".repeat(depth), ")".repeat(depth));
     assert!(judge(&parentheses(MAX_DEPTH), nodes, &json!({"Node": "a"})));
-    let sentence = complaint(&parentheses(MAX_DEPTH + 1), nodes);
-    assert_eq!(sentence, r#"1:66 (65): more than 64 levels of parentheses and "not""#);
-    assert!(complaint(&format!("{}Node==a", "not ".repeat(MAX_DEPTH + 1)), nodes).contains("more than 64 levels"));
-    assert!(complaint(&"(".repeat(MAX_TEXT_BYTES), nodes).contains("more than 64 levels"));
+    let message = error_message(&parentheses(MAX_DEPTH + 1), nodes);
+    assert_eq!(message, r#"1:66 (65): more than 64 levels of parentheses and "not""#);
+    assert!(error_message(&format!("{}Node==a", "not ".repeat(MAX_DEPTH + 1)), nodes).contains("more than 64 levels"));
+    assert!(error_message(&"(".repeat(MAX_TEXT_BYTES), nodes).contains("more than 64 levels"));
 
     let long = format!("Node==\"{}\"", "a".repeat(MAX_TEXT_BYTES - 8));
     assert!(!judge(&long, nodes, &json!({"Node": "a"})));
-    assert_eq!(complaint(&format!("{long} "), nodes), "the expression has 8193 bytes, at most 8192 are allowed");
+    assert_eq!(error_message(&format!("{long} "), nodes), "the expression has 8193 bytes, at most 8192 are allowed");
 
     let patterns = |count| vec!["Node matches a"; count].join(" and ");
     assert!(judge(&patterns(MAX_PATTERNS), nodes, &json!({"Node": "a"})));
-    assert_eq!(complaint(&patterns(MAX_PATTERNS + 1), nodes), "more than 16 regular expressions");
+    assert_eq!(error_message(&patterns(MAX_PATTERNS + 1), nodes), "more than 16 regular expressions");
 }
 
 #[test]
