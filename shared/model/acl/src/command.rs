@@ -21,27 +21,26 @@ use lictor_registry::{
 use super::{Denial, Level, Resource, Rights};
 
 /// Checks whether these permissions allow a command on this state.
-///
-/// # Errors
-/// [`Denial`] names the first missing permission.
 pub fn authorize(rights: &Rights, state: &State, command: &Command) -> Result<(), Denial> {
-    let asked = CommandCheck { rights, state };
+    let authorizer = Authorizer { rights, state };
     match command {
-        Command::Register(registration) => asked.register(registration),
-        Command::Deregister(Deregistration::Node(node)) => asked.node(node),
-        Command::Deregister(Deregistration::Service(node, id)) => asked.remove_service(node, id),
-        Command::Deregister(Deregistration::Check(node, id)) => asked.remove_check(node, id),
-        Command::UpdateCoordinates(updates) => updates.iter().try_for_each(|update| asked.node(&update.node)),
+        Command::Register(registration) => authorizer.register(registration),
+        Command::Deregister(Deregistration::Node(node)) => authorizer.node(node),
+        Command::Deregister(Deregistration::Service(node, id)) => authorizer.remove_service(node, id),
+        Command::Deregister(Deregistration::Check(node, id)) => authorizer.remove_check(node, id),
+        Command::UpdateCoordinates(updates) => updates.iter().try_for_each(|update| authorizer.node(&update.node)),
         Command::SetAutopilot { .. } => rights.require(Resource::Operator, Level::Write, ""),
         Command::Once(_, command) | Command::By(_, command) => authorize(rights, state, command),
-        Command::Timeline(TimelineCommand::Purge(scope)) if scope.is_prefix => asked.tree(Level::Write, &scope.key),
+        Command::Timeline(TimelineCommand::Purge(scope)) if scope.is_prefix => {
+            authorizer.tree(Level::Write, &scope.key)
+        }
         Command::Timeline(TimelineCommand::Purge(scope)) => rights.require(Resource::Key, Level::Write, &scope.key),
-        Command::Drain(DrainCommand::Begin(drain)) => asked.service(&drain.selector.service),
-        Command::Drain(DrainCommand::End(selector)) => asked.service(&selector.service),
-        Command::Key(command) => asked.key(command),
-        Command::Session(SessionCommand::Create(session)) => asked.session(&session.node),
-        Command::Session(SessionCommand::Destroy(id)) => asked.end_session(*id),
-        Command::Query(command) => asked.query(command),
+        Command::Drain(DrainCommand::Begin(drain)) => authorizer.service(&drain.selector.service),
+        Command::Drain(DrainCommand::End(selector)) => authorizer.service(&selector.service),
+        Command::Key(command) => authorizer.key(command),
+        Command::Session(SessionCommand::Create(session)) => authorizer.session(&session.node),
+        Command::Session(SessionCommand::Destroy(id)) => authorizer.end_session(*id),
+        Command::Query(command) => authorizer.query(command),
         Command::Transaction(operations) => {
             operations.iter().try_for_each(|operation| authorize_operation(rights, state, operation))
         }
@@ -57,29 +56,26 @@ pub fn authorize(rights: &Rights, state: &State, command: &Command) -> Result<()
 }
 
 /// Checks whether these permissions allow an operation, which may be a read or a write.
-///
-/// # Errors
-/// [`Denial`] names the first missing permission.
 pub fn authorize_operation(rights: &Rights, state: &State, operation: &Operation) -> Result<(), Denial> {
-    let asked = CommandCheck { rights, state };
+    let authorizer = Authorizer { rights, state };
     let reads_key = |key: &str| rights.require(Resource::Key, Level::Read, key);
     match operation {
-        Operation::Key(command) => asked.key(command),
+        Operation::Key(command) => authorizer.key(command),
         Operation::GetKey(key)
         | Operation::GetKeyOrEmpty(key)
         | Operation::CheckIndex(key, _)
         | Operation::CheckSession(key, _)
         | Operation::CheckAbsent(key) => reads_key(key),
-        Operation::GetTree(prefix) => asked.tree(Level::Read, prefix),
+        Operation::GetTree(prefix) => authorizer.tree(Level::Read, prefix),
         Operation::Put(CatalogRow::Node(node), _) => {
-            asked.node(&node.name)?;
-            asked.replaced(node)
+            authorizer.node(&node.name)?;
+            authorizer.replaced(node)
         }
-        Operation::Put(CatalogRow::Service(service), _) => asked.put_service(&service.node, service),
-        Operation::Put(CatalogRow::Check(check), _) => asked.put_check(&check.node, check, None),
+        Operation::Put(CatalogRow::Service(service), _) => authorizer.put_service(&service.node, service),
+        Operation::Put(CatalogRow::Check(check), _) => authorizer.put_check(&check.node, check, None),
         Operation::Get(CatalogName::Node(node)) => rights.require(Resource::Node, Level::Read, node),
         Operation::Get(CatalogName::Service(node, id)) => {
-            let name = asked.service_name(node, id);
+            let name = authorizer.service_name(node, id);
             rights.require(Resource::Service, Level::Read, name.unwrap_or(id))
         }
         Operation::Get(CatalogName::Check(node, id)) => {
@@ -89,17 +85,14 @@ pub fn authorize_operation(rights: &Rights, state: &State, operation: &Operation
                 None => rights.require(Resource::Node, Level::Read, node),
             }
         }
-        Operation::Remove(CatalogName::Node(node), _) => asked.node(node),
-        Operation::Remove(CatalogName::Service(node, id), _) => asked.remove_service(node, id),
-        Operation::Remove(CatalogName::Check(node, id), _) => asked.remove_check(node, id),
-        Operation::DestroySession(id) => asked.end_session(*id),
+        Operation::Remove(CatalogName::Node(node), _) => authorizer.node(node),
+        Operation::Remove(CatalogName::Service(node, id), _) => authorizer.remove_service(node, id),
+        Operation::Remove(CatalogName::Check(node, id), _) => authorizer.remove_check(node, id),
+        Operation::DestroySession(id) => authorizer.end_session(*id),
     }
 }
 
 /// Checks whether these permissions allow writing the destination of a service that is a proxy.
-///
-/// # Errors
-/// [`Denial`] names the missing permission.
 pub fn authorize_destination(rights: &Rights, service: &Service) -> Result<(), Denial> {
     match service.proxied() {
         Some(_) => rights.require(Resource::Service, Level::Write, &service.mesh.destination),
@@ -107,12 +100,13 @@ pub fn authorize_destination(rights: &Rights, service: &Service) -> Result<(), D
     }
 }
 
-struct CommandCheck<'a> {
+/// Each method requires the permissions for one kind of write, and returns the first missing one.
+struct Authorizer<'a> {
     rights: &'a Rights,
     state: &'a State,
 }
 
-impl<'a> CommandCheck<'a> {
+impl<'a> Authorizer<'a> {
     fn node(&self, node: &NodeName) -> Result<(), Denial> {
         self.rights.require(Resource::Node, Level::Write, node)
     }
@@ -131,19 +125,20 @@ impl<'a> CommandCheck<'a> {
 
     fn register(&self, registration: &Registration) -> Result<(), Denial> {
         let Registration { node, skip_node_update, service, checks } = registration;
-        let present = self.state.node(&node.name);
-        let keeps_node = *skip_node_update && present.is_some();
+        let existing = self.state.node(&node.name);
+        let keeps_node = *skip_node_update && existing.is_some();
         // Registrations of a service often repeat the node unchanged.
-        let repeats = present.is_some_and(|present| {
-            let same_id = node.id.is_none() || node.id == present.id;
+        let repeats = existing.is_some_and(|existing| {
+            let same_id = node.id.is_none() || node.id == existing.id;
             same_id
                 // Another letter case would rename the node.
-                && node.name.as_str() == present.name.as_str()
-                && node.address == present.address
-                && node.meta == present.meta
-                && node.tagged_addresses == present.tagged_addresses
-                && node.locality == present.locality
+                && node.name.as_str() == existing.name.as_str()
+                && node.address == existing.address
+                && node.meta == existing.meta
+                && node.tagged_addresses == existing.tagged_addresses
+                && node.locality == existing.locality
         });
+
         if !keeps_node && !repeats {
             self.node(&node.name)?;
         }
@@ -166,47 +161,51 @@ impl<'a> CommandCheck<'a> {
 
     fn put_service(&self, node: &NodeName, service: &Service) -> Result<(), Denial> {
         let old = self.state.node_service(node, &service.id);
-        let kept = old.filter(|old| old.name.key() == service.name.key() && self.writes_node(node));
+        let reregistered = old.filter(|old| old.name.key() == service.name.key() && self.writes_node(node));
         if let Some(old) = old.filter(|_| !self.writes_node(node)) {
             // The service would replace the one with the same ID.
             self.service(&old.name)?;
         }
-        if kept.is_none() {
+        if reregistered.is_none() {
             self.service(&service.name)?;
         }
-        if kept.is_some_and(|old| old.proxied() == service.proxied()) {
+        if reregistered.is_some_and(|old| old.proxied() == service.proxied()) {
             return Ok(());
         }
         authorize_destination(self.rights, service)
     }
 
     /// Checks the write of a health check. Its service, if any, may be in the same command.
-    fn put_check(&self, node: &NodeName, check: &Check, with: Option<&Service>) -> Result<(), Denial> {
-        // These IDs speak for the node or for an instance, whichever service the check names.
+    fn put_check(&self, node: &NodeName, check: &Check, new_service: Option<&Service>) -> Result<(), Denial> {
+        // These IDs affect the node or an instance, whichever service the check names.
         let id = check.id.key();
         if [SERF_HEALTH, NODE_MAINTENANCE].into_iter().any(|reserved| id == Key::new(reserved)) {
             self.node(node)?;
         }
         let maintained = id.as_str().strip_prefix(SERVICE_MAINTENANCE).map(ServiceId::from);
         if let Some(service) = maintained.filter(|service| self.service_name(node, service).is_some()) {
-            self.about(node, &service, with)?;
+            self.check_subject(node, &service, new_service)?;
         }
 
         // The check would replace the one with the same ID.
         let old = self.state.node_check(node, &check.id);
         if let Some(old) = old.filter(|old| old.service_id.key() != check.service_id.key()) {
-            self.about(node, &old.service_id, None)?;
+            self.check_subject(node, &old.service_id, None)?;
         }
-        self.about(node, &check.service_id, with)
+        self.check_subject(node, &check.service_id, new_service)
     }
 
-    fn about(&self, node: &NodeName, service: &ServiceId, with: Option<&Service>) -> Result<(), Denial> {
+    /// Requires write access to a health check's service, or to its node if `service` is empty. For a service that
+    /// exists, write access to the node suffices.
+    fn check_subject(&self, node: &NodeName, service: &ServiceId, new_service: Option<&Service>) -> Result<(), Denial> {
         if service.is_empty() || (self.writes_node(node) && self.service_name(node, service).is_some()) {
             return self.node(node);
         }
-        let with = with.filter(|with| with.id.key() == service.key()).map(|with| with.name.as_str());
+        let new_service = new_service
+            .filter(|new_service| new_service.id.key() == service.key())
+            .map(|new_service| new_service.name.as_str());
         // If the service does not exist, its ID is checked like a service name.
-        self.service(with.or_else(|| self.service_name(node, service)).unwrap_or(service))
+        self.service(new_service.or_else(|| self.service_name(node, service)).unwrap_or(service))
     }
 
     fn remove_service(&self, node: &NodeName, id: &ServiceId) -> Result<(), Denial> {

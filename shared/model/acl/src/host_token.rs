@@ -1,7 +1,7 @@
-//! The tokens that the servers issue to a host that was invited or introduced.
+//! The tokens that the servers issue to an invited or introduced host.
 //!
-//! They are ordinary tokens whose description marks them, so every release can store them. An operator who rewrites the description
-//! takes the token over.
+//! They are ordinary tokens whose description marks them, so every release can store them. An operator who rewrites the
+//! description takes the token over.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ impl Purpose {
     }
 }
 
-/// What the description of an issued token says.
+/// The parsed description of an issued token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HostToken<'a> {
     pub node: &'a str,
@@ -55,7 +55,7 @@ impl<'a> HostToken<'a> {
         Self::parse(&token.description).filter(|_| token.auth_method.is_empty())
     }
 
-    /// The same for the token of a credential.
+    /// `None` if the credential is not the secret of a token issued to a host.
     pub fn presented(state: &'a State, credential: &Credential) -> Option<Self> {
         Self::of(state.access_token_by_secret(SecretDigest::of(credential.expose()))?)
     }
@@ -93,7 +93,7 @@ pub fn of_node<'a>(state: &'a State, settings: &Settings, node: &str) -> Vec<&'a
     all(state, settings).filter(|(host, _)| host.node.eq_ignore_ascii_case(node)).map(|(_, token)| token).collect()
 }
 
-/// The command that deletes the tokens of a host; `None` if it has none.
+/// The command that deletes the tokens of a host; `None` if it has no tokens.
 pub fn removal(state: &State, settings: &Settings, node: &str) -> Option<AccessCommand> {
     let tokens = of_node(state, settings, node);
     let rows: Vec<_> = tokens.iter().map(|token| AccessRow::TokenGone(token.accessor)).collect();
@@ -109,7 +109,7 @@ pub struct AuthoritiesProof {
 impl AuthoritiesProof {
     pub const NONCE_BYTES: usize = 16;
 
-    /// The host chooses `nonce`, so that nobody can replay the proof of a CA that was removed since.
+    /// The host chooses `nonce`, so that an attacker cannot replay the proof of a removed CA.
     pub fn new(secret: &str, nonce: &[u8], authorities: &[impl AsRef<[u8]>]) -> Self {
         let mut message = PROOF_PURPOSE.to_vec();
         for part in std::iter::once(nonce).chain(authorities.iter().map(AsRef::as_ref)) {

@@ -1,6 +1,5 @@
 //! The rules for service identities and node identities, as in Consul.
 
-use lictor_registry::model::{NodeIdentity, ServiceIdentity};
 use smol_str::SmolStr;
 
 use super::{Level, Resource, Rules};
@@ -11,11 +10,6 @@ const MAX_NAME_BYTES: usize = 256;
 const MAX_POLICY_NAME_BYTES: usize = 128;
 
 /// Allows a service to register itself and to discover other services.
-pub(super) fn of_service(identity: &ServiceIdentity) -> Rules {
-    service(&identity.service)
-}
-
-/// The rules for the service with this name.
 pub(super) fn service(name: &str) -> Rules {
     let mut rules = Rules::default();
     // The second name is that of the service's proxy, if any.
@@ -29,11 +23,6 @@ pub(super) fn service(name: &str) -> Rules {
 }
 
 /// Allows an agent to register its node and to discover services.
-pub(super) fn of_node(identity: &NodeIdentity) -> Rules {
-    node(&identity.node)
-}
-
-/// The rules for the agent of the node with this name.
 pub(super) fn node(name: &str) -> Rules {
     let mut rules = Rules::default();
     rules.exact.insert((Resource::Node, name.into()), Level::Write);

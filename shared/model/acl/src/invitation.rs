@@ -1,9 +1,11 @@
 //! Invitations, with which a new host joins: the text that the host gets, and the token that the servers store.
 //!
-//! The stored part is a local token without permissions that expires, and whose description marks it. So invitations expire, are
-//! revoked, backed up and recorded in the history as tokens are, and 0.1.0 can store them.
+//! The stored part is a local token without permissions that expires, and whose description marks it. So invitations
+//! need no table. They expire, are revoked, backed up and recorded in the history as tokens are, and 0.1.0 can store
+//! them.
 //!
-//! The text is `lictor1.FIELDS.CA[.CA...].CHECKSUM`, each part in base64url. `FIELDS` is JSON, a `CA` a certificate in DER format.
+//! The text is `lictor1.FIELDS.CA[.CA...].CHECKSUM`, each part in base64url. `FIELDS` is JSON, a `CA` a certificate in
+//! DER format. It has whole CAs instead of digests, so the first connection is verified before it carries the secret.
 
 use std::str::FromStr;
 
@@ -43,7 +45,6 @@ pub struct Invitation {
 /// Why a text is no invitation. The message never contains the text, which may have a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvitationError {
-    /// It is something else.
     #[error("not an invitation, which begins with \"{PREFIX}\" (give what `lictor invite` has printed)")]
     Foreign,
     /// Its checksum is wrong.
@@ -77,16 +78,21 @@ fn decode(text: &str) -> Option<Invitation> {
     // Without a CA, the host would trust any server.
     let (fields, authorities) = parts.split_first().filter(|(_, authorities)| !authorities.is_empty())?;
     let (secret, node, datacenter, domain, servers): (String, _, _, _, _) = serde_json::from_slice(fields).ok()?;
-    let secret = Credential::new(&secret);
-    let authorities = authorities.to_vec();
-    Some(Invitation { secret, node, datacenter, domain, servers, authorities })
+    Some(Invitation {
+        secret: Credential::new(&secret),
+        node,
+        datacenter,
+        domain,
+        servers,
+        authorities: authorities.to_vec(),
+    })
 }
 
 fn checksum(body: &str) -> String {
     URL_SAFE_NO_PAD.encode(&digest(&SHA256, body.as_bytes()).as_ref()[..CHECKSUM_BYTES])
 }
 
-/// Who may use an invitation.
+/// The nodes that may use an invitation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Invitee<'a> {
     /// Any number of nodes with names that are not in use.

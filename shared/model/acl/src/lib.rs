@@ -4,7 +4,7 @@
 //! and compiles its policies, roles and identities into [`Rights`], which are cached and shared between equal ones.
 //!
 //! - `rules` parses policies, `permissions` evaluates them.
-//! - `settings` has the settings, of which a sidecar applies the stricter of its own and its servers'.
+//! - `settings` has the settings. A sidecar applies its servers' settings where they are stricter.
 //! - `identity` has the rules of service and node identities, `template` those of templated policies.
 //! - `command` defines the permissions that each write requires.
 //! - `login` issues tokens to clients that an external issuer has authenticated, and `invitation` admits new hosts.
@@ -12,9 +12,9 @@
 //!
 //! The node that receives a read authorizes it, with its own copy of tokens and policies (a sidecar has digests of
 //! secrets, never secrets). The server that proposes a write authorizes it, whichever node forwarded it. The table of
-//! endpoints (`http::route`) has the permissions that each endpoint requires.
+//! endpoints (`http::endpoints`) has the permissions that each endpoint requires.
 //!
-//! This module does no I/O itself: a [`TokenSource`] asks other nodes.
+//! This crate does no I/O itself: a [`TokenSource`] asks other nodes.
 
 mod command;
 pub mod host_token;
@@ -96,7 +96,6 @@ pub enum Denial {
     /// The token lacks a permission: 403.
     #[error("{}", MissingPermission { permission: &format!("{resource}:{level}"), name })]
     Missing {
-        /// The type of resource.
         resource: Resource,
         /// The required level.
         level: Level,

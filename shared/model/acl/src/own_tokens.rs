@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Credential, OwnTokens};
 
-/// The name of the file.
 const FILE: &str = "acl-tokens.json";
 
 /// Why the stored tokens cannot be used.
@@ -35,25 +34,23 @@ struct StoredTokens {
 }
 
 /// Loads the tokens of this node: those stored in `data_dir`, then the `configured` ones.
-///
-/// # Errors
-/// The file cannot be read.
 pub fn load(configured: &OwnTokens, data_dir: Option<&Path>) -> Result<OwnTokens, TokensError> {
     let Some(path) = data_dir.map(|dir| dir.join(FILE)) else { return Ok(configured.clone()) };
     let failed = |problem: String| TokensError { path: path.clone(), problem };
-    let kept: StoredTokens = match fs::read(&path) {
+    let stored: StoredTokens = match fs::read(&path) {
         Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| failed(error.to_string()))?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => StoredTokens::default(),
         Err(error) => return Err(failed(error.to_string())),
     };
-    let set = |kept: &str, configured: &Credential| Credential::new(kept).or(configured);
+
+    let set = |stored: &str, configured: &Credential| Credential::new(stored).or(configured);
     Ok(OwnTokens {
-        default: set(&kept.default, &configured.default),
-        agent: set(&kept.agent, &configured.agent),
-        replication: set(&kept.replication, &configured.replication),
-        recovery: set(&kept.agent_recovery, &configured.recovery),
-        dns: set(&kept.dns, &configured.dns),
-        registration: set(&kept.config_file_service_registration, &configured.registration),
+        default: set(&stored.default, &configured.default),
+        agent: set(&stored.agent, &configured.agent),
+        replication: set(&stored.replication, &configured.replication),
+        recovery: set(&stored.agent_recovery, &configured.recovery),
+        dns: set(&stored.dns, &configured.dns),
+        registration: set(&stored.config_file_service_registration, &configured.registration),
     })
 }
 
@@ -63,7 +60,7 @@ pub fn load(configured: &OwnTokens, data_dir: Option<&Path>) -> Result<OwnTokens
 /// The file cannot be written; see [`durable_files::replace`].
 pub fn keep(data_dir: &Path, tokens: &OwnTokens) -> io::Result<()> {
     let text = |credential: &Credential| credential.expose().to_owned();
-    let kept = StoredTokens {
+    let stored = StoredTokens {
         default: text(&tokens.default),
         agent: text(&tokens.agent),
         replication: text(&tokens.replication),
@@ -71,9 +68,10 @@ pub fn keep(data_dir: &Path, tokens: &OwnTokens) -> io::Result<()> {
         dns: text(&tokens.dns),
         config_file_service_registration: text(&tokens.registration),
     };
+
     // A sidecar creates its data directory only when it is needed.
     durable_files::create_directory(data_dir)?;
-    durable_files::replace(&data_dir.join(FILE), serde_json::to_vec(&kept)?)
+    durable_files::replace(&data_dir.join(FILE), serde_json::to_vec(&stored)?)
 }
 
 #[cfg(test)]
@@ -92,7 +90,7 @@ mod tests {
         assert!(recorder::is_durable(|| keep(&dir, &tokens).unwrap()));
         let path = dir.join(FILE);
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        let kept: StoredTokens = serde_json::from_slice(&fs::read(path).unwrap()).unwrap();
-        assert_eq!((kept.agent.as_str(), kept.default.as_str()), ("secret", ""));
+        let stored: StoredTokens = serde_json::from_slice(&fs::read(path).unwrap()).unwrap();
+        assert_eq!((stored.agent.as_str(), stored.default.as_str()), ("secret", ""));
     }
 }

@@ -21,28 +21,30 @@ const FINGERPRINT_BYTES: usize = 16;
 
 /// The rules for one type of resource.
 #[derive(Debug, Default)]
-struct Names {
+struct NameRules {
     exact: BTreeMap<SmolStr, Level>,
     prefix: BTreeMap<SmolStr, Level>,
     /// The level for names without a rule.
-    otherwise: Level,
+    default_level: Level,
     /// The common level of all names, if there is one.
     uniform: Option<Level>,
 }
 
-impl Names {
+impl NameRules {
     fn level(&self, name: &str) -> Level {
-        self.exact.get(name).copied().unwrap_or_else(|| self.below(name))
+        self.exact.get(name).copied().unwrap_or_else(|| self.prefix_level(name))
     }
 
     /// The level of the rule with the longest matching prefix.
-    fn below(&self, name: &str) -> Level {
+    fn prefix_level(&self, name: &str) -> Level {
         // In sorted order, all prefixes of a text come at or before it, the longer ones later. An entry in between that
         // is not a prefix limits the length of the next candidate.
         let mut upper = name;
         loop {
             let range = (Bound::Unbounded, Bound::Included(upper));
-            let Some((prefix, level)) = self.prefix.range::<str, _>(range).next_back() else { return self.otherwise };
+            let Some((prefix, level)) = self.prefix.range::<str, _>(range).next_back() else {
+                return self.default_level;
+            };
             if name.starts_with(prefix.as_str()) {
                 return *level;
             }
@@ -51,18 +53,18 @@ impl Names {
     }
 
     /// The lowest level of all names with this prefix.
-    fn least(&self, start: &str) -> Level {
+    fn lowest_level(&self, start: &str) -> Level {
         self.levels_below(start).min().unwrap_or_default()
     }
 
     /// The levels that names with this prefix have.
     fn levels_below(&self, start: &str) -> impl Iterator<Item = Level> {
         let rules = within(&self.exact, start).chain(within(&self.prefix, start));
-        rules.map(|(_, level)| *level).chain([self.below(start)])
+        rules.map(|(_, level)| *level).chain([self.prefix_level(start)])
     }
 
     fn finish(&mut self) {
-        let default = self.prefix.get("").copied().unwrap_or(self.otherwise);
+        let default = self.prefix.get("").copied().unwrap_or(self.default_level);
         let same = |map: &BTreeMap<SmolStr, Level>| map.values().all(|level| *level == default);
         self.uniform = (same(&self.exact) && same(&self.prefix)).then_some(default);
     }
@@ -81,7 +83,7 @@ fn suffices(has: Level, needed: Level) -> bool {
 /// The permissions of a caller.
 #[derive(Debug)]
 pub struct Rights {
-    names: [Names; Resource::NAMED.len()],
+    names: [NameRules; Resource::NAMED.len()],
     single: BTreeMap<Resource, Level>,
     fingerprint: [u8; FINGERPRINT_BYTES],
 }
@@ -89,11 +91,12 @@ pub struct Rights {
 impl Rights {
     /// Compiles rules. `allows_by_default` is the default policy for names without a rule.
     pub fn new<'a>(rules: impl IntoIterator<Item = &'a Rules>, allows_by_default: bool) -> Self {
-        let otherwise = if allows_by_default { Level::Write } else { Level::Deny };
-        let mut names: [Names; Resource::NAMED.len()] =
-            std::array::from_fn(|_| Names { otherwise, ..Names::default() });
+        let default_level = if allows_by_default { Level::Write } else { Level::Deny };
+        let mut names: [NameRules; Resource::NAMED.len()] =
+            std::array::from_fn(|_| NameRules { default_level, ..NameRules::default() });
         // The default policy never allows access control operations.
-        let mut single = BTreeMap::from([(Resource::Keyring, otherwise), (Resource::Operator, otherwise)]);
+        let mut single = BTreeMap::from([(Resource::Keyring, default_level), (Resource::Operator, default_level)]);
+
         let mut levels = BTreeMap::new();
         for rules in rules {
             for ((resource, name), level) in &rules.exact {
@@ -107,7 +110,8 @@ impl Rights {
             }
         }
         single.extend(levels);
-        names.iter_mut().for_each(Names::finish);
+
+        names.iter_mut().for_each(NameRules::finish);
         let fingerprint = fingerprint(&names, &single);
         Self { names, single, fingerprint }
     }
@@ -146,7 +150,7 @@ impl Rights {
 
     /// Whether this level is allowed for all names with this prefix.
     pub fn allow_all_below(&self, resource: Resource, level: Level, start: &str) -> bool {
-        let has = self.names[resource_index(resource)].least(&folded(resource, start));
+        let has = self.names[resource_index(resource)].lowest_level(&folded(resource, start));
         suffices(has, level)
     }
 
@@ -155,11 +159,11 @@ impl Rights {
         self.names[resource_index(resource)].levels_below(&folded(resource, start)).any(|has| suffices(has, level))
     }
 
-    /// The scope if this level is allowed for it, or else its largest parts for which a rule allows it. So the result has no name that
-    /// the caller may not know.
+    /// The scope if this level is allowed for it, or else its largest parts for which a rule allows it. So the result
+    /// has no name that the caller may not know.
     pub fn granted_keys(&self, level: Level, scope: &Scope) -> Vec<Scope> {
         let keys = &self.names[resource_index(Resource::Key)];
-        let has = if scope.is_prefix { keys.below(&scope.key) } else { keys.level(&scope.key) };
+        let has = if scope.is_prefix { keys.prefix_level(&scope.key) } else { keys.level(&scope.key) };
         if suffices(has, level) {
             return vec![scope.clone()];
         }
@@ -175,9 +179,6 @@ impl Rights {
     }
 
     /// As [`Rights::allow`], but returns an error if the permission is missing.
-    ///
-    /// # Errors
-    /// Names the missing permission.
     pub fn require(&self, resource: Resource, level: Level, name: &str) -> Result<(), Denial> {
         if self.allow(resource, level, name) { Ok(()) } else { Err(Denial::missing(resource, level, name)) }
     }
@@ -227,25 +228,27 @@ fn resource_index(resource: Resource) -> usize {
 
 /// The name in the form used for comparison.
 fn folded(resource: Resource, name: &str) -> SmolStr {
-    let as_it_is = matches!(resource, Resource::Key | Resource::Event)
+    let is_folded = matches!(resource, Resource::Key | Resource::Event)
         || !name.bytes().any(|b| b.is_ascii_uppercase() || !b.is_ascii());
-    if as_it_is { name.into() } else { name.to_lowercase().into() }
+    if is_folded { name.into() } else { name.to_lowercase().into() }
 }
 
-fn fingerprint(names: &[Names], single: &BTreeMap<Resource, Level>) -> [u8; FINGERPRINT_BYTES] {
+fn fingerprint(names: &[NameRules], single: &BTreeMap<Resource, Level>) -> [u8; FINGERPRINT_BYTES] {
     let mut context = digest::Context::new(&digest::SHA256);
     let mut push = |text: &str, level: Level| {
         context.update(&text.len().to_le_bytes());
         context.update(text.as_bytes());
         context.update(&[level as u8]);
     };
+
     for names in names {
         // Include the lengths, so that a rule cannot be mistaken for the end of a list.
-        push(&format!("{} {}", names.exact.len(), names.prefix.len()), names.otherwise);
+        push(&format!("{} {}", names.exact.len(), names.prefix.len()), names.default_level);
         names.exact.iter().for_each(|(name, level)| push(name, *level));
         names.prefix.iter().for_each(|(name, level)| push(name, *level));
     }
     single.iter().for_each(|(resource, level)| push(resource.as_str(), *level));
+
     let mut fingerprint = [0; FINGERPRINT_BYTES];
     fingerprint.copy_from_slice(&context.finish().as_ref()[..FINGERPRINT_BYTES]);
     fingerprint

@@ -77,7 +77,7 @@ pub struct ServerSettings {
 }
 
 impl Settings {
-    /// What a server with these settings tells its sidecars.
+    /// The settings that a server sends to its sidecars.
     pub fn for_sidecars(&self) -> ServerSettings {
         ServerSettings {
             enabled: self.enabled,
@@ -95,13 +95,16 @@ impl Settings {
         if !servers.enabled {
             return self.clone();
         }
-        let down = [(self.down_policy, self.policy_ttl), (servers.down_policy, servers.policy_ttl)];
-        let (down_policy, policy_ttl) = match down[0].0.cmp(&down[1].0) {
+
+        let own = (self.down_policy, self.policy_ttl);
+        let theirs = (servers.down_policy, servers.policy_ttl);
+        let (down_policy, policy_ttl) = match self.down_policy.cmp(&servers.down_policy) {
             // `allow` is stricter the later it begins.
-            Ordering::Equal if self.down_policy == DownPolicy::Allow => down[0].max(down[1]),
-            Ordering::Equal => down[0].min(down[1]),
-            Ordering::Less | Ordering::Greater => down[0].max(down[1]),
+            Ordering::Equal if self.down_policy == DownPolicy::Allow => own.max(theirs),
+            Ordering::Equal => own.min(theirs),
+            Ordering::Less | Ordering::Greater => own.max(theirs),
         };
+
         Self {
             enabled: true,
             allows_by_default: self.allows_by_default && servers.allows_by_default,

@@ -7,7 +7,6 @@ use uuid::Uuid;
 
 use super::{Level, Resource, Rules, identity};
 
-/// A template.
 #[derive(Debug)]
 pub struct Template {
     pub name: &'static str,
@@ -22,7 +21,6 @@ const fn template(name: &'static str, number: u8, has_name: bool, description: &
     Template { name, has_name, description, number }
 }
 
-/// All templates.
 pub const TEMPLATES: [Template; 7] = [
     template("builtin/api-gateway", 8, true, "Registers the gateway with this name, and finds services."),
     template("builtin/dns", 5, false, "Answers DNS: reads all nodes, services and prepared queries."),
@@ -85,11 +83,7 @@ pub enum TemplateError {
         "validation error for templated policy {template:?}: {name:?} is not a valid Name (give one in TemplateVariables, of \
          lowercase alphanumeric characters, '-' and '_')"
     )]
-    Name {
-        template: String,
-        /// The given name.
-        name: String,
-    },
+    Name { template: String, name: String },
 }
 
 /// Validates a templated policy before it is written.

@@ -17,9 +17,9 @@ const MAX_VALUE_BYTES: usize = 1024;
 
 /// Validates the time claims at `now`, in seconds since 1970.
 pub(super) fn check_time(claims: &Value, leeways: Leeways, now: i64) -> Result<(), LoginError> {
-    let expires = second(claims, "exp")?;
-    let begins = second(claims, "nbf")?;
-    let issued = second(claims, "iat")?;
+    let expires = timestamp(claims, "exp")?;
+    let begins = timestamp(claims, "nbf")?;
+    let issued = timestamp(claims, "iat")?;
     let (begins, expires) = match (begins.or(issued), expires) {
         (None, None) => return Err(LoginError::Timeless),
         (Some(begins), Some(expires)) => (begins, expires),
@@ -29,6 +29,7 @@ pub(super) fn check_time(claims: &Value, leeways: Leeways, now: i64) -> Result<(
     // A token cannot be valid before it was issued.
     let begins = begins.max(issued.unwrap_or(begins)).saturating_sub(leeways.clock_skew);
     let expires = expires.saturating_add(leeways.clock_skew);
+
     if now < begins {
         return Err(LoginError::Early(begins.saturating_sub(now)));
     }
@@ -39,7 +40,7 @@ pub(super) fn check_time(claims: &Value, leeways: Leeways, now: i64) -> Result<(
 }
 
 /// Reads a time in seconds since 1970. A value that is not a number is an error, not a missing claim.
-fn second(claims: &Value, name: &str) -> Result<Option<i64>, LoginError> {
+fn timestamp(claims: &Value, name: &str) -> Result<Option<i64>, LoginError> {
     let Some(value) = claims.get(name) else { return Ok(None) };
     let number = value.as_f64().filter(|number| number.is_finite());
     // The cast saturates.
@@ -55,18 +56,16 @@ pub(super) fn check_issuer(claims: &Value, issuer: &str) -> Result<(), LoginErro
     Ok(())
 }
 
-/// Validates the audience, which must be one of `bound`. If `bound` is empty, the token must have no audience.
+/// Validates the audience, which must be in `bound`. If `bound` is empty, the token must have no audience.
 pub(super) fn check_audience(claims: &Value, bound: &[String]) -> Result<(), LoginError> {
     let is_bound = |value: &Value| value.as_str().is_some_and(|text| bound.iter().any(|bound| bound == text));
-    let (is_for_some, is_ours) = match claims.get("aud") {
-        None | Some(Value::Null) => (false, false),
-        Some(Value::Array(list)) => (!list.is_empty(), list.iter().any(is_bound)),
-        Some(value) => (true, is_bound(value)),
+    let is_accepted = match claims.get("aud") {
+        None | Some(Value::Null) => bound.is_empty(),
+        Some(Value::Array(list)) if list.is_empty() => bound.is_empty(),
+        Some(Value::Array(list)) => list.iter().any(is_bound),
+        Some(value) => is_bound(value),
     };
-    match (is_for_some || !bound.is_empty(), is_ours) {
-        (true, false) => Err(LoginError::claim("aud", "matches none of the method's BoundAudiences")),
-        _ => Ok(()),
-    }
+    if is_accepted { Ok(()) } else { Err(LoginError::claim("aud", "matches none of the method's BoundAudiences")) }
 }
 
 /// Extracts the mapped claims. Only the length of the JWT limits the items of a list.

@@ -1,16 +1,21 @@
 //! Names with placeholders, such as `web-${value.team}`. `$${` is an escaped `${`. This is the part of HashiCorp's
 //! interpolation language that binding rules need; functions and arithmetic are not supported.
 
-/// Replaces each `${NAME}` with the value that `known` returns. `problem` describes an unknown name
-/// and says what to do about it.
-///
-/// # Errors
-/// The error in the template, as a message.
+/// Why the placeholders of a template cannot be replaced.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InterpolationError {
+    #[error("{template:?}: unterminated \"${{\"")]
+    Unterminated { template: String },
+    #[error("{template:?}: {variable:?} {hint}")]
+    UnknownVariable { template: String, variable: String, hint: &'static str },
+}
+
+/// Replaces each `${NAME}` with the value that `lookup` returns. `hint` ends the message about an unknown name.
 pub(super) fn interpolate(
     template: &str,
-    known: impl Fn(&str) -> Option<String>,
-    problem: &str,
-) -> Result<String, String> {
+    lookup: impl Fn(&str) -> Option<String>,
+    hint: &'static str,
+) -> Result<String, InterpolationError> {
     let mut name = String::new();
     let mut rest = template;
     while let Some(at) = rest.find("${") {
@@ -23,9 +28,14 @@ pub(super) fn interpolate(
             continue;
         }
         name += before;
-        let (variable, after) = after.split_once('}').ok_or_else(|| format!("{template:?}: unterminated \"${{\""))?;
+        let (variable, after) =
+            after.split_once('}').ok_or_else(|| InterpolationError::Unterminated { template: template.into() })?;
         let variable = variable.trim();
-        name += &known(variable).ok_or_else(|| format!("{template:?}: {variable:?} {problem}"))?;
+        name += &lookup(variable).ok_or_else(|| InterpolationError::UnknownVariable {
+            template: template.into(),
+            variable: variable.into(),
+            hint,
+        })?;
         rest = after;
     }
     Ok(name + rest)

@@ -51,9 +51,6 @@ pub struct Jwt {
 
 impl Jwt {
     /// Parses the configuration, a JSON object.
-    ///
-    /// # Errors
-    /// [`MethodError`] describes the problem and the correct value.
     pub fn parse(config: &str) -> Result<Self, MethodError> {
         let config: Value = serde_json::from_str(config).map_err(|error| MethodError::Config(error.to_string()))?;
         Self::read(Fields::of(&config, Strictness::File)?)
@@ -80,6 +77,7 @@ impl Jwt {
                 clock_skew: leeway(&mut fields, "clockskewleeway", DEFAULTS.clock_skew)?,
             },
         };
+
         // In Consul this enables debug logging, which has no counterpart here.
         fields.ignore(&["verboseoidclogging"]);
         fields.finish()?;
@@ -96,9 +94,6 @@ impl Jwt {
 
     /// Validates a JWT at this time and returns its identity. `published` are the issuer's keys; they are not used if
     /// the configuration contains the keys.
-    ///
-    /// # Errors
-    /// [`LoginError`], for the operator.
     pub fn identify(&self, token: &str, published: &KeySet, now: Time) -> Result<Identity, LoginError> {
         let keys = if let KeySource::Fixed(keys) = &self.source { keys } else { published };
         let claims = signature::verified(token, keys.keys(), &self.algorithms)?;

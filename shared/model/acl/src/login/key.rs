@@ -101,6 +101,7 @@ impl Key {
                 Err("the size of its point does not match its curve")
             }
         };
+
         if text("use").is_some_and(|purpose| purpose != "sig") {
             return Ok(None);
         }
@@ -109,6 +110,7 @@ impl Key {
             Some(only) => only,
             None => None,
         };
+
         let public = match (text("kty"), text("crv")) {
             (Some("RSA"), _) => {
                 let modulus = bytes("n")?;
@@ -145,14 +147,14 @@ impl Key {
     /// Whether the key is suitable for this algorithm and this `kid`.
     pub fn is_for(&self, algorithm: Algorithm, id: Option<&str>) -> bool {
         use Algorithm::{EdDsa, Es256, Es384, Ps256, Ps384, Ps512, Rs256, Rs384, Rs512};
-        let is_kind = match &self.public {
+        let fits_type = match &self.public {
             Public::Rsa { .. } => matches!(algorithm, Rs256 | Rs384 | Rs512 | Ps256 | Ps384 | Ps512),
             Public::P256(_) => algorithm == Es256,
             Public::P384(_) => algorithm == Es384,
             Public::Ed25519(_) => algorithm == EdDsa,
         };
-        let is_meant = id.is_none() || self.id.is_none() || self.id.as_deref() == id;
-        is_kind && is_meant && self.only.is_none_or(|only| only == algorithm)
+        let fits_id = id.is_none() || self.id.is_none() || self.id.as_deref() == id;
+        fits_type && fits_id && self.only.is_none_or(|only| only == algorithm)
     }
 
     /// Verifies a signature.

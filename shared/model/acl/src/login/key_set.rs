@@ -9,6 +9,15 @@ pub(super) const MAX_KEYS: usize = 32;
 /// Limit on the number of keys that are taken from an issuer. Only those with the key ID of the JWT are tried.
 const MAX_PUBLISHED_KEYS: usize = 256;
 
+/// Why a document is not a JSON Web Key Set.
+#[derive(Debug, thiserror::Error)]
+pub enum KeySetError {
+    #[error("not a JSON Web Key Set: {0}")]
+    Json(serde_json::Error),
+    #[error("expected an object with a list \"keys\"")]
+    NoKeyList,
+}
+
 /// A set of public keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeySet(Vec<Key>);
@@ -20,11 +29,8 @@ impl KeySet {
 
     /// Parses a set that an issuer has published. Ignores keys that are invalid or have an unsupported type, because
     /// the issuer may have them for other programs. The result may be empty: an issuer revokes a key by omitting it.
-    ///
-    /// # Errors
-    /// The body is not a key set.
-    pub fn published(body: &[u8]) -> Result<Self, String> {
-        let set: Value = serde_json::from_slice(body).map_err(|error| format!("not a JSON Web Key Set: {error}"))?;
+    pub fn published(body: &[u8]) -> Result<Self, KeySetError> {
+        let set: Value = serde_json::from_slice(body).map_err(KeySetError::Json)?;
         let keys = listed(&set)?.iter().filter_map(|jwk| Key::of_set(jwk).ok().flatten());
         Ok(Self(keys.take(MAX_PUBLISHED_KEYS).collect()))
     }
@@ -40,7 +46,7 @@ impl KeySet {
 }
 
 /// The members of a JSON Web Key Set.
-pub(super) fn listed(set: &Value) -> Result<&[Value], &'static str> {
+pub(super) fn listed(set: &Value) -> Result<&[Value], KeySetError> {
     let list = set.get("keys").and_then(Value::as_array);
-    list.map(Vec::as_slice).ok_or("expected an object with a list \"keys\"")
+    list.map(Vec::as_slice).ok_or(KeySetError::NoKeyList)
 }

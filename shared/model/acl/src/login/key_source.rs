@@ -1,6 +1,6 @@
 //! Where the public keys of an auth method come from: its configuration, a URL, or OpenID Connect Discovery.
 
-use lictor_net::outbound::HttpUrl;
+use lictor_net::outbound::{HttpUrl, UrlError};
 use lictor_registry::fields::Fields;
 use serde_json::Value;
 use smol_str::SmolStr;
@@ -40,6 +40,7 @@ impl KeySource {
         let issuer = fields.text("oidcdiscoveryurl")?;
         let issuer_authorities = fields.text("oidcdiscoverycacert")?;
         let fixed = fixed(fields)?;
+
         for (url, authorities, keys) in [
             (&url, &url_authorities, ["JWKSURL", "JWKSCACert"]),
             (&issuer, &issuer_authorities, ["OIDCDiscoveryURL", "OIDCDiscoveryCACert"]),
@@ -48,6 +49,7 @@ impl KeySource {
                 return invalid(format!("{} has no effect without {}", keys[1], keys[0]));
             }
         }
+
         match (fixed.is_empty(), url.is_empty(), issuer.is_empty()) {
             (false, true, true) => Ok(Self::Fixed(KeySet::new(fixed))),
             (true, false, true) => Endpoint::parse(["JWKSURL", "JWKSCACert"], &url, url_authorities).map(Self::Url),
@@ -75,18 +77,25 @@ impl KeySource {
     }
 }
 
+/// Why a discovery document gives no URL of a key set.
+#[derive(Debug, thiserror::Error)]
+pub enum DiscoveryError {
+    #[error("not a discovery document: {0}")]
+    Json(serde_json::Error),
+    #[error("the issuer in the document is {found:?}, not {expected:?} (OIDCDiscoveryURL)")]
+    WrongIssuer { found: String, expected: String },
+    #[error("jwks_uri: {0}")]
+    Url(UrlError),
+}
+
 /// Extracts the URL of the key set from a discovery document, which must be for this issuer (section 4.3).
-///
-/// # Errors
-/// A message that describes the problem.
-pub fn discovered_keys(document: &[u8], issuer: &str) -> Result<HttpUrl, String> {
-    let document: Value =
-        serde_json::from_slice(document).map_err(|error| format!("not a discovery document: {error}"))?;
+pub fn discovered_keys(document: &[u8], issuer: &str) -> Result<HttpUrl, DiscoveryError> {
+    let document: Value = serde_json::from_slice(document).map_err(DiscoveryError::Json)?;
     let text = |key: &str| document.get(key).and_then(Value::as_str).unwrap_or_default();
     if text("issuer") != issuer {
-        return Err(format!("the issuer in the document is {:?}, not {issuer:?} (OIDCDiscoveryURL)", text("issuer")));
+        return Err(DiscoveryError::WrongIssuer { found: text("issuer").into(), expected: issuer.into() });
     }
-    HttpUrl::parse(text("jwks_uri")).map_err(|problem| format!("jwks_uri: {problem}"))
+    HttpUrl::parse(text("jwks_uri")).map_err(DiscoveryError::Url)
 }
 
 /// The keys in the configuration.
@@ -99,6 +108,7 @@ fn fixed(fields: &mut Fields<'_>) -> Result<Vec<Key>, MethodError> {
             .map_err(|problem| MethodError::Config(format!("JWTValidationPubKeys[{number}]: {problem}")))?;
         keys.push(key);
     }
+
     if let Some((written, set)) = set {
         let list = listed(set).map_err(|problem| MethodError::Config(format!("{written}: {problem}")))?;
         for (number, jwk) in list.iter().take(MAX_KEYS + 1).enumerate() {
@@ -110,6 +120,7 @@ fn fixed(fields: &mut Fields<'_>) -> Result<Vec<Key>, MethodError> {
             return invalid(format!("{written}: more than {MAX_KEYS} keys"));
         }
     }
+
     if keys.len() > MAX_KEYS { invalid(format!("more than {MAX_KEYS} keys")) } else { Ok(keys) }
 }
 

@@ -50,6 +50,7 @@ impl Kubernetes {
         let own_token = fields.text("serviceaccountjwt")?;
         let authorities = fields.text("cacert")?;
         fields.finish()?;
+
         if host.is_empty() {
             return Err(MethodError::Config("Host is missing: the URL of the Kubernetes API server".into()));
         }
@@ -59,6 +60,7 @@ impl Kubernetes {
             let expected = "the token of a service account that may create TokenReviews and get ServiceAccounts";
             return Err(MethodError::Config(format!("ServiceAccountJWT is missing or not a JWT: {expected}")));
         }
+
         let api = Endpoint::parse(["Host", "CACert"], &url, authorities)?;
         Ok(Self { api, own_token: Credential::new(&own_token) })
     }
@@ -79,9 +81,8 @@ impl Kubernetes {
     /// The token is not a JWT.
     pub fn review(token: &str) -> Result<(&'static str, String), LoginError> {
         signature::parts(token)?;
-        let version = "authentication.k8s.io/v1";
-        let kind = "TokenReview";
-        Ok((REVIEWS, json!({"apiVersion": version, "kind": kind, "spec": {"token": token}}).to_string()))
+        let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}});
+        Ok((REVIEWS, review.to_string()))
     }
 }
 
@@ -101,6 +102,7 @@ impl ServiceAccount {
         if review.pointer("/status/authenticated") != Some(&Value::Bool(true)) {
             return Err(rejected("not authenticated"));
         }
+
         let user = text("/status/user/username");
         let account = user.strip_prefix(USER_PREFIX).and_then(|rest| rest.split_once(':'));
         let (namespace, name) = account

@@ -15,10 +15,8 @@ pub const KUBERNETES: &str = "kubernetes";
 /// Why an auth method is invalid. `Display` gives the message that clients see.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MethodError {
-    /// The type is unknown.
     #[error("Invalid Auth Method: Type should be one of: [{JWT} {KUBERNETES}]")]
     Type,
-    /// The configuration is invalid.
     #[error("Invalid Auth Method: Config: {0}")]
     Config(String),
 }
@@ -40,9 +38,6 @@ pub enum Method {
 
 impl Method {
     /// Parses the configuration, a JSON object, of an auth method of type `kind`.
-    ///
-    /// # Errors
-    /// [`MethodError`] describes the problem and the correct value.
     pub fn parse(kind: &str, config: &str) -> Result<Self, MethodError> {
         match kind {
             JWT => Jwt::parse(config).map(Self::Jwt),

@@ -2,7 +2,7 @@
 //!
 //! `method` parses the configuration of an auth method, which authenticates a client and returns its [`Identity`]:
 //!
-//! - `jwt`: validates a JWT. `key_source` says where the keys come from, `key_set` and `key` parse them (`der` decodes
+//! - `jwt`: validates a JWT. `key_source` locates the keys, `key_set` and `key` parse them (`der` decodes
 //!   them), `signature` parses a JWT and verifies its signature, `claims` validates and maps the claims.
 //! - `kubernetes`: has the requests by which a Kubernetes API server verifies the token of a service account.
 //!
@@ -12,12 +12,16 @@
 //! `introduction` decides which JWTs introduce nodes that request their settings from the servers.
 //!
 //! This module makes no network requests: `http::login` fetches keys, sends the requests to API servers and has the
-//! endpoints. No JWT causes a panic, and nothing in it is trusted before the signature is verified, except the choice of
-//! the key.
+//! endpoints. No JWT causes a panic, and nothing in it is trusted before the signature is verified, except the choice
+//! of the key.
+//!
+//! JWTs are verified with `ring` directly. `jsonwebtoken` needs `aws-lc-rs` or a second set of cryptographic libraries.
+//! It would replace only the splitting of a token, because keys and leeways follow Consul's rules.
 //!
 //! Sources: RFC 7515 (signatures), 7517 (keys), 7518 (algorithms), 7519 (claims), 8037 (Ed25519), 8725 (security
-//! considerations); OpenID Connect Discovery 1.0; Kubernetes' API reference, "TokenReview" and "ServiceAccount"; Consul's
-//! documentation, "JWT Auth Method", "Kubernetes Auth Method", "OIDC and JWT claim processing", "Binding Rules".
+//! considerations); OpenID Connect Discovery 1.0; Kubernetes' API reference, "TokenReview" and "ServiceAccount";
+//! Consul's documentation, "JWT Auth Method", "Kubernetes Auth Method", "OIDC and JWT claim processing", "Binding
+//! Rules".
 
 mod claims;
 mod der;
@@ -41,8 +45,8 @@ pub use self::{
     identity::{Claims, Identity},
     introduction::Introductions,
     jwt::Jwt,
-    key_set::KeySet,
-    key_source::{KeySource, discovered_keys},
+    key_set::{KeySet, KeySetError},
+    key_source::{DiscoveryError, KeySource, discovered_keys},
     kubernetes::{Kubernetes, ServiceAccount},
     method::{JWT, KUBERNETES, Method, MethodError},
     rule::{RuleError, check_rule, grants},
@@ -63,10 +67,8 @@ pub enum LoginError {
     /// The auth method has no matching key.
     #[error("no key of the method matches its algorithm and \"kid\"")]
     NoKey,
-    /// The signature is invalid.
     #[error("the signature does not match any key of the method")]
     Signature,
-    /// A claim is invalid.
     #[error("claim {claim:?} {problem}")]
     Claim {
         /// The claim's name, as in the auth method's configuration or RFC 7519.
@@ -85,26 +87,19 @@ pub enum LoginError {
     /// The token has no time claims.
     #[error("one of the claims \"exp\", \"nbf\" or \"iat\" is required")]
     Timeless,
-    /// The token has expired.
     #[error("token expired {0} s ago")]
     Expired(i64),
-    /// The token is not valid yet.
     #[error("token is not valid for another {0} s")]
     Early(i64),
     /// A binding rule matches but gives an invalid name.
     #[error("binding rule {rule}: {problem}")]
-    Name {
-        /// The rule's ID.
-        rule: uuid::Uuid,
-        problem: String,
-    },
+    Name { rule: uuid::Uuid, problem: String },
     /// The binding rules give more permissions than one token may have.
     #[error("the binding rules grant more than {0} roles and identities")]
     TooMany(usize),
     /// The name of the node to introduce cannot have a token.
     #[error("the node's name must consist of letters, digits, dashes and underscores")]
     NodeName,
-    /// A claim assertion does not hold.
     #[error("the claim assertion {0:?} does not hold")]
     Assertion(smol_str::SmolStr),
     /// No binding rule matches, or only rules whose role does not exist.

@@ -1,8 +1,8 @@
 //! Binding rules: which identities a rule matches, and which permissions it gives.
 //!
-//! A rule's selector is a `?filter=` expression over the fields of the identity, such as `value.NAME` and `list.NAME`. As
-//! in Consul, it may refer to claims that the auth method does not map. Such a rule never matches until the auth method
-//! maps them. If a matching rule gives an invalid name, the login fails, as in Consul, so that a client never
+//! A rule's selector is a `?filter=` expression over the fields of the identity, such as `value.NAME` and `list.NAME`.
+//! As in Consul, it may refer to claims that the auth method does not map. Such a rule never matches until the auth
+//! method maps them. If a matching rule gives an invalid name, the login fails, as in Consul, so that a client never
 //! silently gets fewer permissions than intended.
 
 use lictor_filter::{Expression, Filter, FilterError};
@@ -12,8 +12,11 @@ use lictor_registry::{
 };
 use smol_str::SmolStr;
 
-use super::{Identity, LoginError, Method, interpolation::interpolate};
-use crate::{check_template, is_node_identity_name, is_policy_name, is_service_identity_name};
+use super::{
+    Identity, LoginError, Method,
+    interpolation::{InterpolationError, interpolate},
+};
+use crate::{TemplateError, check_template, is_node_identity_name, is_policy_name, is_service_identity_name};
 
 /// Limit on the roles and identities of one token.
 const MAX_GRANTS: usize = 256;
@@ -25,12 +28,23 @@ const MAX_TEMPLATE_BYTES: usize = 1024;
 /// Why a rule is invalid. `Display` gives the message that clients see.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
-    /// The selector is invalid.
     #[error("Invalid Binding Rule: Selector: {0}")]
     Selector(FilterError),
-    /// The name is invalid.
     #[error("Invalid Binding Rule: BindName: {0}")]
     Name(String),
+}
+
+/// Why a rule gives no valid name to an identity.
+#[derive(Debug, thiserror::Error)]
+enum BindNameError {
+    #[error("longer than {MAX_TEMPLATE_BYTES} bytes")]
+    TooLong,
+    #[error(transparent)]
+    Interpolation(#[from] InterpolationError),
+    #[error(transparent)]
+    Template(#[from] TemplateError),
+    #[error("the result {name:?} is not a valid name of a {what}")]
+    Invalid { name: String, what: &'static str },
 }
 
 /// Validates a rule for this auth method, before it is written.
@@ -42,7 +56,7 @@ pub fn check_rule(rule: &BindingRule, method: &Method) -> Result<(), RuleError> 
         Bind::TemplatedPolicy => templated_policy(rule, &sample).map(drop),
         _ => bound_name(rule, &sample).map(drop),
     }
-    .map_err(RuleError::Name)
+    .map_err(|error| RuleError::Name(error.to_string()))
 }
 
 /// Returns the permissions that the rules give to an identity in this datacenter.
@@ -61,7 +75,8 @@ pub fn grants<'a>(
         if !selector(&rule.selector, identity).is_ok_and(|selector| selector.matches(&row)) {
             continue;
         }
-        let invalid = |problem| LoginError::Name { rule: rule.id, problem };
+
+        let invalid = |error: BindNameError| LoginError::Name { rule: rule.id, problem: error.to_string() };
         let name = || bound_name(rule, identity).map_err(invalid);
         match rule.bind {
             Bind::Service => add(&mut grants.services, ServiceIdentity { service: name()?, datacenters: Vec::new() }),
@@ -77,6 +92,7 @@ pub fn grants<'a>(
                 add(&mut grants.templated, templated_policy(rule, identity).map_err(invalid)?);
             }
         }
+
         let Grants { policies, roles, services, nodes, templated } = &grants;
         if policies.len() + roles.len() + services.len() + nodes.len() + templated.len() > MAX_GRANTS {
             return Err(LoginError::TooMany(MAX_GRANTS));
@@ -114,28 +130,28 @@ fn check_selectors(expression: &Expression, identity: &Identity) -> Result<(), F
 }
 
 /// Renders the templated policy that a rule gives to an identity.
-fn templated_policy(rule: &BindingRule, identity: &Identity) -> Result<TemplatedPolicy, String> {
+fn templated_policy(rule: &BindingRule, identity: &Identity) -> Result<TemplatedPolicy, BindNameError> {
     let name = render(&rule.template_variable, rule.bind, identity)?;
     let policy = TemplatedPolicy { template: rule.bind_name.clone(), name: name.into(), datacenters: Vec::new() };
-    check_template(&policy).map_err(|error| error.to_string())?;
+    check_template(&policy)?;
     Ok(policy)
 }
 
-/// Replaces the placeholders in a name. Values are converted to lower case unless the name is one of a role or policy,
+/// Replaces the placeholders in a name. Values are converted to lower case unless it names a role or policy,
 /// because all other names are lower case.
-fn render(template: &str, bind: Bind, identity: &Identity) -> Result<String, String> {
+fn render(template: &str, bind: Bind, identity: &Identity) -> Result<String, BindNameError> {
     if template.len() > MAX_TEMPLATE_BYTES {
-        return Err(format!("longer than {MAX_TEMPLATE_BYTES} bytes"));
+        return Err(BindNameError::TooLong);
     }
     let value = |variable: &str| {
         let value = identity.variable(variable)?;
         Some(if matches!(bind, Bind::Role | Bind::Policy) { value.to_owned() } else { value.to_lowercase() })
     };
-    interpolate(template, value, identity.unknown_variable())
+    Ok(interpolate(template, value, identity.unknown_variable())?)
 }
 
 /// Renders the name that a rule gives to an identity.
-fn bound_name(rule: &BindingRule, identity: &Identity) -> Result<SmolStr, String> {
+fn bound_name(rule: &BindingRule, identity: &Identity) -> Result<SmolStr, BindNameError> {
     let name = render(&rule.bind_name, rule.bind, identity)?;
     let (is_name, what) = match rule.bind {
         Bind::Service => (is_service_identity_name(&name), "service"),
@@ -146,8 +162,7 @@ fn bound_name(rule: &BindingRule, identity: &Identity) -> Result<SmolStr, String
     if is_name {
         return Ok(name.into());
     }
-    let shown: String = name.chars().take(64).collect();
-    Err(format!("the result {shown:?} is not a valid name of a {what}"))
+    Err(BindNameError::Invalid { name: name.chars().take(64).collect(), what })
 }
 
 fn is_role_name(name: &str) -> bool {

@@ -36,15 +36,17 @@ pub(super) fn parts(token: &str) -> Result<Parts<'_>, LoginError> {
 }
 
 /// Verifies a JWT with these keys and algorithms, and returns its claims.
-pub(super) fn verified(token: &str, keys: &[Key], taken: &[Algorithm]) -> Result<Value, LoginError> {
+pub(super) fn verified(token: &str, keys: &[Key], allowed: &[Algorithm]) -> Result<Value, LoginError> {
     let Parts { message, header, payload, signature } = parts(token)?;
     // The header lists critical extensions, and none are supported.
     if header.contains_key("crit") {
         return Err(LoginError::Form("the header has an unsupported \"crit\""));
     }
+
     let name = header.get("alg").and_then(Value::as_str).unwrap_or_default();
     let refused = || LoginError::Algorithm(name.chars().take(MAX_NAME_CHARACTERS).collect());
-    let algorithm = Algorithm::parse(name).filter(|found| taken.contains(found)).ok_or_else(refused)?;
+    let algorithm = Algorithm::parse(name).filter(|found| allowed.contains(found)).ok_or_else(refused)?;
+
     let id = header.get("kid").and_then(Value::as_str);
     let mut candidates = keys.iter().filter(|key| key.is_for(algorithm, id)).peekable();
     if candidates.peek().is_none() {
@@ -53,6 +55,7 @@ pub(super) fn verified(token: &str, keys: &[Key], taken: &[Algorithm]) -> Result
     if !candidates.any(|key| key.has_signed(algorithm, message.as_bytes(), &signature)) {
         return Err(LoginError::Signature);
     }
+
     object(payload, "the payload is not a JSON object in base64url").map(Value::Object)
 }
 

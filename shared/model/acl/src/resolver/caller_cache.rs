@@ -14,30 +14,37 @@ use super::{AuthenticatedCaller, rules_of};
 use crate::Rights;
 
 /// Limit on the number of cached credentials.
-const MAX_KEPT: usize = 8 * 1024;
+const MAX_ENTRIES: usize = 8 * 1024;
 
 #[derive(Default)]
 pub(super) struct CallerCache(RwLock<HashMap<SmolStr, CachedCaller>>);
 
+/// The inputs of compiled permissions. An entry is valid while they stay the same.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct CacheVersion {
+    /// The index of the access tables.
+    pub index: Index,
+    pub allows_by_default: bool,
+}
+
 struct CachedCaller {
-    /// The index of the access tables, and the default policy.
-    basis: (Index, bool),
+    version: CacheVersion,
     expires: Option<Time>,
-    known: Arc<AuthenticatedCaller>,
+    caller: Arc<AuthenticatedCaller>,
 }
 
 impl CallerCache {
-    pub fn get(&self, key: &str, basis: (Index, bool)) -> Option<Arc<AuthenticatedCaller>> {
-        let is_current = |kept: &&CachedCaller| kept.basis == basis && kept.expires.is_none_or(|at| Time::now() < at);
-        let kept = self.0.read();
-        kept.get(key).filter(is_current).map(|kept| kept.known.clone())
+    pub fn get(&self, key: &str, version: CacheVersion) -> Option<Arc<AuthenticatedCaller>> {
+        let is_current =
+            |cached: &&CachedCaller| cached.version == version && cached.expires.is_none_or(|at| Time::now() < at);
+        self.0.read().get(key).filter(is_current).map(|cached| cached.caller.clone())
     }
 
     /// Compiles and caches the permissions of a token, unless it has expired. Tokens with equal ones share them.
     pub fn put(
         &self,
         key: &str,
-        basis: (Index, bool),
+        version: CacheVersion,
         token: &AccessToken,
         state: &State,
         datacenter: &str,
@@ -45,15 +52,20 @@ impl CallerCache {
         if !token.is_valid_at(Time::now()) {
             return None;
         }
-        let rights = Rights::new(&rules_of(state, &token.grants, datacenter), basis.1);
-        let mut kept = self.0.write();
-        let same = kept.values().map(|kept| &kept.known.rights).find(|kept| kept.fingerprint() == rights.fingerprint());
+        let rights = Rights::new(&rules_of(state, &token.grants, datacenter), version.allows_by_default);
+
+        let mut entries = self.0.write();
+        let same = entries
+            .values()
+            .map(|cached| &cached.caller.rights)
+            .find(|cached| cached.fingerprint() == rights.fingerprint());
         let rights = same.cloned().unwrap_or_else(|| Arc::new(rights));
-        let known = Arc::new(AuthenticatedCaller { accessor: Some(token.accessor), rights });
-        if kept.len() >= MAX_KEPT {
-            kept.clear();
+        let caller = Arc::new(AuthenticatedCaller { accessor: Some(token.accessor), rights });
+
+        if entries.len() >= MAX_ENTRIES {
+            entries.clear();
         }
-        kept.insert(key.into(), CachedCaller { basis, expires: token.expires, known: known.clone() });
-        Some(known)
+        entries.insert(key.into(), CachedCaller { version, expires: token.expires, caller: caller.clone() });
+        Some(caller)
     }
 }

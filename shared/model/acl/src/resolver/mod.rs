@@ -1,12 +1,12 @@
 //! Resolves a credential to its permissions, on this node.
 //!
 //! Most tokens and policies are in the node's own view, so no network request is needed, and a revoked token becomes
-//! invalid as soon as the view shows that. The result is cached for each credential until any access control data changes,
-//! and equal permissions are shared. The cache is limited and does not store unknown secrets.
+//! invalid as soon as the view shows that. The result is cached for each credential until any access control data
+//! changes, and equal permissions are shared. The cache is limited and does not store unknown secrets.
 //!
 //! A token that the view lacks may exist nevertheless: the view may lag, be empty or withheld, or belong to a secondary
-//! datacenter. [`Authority::recall`] only looks. [`Authority::identify`] also asks (`remote_tokens`), and tells "no such token"
-//! from "nobody can say".
+//! datacenter. [`Authority::recall`] uses only local data. [`Authority::identify`] also asks other nodes
+//! (`remote_tokens`), and distinguishes "no such token" from "cannot be checked".
 //!
 //! A sidecar that has had no contact with a leader for longer than [`Settings::policy_ttl`] applies the `down_policy`.
 
@@ -30,7 +30,10 @@ use subtle::ConstantTimeEq;
 use uuid::Uuid;
 
 pub use self::remote_tokens::{TOKENS_AT_ONCE, TokenRows, TokenSource, TokenSourceError};
-use self::{caller_cache::CallerCache, remote_tokens::RemoteTokens};
+use self::{
+    caller_cache::{CacheVersion, CallerCache},
+    remote_tokens::RemoteTokens,
+};
 use super::{
     Credential, Denial, DownPolicy, Level, Resource, Rights, Rules, ServerSettings, Settings, identity, template,
 };
@@ -70,9 +73,9 @@ pub struct Replication {
     pub kind: &'static str,
     /// The replicated index of the primary datacenter's policies.
     pub policies: Index,
-    /// The same for roles.
+    /// The replicated index of its roles.
     pub roles: Index,
-    /// The same for tokens.
+    /// The replicated index of its tokens.
     pub tokens: Index,
     /// When the last replication succeeded.
     pub last_success: Time,
@@ -86,7 +89,6 @@ pub struct Replication {
 pub struct AuthenticatedCaller {
     /// The accessor ID of its token. `None` if access control is disabled or there is no token.
     pub accessor: Option<Uuid>,
-    /// Its permissions.
     pub rights: Arc<Rights>,
 }
 
@@ -107,46 +109,49 @@ impl AuthenticatedCaller {
 /// Authorizes requests on this node.
 pub struct Authority {
     configured: Settings,
-    of_servers: ArcSwapOption<ServerSettings>,
+    server_settings: ArcSwapOption<ServerSettings>,
     /// The settings in effect.
     settings: ArcSwap<Settings>,
     own: ArcSwap<OwnTokens>,
     reader: Reader,
     source: OnceLock<Arc<dyn TokenSource>>,
     /// By secret.
-    kept: CallerCache,
+    cache: CallerCache,
     /// By datacenter and secret.
-    kept_elsewhere: CallerCache,
+    other_datacenter_cache: CallerCache,
     remote: RemoteTokens,
     replication: Mutex<Replication>,
-    /// The caller if access control is disabled. The next ones apply the `down_policy`.
+    /// The caller if access control is disabled.
     all: Arc<AuthenticatedCaller>,
+    /// The caller for the `down_policy` `deny`.
     none: Arc<AuthenticatedCaller>,
+    /// The caller for the `down_policy` `allow`.
     open: Arc<AuthenticatedCaller>,
+    /// The caller with the recovery token.
     recovery: Arc<AuthenticatedCaller>,
 }
 
 impl Authority {
     /// Creates an authority for the node whose view `reader` reads.
     pub fn new(settings: Settings, own: OwnTokens, reader: Reader) -> Self {
-        let nobody = |rights| Arc::new(AuthenticatedCaller { accessor: None, rights: Arc::new(rights) });
+        let without_token = |rights| Arc::new(AuthenticatedCaller { accessor: None, rights: Arc::new(rights) });
         let mut recovery = Rules::default();
         recovery.exact.insert((Resource::Agent, settings.node_name.clone()), Level::Write);
         recovery.prefix.insert((Resource::Node, SmolStr::default()), Level::Read);
         Self {
-            all: nobody(Rights::all()),
-            none: nobody(Rights::none()),
-            open: nobody(Rights::new([], true)),
-            recovery: nobody(Rights::new([&recovery], false)),
+            all: without_token(Rights::all()),
+            none: without_token(Rights::none()),
+            open: without_token(Rights::new([], true)),
+            recovery: without_token(Rights::new([&recovery], false)),
             configured: settings.clone(),
-            of_servers: ArcSwapOption::empty(),
+            server_settings: ArcSwapOption::empty(),
             settings: ArcSwap::from_pointee(settings),
             own: ArcSwap::from_pointee(own),
             reader,
             source: OnceLock::new(),
             remote: RemoteTokens::default(),
-            kept: CallerCache::default(),
-            kept_elsewhere: CallerCache::default(),
+            cache: CallerCache::default(),
+            other_datacenter_cache: CallerCache::default(),
             replication: Mutex::default(),
         }
     }
@@ -169,18 +174,18 @@ impl Authority {
 
     /// The settings of the servers, if this sidecar knows them.
     pub fn server_settings(&self) -> Option<Arc<ServerSettings>> {
-        self.of_servers.load_full()
+        self.server_settings.load_full()
     }
 
-    /// Applies the settings of this sidecar's servers where they are stricter. If they are new, returns the names of those
-    /// that differ from its own.
+    /// Applies the settings of this sidecar's servers where they are stricter. If they are new, returns the names of
+    /// those that differ from its own.
     pub fn follow(&self, servers: ServerSettings) -> Vec<&'static str> {
-        if self.of_servers.load().as_deref() == Some(&servers) {
+        if self.server_settings.load().as_deref() == Some(&servers) {
             return Vec::new();
         }
         let differences = self.configured.differences(&servers);
         self.settings.store(Arc::new(self.configured.restricted_by(&servers)));
-        self.of_servers.store(Some(Arc::new(servers)));
+        self.server_settings.store(Some(Arc::new(servers)));
         self.reader.wake(Topic::Access);
         differences
     }
@@ -207,12 +212,10 @@ impl Authority {
         self.replication.lock().clone()
     }
 
-    /// Updates the state of the replication.
     pub fn set_replication(&self, report: Replication) {
         *self.replication.lock() = report;
     }
 
-    /// Whether access control is enabled.
     pub fn is_enabled(&self) -> bool {
         self.settings().enabled
     }
@@ -225,7 +228,8 @@ impl Authority {
     /// Resolves a credential to its permissions. Asks the servers or the primary datacenter if necessary.
     ///
     /// # Errors
-    /// [`Denial::NotFound`]: no token has this secret, or the token has expired. [`Denial::Unknown`]: nobody can say.
+    /// [`Denial::NotFound`]: no token has this secret, or the token has expired. [`Denial::Unknown`]: the token cannot
+    /// be checked.
     pub async fn identify(&self, credential: &Credential) -> Result<Arc<AuthenticatedCaller>, Denial> {
         self.identify_for(credential, Claimant::AGENT).await
     }
@@ -239,7 +243,7 @@ impl Authority {
         match self.recall(credential) {
             Some(caller) => Ok(caller),
             // Boxed, because this is rare and many futures contain this one.
-            None => Box::pin(self.inquire(credential, claimant)).await,
+            None => Box::pin(self.resolve_remotely(credential, claimant)).await,
         }
     }
 
@@ -257,29 +261,33 @@ impl Authority {
             DownPolicy::Deny if self.is_down(&settings) => return Some(self.none.clone()),
             _ => {}
         }
+
         if self.reader.is_withheld() {
             return self.remote.recall(credential, &settings);
         }
         let state = self.reader.load();
-        let basis = (state.index_of(&Topic::Access), settings.allows_by_default);
-        if let Some(caller) = self.kept.get(credential.expose(), basis) {
+        let version =
+            CacheVersion { index: state.index_of(&Topic::Access), allows_by_default: settings.allows_by_default };
+        if let Some(caller) = self.cache.get(credential.expose(), version) {
             return Some(caller);
         }
+
         match own_token(&state, credential, &settings) {
             Some(token) => {
                 self.remote.forget(credential);
-                self.kept.put(credential.expose(), basis, token, &state, &settings.datacenter)
+                self.cache.put(credential.expose(), version, token, &state, &settings.datacenter)
             }
             None => self.remote.recall(credential, &settings).or_else(|| {
-                // The anonymous token has not been created yet. An empty view does not say what it may do beyond the default.
+                // The anonymous token has not been created yet. With an empty view, its permissions beyond the default
+                // are unknown.
                 let is_known = state.index() > Index(0) || settings.allows_by_default || self.source.get().is_none();
                 (credential.is_none() && is_known && !settings.lacks_global_tokens).then(|| anonymous(&settings))
             }),
         }
     }
 
-    /// The permissions of a credential in another datacenter, whose default policy may deny more than this one's. `None` if
-    /// this node does not know them, or the token is local.
+    /// The permissions of a credential in another datacenter, whose default policy may deny more than this one's.
+    /// `None` if this node does not know them, or the token is local.
     pub fn recall_in(
         &self,
         datacenter: &str,
@@ -293,13 +301,16 @@ impl Authority {
         if let Some(rows) = self.remote.rows(credential) {
             return rows.caller(datacenter, allows).filter(|_| !rows.is_local()).map(Arc::new);
         }
+
         let key = format!("{datacenter} {}", credential.expose());
-        let basis = (state.index_of(&Topic::Access), allows);
+        let version = CacheVersion { index: state.index_of(&Topic::Access), allows_by_default: allows };
         let token = state.access_token(accessor).filter(|token| !token.is_local)?;
-        self.kept_elsewhere.get(&key, basis).or_else(|| self.kept_elsewhere.put(&key, basis, token, &state, datacenter))
+        self.other_datacenter_cache
+            .get(&key, version)
+            .or_else(|| self.other_datacenter_cache.put(&key, version, token, &state, datacenter))
     }
 
-    /// The accessor ID of a credential that was just authorized. `None` without access control, and for the servers' secret.
+    /// The accessor ID of an authorized credential. `None` without access control, and for the servers' secret.
     pub fn accessor(&self, credential: &Credential) -> Option<Uuid> {
         self.recall(credential)?.accessor
     }
@@ -314,15 +325,12 @@ impl Authority {
 
     /// Checks whether a credential allows a command. A server uses its own credential for commands that it issues
     /// itself, such as creating a token at a login.
-    ///
-    /// # Errors
-    /// The missing permission.
     pub async fn authorize(&self, credential: &Credential, command: &Command) -> Result<(), Denial> {
         if !self.is_enabled() || self.is_server(credential) {
             return Ok(());
         }
-        let known = self.identify(credential).await?;
-        super::authorize(&known.rights, &self.reader.load(), command)
+        let caller = self.identify(credential).await?;
+        super::authorize(&caller.rights, &self.reader.load(), command)
     }
 
     /// Whether access control lets any caller send this command, and the sender is no server.
@@ -333,17 +341,11 @@ impl Authority {
     }
 
     /// Checks whether a credential belongs to a server of this datacenter or to the agent of this node.
-    ///
-    /// # Errors
-    /// The missing permission.
     pub async fn authorize_node(&self, credential: &Credential, node: &str) -> Result<(), Denial> {
         self.require(credential, Resource::Node, Level::Write, node).await
     }
 
     /// Checks whether a credential belongs to a server of this datacenter or has a permission.
-    ///
-    /// # Errors
-    /// The missing permission.
     pub async fn require(
         &self,
         credential: &Credential,
@@ -359,7 +361,7 @@ impl Authority {
 
     /// Whether the credential still has exactly these permissions.
     pub fn still_has(&self, credential: &Credential, rights: &Rights) -> bool {
-        self.recall(credential).is_some_and(|known| known.rights.fingerprint() == rights.fingerprint())
+        self.recall(credential).is_some_and(|caller| caller.rights.fingerprint() == rights.fingerprint())
     }
 
     fn is_server(&self, credential: &Credential) -> bool {
@@ -371,7 +373,8 @@ impl Authority {
         state.servers_secret().is_some_and(|secret| secret.digest().is_of(credential.expose()))
     }
 
-    /// The credential that this node presents to servers: the servers' shared secret, the agent's token, or the default one.
+    /// The credential that this node presents to servers: the servers' shared secret, the agent's token, or the default
+    /// one.
     pub fn own_credential(&self) -> Credential {
         let state = self.reader.load();
         let secret = state.servers_secret().and_then(|secret| secret.text());
@@ -410,7 +413,7 @@ fn anonymous(settings: &Settings) -> Arc<AuthenticatedCaller> {
 
 /// The rules of all grants that apply in this datacenter.
 fn rules_of(state: &State, grants: &Grants, datacenter: &str) -> Vec<Rules> {
-    let counts = |datacenters: &[SmolStr]| {
+    let applies_here = |datacenters: &[SmolStr]| {
         datacenters.is_empty() || datacenters.iter().any(|name| name.eq_ignore_ascii_case(datacenter))
     };
     let roles = grants.roles.iter().filter_map(|role| state.access_role(*role));
@@ -419,17 +422,18 @@ fn rules_of(state: &State, grants: &Grants, datacenter: &str) -> Vec<Rules> {
         for id in &grants.policies {
             if *id == MANAGEMENT_POLICY {
                 rules.push(Rules::management());
-            } else if let Some(policy) = state.access_policy(*id).filter(|policy| counts(&policy.datacenters)) {
+            } else if let Some(policy) = state.access_policy(*id).filter(|policy| applies_here(&policy.datacenters)) {
                 // Its denials are unknown, and could apply to any name that the other policies allow.
                 let Ok(parsed) = Rules::of_stored(&policy.rules) else { return vec![Rules::denial()] };
                 rules.push(parsed);
             }
         }
-        let services = grants.services.iter().filter(|identity| counts(&identity.datacenters));
-        rules.extend(services.map(identity::of_service));
+
+        let services = grants.services.iter().filter(|identity| applies_here(&identity.datacenters));
+        rules.extend(services.map(|identity| identity::service(&identity.service)));
         let nodes = grants.nodes.iter().filter(|identity| identity.datacenter.eq_ignore_ascii_case(datacenter));
-        rules.extend(nodes.map(identity::of_node));
-        let templated = grants.templated.iter().filter(|policy| counts(&policy.datacenters));
+        rules.extend(nodes.map(|identity| identity::node(&identity.node)));
+        let templated = grants.templated.iter().filter(|policy| applies_here(&policy.datacenters));
         rules.extend(templated.map(template::rules));
     }
     rules

@@ -1,8 +1,9 @@
-//! Tokens that this node's view does not have. A sidecar asks its servers for them, and a server of a secondary datacenter
-//! asks the primary one.
+//! Tokens that this node's view does not have. A sidecar asks its servers for them, and a server of a secondary
+//! datacenter asks the primary one.
 //!
-//! The answer is kept, and requested again every [`REFRESH`] while the token is in use. If that fails, the last answer
-//! stays valid, unless `down_policy` is `deny`. That a token does not exist is not kept: it may be created at any moment.
+//! The answer is cached, and requested again every [`REFRESH`] while the token is in use. If that fails, the last
+//! answer stays valid, unless `down_policy` is `deny`. That a token does not exist is not cached: it may be created at
+//! any moment.
 
 use std::{
     collections::HashMap,
@@ -21,7 +22,7 @@ use lictor_registry::{
     state::{AccessRow, Loader, Record, State, Topic},
     view::Contact,
 };
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use tokio::time::{Instant, sleep, timeout};
@@ -37,9 +38,9 @@ const REFRESH: Duration = Duration::from_secs(3);
 const DNS_PAUSE: Duration = Duration::from_millis(500);
 /// How long a server waits for the initial tokens. A leader without access control never creates them.
 const INITIAL_TOKENS_LIMIT: Duration = Duration::from_secs(2);
-/// A token that nobody has used for this long is forgotten, but not while it cannot be requested again.
+/// A token that is unused for this long is forgotten, but not while it cannot be requested again.
 const UNUSED_LIMIT: Duration = Duration::from_secs(600);
-/// Limit on the kept tokens. The least recently used one makes room.
+/// Limit on the cached tokens. The least recently used one makes room.
 const MAX_TOKENS: usize = 16 * 1024;
 
 /// Why a [`TokenSource`] has no answer.
@@ -56,7 +57,7 @@ pub enum TokenSourceError {
     Failed(String),
 }
 
-/// A node's access to those that know more about tokens.
+/// A node's access to the servers that have the tokens.
 #[async_trait]
 pub trait TokenSource: Send + Sync {
     /// How current the node's view is.
@@ -65,8 +66,8 @@ pub trait TokenSource: Send + Sync {
     /// Waits until the view has everything that the leader has committed.
     async fn catch_up(&self) -> Result<(), TokenSourceError>;
 
-    /// Asks a server of `datacenter` for at most [`TOKENS_AT_ONCE`] tokens; empty means the own one. Returns the answers of
-    /// [`Authority::rows_for`] in the same order.
+    /// Asks a server of `datacenter` for at most [`TOKENS_AT_ONCE`] tokens; empty means the own one. Returns the
+    /// answers of [`Authority::rows_for`] in the same order.
     async fn look_up(
         &self,
         datacenter: &str,
@@ -106,14 +107,14 @@ impl TokenRows {
     }
 
     /// The token's permissions in a datacenter with this default policy.
-    pub(super) fn caller(&self, datacenter: &str, allows: bool) -> Option<AuthenticatedCaller> {
+    pub(super) fn caller(&self, datacenter: &str, allows_by_default: bool) -> Option<AuthenticatedCaller> {
         let token = self.token()?;
-        let rights = Rights::new(&rules_of(&self.state(), &token.grants, datacenter), allows);
+        let rights = Rights::new(&rules_of(&self.state(), &token.grants, datacenter), allows_by_default);
         Some(AuthenticatedCaller { accessor: Some(token.accessor), rights: Arc::new(rights) })
     }
 }
 
-/// The kept answers, by secret.
+/// The cached answers, by secret.
 #[derive(Default)]
 pub(super) struct RemoteTokens {
     tokens: RwLock<HashMap<SmolStr, RemoteToken>>,
@@ -125,74 +126,75 @@ struct RemoteToken {
     rows: TokenRows,
     caller: Arc<AuthenticatedCaller>,
     /// The default policy that `caller` has.
-    allows: bool,
+    allows_by_default: bool,
+    /// When a server last returned these rows.
     confirmed: Instant,
+    /// Whether it was used since the last sweep, which then updates `last_used`.
     is_used: AtomicBool,
-    used: Instant,
+    last_used: Instant,
 }
 
 impl RemoteTokens {
     pub fn recall(&self, credential: &Credential, settings: &Settings) -> Option<Arc<AuthenticatedCaller>> {
-        let tokens = self.read();
-        let kept = tokens.get(credential.expose()).filter(|kept| kept.allows == settings.allows_by_default)?;
+        let tokens = self.tokens.read();
+        let cached =
+            tokens.get(credential.expose()).filter(|cached| cached.allows_by_default == settings.allows_by_default)?;
         let is_denied =
-            settings.down_policy == DownPolicy::Deny && kept.confirmed.elapsed() > settings.policy_ttl + REFRESH;
-        kept.is_used.store(true, Relaxed);
-        (!is_denied && kept.rows.token()?.is_valid_at(Time::now())).then(|| kept.caller.clone())
+            settings.down_policy == DownPolicy::Deny && cached.confirmed.elapsed() > settings.policy_ttl + REFRESH;
+        cached.is_used.store(true, Relaxed);
+        (!is_denied && cached.rows.token()?.is_valid_at(Time::now())).then(|| cached.caller.clone())
     }
 
     pub fn rows(&self, credential: &Credential) -> Option<TokenRows> {
-        self.read().get(credential.expose()).map(|kept| kept.rows.clone())
+        self.tokens.read().get(credential.expose()).map(|cached| cached.rows.clone())
     }
 
-    /// Returns whether the token was kept.
+    /// Returns whether the token was cached.
     pub fn forget(&self, credential: &Credential) -> bool {
-        let is_kept = self.read().contains_key(credential.expose());
-        is_kept && self.write().remove(credential.expose()).is_some()
+        let is_cached = self.tokens.read().contains_key(credential.expose());
+        is_cached && self.tokens.write().remove(credential.expose()).is_some()
     }
 
-    /// Keeps an answer. Returns whether it changes a kept one.
+    /// Caches an answer. Returns whether it changes a cached one.
     fn put(&self, credential: &Credential, rows: Option<TokenRows>, settings: &Settings) -> bool {
         let Some(rows) = rows else { return self.forget(credential) };
         let now = Instant::now();
-        let allows = settings.allows_by_default;
-        let mut tokens = self.write();
+        let allows_by_default = settings.allows_by_default;
+        let mut tokens = self.tokens.write();
         let former = tokens.get_mut(credential.expose());
-        let used = former.as_ref().map_or(now, |kept| kept.used);
-        if let Some(kept) = former.filter(|kept| kept.rows == rows && kept.allows == allows) {
-            kept.confirmed = now;
+        let last_used = former.as_ref().map_or(now, |cached| cached.last_used);
+        if let Some(cached) =
+            former.filter(|cached| cached.rows == rows && cached.allows_by_default == allows_by_default)
+        {
+            cached.confirmed = now;
             return false;
         }
-        let Some(caller) = rows.caller(&settings.datacenter, allows).map(Arc::new) else { return false };
+
+        let Some(caller) = rows.caller(&settings.datacenter, allows_by_default).map(Arc::new) else { return false };
         if tokens.len() >= MAX_TOKENS
-            && let Some(oldest) = tokens.iter().min_by_key(|(_, kept)| kept.used).map(|(secret, _)| secret.clone())
+            && let Some(oldest) =
+                tokens.iter().min_by_key(|(_, cached)| cached.last_used).map(|(secret, _)| secret.clone())
         {
             tokens.remove(&oldest);
         }
-        let kept = RemoteToken { rows, caller, allows, confirmed: now, is_used: AtomicBool::new(true), used };
-        tokens.insert(credential.expose().into(), kept).is_some()
+        let cached =
+            RemoteToken { rows, caller, allows_by_default, confirmed: now, is_used: AtomicBool::new(true), last_used };
+        tokens.insert(credential.expose().into(), cached).is_some()
     }
 
-    /// Forgets the unused tokens, and returns the others. A request or a stream that holds a token's permissions uses it.
+    /// Forgets the unused tokens, and returns the others. A request or a stream that holds a token's permissions uses
+    /// it.
     fn sweep(&self) -> Vec<Credential> {
         let now = Instant::now();
-        let mut tokens = self.write();
-        tokens.retain(|_, kept| {
-            let is_held = Arc::strong_count(&kept.caller) > 1 || Arc::strong_count(&kept.caller.rights) > 1;
-            if kept.is_used.swap(false, Relaxed) || is_held {
-                kept.used = now;
+        let mut tokens = self.tokens.write();
+        tokens.retain(|_, cached| {
+            let is_held = Arc::strong_count(&cached.caller) > 1 || Arc::strong_count(&cached.caller.rights) > 1;
+            if cached.is_used.swap(false, Relaxed) || is_held {
+                cached.last_used = now;
             }
-            kept.confirmed.saturating_duration_since(kept.used) < UNUSED_LIMIT
+            cached.confirmed.saturating_duration_since(cached.last_used) < UNUSED_LIMIT
         });
         tokens.keys().map(|secret| Credential::new(secret)).collect()
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, HashMap<SmolStr, RemoteToken>> {
-        self.tokens.read()
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, HashMap<SmolStr, RemoteToken>> {
-        self.tokens.write()
     }
 }
 
@@ -201,14 +203,24 @@ fn upstream(settings: &Settings) -> Option<&str> {
     if settings.is_sidecar { Some("") } else { settings.has_other_primary().then_some(&settings.primary_datacenter) }
 }
 
+/// Whether this is the primary datacenter, or has received its global tokens and so does not need it.
+fn has_global_tokens(state: &State, settings: &Settings) -> bool {
+    if !settings.has_other_primary() {
+        return true;
+    }
+    !settings.lacks_global_tokens && state.access_tokens().any(|token| !token.is_local && token.accessor != ANONYMOUS)
+}
+
 impl Authority {
     /// Resolves a credential that this node does not know.
-    pub(super) async fn inquire(
+    pub(super) async fn resolve_remotely(
         &self,
         credential: &Credential,
         claimant: Claimant,
     ) -> Result<Arc<AuthenticatedCaller>, Denial> {
         let Some(source) = self.source.get() else { return Err(Denial::NotFound) };
+
+        // The token may be missing only because the view lags.
         let caught_up = source.catch_up().await;
         if caught_up.is_ok() && !self.settings().is_sidecar {
             let _ = timeout(INITIAL_TOKENS_LIMIT, self.wait_for_initial_tokens()).await;
@@ -216,20 +228,20 @@ impl Authority {
         if let Some(caller) = self.recall(credential) {
             return Ok(caller);
         }
+
+        // Decide whether the view proves that the token is invalid.
         let settings = Arc::clone(&self.settings());
         let state = self.reader.load_full();
         let has_expired = !self.reader.is_withheld() && own_token(&state, credential, &settings).is_some();
-        // A secondary datacenter that has received global tokens does not need the primary one.
-        let is_complete = caught_up.is_ok()
-            && (!settings.has_other_primary()
-                || (!settings.lacks_global_tokens
-                    && state.access_tokens().any(|token| !token.is_local && token.accessor != ANONYMOUS)));
+        let is_complete = caught_up.is_ok() && has_global_tokens(&state, &settings);
         let fallback =
             token_of(&state, credential).filter(|_| credential.is_none()).map(|token| TokenRows::of(token, &state));
         drop(state);
         if has_expired || (is_complete && !settings.has_other_primary()) {
             return Err(Denial::NotFound);
         }
+
+        // Otherwise ask the servers or the primary datacenter.
         let found = match (upstream(&settings), &caught_up) {
             (Some(datacenter), _) => source.look_up(datacenter, std::slice::from_ref(credential), claimant).await,
             (None, caught_up) => caught_up.clone().map(|()| Vec::new()),
@@ -245,6 +257,7 @@ impl Authority {
             (Err(_), _) if is_complete => None,
             (Err(reason), _) => return Err(Denial::Unknown(reason.to_string())),
         };
+
         self.remote.put(credential, rows, &settings);
         self.recall(credential).ok_or(Denial::NotFound)
     }
@@ -259,8 +272,8 @@ impl Authority {
         }
     }
 
-    /// The token of a credential, for a node that asks this server or for its holder. `None` if there is no such token, or if
-    /// it is local and the node is in another datacenter.
+    /// The token of a credential, for a node that asks this server or for its holder. `None` if there is no such token,
+    /// or if it is local and the node is in another datacenter.
     pub async fn rows_for(
         &self,
         credential: &Credential,
@@ -299,13 +312,13 @@ impl Authority {
         let for_dns = async {
             loop {
                 let credential = self.dns_credential();
-                let is_asked = self.reader.is_withheld() || self.settings().has_other_primary();
-                let is_missing = is_asked && self.identify(&credential).await.err() == Some(Denial::NotFound);
+                let needs_lookup = self.reader.is_withheld() || self.settings().has_other_primary();
+                let is_missing = needs_lookup && self.identify(&credential).await.err() == Some(Denial::NotFound);
                 *self.remote.missing_for_dns.write() = is_missing.then_some(credential);
                 next_tick(if is_missing { REFRESH } else { DNS_PAUSE }).await;
             }
         };
-        let kept = async {
+        let for_cache = async {
             loop {
                 sleep(REFRESH).await;
                 for secrets in self.remote.sweep().chunks(TOKENS_AT_ONCE) {
@@ -313,7 +326,7 @@ impl Authority {
                 }
             }
         };
-        tokio::join!(for_dns, kept);
+        tokio::join!(for_dns, for_cache);
     }
 
     async fn refresh(&self, secrets: &[Credential]) {
@@ -332,7 +345,7 @@ impl Authority {
     }
 }
 
-/// The anonymous token before anybody has changed it.
+/// The anonymous token as it is created.
 fn without_grants() -> TokenRows {
     TokenRows([AccessRow::Token(Arc::new(AccessToken::new(ANONYMOUS, Secret::new(""))))].into())
 }

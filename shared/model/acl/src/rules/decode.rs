@@ -93,7 +93,8 @@ impl Dialect {
         let text = value.as_str().ok_or_else(|| RulesError(format!("{key}: write it as {key} = \"read\"")))?;
         let wrong = || RulesError(format!("Invalid {key} policy: {text:?} (give read, write or deny)"));
         let level = self.level(text).filter(|level| *level != Level::List).ok_or_else(wrong)?;
-        // Consul accepts `acl = "Write"`, but grants nothing for it. A migration must not turn such a token into an administrator's.
+        // Consul accepts `acl = "Write"`, but grants nothing for it. A migration must not turn such a token into an
+        // administrator's.
         Ok(if level == Level::Deny { Some(level) } else { Level::parse(text) })
     }
 

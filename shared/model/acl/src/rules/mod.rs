@@ -10,8 +10,8 @@
 //! and the service mesh's resources have no label. `intentions` in a service's block, `mesh` and `peering` are parsed
 //! but have no effect, because Lictor has no service mesh.
 //!
-//! A repeated key never replaces a rule. Several blocks for one name are combined by [`Level::merge`], also in JSON. If one
-//! field has several values, the lowest level counts.
+//! A repeated key never replaces a rule. Several blocks for one name are combined by [`Level::merge`], also in JSON. If
+//! one field has several values, the lowest level counts.
 //!
 //! Unknown resources and fields are ignored with their content, as in Consul. This accepts policies for its enterprise
 //! edition (`namespace_prefix`, `partition`) and for newer versions (`identity`).
@@ -31,10 +31,8 @@ use self::decode::Dialect;
 /// A level of access.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Level {
-    /// No access.
     #[default]
     Deny,
-    /// Read access.
     Read,
     /// Read access, including listing all keys with a prefix.
     List,
@@ -164,15 +162,15 @@ impl fmt::Display for Rules {
 impl Rules {
     /// Allows everything.
     pub fn management() -> Self {
-        Self::about_all(Level::Write)
+        Self::uniform(Level::Write)
     }
 
     /// Denies everything, even if other rules allow all names.
     pub fn denial() -> Self {
-        Self::about_all(Level::Deny)
+        Self::uniform(Level::Deny)
     }
 
-    fn about_all(level: Level) -> Self {
+    fn uniform(level: Level) -> Self {
         Self {
             exact: BTreeMap::new(),
             prefix: Resource::NAMED.map(|resource| ((resource, SmolStr::default()), level)).into(),
@@ -181,18 +179,12 @@ impl Rules {
     }
 
     /// Parses the rules of a policy.
-    ///
-    /// # Errors
-    /// The error and its position.
     pub fn parse(text: &str) -> Result<Self, RulesError> {
         Dialect::Consul.parse(text, hcl::parse_with_repeats)
     }
 
-    /// The rules of a stored policy, which Consul or another release may have validated. Those may read only the last value of a
-    /// repeated key, and continue a comment after a carriage return.
-    ///
-    /// # Errors
-    /// As [`Rules::parse`].
+    /// The rules of a stored policy, which Consul or another release may have validated. Those may read only the last
+    /// value of a repeated key, and continue a comment after a carriage return.
     pub fn of_stored(text: &str) -> Result<Self, RulesError> {
         let parse = |text: &str| Dialect::Consul.parse_stored(text);
         parse(text).or_else(|error| parse(&text.replace('\r', " ")).map_err(|_| error))

@@ -25,11 +25,11 @@ fn published_keys_verify_a_jwt() {
     }
     assert!(!method.identify("x", NO_KEYS, now()).unwrap_err().depends_on_keys());
     for (body, expected) in [("<html>", "not a JSON Web Key Set"), ("[]", "expected an object with a list \"keys\"")] {
-        let found = KeySet::published(body.as_bytes()).unwrap_err();
+        let found = KeySet::published(body.as_bytes()).unwrap_err().to_string();
         assert!(found.contains(expected), "{body}: {found}");
     }
     for keys in [Vec::new(), unusable.to_vec()] {
-        assert_eq!(set(keys), Ok(KeySet::default()));
+        assert_eq!(set(keys).unwrap(), KeySet::default());
     }
     assert_eq!(set(vec![issuer.jwk("a"); 257]).unwrap().keys().len(), 256);
 }
@@ -59,7 +59,7 @@ fn discovered_issuer_is_required_in_the_document_and_in_the_jwt() {
         (json!({"issuer": "https://a.test"}), "jwks_uri: "),
         (json!([]), "is \"\", not"),
     ] {
-        let found = discovered_keys(document.to_string().as_bytes(), "https://a.test").unwrap_err();
+        let found = discovered_keys(document.to_string().as_bytes(), "https://a.test").unwrap_err().to_string();
         assert!(found.contains(expected), "{document}: {found}");
     }
 }
