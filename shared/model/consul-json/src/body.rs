@@ -7,34 +7,37 @@ use uuid::Uuid;
 /// Why a body is refused. `Display` gives Consul's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BodyError {
-    /// It cannot be decoded, or has an invalid value.
+    /// It cannot be decoded, or has an invalid value: status 400.
     #[error("{0}")]
     Invalid(String),
-    /// It has a value that Consul rejects only at its servers, and therefore with another status.
+    /// It has a value that Consul rejects only at its servers: status 500.
     #[error("{0}")]
     Rejected(String),
-    /// It exceeds this size in bytes.
+    /// It exceeds this size in bytes: status 413.
     #[error("Request body too large, max size is {0} bytes")]
     TooLarge(usize),
 }
 
+/// Why a text is not a UUID. `Display` gives a reason to append to a message.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UuidError {
+    #[error("UUID must be 36 characters")]
+    Length,
+    #[error("{0}")]
+    Malformed(uuid::Error),
+}
+
 /// Parses a UUID in its canonical form.
-///
-/// # Errors
-/// The reason, to be appended to a message.
-pub fn uuid(text: &str) -> Result<Uuid, String> {
+pub fn uuid(text: &str) -> Result<Uuid, UuidError> {
     if text.len() != 36 {
-        return Err("UUID must be 36 characters".into());
+        return Err(UuidError::Length);
     }
-    Uuid::try_parse(text).map_err(|error| error.to_string())
+    Uuid::try_parse(text).map_err(UuidError::Malformed)
 }
 
 /// Parses an ID to look up. Consul takes any 36 characters that are whole hexadecimal bytes and at most four hyphens.
 /// `None`: it has more bytes than a UUID, so nothing has this ID.
-///
-/// # Errors
-/// As [`uuid()`].
-pub fn lookup_id(text: &str) -> Result<Option<Uuid>, String> {
+pub fn lookup_id(text: &str) -> Result<Option<Uuid>, UuidError> {
     uuid(text).map(Some).or_else(|reason| {
         let digits = text.replace('-', "");
         let is_bytes = matches!(digits.len(), 32 | 34 | 36) && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -43,17 +46,11 @@ pub fn lookup_id(text: &str) -> Result<Option<Uuid>, String> {
 }
 
 /// Parses a body as JSON. Null is accepted and means that no field is set.
-///
-/// # Errors
-/// [`BodyError::Invalid`] with the position.
 pub fn parse_or_null(body: &[u8]) -> Result<Value, BodyError> {
     serde_json::from_slice(body).map_err(|error| decode_failed(&error))
 }
 
 /// Parses a body as JSON. Null is rejected.
-///
-/// # Errors
-/// [`BodyError::Invalid`] with the position.
 pub fn parse(body: &[u8]) -> Result<Value, BodyError> {
     let value = parse_or_null(body)?;
     if value == Value::Null { Err(decode_failed(&"the body is null")) } else { Ok(value) }

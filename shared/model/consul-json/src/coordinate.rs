@@ -27,8 +27,7 @@ pub struct CoordinateRow {
 impl From<Coordinate> for CoordinateRow {
     fn from(coordinate: Coordinate) -> Self {
         let Coordinate { position, error, adjustment, height } = coordinate;
-        let [error, adjustment, height] = [error, adjustment, height].map(Number);
-        Self { vec: position.map(Number), error, adjustment, height }
+        Self { vec: position.map(Number), error: Number(error), adjustment: Number(adjustment), height: Number(height) }
     }
 }
 
@@ -69,20 +68,22 @@ pub fn update(body: &[u8]) -> Result<(SmolStr, NodeCoordinate), BodyError> {
     let mut fields = Fields::of(&body, Strictness::Body)?;
     let datacenter = fields.text("datacenter")?;
     let node = fields.text("node")?;
-    let place = fields.fields("coord")?;
+    let coord = fields.fields("coord")?;
     // Fields of Consul's Enterprise edition. Lictor has one segment and one partition.
     fields.ignore(&["segment", "partition"]);
     fields.finish()?;
     if node.is_empty() {
         return Err(BodyError::Invalid("Must provide Node".into()));
     }
-    let mut place = place.ok_or_else(|| BodyError::Invalid("Must provide Coord".into()))?;
-    let position = place.list("vec")?.iter().map(|value| decimal("Vec", value)).collect::<Result<Vec<_>, _>>()?;
-    let mut field = |name| place.take(name).map_or(Ok(0.0), |(key, value)| decimal(key, value));
+
+    let mut coord = coord.ok_or_else(|| BodyError::Invalid("Must provide Coord".into()))?;
+    let position = coord.list("vec")?.iter().map(|value| decimal("Vec", value)).collect::<Result<Vec<_>, _>>()?;
+    let mut field = |name| coord.take(name).map_or(Ok(0.0), |(key, value)| decimal(key, value));
     let error = field("error")?;
     let adjustment = field("adjustment")?;
     let height = field("height")?;
-    place.finish()?;
+    coord.finish()?;
+
     let dimensions = position.len();
     let position = position.try_into().map_err(|_| {
         BodyError::Invalid(format!("Invalid coordinate: Vec has {dimensions} dimensions, not {COORDINATE_DIMENSIONS}"))

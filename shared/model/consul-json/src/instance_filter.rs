@@ -14,9 +14,6 @@ pub struct InstanceFilter {
 
 impl InstanceFilter {
     /// Parses an expression for instances in this datacenter. An empty text matches all instances.
-    ///
-    /// # Errors
-    /// The error in `text`.
     pub fn parse(text: &str, datacenter: &str) -> Result<Self, FilterError> {
         Ok(Self { filter: Filter::parse(text, &schema::HEALTH_SERVICE)?, datacenter: datacenter.to_owned() })
     }

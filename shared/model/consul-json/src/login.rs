@@ -15,7 +15,8 @@ use smol_str::SmolStr;
 use uuid::Uuid;
 
 use super::acl::{
-    MAX_NAME_BYTES, VariablesRow, bounded, check_name, finish, is_negative, is_plain, optional_id, template_variable,
+    MAX_NAME_BYTES, VariablesRow, check_name, finish, is_negative, is_plain_name, optional_id, parse_bounded,
+    template_variable,
 };
 use crate::BodyError;
 
@@ -28,17 +29,7 @@ const MAX_DESCRIPTION_BYTES: usize = 4 * 1024;
 /// Maximum length of the description or display name of an auth method or binding rule, in bytes.
 const MAX_TEXT_BYTES: usize = 4 * 1024;
 
-/// Returned only if the client set it. Terraform would plan a
-/// change on every run if the response had a value that is not set.
-fn locality(method: &AuthMethod) -> Option<&'static str> {
-    match method {
-        AuthMethod { makes_global_tokens: true, .. } => Some("global"),
-        AuthMethod { names_locality: true, .. } => Some("local"),
-        _ => None,
-    }
-}
-
-fn life(method: &AuthMethod) -> Option<String> {
+fn max_token_ttl(method: &AuthMethod) -> Option<String> {
     (method.max_token_ttl_ns > 0).then(|| duration::show(Duration::from_nanos(method.max_token_ttl_ns)))
 }
 
@@ -68,8 +59,8 @@ impl<'a> AuthMethodListRow<'a> {
             kind: &method.kind,
             display_name: &method.display_name,
             description: &method.description,
-            max_token_ttl: life(method),
-            token_locality: locality(method),
+            max_token_ttl: max_token_ttl(method),
+            token_locality: method.token_locality(),
             create_index: method.create_index.0,
             modify_index: method.modify_index.0,
         }
@@ -126,21 +117,20 @@ impl<'a> BindingRuleRow<'a> {
     }
 }
 
-/// Decodes the body that writes an auth method. The body must have a name if the path has none. The
-/// type is empty if the body has none. The configuration is not validated here: `acl::login` does that.
-///
-/// # Errors
-/// Status 400 if the body cannot be decoded, 500 (as in Consul) if it is invalid.
+/// Decodes the body that writes an auth method. The body or the path must have a name. A missing type is empty. The
+/// configuration is not validated here: `acl::login` does that.
 pub fn auth_method(body: &[u8], in_path: &str, strictness: Strictness) -> Result<AuthMethod, BodyError> {
     let refuse = |problem: String| Err(BodyError::Rejected(format!("Invalid Auth Method: {problem}")));
-    let body = bounded(body)?;
+    let body = parse_bounded(body)?;
     let mut fields = Fields::of(&body, strictness)?;
+
     let name = fields.text("name")?;
     if !in_path.is_empty() && !name.is_empty() && name != in_path {
         return Err(BodyError::Invalid("AuthMethod Name in URL and payload do not match".into()));
     }
     let name = if name.is_empty() { in_path.into() } else { name };
-    check_name("Auth Method", &name, is_plain(&name, MAX_NAME_BYTES))?;
+    check_name("Auth Method", &name, is_plain_name(&name, MAX_NAME_BYTES))?;
+
     let kind = fields.text("type")?;
     if !["", JWT, KUBERNETES].contains(&kind.as_str()) {
         return Err(BodyError::Rejected(MethodError::Type.to_string()));
@@ -148,7 +138,7 @@ pub fn auth_method(body: &[u8], in_path: &str, strictness: Strictness) -> Result
     if is_negative(&body, "maxtokenttl") {
         return refuse("MaxTokenTTL should be > 0".into());
     }
-    let life = fields.duration("maxtokenttl")?;
+    let max_token_ttl = fields.duration("maxtokenttl")?;
     let locality = fields.text("tokenlocality")?;
     let makes_global_tokens = match locality.as_str() {
         "" | "local" => false,
@@ -158,12 +148,13 @@ pub fn auth_method(body: &[u8], in_path: &str, strictness: Strictness) -> Result
     let Some((_, config @ Value::Object(_))) = fields.take("config") else {
         return refuse("Config is missing: an object that defines how logins are verified".into());
     };
+
     let method = AuthMethod {
         name,
         kind,
-        display_name: short(fields.text("displayname")?, "Auth Method: DisplayName")?,
-        description: short(fields.text("description")?, "Auth Method: Description")?,
-        max_token_ttl_ns: u64::try_from(life.as_nanos()).unwrap_or(u64::MAX),
+        display_name: limited(fields.text("displayname")?, "Auth Method: DisplayName")?,
+        description: limited(fields.text("description")?, "Auth Method: Description")?,
+        max_token_ttl_ns: u64::try_from(max_token_ttl.as_nanos()).unwrap_or(u64::MAX),
         makes_global_tokens,
         names_locality: !locality.is_empty(),
         config: config.to_string().into(),
@@ -174,15 +165,13 @@ pub fn auth_method(body: &[u8], in_path: &str, strictness: Strictness) -> Result
 }
 
 /// Decodes the body that writes a binding rule. The ID is nil if not set, and the auth method is empty.
-///
-/// # Errors
-/// Status 400 if the body cannot be decoded, 500 (as in Consul) if it is invalid.
 pub fn binding_rule(body: &[u8], strictness: Strictness) -> Result<BindingRule, BodyError> {
     let refuse = |problem: String| Err(BodyError::Rejected(format!("Invalid Binding Rule: {problem}")));
-    let body = bounded(body)?;
+    let body = parse_bounded(body)?;
     let mut fields = Fields::of(&body, strictness)?;
     let id = optional_id(&fields.text("id")?, "Binding Rule: ID")?.unwrap_or_default();
     let auth_method = fields.text("authmethod")?;
+
     let bind_type = fields.text("bindtype")?;
     if bind_type.is_empty() {
         return refuse("no BindType is set".into());
@@ -198,9 +187,10 @@ pub fn binding_rule(body: &[u8], strictness: Strictness) -> Result<BindingRule, 
     if !template_variable.is_empty() && bind != Bind::TemplatedPolicy {
         return refuse(format!("BindVars has no effect with BindType {bind_type:?}"));
     }
+
     let rule = BindingRule {
         id,
-        description: short(fields.text("description")?, "Binding Rule: Description")?,
+        description: limited(fields.text("description")?, "Binding Rule: Description")?,
         auth_method,
         selector: fields.text("selector")?,
         bind,
@@ -212,7 +202,7 @@ pub fn binding_rule(body: &[u8], strictness: Strictness) -> Result<BindingRule, 
     finish(fields, rule)
 }
 
-fn short(text: SmolStr, what: &str) -> Result<SmolStr, BodyError> {
+fn limited(text: SmolStr, what: &str) -> Result<SmolStr, BodyError> {
     if text.len() > MAX_TEXT_BYTES {
         return Err(BodyError::Rejected(format!("Invalid {what} has more than {MAX_TEXT_BYTES} bytes")));
     }
@@ -230,9 +220,6 @@ pub struct LoginBody {
 }
 
 /// Decodes the body of a login.
-///
-/// # Errors
-/// Status 400 if the body cannot be decoded or lacks a field, 413 if it is too long.
 pub fn login(body: &[u8], strictness: Strictness) -> Result<LoginBody, BodyError> {
     if body.len() > MAX_LOGIN_BYTES {
         return Err(BodyError::TooLarge(MAX_LOGIN_BYTES));
@@ -254,9 +241,9 @@ fn description(meta: &BTreeMap<SmolStr, SmolStr>) -> Result<SmolStr, BodyError> 
     if meta.is_empty() {
         return Ok(DESCRIPTION.into());
     }
-    let noted: serde_json::Map<String, Value> =
+    let members: serde_json::Map<String, Value> =
         meta.iter().map(|(key, value)| (key.to_string(), Value::from(value.as_str()))).collect();
-    let description = format!("{DESCRIPTION}: {}", Value::Object(noted));
+    let description = format!("{DESCRIPTION}: {}", Value::Object(members));
     if description.len() > MAX_DESCRIPTION_BYTES {
         let problem = format!("Meta would make a description of more than {MAX_DESCRIPTION_BYTES} bytes");
         return Err(BodyError::Invalid(format!("Invalid Login request: {problem}")));

@@ -123,7 +123,7 @@ pub struct RemoteRows {
 }
 
 impl RemoteRows {
-    /// A state without rows, which differs from one that has not been loaded.
+    /// A state without rows, which differs from an unloaded state.
     pub fn empty() -> Self {
         remote_rows(Vec::new(), false)
     }
@@ -143,6 +143,7 @@ impl RemoteRows {
             instance.service.iter_mut().for_each(|own| own.name = service.clone().into());
             instance
         }));
+
         let service = ServiceQuery { service: service.clone(), ..ServiceQuery::default() };
         let query = PreparedQuery { name: name.into(), service, dns_ttl, ..PreparedQuery::default() };
         apply(&mut state, &Command::Query(QueryCommand::Create(Box::new(query))));
@@ -156,9 +157,6 @@ impl RemoteRows {
 }
 
 /// Decodes one row of `/v1/health/service/:name`.
-///
-/// # Errors
-/// The row is invalid.
 pub fn instance(row: &str) -> serde_json::Result<Instance> {
     let Registration { node, service, checks, .. } = serde_json::from_str::<RemoteInstance>(row)?.into();
     let service = Service { node: node.name.clone(), ..service.unwrap_or_default() };
@@ -170,9 +168,6 @@ pub fn instance(row: &str) -> serde_json::Result<Instance> {
 }
 
 /// Decodes a response of `/v1/health/service/:name`. If `in_wan`, WAN addresses are used where they exist.
-///
-/// # Errors
-/// The response is invalid.
 pub fn instances(body: &[u8], in_wan: bool) -> serde_json::Result<RemoteRows> {
     let mut rows: Vec<RemoteInstance> = serde_json::from_slice::<Option<_>>(body)?.unwrap_or_default();
     // The rows get new indexes. The last registration must remain the last, because it decides the lookup policies.
@@ -181,29 +176,20 @@ pub fn instances(body: &[u8], in_wan: bool) -> serde_json::Result<RemoteRows> {
 }
 
 /// Decodes a response of `/v1/catalog/node/:name`, which is null if the node does not exist.
-///
-/// # Errors
-/// The response is invalid.
 pub fn node(body: &[u8], in_wan: bool) -> serde_json::Result<RemoteRows> {
     let row: Option<RemoteInstance> = serde_json::from_slice(body)?;
     Ok(remote_rows(row.into_iter().collect(), in_wan))
 }
 
 /// Decodes a response of `/v1/catalog/nodes`.
-///
-/// # Errors
-/// The response is invalid.
 pub fn nodes(body: &[u8]) -> serde_json::Result<RemoteRows> {
     let rows: Option<Vec<RemoteNode>> = serde_json::from_slice(body)?;
     let row = |node| RemoteInstance { node, ..RemoteInstance::default() };
     Ok(remote_rows(rows.unwrap_or_default().into_iter().map(row).collect(), false))
 }
 
-/// Decodes a response of `/v1/health/connect/:name`. The state has these instances as those of the service itself, which
-/// need no proxy.
-///
-/// # Errors
-/// The response is invalid.
+/// Decodes a response of `/v1/health/connect/:name`. The state has these instances as those of the service itself,
+/// which need no proxy.
 pub fn connect(body: &[u8], name: &str, in_wan: bool) -> serde_json::Result<RemoteRows> {
     let mut rows: Vec<RemoteInstance> = serde_json::from_slice::<Option<_>>(body)?.unwrap_or_default();
     for service in rows.iter_mut().filter_map(|row| row.service.as_mut()) {
@@ -215,39 +201,36 @@ pub fn connect(body: &[u8], name: &str, in_wan: bool) -> serde_json::Result<Remo
 
 /// Decodes a response of `/v1/catalog/services`. The state has one
 /// instance of each service, with all its tags and this address.
-///
-/// # Errors
-/// The response is invalid.
 pub fn services(body: &[u8], address: &str) -> serde_json::Result<RemoteRows> {
     let rows: BTreeMap<SmolStr, Vec<SmolStr>> = serde_json::from_slice(body)?;
     let row = |(service, tags): (SmolStr, _)| {
         let node = RemoteNode { node: service.clone(), ..RemoteNode::default() };
-        let id = service.clone();
-        let address = address.into();
-        let tags = Some(tags);
-        let service = RemoteServiceRow { id, service, tags, address, ..RemoteServiceRow::default() };
+        let service = RemoteServiceRow {
+            id: service.clone(),
+            service,
+            tags: Some(tags),
+            address: address.into(),
+            ..RemoteServiceRow::default()
+        };
         RemoteInstance { node, service: Some(service), checks: None }
     };
     Ok(remote_rows(rows.into_iter().map(row).collect(), false))
 }
 
 /// Decodes a response of `/v1/query/:name/execute`, as [`RemoteRows::of_query`].
-/// `uses_wan` tells the datacenters whose WAN addresses are used.
-///
-/// # Errors
-/// The response is invalid.
+/// `uses_wan` selects the datacenters whose WAN addresses are used.
 pub fn execution(body: &[u8], name: &str, uses_wan: impl Fn(&str) -> bool) -> serde_json::Result<RemoteRows> {
-    let seen: RemoteExecution = serde_json::from_slice(body)?;
-    let mut rows = seen.nodes.unwrap_or_default();
-    if uses_wan(&seen.datacenter) {
-        rows.iter_mut().for_each(RemoteInstance::enter_wan);
+    let remote: RemoteExecution = serde_json::from_slice(body)?;
+    let mut rows = remote.nodes.unwrap_or_default();
+    if uses_wan(&remote.datacenter) {
+        rows.iter_mut().for_each(RemoteInstance::use_wan_addresses);
     }
-    Ok(RemoteRows::of_query(name, &seen.service, seen.dns.ttl, seen.datacenter, rows.into_iter().map(Into::into)))
+    Ok(RemoteRows::of_query(name, &remote.service, remote.dns.ttl, remote.datacenter, rows.into_iter().map(Into::into)))
 }
 
 fn remote_rows(mut rows: Vec<RemoteInstance>, in_wan: bool) -> RemoteRows {
     if in_wan {
-        rows.iter_mut().for_each(RemoteInstance::enter_wan);
+        rows.iter_mut().for_each(RemoteInstance::use_wan_addresses);
     }
     let datacenter = rows.first().map(|row| row.node.datacenter.clone()).unwrap_or_default();
     RemoteRows { state: state_of(rows.into_iter().map(Into::into)).without_keys(), datacenter }
@@ -270,13 +253,13 @@ fn apply(state: &mut StateWithKeys, command: &Command) {
 
 impl RemoteInstance {
     /// Replaces tagged LAN addresses by the WAN ones. `Address` and `Port` are the WAN ones already.
-    fn enter_wan(&mut self) {
-        self.node.tagged_addresses.as_mut().map(enter_wan);
-        self.service.as_mut().and_then(|service| service.tagged_addresses.as_mut()).map(enter_wan);
+    fn use_wan_addresses(&mut self) {
+        self.node.tagged_addresses.as_mut().map(use_wan_addresses);
+        self.service.as_mut().and_then(|service| service.tagged_addresses.as_mut()).map(use_wan_addresses);
     }
 }
 
-fn enter_wan<A>(tagged: &mut BTreeMap<SmolStr, A>) {
+fn use_wan_addresses<A>(tagged: &mut BTreeMap<SmolStr, A>) {
     for (lan, wan) in [("lan_ipv4", "wan_ipv4"), ("lan_ipv6", "wan_ipv6")] {
         if let Some(address) = tagged.remove(wan) {
             tagged.insert(lan.into(), address);
@@ -285,16 +268,16 @@ fn enter_wan<A>(tagged: &mut BTreeMap<SmolStr, A>) {
 }
 
 impl From<RemoteInstance> for Registration {
-    fn from(seen: RemoteInstance) -> Self {
+    fn from(remote: RemoteInstance) -> Self {
         let node = Node {
-            name: seen.node.node.into(),
-            address: seen.node.address,
-            tagged_addresses: seen.node.tagged_addresses.unwrap_or_default(),
-            meta: seen.node.meta.unwrap_or_default(),
-            locality: seen.node.locality.and_then(|seen| Locality::new(seen.region, seen.zone)),
+            name: remote.node.node.into(),
+            address: remote.node.address,
+            tagged_addresses: remote.node.tagged_addresses.unwrap_or_default(),
+            meta: remote.node.meta.unwrap_or_default(),
+            locality: remote.node.locality.and_then(|remote| Locality::new(remote.region, remote.zone)),
             ..Node::default()
         };
-        let checks = seen.checks.unwrap_or_default().into_iter().map(|check| Check {
+        let checks = remote.checks.unwrap_or_default().into_iter().map(|check| Check {
             id: check.id.into(),
             status: Status::parse(&check.status).unwrap_or_default(),
             service_id: check.service_id.into(),
@@ -304,31 +287,31 @@ impl From<RemoteInstance> for Registration {
             output: check.output,
             ..Check::default()
         });
-        Self { node, service: seen.service.map(Service::from), checks: checks.collect(), skip_node_update: false }
+        Self { node, service: remote.service.map(Service::from), checks: checks.collect(), skip_node_update: false }
     }
 }
 
 impl From<RemoteServiceRow> for Service {
-    fn from(seen: RemoteServiceRow) -> Self {
-        let address = |(network, seen): (SmolStr, RemoteAddress)| {
-            (network, ServiceAddress { address: seen.address, port: seen.port })
+    fn from(remote: RemoteServiceRow) -> Self {
+        let address = |(network, remote): (SmolStr, RemoteAddress)| {
+            (network, ServiceAddress { address: remote.address, port: remote.port })
         };
-        let weights = seen.weights.map(|seen| Weights { passing: seen.passing, warning: seen.warning });
-        let port = |seen: RemotePort| NamedPort { name: seen.name, port: seen.port, is_default: seen.default };
-        let mesh = MeshFields { is_native: seen.is_native, ..MeshFields::default() };
+        let weights = remote.weights.map(|remote| Weights { passing: remote.passing, warning: remote.warning });
+        let port = |remote: RemotePort| NamedPort { name: remote.name, port: remote.port, is_default: remote.default };
+        let mesh = MeshFields { is_native: remote.is_native, ..MeshFields::default() };
         Self {
             mesh: mesh.into(),
-            id: seen.id.into(),
-            name: seen.service.into(),
-            tags: seen.tags.unwrap_or_default(),
-            address: seen.address,
-            port: seen.port,
-            ports: seen.ports.into_iter().flatten().map(port).collect(),
-            locality: seen.locality.and_then(|seen| Locality::new(seen.region, seen.zone)),
-            meta: seen.meta.unwrap_or_default(),
-            tagged_addresses: seen.tagged_addresses.unwrap_or_default().into_iter().map(address).collect(),
+            id: remote.id.into(),
+            name: remote.service.into(),
+            tags: remote.tags.unwrap_or_default(),
+            address: remote.address,
+            port: remote.port,
+            ports: remote.ports.into_iter().flatten().map(port).collect(),
+            locality: remote.locality.and_then(|remote| Locality::new(remote.region, remote.zone)),
+            meta: remote.meta.unwrap_or_default(),
+            tagged_addresses: remote.tagged_addresses.unwrap_or_default().into_iter().map(address).collect(),
             weights: weights.unwrap_or_default(),
-            modify_index: Index(seen.modify_index),
+            modify_index: Index(remote.modify_index),
             ..Self::default()
         }
     }

@@ -18,12 +18,11 @@ use super::parse_or_null;
 use crate::{AccessControlled, BodyError};
 
 const DEFAULT_LOCK_DELAY: Duration = Duration::from_secs(15);
-/// Maximum lock delay.
-const LONGEST_LOCK_DELAY: Duration = Duration::from_secs(60);
+const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
 /// A shorter delay is a number of seconds, as in Consul.
-const SHORTEST_LOCK_DELAY: Duration = Duration::from_micros(1);
-const SHORTEST_TTL: Duration = Duration::from_secs(10);
-const LONGEST_TTL: Duration = Duration::from_secs(24 * 60 * 60);
+const MIN_LOCK_DELAY: Duration = Duration::from_micros(1);
+const MIN_TTL: Duration = Duration::from_secs(10);
+const MAX_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The created object.
 #[derive(Serialize, JsonSchema)]
@@ -32,7 +31,6 @@ pub struct Created {
     id: Uuid,
 }
 
-/// Creates that response.
 pub fn created(id: Uuid) -> Created {
     Created { id }
 }
@@ -91,9 +89,6 @@ impl<'a> SessionRow<'a> {
 }
 
 /// Decodes the body that creates a session, which may be empty. The caller sets the session's ID.
-///
-/// # Errors
-/// Status 400 if the body cannot be decoded, 500 if Consul rejects it with that status.
 pub fn session(body: &[u8], own_node: &str) -> Result<Session, BodyError> {
     let body = if body.is_empty() { Value::Null } else { parse_or_null(body)? };
     let mut fields = Fields::of(&body, Strictness::Body)?;
@@ -114,6 +109,7 @@ pub fn session(body: &[u8], own_node: &str) -> Result<Session, BodyError> {
         ttl_text,
         ..Session::default()
     };
+
     // The client cannot choose the ID.
     fields.ignore(&["id"]);
     fields.finish()?;
@@ -121,8 +117,8 @@ pub fn session(body: &[u8], own_node: &str) -> Result<Session, BodyError> {
 }
 
 fn lock_delay(given: Duration) -> Duration {
-    let delay = if given < SHORTEST_LOCK_DELAY { given.saturating_mul(1_000_000_000) } else { given };
-    delay.min(LONGEST_LOCK_DELAY)
+    let delay = if given < MIN_LOCK_DELAY { given.saturating_mul(1_000_000_000) } else { given };
+    delay.min(MAX_LOCK_DELAY)
 }
 
 /// Decodes the checks of the node that end the session if they fail: `NodeChecks` and the older `Checks`.
@@ -170,11 +166,12 @@ fn ttl(text: &str) -> Result<Duration, BodyError> {
     }
     let ttl =
         duration::parse(text).map_err(|error| BodyError::Rejected(format!("Session TTL '{text}' invalid: {error}")))?;
-    if ttl.is_zero() || (SHORTEST_TTL..=LONGEST_TTL).contains(&ttl) {
+    if ttl.is_zero() || (MIN_TTL..=MAX_TTL).contains(&ttl) {
         return Ok(ttl);
     }
-    let shortest = duration::show(SHORTEST_TTL);
-    let longest = duration::show(LONGEST_TTL);
+
+    let shortest = duration::show(MIN_TTL);
+    let longest = duration::show(MAX_TTL);
     let nanoseconds = ttl.as_nanos();
     Err(BodyError::Rejected(format!("Invalid Session TTL '{nanoseconds}', must be between [{shortest}={longest}]")))
 }

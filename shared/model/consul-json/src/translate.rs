@@ -28,12 +28,12 @@ pub fn translate(body: Bytes) -> Bytes {
 /// As [`translate`], for a response that names its datacenter. That of the local datacenter is not changed.
 pub fn translate_of_others(body: Bytes, own: &str) -> Bytes {
     #[derive(Deserialize)]
-    struct Of {
+    struct Origin {
         #[serde(rename = "Datacenter")]
         datacenter: String,
     }
-    match serde_json::from_slice::<Of>(&body) {
-        Ok(of) if !of.datacenter.eq_ignore_ascii_case(own) => translate(body),
+    match serde_json::from_slice::<Origin>(&body) {
+        Ok(origin) if !origin.datacenter.eq_ignore_ascii_case(own) => translate(body),
         _ => body,
     }
 }

@@ -45,7 +45,8 @@ impl<'a> UsageRow<'a> {
     /// Creates the response for one datacenter at `index`.
     pub fn new(datacenter: &'a str, state: &'a State, index: Index, known_leader: bool, level: &'static str) -> Self {
         let service_instances = state.services().map(|service| service.instances).sum::<usize>();
-        let own = state.service(SERVER_SERVICE).map_or(0, |servers| servers.instances);
+        let server_instances = state.service(SERVER_SERVICE).map_or(0, |servers| servers.instances);
+
         let mut in_mesh = BTreeMap::from(CONNECT_KINDS.map(|kind| (kind, 0)));
         let mut without_kind = 0;
         for mesh in state.all_instances().map(|instance| &*instance.service.mesh) {
@@ -53,11 +54,12 @@ impl<'a> UsageRow<'a> {
             in_mesh.entry(kind).and_modify(|count| *count += 1);
             without_kind += usize::from(mesh.kind.is_empty());
         }
+
         let usage = DatacenterUsage {
             services: state.services().count(),
             service_instances,
             connect_service_instances: in_mesh,
-            billable_service_instances: without_kind - own,
+            billable_service_instances: without_kind - server_instances,
             nodes: state.nodes().count(),
         };
         Self {

@@ -32,7 +32,7 @@ const MAX_GRANTS: usize = 256;
 /// Go's format of an unset time.
 const UNSET_TIME: &str = "0001-01-01T00:00:00";
 /// Fields without an effect. Clients repeat them from an earlier response.
-const REPEATED: [&str; 5] = ["hash", "createtime", "legacy", "templateid", "authmethodnamespace"];
+const READ_ONLY_FIELDS: [&str; 5] = ["hash", "createtime", "legacy", "templateid", "authmethodnamespace"];
 
 /// The body that writes a token.
 pub struct TokenBody {
@@ -58,11 +58,8 @@ pub struct TokenBody {
 }
 
 /// Decodes the body that writes a token.
-///
-/// # Errors
-/// Status 400 if the body cannot be decoded, 500 (as in Consul) if it is invalid.
 pub fn token(body: &[u8], strictness: Strictness) -> Result<TokenBody, BodyError> {
-    let body = bounded(body)?;
+    let body = parse_bounded(body)?;
     let mut fields = Fields::of(&body, strictness)?;
     // These fields belong to the ACL system before Consul 1.4. Ignoring
     // them would create a token without the intended permissions.
@@ -74,17 +71,15 @@ pub fn token(body: &[u8], strictness: Strictness) -> Result<TokenBody, BodyError
     if is_negative(&body, "expirationttl") {
         return Err(BodyError::Rejected("Token Expiration TTL should be > 0".into()));
     }
+
     let ttl = fields.duration("expirationttl")?;
     let expires = moment(&fields.text("expirationtime")?)?;
     let is_local = fields.flag("local")?;
     let (grants, named) = grants(&mut fields, true)?;
-    let services =
-        grants.services.iter().map(|identity| ("Service identity", &identity.service, &identity.datacenters));
-    let templated = grants.templated.iter().map(|policy| ("Templated policy", &policy.template, &policy.datacenters));
-    if let Some((what, name, _)) = services.chain(templated).find(|(_, _, places)| is_local && !places.is_empty()) {
-        let problem = "cannot specify a list of datacenters on a local token";
-        return Err(BodyError::Rejected(format!("{what} {:?} {problem}", name.as_str())));
+    if is_local {
+        refuse_datacenters(&grants)?;
     }
+
     let accessor = fields.text("accessorid")?;
     let token = TokenBody {
         accessor: optional_id(&accessor, "AccessorID")?,
@@ -101,9 +96,21 @@ pub fn token(body: &[u8], strictness: Strictness) -> Result<TokenBody, BodyError
     finish(fields, token)
 }
 
+/// The grants of a local token cannot name datacenters.
+fn refuse_datacenters(grants: &Grants) -> Result<(), BodyError> {
+    let services =
+        grants.services.iter().map(|identity| ("Service identity", &identity.service, &identity.datacenters));
+    let templated = grants.templated.iter().map(|policy| ("Templated policy", &policy.template, &policy.datacenters));
+    if let Some((what, name, _)) = services.chain(templated).find(|(_, _, datacenters)| !datacenters.is_empty()) {
+        let problem = "cannot specify a list of datacenters on a local token";
+        return Err(BodyError::Rejected(format!("{what} {:?} {problem}", name.as_str())));
+    }
+    Ok(())
+}
+
 /// Returns `decoded` unless an unknown field is left.
 pub(crate) fn finish<T>(mut fields: Fields<'_>, decoded: T) -> Result<T, BodyError> {
-    fields.ignore(&REPEATED);
+    fields.ignore(&READ_ONLY_FIELDS);
     fields.finish()?;
     Ok(decoded)
 }
@@ -127,16 +134,14 @@ pub(crate) fn is_negative(body: &Value, name: &str) -> bool {
 }
 
 /// Decodes the body that writes a policy. The ID is nil if not set.
-///
-/// # Errors
-/// Status 400 if the body cannot be decoded, 500 (as in Consul) if it is invalid.
 pub fn policy(body: &[u8], strictness: Strictness) -> Result<Policy, BodyError> {
-    let body = bounded(body)?;
+    let body = parse_bounded(body)?;
     let mut fields = Fields::of(&body, strictness)?;
     let name = fields.text("name")?;
     check_name("Policy", &name, is_policy_name(&name))?;
     let rules = fields.text("rules")?;
     Rules::parse(&rules).map_err(|error| BodyError::Rejected(error.to_string()))?;
+
     let policy = Policy {
         id: optional_id(&fields.text("id")?, "ID")?.unwrap_or_default(),
         name,
@@ -150,14 +155,11 @@ pub fn policy(body: &[u8], strictness: Strictness) -> Result<Policy, BodyError> 
 }
 
 /// Decodes the body that writes a role. The ID is nil if not set.
-///
-/// # Errors
-/// Status 400 if the body cannot be decoded, 500 (as in Consul) if it is invalid.
 pub fn role(body: &[u8], strictness: Strictness) -> Result<(Role, Named), BodyError> {
-    let body = bounded(body)?;
+    let body = parse_bounded(body)?;
     let mut fields = Fields::of(&body, strictness)?;
     let name = fields.text("name")?;
-    check_name("Role", &name, is_plain(&name, MAX_ROLE_NAME_BYTES))?;
+    check_name("Role", &name, is_plain_name(&name, MAX_ROLE_NAME_BYTES))?;
     let (grants, named) = grants(&mut fields, false)?;
     let id = optional_id(&fields.text("id")?, "ID")?.unwrap_or_default();
     let role = Role { id, name, description: fields.text("description")?, grants, ..Role::default() };
@@ -186,11 +188,8 @@ impl Authorization {
 }
 
 /// Decodes the body of an authorization request.
-///
-/// # Errors
-/// Status 400 if the body cannot be decoded.
 pub fn authorizations(body: &[u8], strictness: Strictness) -> Result<Vec<Authorization>, BodyError> {
-    let body = bounded(body)?;
+    let body = parse_bounded(body)?;
     let list = body.as_array().ok_or_else(|| DefinitionError::invalid("the body is not a list"))?;
     let read = |value: &Value| -> Result<Authorization, BodyError> {
         let mut fields = Fields::of(value, strictness)?;
@@ -205,14 +204,11 @@ pub fn authorizations(body: &[u8], strictness: Strictness) -> Result<Vec<Authori
 }
 
 /// Decodes the permissions in a token's row.
-///
-/// # Errors
-/// Status 400 if the row cannot be decoded, 500 if it is invalid.
 pub fn granted(row: &Value) -> Result<Grants, BodyError> {
     Ok(grants(&mut Fields::of(row, Strictness::Lenient)?, true)?.0)
 }
 
-pub(crate) fn bounded(body: &[u8]) -> Result<Value, BodyError> {
+pub(crate) fn parse_bounded(body: &[u8]) -> Result<Value, BodyError> {
     if body.len() > MAX_BODY_BYTES {
         return Err(BodyError::TooLarge(MAX_BODY_BYTES));
     }
@@ -220,7 +216,7 @@ pub(crate) fn bounded(body: &[u8]) -> Result<Value, BodyError> {
 }
 
 /// Whether a name has only letters, digits, `-` and `_`, and at most `longest` bytes.
-pub(crate) fn is_plain(name: &str, longest: usize) -> bool {
+pub(crate) fn is_plain_name(name: &str, longest: usize) -> bool {
     name.len() <= longest && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
 }
 
@@ -248,30 +244,12 @@ fn grants(fields: &mut Fields<'_>, of_token: bool) -> Result<(Grants, Named), Bo
     if of_token {
         links(fields, "roles", &mut grants.roles, &mut named.roles)?;
     }
+
     for value in list(fields, "serviceidentities")? {
-        let mut identity = Fields::of(value, fields.strictness())?;
-        let service = identity.text("servicename")?;
-        let datacenters = identity.texts("datacenters")?;
-        identity.finish()?;
-        if !is_service_identity_name(&service) {
-            let problem = "has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed";
-            return Err(BodyError::Rejected(format!("Service identity {service:?} {problem}")));
-        }
-        grants.services.push(ServiceIdentity { service, datacenters });
+        grants.services.push(service_identity(value, fields.strictness())?);
     }
     for value in list(fields, "nodeidentities")? {
-        let mut identity = Fields::of(value, fields.strictness())?;
-        let node = identity.text("nodename")?;
-        let datacenter = identity.text("datacenter")?;
-        identity.finish()?;
-        if !is_node_identity_name(&node) {
-            let problem = "has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed";
-            return Err(BodyError::Rejected(format!("Node identity {node:?} {problem}")));
-        }
-        if datacenter.is_empty() {
-            return Err(BodyError::Rejected(format!("Node identity {node:?} is missing the datacenter field")));
-        }
-        grants.nodes.push(NodeIdentity { node, datacenter });
+        grants.nodes.push(node_identity(value, fields.strictness())?);
     }
     for value in list(fields, "templatedpolicies")? {
         let policy = templated(value, fields.strictness())?;
@@ -279,12 +257,42 @@ fn grants(fields: &mut Fields<'_>, of_token: bool) -> Result<(Grants, Named), Bo
             grants.templated.push(policy);
         }
     }
+
     if grants.services.len() > 1 {
         grants.services = merged(grants.services);
     }
     grants.nodes.sort_by(|a, b| (&a.node, &a.datacenter).cmp(&(&b.node, &b.datacenter)));
     grants.nodes.dedup();
     Ok((grants, named))
+}
+
+fn service_identity(value: &Value, strictness: Strictness) -> Result<ServiceIdentity, BodyError> {
+    let mut identity = Fields::of(value, strictness)?;
+    let service = identity.text("servicename")?;
+    let datacenters = identity.texts("datacenters")?;
+    identity.finish()?;
+
+    if !is_service_identity_name(&service) {
+        let problem = "has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed";
+        return Err(BodyError::Rejected(format!("Service identity {service:?} {problem}")));
+    }
+    Ok(ServiceIdentity { service, datacenters })
+}
+
+fn node_identity(value: &Value, strictness: Strictness) -> Result<NodeIdentity, BodyError> {
+    let mut identity = Fields::of(value, strictness)?;
+    let node = identity.text("nodename")?;
+    let datacenter = identity.text("datacenter")?;
+    identity.finish()?;
+
+    if !is_node_identity_name(&node) {
+        let problem = "has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed";
+        return Err(BodyError::Rejected(format!("Node identity {node:?} {problem}")));
+    }
+    if datacenter.is_empty() {
+        return Err(BodyError::Rejected(format!("Node identity {node:?} is missing the datacenter field")));
+    }
+    Ok(NodeIdentity { node, datacenter })
 }
 
 fn templated(value: &Value, strictness: Strictness) -> Result<TemplatedPolicy, BodyError> {

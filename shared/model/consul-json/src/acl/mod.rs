@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 pub use self::body::{Authorization, TokenBody, authorizations, granted, policy, role, token};
 pub(crate) use self::body::{
-    MAX_NAME_BYTES, bounded, check_name, finish, is_negative, is_plain, optional_id, template_variable,
+    MAX_NAME_BYTES, check_name, finish, is_negative, is_plain_name, optional_id, parse_bounded, template_variable,
 };
 use crate::schema::Moment;
 
@@ -111,6 +111,7 @@ impl<'a> GrantRows<'a> {
             template_variables: (!policy.name.is_empty()).then_some(VariablesRow { name: &policy.name }),
             datacenters: &policy.datacenters,
         };
+
         Self {
             policies: policies.map(|policy| Link { id: policy.id, name: &policy.name }).collect(),
             roles: roles.map(|role| Link { id: role.id, name: &role.name }).collect(),
@@ -168,11 +169,12 @@ impl<'a> TokenRow<'a> {
         }
     }
 
-    /// As [`Self::new`], for the list from which other datacenters replicate. If the secret may be shown but is unknown,
-    /// as after a restore, the row has its digest.
+    /// As [`Self::new`], for the list from which other datacenters replicate. If the secret may be shown but is
+    /// unknown, as after a restore, the row has its digest.
     pub fn listed(token: &'a AccessToken, state: &'a State, shows_secret: bool) -> Self {
         let needs_digest = shows_secret && token.secret.text().is_none();
         let secret_digest = needs_digest.then(|| STANDARD.encode(token.secret.digest().0));
+
         Self { secret_digest, ..Self::new(token, state, shows_secret) }
     }
 }
@@ -220,18 +222,21 @@ pub struct ExpandedTokenRow<'a> {
 
 impl<'a> ExpandedTokenRow<'a> {
     /// Creates the row of a token, with the agent's ACL settings.
-    pub fn new(token: TokenRow<'a>, of: &'a AccessToken, state: &'a State, settings: &'a Settings) -> Self {
-        let roles: Vec<&Arc<Role>> = of.grants.roles.iter().filter_map(|id| state.access_role(*id)).collect();
-        let mut policies: Vec<Uuid> = of.grants.policies.clone();
+    pub fn new(token: TokenRow<'a>, stored: &'a AccessToken, state: &'a State, settings: &'a Settings) -> Self {
+        let roles: Vec<&Arc<Role>> = stored.grants.roles.iter().filter_map(|id| state.access_role(*id)).collect();
+        let mut policies: Vec<Uuid> = stored.grants.policies.clone();
         policies.extend(roles.iter().flat_map(|role| role.grants.policies.iter().copied()));
         policies.sort_unstable();
         policies.dedup();
+
         let policies = policies.into_iter().filter_map(|id| state.access_policy(id));
-        let implied = implied_policies(&of.grants).chain(roles.iter().flat_map(|role| implied_policies(&role.grants)));
+        let implied =
+            implied_policies(&stored.grants).chain(roles.iter().flat_map(|role| implied_policies(&role.grants)));
         let policies = policies
             .map(|policy| PolicyRow::new(policy))
             .chain(implied.map(|policy| PolicyRow::new(&policy)))
             .collect();
+
         Self {
             token,
             expanded_policies: policies,
@@ -288,6 +293,7 @@ impl TemplateRow {
     pub fn new(template: &Template) -> Self {
         const NAME: &str =
             r#"{"type": "object", "properties": {"name": {"type": "string", "minLength": 1}}, "required": ["name"]}"#;
+
         Self {
             template_name: template.name,
             schema: if template.has_name { NAME } else { "" },
@@ -370,6 +376,7 @@ impl<'a> AuthorizationRow<'a> {
     pub fn new(question: &'a Authorization, rights: &Rights) -> Self {
         let Authorization { resource, access, segment } = question;
         let allow = question.right().is_some_and(|(resource, level)| rights.allow(resource, level, segment));
+
         Self { resource, access, segment, allow }
     }
 }
