@@ -9,7 +9,8 @@
 //! | `SHA256SUMS` | the SHA-256 of both |
 //!
 //! `write` writes a state as an archive, and `read` verifies an archive and returns its records. Both stream, so memory
-//! does not grow with the archive. `consul` reads and writes the `state.bin` of Consul's archives, which contain the same three files.
+//! does not grow with the archive. `consul` reads and writes the `state.bin` of Consul's archives, which contain the
+//! same three files.
 
 pub mod consul;
 mod kind;
@@ -64,7 +65,8 @@ pub struct Manifest {
     /// The datacenter; empty in Consul's.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub datacenter: String,
-    /// The secrets of `initial_management` and `initial_dns` at the server that saved it. `None` in Consul's, and before 0.3.0.
+    /// The secrets of `initial_management` and `initial_dns` at the server that saved it. `None` in Consul's, and
+    /// before 0.3.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub initial_tokens: Option<Vec<SecretDigest>>,
     /// In Consul's, the datacenter that the records of nodes name; empty if none does. Not a part of `meta.json`.

@@ -17,34 +17,35 @@ use super::{
 };
 
 /// Maximum size of `meta.json` and `SHA256SUMS`, in bytes.
-const SMALL_BYTES: u64 = 1 << 20;
+const MAX_SMALL_FILE_BYTES: u64 = 1 << 20;
 /// Maximum size of the state, in bytes. Its content has to fit into the memory of every server.
 const MAX_STATE_BYTES: u64 = 16 << 30;
 /// The first bytes of gzip data (RFC 1952).
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
-/// Reads an archive of Lictor or Consul and passes each record to `take`. The records are valid only if this function
+/// Reads an archive of Lictor or Consul and passes each record to `visit`. The records are valid only if this function
 /// succeeds.
-///
-/// # Errors [`ArchiveError`], also those of `take`.
 pub fn read(
     input: impl Read,
-    mut take: impl FnMut(Entry) -> Result<(), ArchiveError>,
+    mut visit: impl FnMut(Entry) -> Result<(), ArchiveError>,
 ) -> Result<Manifest, ArchiveError> {
     let mut input = BufReader::new(input);
     if io::BufRead::fill_buf(&mut input)?.first_chunk() != Some(&GZIP_MAGIC) {
         return Err(ArchiveError::Foreign("not in gzip format".into()));
     }
+
     let mut archive = GzDecoder::new(input);
-    let meta = small(&mut archive, META)?;
-    let mut manifest = manifest(&meta)?;
-    let state_sum = state(&mut archive, &mut manifest, &mut take)?;
-    let sums = small(&mut archive, SUMS)?;
+    let meta = read_small_file(&mut archive, META)?;
+    let mut manifest = parse_manifest(&meta)?;
+    let state_sum = read_state(&mut archive, &mut manifest, &mut visit)?;
+    let sums = read_small_file(&mut archive, SUMS)?;
+
     for (name, sum) in [(META, sum_of(&meta)), (STATE, state_sum)] {
         if !String::from_utf8_lossy(&sums).lines().any(|line| line == format!("{sum}  {name}")) {
             return Err(ArchiveError::Damaged(format!("the checksum of {name} differs from {SUMS}")));
         }
     }
+
     // Read to the end, because gzip verifies its own checksum there.
     io::copy(&mut archive, &mut io::sink())?;
     if archive.into_inner().read(&mut [0])? != 0 {
@@ -54,7 +55,7 @@ pub fn read(
 }
 
 /// Returns the size of the next file, which must have this name.
-fn expect(archive: &mut impl Read, name: &str) -> Result<u64, ArchiveError> {
+fn expect_file(archive: &mut impl Read, name: &str) -> Result<u64, ArchiveError> {
     match tar_stream::next(archive)? {
         Some((found, size)) if found == name => Ok(size),
         Some((found, _)) => Err(ArchiveError::Foreign(format!("found {found:?} instead of {name}"))),
@@ -62,9 +63,9 @@ fn expect(archive: &mut impl Read, name: &str) -> Result<u64, ArchiveError> {
     }
 }
 
-fn small(archive: &mut impl Read, name: &str) -> Result<Vec<u8>, ArchiveError> {
-    let size = expect(archive, name)?;
-    if size > SMALL_BYTES {
+fn read_small_file(archive: &mut impl Read, name: &str) -> Result<Vec<u8>, ArchiveError> {
+    let size = expect_file(archive, name)?;
+    if size > MAX_SMALL_FILE_BYTES {
         return Err(ArchiveError::Foreign(format!("{name} has {size} bytes")));
     }
     let mut bytes = Vec::new();
@@ -76,7 +77,7 @@ fn small(archive: &mut impl Read, name: &str) -> Result<Vec<u8>, ArchiveError> {
     Ok(bytes)
 }
 
-fn manifest(meta: &[u8]) -> Result<Manifest, ArchiveError> {
+fn parse_manifest(meta: &[u8]) -> Result<Manifest, ArchiveError> {
     let manifest: Manifest =
         serde_json::from_slice(meta).map_err(|error| ArchiveError::Foreign(format!("{META}: {error}")))?;
     if manifest.format != FORMAT_NAME && !manifest.is_consul() {
@@ -92,37 +93,39 @@ fn manifest(meta: &[u8]) -> Result<Manifest, ArchiveError> {
 }
 
 /// Reads the state, completes the manifest from it, and returns its checksum.
-fn state(
+fn read_state(
     archive: &mut impl Read,
     manifest: &mut Manifest,
-    take: &mut impl FnMut(Entry) -> Result<(), ArchiveError>,
+    visit: &mut impl FnMut(Entry) -> Result<(), ArchiveError>,
 ) -> Result<String, ArchiveError> {
-    let size = expect(archive, STATE)?;
+    let size = expect_file(archive, STATE)?;
     if size != manifest.size {
         return Err(ArchiveError::Damaged(format!("{META} does not match {STATE}")));
     }
     if size > MAX_STATE_BYTES {
         return Err(ArchiveError::Damaged(format!("{STATE} has {size} bytes, more than {MAX_STATE_BYTES}")));
     }
+
     let mut summed = ChecksumReader { input: (&mut *archive).take(size), sum: Context::new(&SHA256) };
     if manifest.is_consul() {
-        manifest.nodes_datacenter = consul::read(BufReader::new(&mut summed), take)?;
+        manifest.nodes_datacenter = consul::read(BufReader::new(&mut summed), visit)?;
     } else {
-        frames(&mut summed, manifest, take)?;
+        read_frames(&mut summed, manifest, visit)?;
     }
     if summed.input.limit() > 0 {
         return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
     }
+
     let sum = hex(summed.sum.finish());
     tar_stream::skip_padding(archive, size)?;
     Ok(sum)
 }
 
 /// Reads a state in Lictor's format.
-fn frames(
+fn read_frames(
     input: impl Read,
     manifest: &Manifest,
-    take: &mut impl FnMut(Entry) -> Result<(), ArchiveError>,
+    visit: &mut impl FnMut(Entry) -> Result<(), ArchiveError>,
 ) -> Result<(), ArchiveError> {
     let damaged = |error| ArchiveError::damaged(STATE, error);
     let mut frames = Frames::open(input, FORMAT).map_err(damaged)?;
@@ -131,6 +134,7 @@ fn frames(
     if index.0 != manifest.index {
         return Err(ArchiveError::Damaged(format!("{META} does not match {STATE}")));
     }
+
     while let Some((record, bytes)) = frames.next_sized().map_err(damaged)? {
         if matches!(
             record,
@@ -145,7 +149,7 @@ fn frames(
         ) {
             return Err(ArchiveError::Damaged(format!("{STATE} contains invalid records")));
         }
-        take(Entry { kind: kind::of(&record), bytes, records: vec![record] })?;
+        visit(Entry { kind: kind::of(&record), bytes, records: vec![record] })?;
     }
     Ok(())
 }

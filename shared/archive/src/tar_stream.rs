@@ -1,4 +1,5 @@
-//! Files in a tar archive, one after the other. The state is written by its encoder, and `tar::Builder` only takes readers.
+//! Files in a tar archive, one after the other. The state is written by its encoder, and `tar::Builder` only takes
+//! readers.
 
 use std::io::{self, Read, Write};
 

@@ -13,13 +13,9 @@ use super::{FORMAT, FORMAT_NAME, FORMAT_VERSION, META, Manifest, STATE, SUMS, co
 
 /// Writes the archive of a state, in Consul's format if `for_consul` is set. Fills in the fields of the manifest that
 /// depend on the state.
-///
-/// # Errors
-/// Those of `output`.
 pub fn write(output: impl Write, manifest: Manifest, state: &StateWithKeys, for_consul: bool) -> io::Result<()> {
     let time = Time::now().0;
     let index = state.index().0;
-    let mut measured = ChecksumWriter { sum: Context::new(&SHA256), bytes: 0 };
     let datacenter = for_consul.then(|| manifest.datacenter.clone());
     let write_state = |output: &mut dyn Write| {
         let output = io::BufWriter::new(output);
@@ -28,6 +24,9 @@ pub fn write(output: impl Write, manifest: Manifest, state: &StateWithKeys, for_
             None => write_frames(output, state),
         }
     };
+
+    // The first pass only measures the state.
+    let mut measured = ChecksumWriter { sum: Context::new(&SHA256), bytes: 0 };
     write_state(&mut measured)?;
     let manifest = Manifest {
         version: 1,
@@ -37,31 +36,28 @@ pub fn write(output: impl Write, manifest: Manifest, state: &StateWithKeys, for_
         ..if for_consul {
             Manifest { datacenter: String::new(), initial_tokens: None, ..manifest }
         } else {
-            own(manifest)
+            Manifest { format: FORMAT_NAME.into(), format_version: FORMAT_VERSION, ..manifest }
         }
     };
     let meta = serde_json::to_vec(&manifest)?;
     let sums = format!("{}  {META}\n{}  {STATE}\n", sum_of(&meta), hex(measured.sum.finish()));
+
     let mut output = GzEncoder::new(output, Compression::fast());
     let seconds = time / 1000;
-    put(&mut output, META, &meta, seconds)?;
+    write_file(&mut output, META, &meta, seconds)?;
     tar_stream::begin(&mut output, STATE, measured.bytes, seconds)?;
     write_state(&mut output)?;
     tar_stream::pad(&mut output, measured.bytes)?;
-    put(&mut output, SUMS, sums.as_bytes(), seconds)?;
+    write_file(&mut output, SUMS, sums.as_bytes(), seconds)?;
     tar_stream::end(&mut output)?;
     output.finish()?.flush()
 }
 
-fn put(mut output: impl Write, name: &str, bytes: &[u8], seconds: u64) -> io::Result<()> {
+fn write_file(mut output: impl Write, name: &str, bytes: &[u8], seconds: u64) -> io::Result<()> {
     let size = bytes.len() as u64;
     tar_stream::begin(&mut output, name, size, seconds)?;
     output.write_all(bytes)?;
     tar_stream::pad(output, size)
-}
-
-fn own(manifest: Manifest) -> Manifest {
-    Manifest { format: FORMAT_NAME.into(), format_version: FORMAT_VERSION, ..manifest }
 }
 
 fn write_frames(output: impl Write, state: &StateWithKeys) -> io::Result<()> {

@@ -20,12 +20,10 @@ const NANOSECONDS_IN_MS: u32 = 1_000_000;
 
 /// A list of strings. Go encodes a nil slice as null.
 pub type Texts = Option<Vec<Text>>;
-/// A map of strings, likewise.
+/// A map of strings. Go encodes a nil map as null.
 pub type Pairs = Option<BTreeMap<Text, Text>>;
 
 /// Decodes a record.
-///
-/// # Errors The fields do not match those of `T`.
 pub fn decode<'a, T: Deserialize<'a>>(value: &'a [u8]) -> Result<T, Error> {
     let mut deserializer = rmp_serde::Deserializer::from_read_ref(value);
     deserializer.set_max_depth(MAX_DEPTH);
@@ -97,7 +95,7 @@ pub fn list<T: Deref<Target = str>>(texts: &[T], sent_empty: bool) -> Texts {
     (sent_empty || !texts.is_empty()).then(|| texts.iter().map(|text| Text::from(&**text)).collect())
 }
 
-/// The same for a map.
+/// The map in Go's form: null if it is empty and was not sent as an empty map.
 pub fn map(pairs: &BTreeMap<SmolStr, SmolStr>, sent_empty: bool) -> Pairs {
     (sent_empty || !pairs.is_empty())
         .then(|| pairs.iter().map(|(key, value)| (Text(key.clone()), Text(value.clone()))).collect())
@@ -207,7 +205,8 @@ pub fn is_local(namespace: &Text, partition: &Text, peer: &Text) -> bool {
     is_default(namespace) && is_default(partition) && peer.0.is_empty()
 }
 
-/// A time in the encoding of Go's `time.Time`. `None` before 1970, which includes Go's zero time.
+/// A time in the encoding of Go's `time.Time`. `None` before 1970, which includes Go's zero time. The number has the
+/// nanoseconds beyond the millisecond.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Moment(pub Option<(Time, u32)>);
 

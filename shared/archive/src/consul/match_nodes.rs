@@ -12,13 +12,13 @@ use lictor_registry::{
     state::{Record, State},
 };
 
-/// Adapts the record to a registry whose state is `present`.
-pub fn fit(record: Record, present: &State) -> Record {
+/// Adapts the record to a registry whose state is `current`.
+pub fn fit(record: Record, current: &State) -> Record {
     let is_member =
-        |node: &str| present.node_check(node, SERF_HEALTH).is_some_and(|check| check.status != Status::Critical);
+        |node: &str| current.node_check(node, SERF_HEALTH).is_some_and(|check| check.status != Status::Critical);
     match record {
         Record::Node(node, index) => {
-            let member = present.node(&node.name).filter(|member| member.id != node.id && is_member(&member.name));
+            let member = current.node(&node.name).filter(|member| member.id != node.id && is_member(&member.name));
             let node = match member.and_then(|member| member.id) {
                 Some(id) => Arc::new(Node { id: Some(id), ..Node::clone(&node) }),
                 None => node,

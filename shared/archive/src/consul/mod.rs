@@ -5,10 +5,10 @@
 //! to rows of the registry, and `write` converts rows to records; each has a file for each group of rows.
 //!
 //! **Nothing is dropped.** A record without a meaning here, such as a config entry, a row of another namespace or an
-//! unknown type, becomes a [`ConsulRecord`](lictor_registry::model::ConsulRecord): the registry stores it unchanged, and
-//! the next archive contains it again. Only records without a meaning in another cluster are omitted: indexes of tables
-//! and deleted keys (all indexes are higher after a restore), and parts of log entries. In the other direction, [`omissions`]
-//! lists what an archive for Consul lacks.
+//! unknown type, becomes a [`ConsulRecord`](lictor_registry::model::ConsulRecord): the registry stores it unchanged,
+//! and the next archive contains it again. Only records without a meaning in another cluster are omitted: indexes of
+//! tables and deleted keys (all indexes are higher after a restore), and parts of log entries. In the other direction,
+//! [`omissions`] lists what an archive for Consul lacks.
 
 mod fields;
 pub mod kinds;

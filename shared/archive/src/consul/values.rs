@@ -31,7 +31,6 @@ pub struct Values<R> {
 }
 
 impl<R: BufRead> Values<R> {
-    /// Reads the values of `input`.
     pub fn new(input: R) -> Self {
         Self { input, value: Vec::new() }
     }
@@ -47,10 +46,10 @@ impl<R: BufRead> Values<R> {
     pub fn next_value(&mut self) -> Result<&[u8], ValueError> {
         self.value.clear();
         // Nested values are counted without recursion, so their depth does not matter.
-        let mut left: u64 = 1;
-        while left > 0 {
-            let (length, within) = self.next_marker()?;
-            left = left - 1 + within;
+        let mut remaining: u64 = 1;
+        while remaining > 0 {
+            let (length, nested) = self.next_marker()?;
+            remaining = remaining - 1 + nested;
             self.take(length)?;
         }
         Ok(&self.value)

@@ -23,13 +23,16 @@ use super::{
 /// not support.
 pub fn token(value: &[u8], archive: Index) -> ConvertedRecords {
     let row: TokenRow = decode(value)?;
-    let is_known = is_here(&row.namespace, &row.partition) && row.rules.0.is_empty() && !row.secret.0.is_empty();
-    let Some(accessor) = row.accessor.id().filter(|_| is_known) else { return Ok(None) };
+    let is_supported =
+        is_default_namespace(&row.namespace, &row.partition) && row.rules.0.is_empty() && !row.secret.0.is_empty();
+    let Some(accessor) = row.accessor.id().filter(|_| is_supported) else { return Ok(None) };
+
     let mut grants =
         grants(row.policies, row.service_identities, row.node_identities, row.templated_policies, row.roles);
     if row.kind.0 == "management" && grants == Grants::default() {
         grants.policies.push(MANAGEMENT_POLICY);
     }
+
     let (created, created_ns) = row.create_time.0.unwrap_or_default();
     let expires = row.expiration_time.0;
     let token = AccessToken {
@@ -51,7 +54,9 @@ pub fn token(value: &[u8], archive: Index) -> ConvertedRecords {
 /// Returns the row of a policy.
 pub fn policy(value: &[u8], archive: Index) -> ConvertedRecords {
     let row: PolicyRow = decode(value)?;
-    let Some(id) = row.id.id().filter(|_| is_here(&row.namespace, &row.partition)) else { return Ok(None) };
+    let Some(id) = row.id.id().filter(|_| is_default_namespace(&row.namespace, &row.partition)) else {
+        return Ok(None);
+    };
     access(AccessRow::Policy(Arc::new(Policy {
         id,
         name: row.name.0,
@@ -66,7 +71,9 @@ pub fn policy(value: &[u8], archive: Index) -> ConvertedRecords {
 /// Returns the row of a role.
 pub fn role(value: &[u8], archive: Index) -> ConvertedRecords {
     let row: RoleRow = decode(value)?;
-    let Some(id) = row.id.id().filter(|_| is_here(&row.namespace, &row.partition)) else { return Ok(None) };
+    let Some(id) = row.id.id().filter(|_| is_default_namespace(&row.namespace, &row.partition)) else {
+        return Ok(None);
+    };
     access(AccessRow::Role(Arc::new(Role {
         id,
         name: row.name.0,
@@ -80,7 +87,7 @@ pub fn role(value: &[u8], archive: Index) -> ConvertedRecords {
 /// Returns the row of an auth method, even if Lictor does not support logins with its type.
 pub fn auth_method(value: &[u8], archive: Index) -> ConvertedRecords {
     let row: MethodRow = decode(value)?;
-    if !is_here(&row.namespace, &row.partition) {
+    if !is_default_namespace(&row.namespace, &row.partition) {
         return Ok(None);
     }
     access(AccessRow::AuthMethod(Arc::new(AuthMethod {
@@ -101,7 +108,8 @@ pub fn auth_method(value: &[u8], archive: Index) -> ConvertedRecords {
 pub fn binding_rule(value: &[u8], archive: Index) -> ConvertedRecords {
     let row: RuleRow = decode(value)?;
     let bind = Bind::parse(&row.bind_type.0);
-    let Some((id, bind)) = row.id.id().zip(bind).filter(|_| is_here(&row.namespace, &row.partition)) else {
+    let Some((id, bind)) = row.id.id().zip(bind).filter(|_| is_default_namespace(&row.namespace, &row.partition))
+    else {
         return Ok(None);
     };
     access(AccessRow::BindingRule(Arc::new(BindingRule {
@@ -121,7 +129,7 @@ fn access(row: AccessRow) -> ConvertedRecords {
     Ok(Some(vec![Record::Access(row)]))
 }
 
-fn is_here(namespace: &Text, partition: &Text) -> bool {
+fn is_default_namespace(namespace: &Text, partition: &Text) -> bool {
     is_local(namespace, partition, &Text::default())
 }
 

@@ -46,6 +46,7 @@ impl Catalog {
         if self.datacenter.is_empty() {
             self.datacenter = row.datacenter.0;
         }
+
         let name = row.node.0.clone();
         let mut records = Vec::with_capacity(2);
         if name != self.node {
@@ -68,6 +69,7 @@ impl Catalog {
             let changed = node.modify_index;
             records.push(Record::Node(Arc::new(node), changed));
         }
+
         if let Some(service) = row.service {
             self.is_server |= service.id.0 == SERVER_SERVICE && service.service.0 == SERVER_SERVICE;
             let uses_mesh = service.uses_mesh();
@@ -75,10 +77,11 @@ impl Catalog {
             let Some(service) = service.into_service(&name, proxy, archive) else { return Ok(None) };
             records.push(Record::Service(Arc::new(service)));
             if uses_mesh {
-                let whole = ConsulRecord { kind: kinds::REGISTER, value: value.to_vec().into() };
-                records.push(Record::Consul(Arc::new(whole)));
+                let original = ConsulRecord { kind: kinds::REGISTER, value: value.to_vec().into() };
+                records.push(Record::Consul(Arc::new(original)));
             }
         }
+
         if let Some(check) = row.check {
             let mut check = check.into_check(&name, archive);
             if self.is_server && check.id.as_str() == SERF_HEALTH {
@@ -96,7 +99,8 @@ fn locality(row: Option<LocalityRow>) -> Option<Box<Locality>> {
     row.and_then(|row| Locality::new(row.region.0, row.zone.0))
 }
 
-/// The settings of the proxy in a record, as a registration would store them. `None` if a registration would be refused.
+/// The settings of the proxy in a record, as a registration would store them. `None` if a registration would be
+/// refused.
 fn proxy_settings(record: &[u8]) -> Option<SmolStr> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
@@ -108,6 +112,7 @@ fn proxy_settings(record: &[u8]) -> Option<SmolStr> {
     struct Proxied {
         proxy: Value,
     }
+
     let mut proxy = decode::<Registered>(record).ok()?.service.proxy;
     remove_zeros(&mut proxy);
     let service = json!({"Proxy": proxy});
@@ -156,6 +161,7 @@ impl ServiceRow {
         let ports = ports
             .map(|row| Some(NamedPort { name: row.name.0, port: row.port.try_into().ok()?, is_default: row.default }));
         let ports: Vec<NamedPort> = ports.collect::<Option<_>>()?;
+
         Some(Service {
             drain_weight: None,
             mesh: mesh.into(),

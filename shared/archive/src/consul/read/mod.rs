@@ -28,19 +28,18 @@ use crate::{ArchiveError, Entry, STATE};
 /// The rows of a record, or `None` if Lictor has no equivalent.
 type ConvertedRecords = Result<Option<Vec<Record>>, Error>;
 
-/// Reads a complete state and passes each record to `take`. Returns the datacenter of its nodes, which is empty if no
+/// Reads a complete state and passes each record to `visit`. Returns the datacenter of its nodes, which is empty if no
 /// record names one.
-///
-/// # Errors [`ArchiveError`], also those of `take`.
 pub fn read(
     input: impl BufRead,
-    mut take: impl FnMut(Entry) -> Result<(), ArchiveError>,
+    mut visit: impl FnMut(Entry) -> Result<(), ArchiveError>,
 ) -> Result<String, ArchiveError> {
     let mut values = Values::new(input);
     let header = values.next_value().map_err(|error| unreadable(error, "its header"))?;
     // Archives of Nomad servers contain the same three files.
     let foreign = |_| ArchiveError::OfAnother(format!("{STATE} does not start like a state of Consul"));
     let Header { last_index } = fields::decode(header).map_err(foreign)?;
+
     let mut catalog = Catalog::default();
     let mut header_bytes = header.len();
     for number in 1_u64.. {
@@ -48,14 +47,16 @@ pub fn read(
         let name = kinds::name(kind);
         let place = || format!("record {number} ({name})");
         let value = values.next_value().map_err(|error| unreadable(error, &place()))?;
+
         let records = convert(&mut catalog, kind, value, Index(last_index));
         let records = records
             .map_err(|error| ArchiveError::Damaged(format!("{STATE}: {} has an invalid format: {error}", place())))?;
         let records = records
             .unwrap_or_else(|| vec![Record::Consul(Arc::new(ConsulRecord { kind, value: value.to_vec().into() }))]);
+
         // The header counts towards the first record, so that the sizes add up to that of the file.
         let bytes = 1 + value.len() + std::mem::take(&mut header_bytes);
-        take(Entry { kind: name, bytes, records })?;
+        visit(Entry { kind: name, bytes, records })?;
     }
     Ok(catalog.datacenter.into())
 }

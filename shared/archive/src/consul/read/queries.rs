@@ -22,15 +22,16 @@ pub fn query(value: &[u8], archive: Index) -> ConvertedRecords {
     let row: QueryRow = decode(value)?;
     let service = row.service;
     let template = match row.template.kind.0.as_str() {
-        "" => Some(None),
+        "" => None,
         kinds::PREFIX_TEMPLATE => {
-            Some(Some(Template { regexp: row.template.regexp.0, remove_empty_tags: row.template.remove_empty_tags }))
+            Some(Template { regexp: row.template.regexp.0, remove_empty_tags: row.template.remove_empty_tags })
         }
-        _ => None,
+        _ => return Ok(None),
     };
     let is_elsewhere = [&service.peer, &service.sameness_group].iter().any(|name| !name.0.is_empty())
         || !is_local(&service.namespace, &service.partition, &Text::default());
-    let Some((id, template)) = row.id.id().zip(template).filter(|_| !is_elsewhere) else { return Ok(None) };
+    let Some(id) = row.id.id().filter(|_| !is_elsewhere) else { return Ok(None) };
+
     let target = |target: TargetRow| FailoverTarget { datacenter: target.datacenter.0, peer: target.peer.0 };
     let query = PreparedQuery {
         id,

@@ -151,18 +151,13 @@ fn rule_row(rule: &BindingRule) -> RuleRow {
 }
 
 fn method_row(method: &AuthMethod) -> MethodRow {
-    let locality = match method {
-        AuthMethod { makes_global_tokens: true, .. } => "global",
-        AuthMethod { names_locality: true, .. } => "local",
-        _ => "",
-    };
     MethodRow {
         name: Text(method.name.clone()),
         kind: Text(method.kind.clone()),
         display_name: Text(method.display_name.clone()),
         description: Text(method.description.clone()),
         max_token_ttl: method.max_token_ttl_ns.try_into().unwrap_or(i64::MAX),
-        token_locality: locality.into(),
+        token_locality: method.token_locality().unwrap_or_default().into(),
         config: serde_json::from_str(&method.config).unwrap_or_default(),
         create_index: method.create_index.0,
         modify_index: method.modify_index.0,

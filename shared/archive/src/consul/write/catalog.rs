@@ -1,8 +1,8 @@
 //! Nodes, services and checks. Each has a record, and every record repeats the node.
 //!
 //! Nodes with an agent are written without their IDs. A host's Consul agent has another ID than its sidecar, and Consul
-//! reserves the name of a node with a passing `serfHealth` for that node's ID. It gives a node without an ID to the first
-//! agent with its name, and the node stays healthy in the meantime.
+//! reserves the name of a node with a passing `serfHealth` for that node's ID. It gives a node without an ID to the
+//! first agent with its name, and the node stays healthy in the meantime.
 
 use std::io::{self, Write};
 
@@ -24,7 +24,7 @@ pub fn write(
     output: &mut Output<impl Write>,
     state: &State,
     datacenter: &str,
-    kept: &ConsulRecords<'_>,
+    originals: &ConsulRecords<'_>,
 ) -> io::Result<()> {
     for node in state.nodes() {
         let mut row = RegisterRow { datacenter: datacenter.into(), ..node_row(node) };
@@ -32,14 +32,16 @@ pub fn write(
             row.id = Text::default();
         }
         output.record(kinds::REGISTER, &row)?;
+
         for service in state.node_services(&node.name) {
-            if let Some(whole) = kept.service(&node.name.key(), &service.id.key(), service.modify_index) {
-                output.raw(whole)?;
+            if let Some(original) = originals.service(&node.name.key(), &service.id.key(), service.modify_index) {
+                output.raw(original)?;
                 continue;
             }
             row.service = Some(service_row(service));
             output.record(kinds::REGISTER, &row)?;
         }
+
         row.service = None;
         for check in state.node_checks(&node.name).filter(|check| !check.is_drain()) {
             row.check = Some(check_row(check));

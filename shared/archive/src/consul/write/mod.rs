@@ -28,20 +28,18 @@ use super::{
     rows::catalog::RegisterRow,
 };
 
-/// Writes the state of `datacenter` in Consul's format. [`omissions`] lists what it leaves out.
-///
-/// # Errors
-/// Those of `output`.
+/// Writes the state of `datacenter` in Consul's format. [`omissions`] lists the omitted data.
 pub fn write(output: impl Write, state: &StateWithKeys, datacenter: &str) -> io::Result<()> {
     let mut output = Output(output);
     output.value(&Header { last_index: state.index().0 })?;
-    let kept = ConsulRecords::of(state);
-    catalog::write(&mut output, state, datacenter, &kept)?;
+
+    let originals = ConsulRecords::of(state);
+    catalog::write(&mut output, state, datacenter, &originals)?;
     coordination::write(&mut output, state)?;
     access::write(&mut output, state)?;
     queries::write(&mut output, state)?;
     operator::write(&mut output, state)?;
-    for record in kept.others {
+    for record in originals.others {
         output.raw(record)?;
     }
     output.0.flush()
@@ -75,20 +73,20 @@ struct ConsulRecords<'a> {
 
 impl<'a> ConsulRecords<'a> {
     fn of(state: &'a State) -> Self {
-        let mut kept = Self { services: HashMap::new(), others: Vec::new() };
+        let mut originals = Self { services: HashMap::new(), others: Vec::new() };
         for record in state.consul_records() {
             match of_service(record) {
-                Some((service, index)) => _ = kept.services.insert(service, (index, record)),
-                None => kept.others.push(record),
+                Some((service, index)) => _ = originals.services.insert(service, (index, record)),
+                None => originals.others.push(record),
             }
         }
-        kept
+        originals
     }
 
     /// Returns the stored record of a service, unless the service has changed since.
-    fn service(&self, node: &Key, id: &Key, changed: Index) -> Option<&'a ConsulRecord> {
+    fn service(&self, node: &Key, id: &Key, modify_index: Index) -> Option<&'a ConsulRecord> {
         let (index, record) = self.services.get(&(node.clone(), id.clone()))?;
-        (*index == changed).then_some(*record)
+        (*index == modify_index).then_some(*record)
     }
 }
 

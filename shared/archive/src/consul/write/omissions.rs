@@ -9,12 +9,12 @@ use lictor_registry::{
 
 use super::{ConsulRecords, access};
 
-/// The most rows that a sentence names. It has to fit into an HTTP header.
+/// The most rows that a message names. It has to fit into an HTTP header.
 const MAX_NAMED: usize = 5;
 /// The most characters of each name.
 const MAX_NAME_CHARACTERS: usize = 128;
 
-/// Something that is left out, with the affected rows. `Display` gives a sentence for the operator.
+/// Something that is left out, with the affected rows. `Display` gives a message for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Omission {
     /// Tokens of which the servers know only the digest. Consul looks tokens up by their secrets.
@@ -31,14 +31,17 @@ pub enum Omission {
 pub fn omissions(state: &State) -> Vec<Omission> {
     let tokens = state.access_tokens().filter(|token| access::secret(token).is_none());
     let tokens: Vec<_> = tokens.map(|token| token.accessor.to_string()).collect();
-    let kept = ConsulRecords::of(state);
-    let is_kept =
-        |service: &Service| kept.service(&service.node.key(), &service.id.key(), service.modify_index).is_some();
+
+    let originals = ConsulRecords::of(state);
+    let has_original =
+        |service: &Service| originals.service(&service.node.key(), &service.id.key(), service.modify_index).is_some();
     let services = state.nodes().flat_map(|node| state.node_services(&node.name));
-    let services = services.filter(|service| has_mesh_settings(service) && !is_kept(service));
+    let services = services.filter(|service| has_mesh_settings(service) && !has_original(service));
     let services: Vec<_> = services.map(|service| format!("{}/{}", service.node.0, service.id.0)).collect();
+
     let checks = state.nodes().flat_map(|node| state.node_checks(&node.name)).filter(|check| has_thresholds(check));
     let checks: Vec<_> = checks.map(|check| format!("{}/{}", check.node.0, check.id.0)).collect();
+
     let drains = Omission::Drains(state.drains().map(|drain| drain.selector.service.to_string()).collect());
     let all = [Omission::Tokens(tokens), Omission::MeshSettings(services), Omission::Thresholds(checks), drains];
     all.into_iter().filter(|omission| !omission.rows().is_empty()).collect()
@@ -82,6 +85,7 @@ impl fmt::Display for Omission {
             ),
             Self::Drains(_) => ("", "drain", "In Consul, use `consul maint` on the hosts of these instances"),
         };
+
         let count = self.rows().len();
         let named = self.rows().iter().take(MAX_NAMED).map(|name| format!("{name:.MAX_NAME_CHARACTERS$}"));
         let rest = (count > MAX_NAMED).then(|| format!("and {} more", count - MAX_NAMED));
