@@ -12,7 +12,7 @@ use lictor_reads::explanation::Standing;
 use lictor_registry::state::{Instance, Verdict};
 use rand::Rng;
 
-use super::{Search, Selection};
+use super::{Search, selection::Selection};
 
 /// Whether `name` is `ANYTHING.parent`, in any letter case.
 fn is_below(name: &str, parent: &str) -> bool {

@@ -1,0 +1,65 @@
+//! The inputs of an answer other than its question, the state and the settings.
+
+use std::{net::IpAddr, sync::Arc};
+
+use lictor_acl::{Level, Resource, Rights};
+use lictor_registry::{model::Node, state::Instance};
+use rand::{Rng, seq::SliceRandom};
+use smol_str::SmolStr;
+
+/// The order of a service's instances, random for each answer.
+pub(crate) struct Order<R> {
+    /// The random generator.
+    pub random: R,
+    /// The position of the first instance in the catalog's order, modulo their number; `None`: random.
+    pub first: Option<usize>,
+    /// The number of records that are useful, at least 1: one more than fits into the response.
+    pub most: usize,
+    /// The client's address according to the query's client subnet option (RFC 7871). Prepared
+    /// queries can sort by distance from it.
+    pub requester: Option<IpAddr>,
+    /// The caller's permissions; `None`: no restriction.
+    pub rights: Option<Arc<Rights>>,
+    /// Whether the servers have the data for this datacenter's names, because this node has no view.
+    pub asks_servers: bool,
+    /// Whether the state has only the rows that a server has sent for the question, and so lacks the targets of aliases.
+    pub has_only_subject: bool,
+    /// Whether the query has the form of a C library's: see `empty_names`.
+    pub is_stub: bool,
+    /// Set by the answer: the service of this datacenter that the question is about, for counting.
+    pub service: Option<SmolStr>,
+}
+
+impl<R: Rng> Order<R> {
+    pub fn new(random: R, first: Option<usize>) -> Self {
+        Self {
+            random,
+            first,
+            most: usize::MAX,
+            requester: None,
+            rights: None,
+            asks_servers: false,
+            has_only_subject: false,
+            is_stub: false,
+            service: None,
+        }
+    }
+
+    pub fn sees(&self, instance: &Instance) -> bool {
+        self.rights.as_ref().is_none_or(|rights| rights.sees_instance(&instance.node.name, &instance.service.name))
+    }
+
+    pub fn sees_node(&self, node: &Node) -> bool {
+        self.rights.as_ref().is_none_or(|rights| rights.allow(Resource::Node, Level::Read, &node.name))
+    }
+
+    pub(super) fn arrange<T>(&mut self, things: &mut [T]) {
+        match self.first {
+            Some(first) if !things.is_empty() => {
+                things.swap(0, first % things.len());
+                things[1..].shuffle(&mut self.random);
+            }
+            _ => things.shuffle(&mut self.random),
+        }
+    }
+}

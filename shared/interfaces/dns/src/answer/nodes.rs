@@ -1,0 +1,57 @@
+//! Answers for `NAME.node` and `HEX.addr`.
+
+use std::net::IpAddr;
+
+use hickory_proto::{op::ResponseCode, rr::RecordType};
+use lictor_reads::LookupSubject;
+use lictor_registry::state::Topic;
+use rand::Rng;
+
+use super::{AnswerSource, DnsAnswer, Search};
+use crate::{address, partial_view::MissingData, records};
+
+impl<R: Rng> Search<'_, R> {
+    pub(super) fn node(&mut self, name: &str) -> DnsAnswer {
+        let node = self.state.node(name).filter(|node| self.order.sees_node(node));
+        let Some(node) = node else {
+            if !self.order.is_stub && !self.state.covers(&Topic::Nodes) && !name.contains('`') {
+                return DnsAnswer::without(MissingData::Rows(LookupSubject::NodesBelow(name.into())));
+            }
+            return self.without_records(self.is_above_node(name));
+        };
+        let ttl = self.node_ttl();
+        let address = address::of_node(node, self.record_type);
+        let mut answer = match address.parse::<IpAddr>() {
+            _ if self.record_type == RecordType::TXT => DnsAnswer::with(ResponseCode::NoError),
+            Ok(ip) if records::fits(self.record_type, ip) => {
+                let answers = vec![records::address(self.name.clone(), ttl, ip)];
+                DnsAnswer::of(answers)
+            }
+            Ok(_) => DnsAnswer::with(ResponseCode::NoError),
+            Err(_) => match records::host_name(address) {
+                Some(target) => self.alias(target, ttl),
+                None => DnsAnswer::with(ResponseCode::NoError),
+            },
+        };
+        if answer.missing.is_some() {
+            return answer;
+        }
+        let meta = records::meta(self.name, ttl, node);
+        match self.record_type {
+            RecordType::TXT | RecordType::ANY => answer.answers.extend(meta),
+            RecordType::A | RecordType::AAAA if self.settings.node_meta_txt => answer.additional.extend(meta),
+            _ => {}
+        }
+        let found = self.found(answer.answers, answer.additional);
+        // See `service`.
+        let is_own = found.authority.is_empty() && !self.follows;
+        let basis = if is_own { AnswerSource::Node(node.name.as_str().into()) } else { AnswerSource::State };
+        DnsAnswer { unresolved: answer.unresolved, ordered: answer.ordered, basis, ..found }
+    }
+
+    pub(super) fn address(&self, ip: IpAddr) -> DnsAnswer {
+        let fits = records::fits(self.record_type, ip);
+        let answers = fits.then(|| records::address(self.name.clone(), self.node_ttl(), ip));
+        self.found(answers.into_iter().collect(), Vec::new())
+    }
+}

@@ -1,0 +1,92 @@
+//! Answers for the names of services, of their mesh proxies, and of prepared queries.
+
+use std::sync::Arc;
+
+use lictor_backend::prepared::{self, ExecutionOptions};
+use lictor_config::dns::seconds;
+use lictor_reads::{Lookup, LookupSubject, explanation::Standing};
+use lictor_registry::state::{Instance, Topic};
+use rand::Rng;
+use smol_str::SmolStr;
+
+use super::{
+    AnswerSource, DnsAnswer, Search,
+    selection::{self, Selection},
+};
+use crate::partial_view::{MissingData, needs_server};
+
+impl<'a, R: Rng> Search<'a, R> {
+    pub(super) fn service(&mut self, service: &str, tag: Option<&str>) -> DnsAnswer {
+        let mut instances = self.served(service, tag);
+        if instances.is_empty() {
+            if tag.is_none() && service.starts_with('_') && !self.state.covers(&Topic::Services) {
+                return DnsAnswer::without(MissingData::Rows(LookupSubject::Services));
+            }
+            return self.without_records(self.is_above_service(service, tag));
+        }
+        self.order.arrange(&mut instances);
+        let found = self.instances(&instances, self.settings.service_ttl(service));
+        let ordered = instances.len().max(found.ordered);
+        // A negative answer contains the state's index, and an aliased name depends on more than these instances.
+        let is_own = found.authority.is_empty() && !self.follows;
+        let basis = if is_own { AnswerSource::Service(service.into()) } else { AnswerSource::State };
+        DnsAnswer { ordered, basis, ..found }
+    }
+
+    /// The instances of a service that the answer may have.
+    fn served(&self, service: &str, tag: Option<&str>) -> Vec<&'a Arc<Instance>> {
+        let selection = Selection { service, tag, port: self.port.as_deref(), rights: self.order.rights.as_deref() };
+        let (standings, _) = selection.judge(self.state, self.settings);
+        // An instance with an invalid address gets no record, but its name exists.
+        let is_kept = |standing: Standing| standing.is_served() || standing == Standing::InvalidAddress;
+        standings.into_iter().filter(|(_, standing)| is_kept(*standing)).map(|(instance, _)| instance).collect()
+    }
+
+    /// The mesh proxies of a service, and its instances that need none.
+    pub(super) fn connected(&mut self, service: &str) -> DnsAnswer {
+        let state = self.state;
+        let worst = selection::worst_served(self.settings);
+        let mut instances = state.connect_instances(service);
+        instances.retain(|instance| instance.status() <= worst && self.order.sees(instance));
+        if instances.is_empty() {
+            return self.no_such_name();
+        }
+        self.order.arrange(&mut instances);
+        let found = self.instances(&instances, self.settings.service_ttl(service));
+        DnsAnswer { ordered: instances.len().max(found.ordered), ..found }
+    }
+
+    /// The answer for a prepared query. It depends on several tables, so it is valid for one snapshot only.
+    pub(super) fn query(&mut self, name: &str) -> DnsAnswer {
+        let Ok(Some(query)) = self.state.find_query(name) else {
+            return self.without_records(self.is_above_query(name));
+        };
+        let is_for_requester = prepared::depends_on_requester(&query);
+        let subject = LookupSubject::Query(name.into(), self.order.requester.filter(|_| is_for_requester));
+        let by_server = Lookup { datacenter: SmolStr::default(), subject };
+        if needs_server(self.state, &query) {
+            return DnsAnswer { is_for_requester, lookup: Some(by_server), ..self.no_such_name() };
+        }
+        let asked = ExecutionOptions {
+            own_node: &self.settings.node_name,
+            requester: self.order.requester,
+            protection: self.settings.protection,
+            rights: self.order.rights.as_deref(),
+            ..ExecutionOptions::default()
+        };
+        let mut instances = prepared::execute(self.state, &query, &asked, &mut self.order.random);
+        if self.keeps_order {
+            instances.sort_by_key(|instance| instance.service.create_index);
+        }
+        if instances.is_empty() {
+            // Another datacenter may have instances, or the query's own token, which only servers know, may see some.
+            let may_see_more = self.order.rights.is_some() && !query.token.0.is_empty();
+            let lookup = (query.service.failover.names_others() || may_see_more).then_some(by_server);
+            return DnsAnswer { is_for_requester, lookup, ..self.without_records(self.is_above_query(name)) };
+        }
+        let ttl = prepared::dns_ttl(&query).as_ref().map(seconds);
+        let ttl = ttl.unwrap_or_else(|| self.settings.service_ttl(&query.service.service));
+        let found = self.instances(&instances, ttl);
+        DnsAnswer { ordered: instances.len().max(found.ordered), is_for_requester, ..found }
+    }
+}
