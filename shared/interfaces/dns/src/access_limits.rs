@@ -16,11 +16,11 @@ use lictor_config::dns::Settings;
 use lictor_net::limits::{Buckets, masked};
 use lictor_telemetry::metrics::ExceededLimit;
 
+use crate::wire::{HEADER_BYTES, TYPE_AND_CLASS_BYTES, question_name_end};
+
 /// Prefix lengths of the networks that share a limit. An attacker can usually forge any address of a network.
 const V4_BITS: u32 = 24;
 const V6_BITS: u32 = 56;
-/// The length of a message header in bytes (RFC 1035, section 4.1.1).
-const HEADER_BYTES: usize = 12;
 
 /// The access limits. See the module documentation.
 #[derive(Debug)]
@@ -34,16 +34,13 @@ pub(super) struct QueryLimiter {
 /// How to handle a UDP query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum QueryAction {
-    /// Answer it.
-    Yes,
-    /// Send a truncated response.
-    ByTcp,
-    /// Drop it.
-    No,
+    Answer,
+    /// Send a truncated response, so that the client retries over TCP.
+    Truncate,
+    Drop,
 }
 
 impl QueryLimiter {
-    /// Creates the limits from the settings.
     pub fn new(settings: &Settings) -> Self {
         Self {
             buckets: settings.responses.map(Buckets::new),
@@ -60,13 +57,13 @@ impl QueryLimiter {
     /// Decides how to handle a UDP query.
     pub fn datagram(&self, requester: IpAddr, now: Instant) -> QueryAction {
         let Some(buckets) = self.buckets.as_ref().filter(|_| !requester.to_canonical().is_loopback()) else {
-            return QueryAction::Yes;
+            return QueryAction::Answer;
         };
         if buckets.take(&masked(requester, V4_BITS, V6_BITS), now).is_ok() {
-            return QueryAction::Yes;
+            return QueryAction::Answer;
         }
         ExceededLimit::DnsResponses.report(Some(requester));
-        if self.has_slipped.fetch_xor(true, Relaxed) { QueryAction::No } else { QueryAction::ByTcp }
+        if self.has_slipped.fetch_xor(true, Relaxed) { QueryAction::Drop } else { QueryAction::Truncate }
     }
 
     /// Whether recursion is allowed for this client. A client without an address is on this host.
@@ -77,9 +74,9 @@ impl QueryLimiter {
 
 /// Writes a truncated response that contains only the header and the question. Writes nothing unless the packet has
 /// exactly one question with an uncompressed name, which is what all clients send.
-pub(super) fn ask_by_tcp(packet: &[u8], answer: &mut Vec<u8>) {
-    if let Some(question) = question(packet) {
-        answer.extend_from_slice(&packet[..question]);
+pub(super) fn write_truncated(packet: &[u8], answer: &mut Vec<u8>) {
+    if let Some(question_end) = question_end(packet) {
+        answer.extend_from_slice(&packet[..question_end]);
         // A truncated response (QR, TC) with the query's opcode and RD flag, no error, and no records.
         answer[2] = 0x80 | (packet[2] & 0x79) | 0x02;
         answer[3] = 0;
@@ -88,17 +85,9 @@ pub(super) fn ask_by_tcp(packet: &[u8], answer: &mut Vec<u8>) {
 }
 
 /// The end of a packet's only question.
-fn question(packet: &[u8]) -> Option<usize> {
+fn question_end(packet: &[u8]) -> Option<usize> {
     let is_question = packet.get(2)? & 0x80 == 0 && packet.get(4..6)? == [0, 1];
-    let mut at = HEADER_BYTES;
-    loop {
-        match usize::from(*packet.get(at)?) {
-            0 => break,
-            label @ 1..64 => at += 1 + label,
-            _ => return None,
-        }
-    }
-    let end = at + 5;
+    let end = question_name_end(packet)? + TYPE_AND_CLASS_BYTES;
     (is_question && end <= packet.len()).then_some(end)
 }
 
@@ -115,20 +104,20 @@ mod tests {
     #[test]
     fn a_network_is_answered_so_often_and_then_asked_to_come_by_tcp() {
         let settings = Settings { responses: Rate::per_second(10.0, 10), ..Settings::default() };
-        let gate = QueryLimiter::new(&settings);
+        let limiter = QueryLimiter::new(&settings);
         let now = Instant::now();
-        let ask = |text: &str| gate.datagram(text.parse().unwrap(), now);
+        let ask = |text: &str| limiter.datagram(text.parse().unwrap(), now);
         let passes: Vec<QueryAction> = (0..14).map(|host| ask(&format!("192.0.2.{host}"))).collect();
-        assert_eq!(passes[..10], [QueryAction::Yes; 10]);
-        assert_eq!(passes[10..], [QueryAction::ByTcp, QueryAction::No, QueryAction::ByTcp, QueryAction::No]);
-        assert_eq!(ask("198.51.100.1"), QueryAction::Yes, "another network");
+        assert_eq!(passes[..10], [QueryAction::Answer; 10]);
+        assert_eq!(passes[10..], [QueryAction::Truncate, QueryAction::Drop, QueryAction::Truncate, QueryAction::Drop]);
+        assert_eq!(ask("198.51.100.1"), QueryAction::Answer, "another network");
         for _ in 0..100 {
             assert_eq!(
                 (ask("127.0.0.1"), ask("::1"), ask("::ffff:127.0.0.1")),
-                (QueryAction::Yes, QueryAction::Yes, QueryAction::Yes)
+                (QueryAction::Answer, QueryAction::Answer, QueryAction::Answer)
             );
         }
-        assert!(gate.limits([0, 0, 0, 0].into()) && !gate.limits([127, 0, 0, 1].into()));
+        assert!(limiter.limits([0, 0, 0, 0].into()) && !limiter.limits([127, 0, 0, 1].into()));
         assert!(!QueryLimiter::new(&Settings::default()).limits([0, 0, 0, 0].into()));
     }
 
@@ -138,14 +127,14 @@ mod tests {
         message.add_query(Query::query(Name::from_ascii("web.service.consul.").unwrap(), RecordType::SRV));
         let packet = message.to_vec().unwrap();
         let mut answer = Vec::new();
-        ask_by_tcp(&packet, &mut answer);
+        write_truncated(&packet, &mut answer);
         let read = Message::from_vec(&answer).unwrap();
         assert_eq!((read.metadata.message_type, read.metadata.truncation), (MessageType::Response, true));
         assert_eq!((read.queries, read.metadata.id), (message.queries, message.metadata.id));
         assert!(answer.len() <= packet.len());
         for broken in [&packet[..packet.len() - 1], &packet[..12], &answer, &[][..], &[0xff; 600][..]] {
             let mut nothing = Vec::new();
-            ask_by_tcp(broken, &mut nothing);
+            write_truncated(broken, &mut nothing);
             assert!(nothing.is_empty());
         }
     }

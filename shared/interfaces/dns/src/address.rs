@@ -21,16 +21,16 @@ pub(super) enum Location {
 }
 
 /// The node's address for this query type. It may be a host name.
-pub(super) fn of_node(node: &Node, asked: RecordType) -> &str {
-    choose(&node.address, asked, |network| node.tagged_addresses.get(network).map(AsRef::as_ref))
+pub(super) fn of_node(node: &Node, query_type: RecordType) -> &str {
+    choose(&node.address, query_type, |network| node.tagged_addresses.get(network).map(AsRef::as_ref))
 }
 
 /// The instance's location: its own address, or else that of its node. `None` if the address is invalid.
-pub(super) fn of_instance(instance: &Instance, asked: RecordType, name: &Name) -> Option<Location> {
+pub(super) fn of_instance(instance: &Instance, query_type: RecordType, name: &Name) -> Option<Location> {
     let service = &instance.service;
     let tagged = |network: &str| service.tagged_addresses.get(network).map(|tagged| tagged.address.as_str());
-    let own = choose(&service.address, asked, tagged);
-    let node = of_node(&instance.node, asked);
+    let own = choose(&service.address, query_type, tagged);
+    let node = of_node(&instance.node, query_type);
     let node_ip = || node.parse::<IpAddr>().ok();
     if own.is_empty() {
         return match node_ip() {
@@ -53,14 +53,16 @@ pub(super) fn of_instance(instance: &Instance, asked: RecordType, name: &Name) -
 
 /// Whether any query can get the instance's location.
 pub(super) fn is_valid(instance: &Instance) -> bool {
-    [RecordType::A, RecordType::AAAA].into_iter().any(|asked| of_instance(instance, asked, &Name::root()).is_some())
+    [RecordType::A, RecordType::AAAA]
+        .into_iter()
+        .any(|query_type| of_instance(instance, query_type, &Name::root()).is_some())
 }
 
-fn choose<'a>(usual: &'a str, asked: RecordType, tagged: impl Fn(&str) -> Option<&'a str>) -> &'a str {
-    let networks: &[&str] = match asked {
+fn choose<'a>(primary: &'a str, query_type: RecordType, tagged: impl Fn(&str) -> Option<&'a str>) -> &'a str {
+    let networks: &[&str] = match query_type {
         RecordType::A => &["lan_ipv4"],
         RecordType::AAAA => &["lan_ipv6"],
         _ => &["lan_ipv6", "lan_ipv4"],
     };
-    networks.iter().filter_map(|network| tagged(network)).find(|address| !address.is_empty()).unwrap_or(usual)
+    networks.iter().filter_map(|network| tagged(network)).find(|address| !address.is_empty()).unwrap_or(primary)
 }

@@ -33,7 +33,7 @@ impl Client {
         (self.depth < MAX_DEPTH).then(|| Self { depth: self.depth + 1, ..self })
     }
 
-    /// The same for the query for a target, whose response is not sent.
+    /// The client for the lookup of a target, whose response is not sent.
     pub fn for_target(self) -> Option<Self> {
         Self { transport: Transport::Internal, ..self }.deeper()
     }

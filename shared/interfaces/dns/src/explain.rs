@@ -24,7 +24,7 @@ use lictor_registry::{
 use smol_str::SmolStr;
 
 use super::{
-    answer::{is_other, selection::Selection},
+    answer::{is_other_datacenter, selection::Selection},
     client::Client,
     question::{self, Subject},
     responder::Responder,
@@ -37,11 +37,11 @@ pub fn explainer(responder: Arc<Responder>) -> Arc<dyn Explainer> {
 
 struct DnsExplainer(Arc<Responder>);
 
-/// One explanation in the making.
+/// Collects the facts of one explanation.
 struct Inquiry<'a> {
     responder: &'a Arc<Responder>,
     settings: &'a Settings,
-    /// Of the caller.
+    /// The caller's token.
     token: &'a Credential,
     rights: &'a Rights,
     facts: Explanation,
@@ -66,11 +66,12 @@ impl Inquiry<'_> {
         let settings = self.settings;
         let domain = settings.domain.to_string();
         let subject = |name: &Name| question::parse(name, settings).subject;
-        let written = dns::domain(text).ok();
+        let as_domain = dns::domain(text).ok();
         // A single label is a service, even if the domain has the same name.
-        if text.contains('.') && written.as_ref().is_some_and(|name| subject(name) != Subject::Elsewhere) {
-            return written;
+        if text.contains('.') && as_domain.as_ref().is_some_and(|name| subject(name) != Subject::Elsewhere) {
+            return as_domain;
         }
+
         let of_service = dns::domain(&format!("{text}.service.{domain}")).ok().filter(
             |name| matches!(subject(name), Subject::Service { name, tag: None, .. } if name.eq_ignore_ascii_case(text)),
         );
@@ -78,7 +79,7 @@ impl Inquiry<'_> {
             let may_read = self.rights.allow(Resource::Service, Level::Read, text);
             let rows =
                 if may_read { self.rows(LookupSubject::Service(text.into()), self.token).await.ok() } else { None };
-            self.facts.findings.push(match written {
+            self.facts.findings.push(match as_domain {
                 _ if rows.is_some_and(|state| self.sees_any(&state, text)) => Finding::UnspeakableName,
                 Some(_) => Finding::Elsewhere(domain),
                 None => Finding::InvalidName,
@@ -92,7 +93,8 @@ impl Inquiry<'_> {
         let rights = self.rights;
         let subject = question::parse(name, settings).subject;
         self.facts.name = name.to_string().trim_end_matches('.').into();
-        let (resource, asked, datacenter) = match &subject {
+
+        let (resource, subject_name, datacenter) = match &subject {
             Subject::Service { name, datacenter, .. } | Subject::Connect { name, datacenter } => {
                 (Resource::Service, name, datacenter)
             }
@@ -109,24 +111,27 @@ impl Inquiry<'_> {
                 return Ok(());
             }
         };
-        rights.require(resource, Level::Read, asked)?;
-        self.facts.datacenter = datacenter.clone().filter(|datacenter| is_other(datacenter, settings));
-        self.facts.sees_all = self.sees_all(resource, asked);
+        rights.require(resource, Level::Read, subject_name)?;
+
+        self.facts.datacenter = datacenter.clone().filter(|datacenter| is_other_datacenter(datacenter, settings));
+        self.facts.sees_all = self.sees_all(resource, subject_name);
         (self.facts.code, self.facts.has_answer) = self.ask(name).await;
-        self.examine_agent(resource, asked).await;
+        self.examine_agent(resource, subject_name).await;
+
         let examined = match &subject {
             Subject::Service { tag, port, .. } => {
-                self.facts.service = asked.clone();
+                self.facts.service = subject_name.clone();
                 self.facts.tag = tag.clone();
                 self.facts.port = port.clone();
                 self.service().await
             }
-            Subject::Node { .. } => self.node(asked).await,
-            Subject::Query { .. } => self.require_all_instances().map(|()| self.query(asked))?,
-            _ => self.require_all_instances().map(|()| Err(Finding::Mesh(asked.clone())))?,
+            Subject::Node { .. } => self.node(subject_name).await,
+            Subject::Query { .. } => self.require_all_instances().map(|()| self.query(subject_name))?,
+            _ => self.require_all_instances().map(|()| Err(Finding::Mesh(subject_name.clone())))?,
         };
         let has_state = !self.facts.findings.contains(&Finding::NoState);
         self.facts.findings.extend(examined.err().filter(|_| has_state));
+
         // The code would reveal instances that the caller may not see.
         let may_hide = !(self.facts.sees_all && rights.sees_all_instances());
         if !self.facts.has_answer && may_hide && matches!(self.facts.code, "NOERROR" | "NXDOMAIN") {
@@ -185,6 +190,7 @@ impl Inquiry<'_> {
         } else if reads.is_too_old() {
             findings.push(Finding::TooOld);
         }
+
         match reads.authority.identify(&reads.authority.dns_credential()).await {
             Err(Denial::NotFound) => findings.push(Finding::UnknownDnsToken),
             // Another datacenter has its own rules, and a query needs no permission.
@@ -209,6 +215,7 @@ impl Inquiry<'_> {
                 return reads.backend.copy(&reads.reader, &topic).await.map_err(|error| unavailable(&error));
             }
         }
+
         let datacenter = self.facts.datacenter.clone().unwrap_or_else(|| self.settings.datacenter.clone());
         match reads.look_up(&Lookup { datacenter: datacenter.clone(), subject }, token).await {
             Ok(rows) => rows.map(|rows| Arc::new(rows.state)).ok_or(Finding::NoDatacenter(datacenter)),
@@ -230,15 +237,16 @@ impl Inquiry<'_> {
         let had_answer = self.facts.has_answer;
         // Until the instances are known, the answer could reveal those that the caller may not see.
         self.facts.has_answer &= self.facts.sees_all;
-        let of_caller = self.rows(LookupSubject::Service(service.clone()), self.token).await?;
-        if !self.sees_any(&of_caller, &service) {
+        let caller_state = self.rows(LookupSubject::Service(service.clone()), self.token).await?;
+        if !self.sees_any(&caller_state, &service) {
             let all = self.rows(LookupSubject::Services, self.token).await.unwrap_or_default();
             let names = all.services().map(|own| own.name.as_str()).filter(|own| self.sees_any(&all, own));
             self.facts.similar = similar(&service, names).into_iter().map(String::from).collect();
             return Err(Finding::Unknown("service", service));
         }
-        let of_dns = match self.uses_view() {
-            true => of_caller.clone(),
+
+        let dns_state = match self.uses_view() {
+            true => caller_state.clone(),
             false => {
                 self.rows(LookupSubject::Service(service.clone()), &responder.reads.authority.dns_credential()).await?
             }
@@ -248,9 +256,10 @@ impl Inquiry<'_> {
         let tag = self.facts.tag.as_deref();
         let port = self.facts.port.as_deref();
         let selection = Selection { service: &service, tag, port, rights: rights.as_deref() };
-        let (standings, policies) = selection.judge(&of_dns, remote.as_ref().unwrap_or(self.settings));
+        let (standings, policies) = selection.standings(&dns_state, remote.as_ref().unwrap_or(self.settings));
+
         let mut standings = standings.into_iter().peekable();
-        for instance in of_caller.instances(&service) {
+        for instance in caller_state.instances(&service) {
             // Both lists have the same order.
             while standings.next_if(|(own, _)| own.node_and_id() < instance.node_and_id()).is_some() {}
             let standing = standings.next_if(|(own, _)| own.node_and_id() == instance.node_and_id());
@@ -259,11 +268,12 @@ impl Inquiry<'_> {
                 self.facts.instances.push((instance.clone(), standing));
             }
         }
+
         self.facts.has_answer = had_answer && self.facts.instances.iter().any(|(_, standing)| standing.is_served());
-        let is_shown = |(key, value): &(&str, SmolStr)| {
+        let is_visible = |(key, value): &(&str, SmolStr)| {
             self.facts.instances.iter().any(|(own, _)| own.service.meta.get(*key) == Some(value))
         };
-        self.facts.policies = Policies { invalid: policies.invalid.clone().filter(is_shown), ..policies };
+        self.facts.policies = Policies { invalid: policies.invalid.clone().filter(is_visible), ..policies };
         Ok(())
     }
 

@@ -28,7 +28,7 @@ pub enum FileError {
 pub struct LoadedSettings {
     pub(crate) settings: Settings,
     pub(crate) local: LocalNames,
-    /// Those of `recursors_file`.
+    /// The name servers in `recursors_file`.
     pub(crate) name_servers: Vec<IpAddr>,
     /// From before the files were read.
     pub(crate) stamps: Stamps,
@@ -52,7 +52,7 @@ impl LoadedSettings {
         Ok(Self { local, name_servers: name_servers(&settings)?, stamps, error: None, settings })
     }
 
-    /// Reads the followed files again. One that cannot be used keeps its former content.
+    /// Reads the followed files again. An unusable file keeps its former content.
     pub(crate) fn refreshed(&self) -> Self {
         let mut new = Self { stamps: stamps(&self.settings), error: None, ..self.clone() };
         let mut report = |error: FileError| {

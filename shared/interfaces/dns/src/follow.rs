@@ -9,7 +9,7 @@ use hickory_proto::{
 };
 
 use crate::{
-    DnsAnswer,
+    answer::DnsAnswer,
     client::Client,
     recursor::ForwardedQuery,
     truncate::{Envelope, Limit},
@@ -31,19 +31,23 @@ impl Follow {
         ask: impl Fn(Vec<u8>, Client) -> BoxFuture<'a, Option<Vec<u8>>>,
     ) -> Option<Vec<u8>> {
         let Some(client) = client.for_target() else { return self.fail() };
-        let is_of_servers = self.answer.answers.iter().any(|record| matches!(record.data, RData::SRV(_)));
-        let asked = self.envelope.query.as_ref()?.query_type;
-        let kind = if is_of_servers || asked == RecordType::ANY { RecordType::A } else { asked };
-        let queries: Vec<_> =
-            self.answer.unresolved.iter().map(|name| ask(ForwardedQuery::ours(name, kind).packet(0), client)).collect();
+        let has_srv_records = self.answer.answers.iter().any(|record| matches!(record.data, RData::SRV(_)));
+        let query_type = self.envelope.query.as_ref()?.query_type;
+        let target_type = if has_srv_records || query_type == RecordType::ANY { RecordType::A } else { query_type };
+        let queries: Vec<_> = self
+            .answer
+            .unresolved
+            .iter()
+            .map(|name| ask(ForwardedQuery::ours(name, target_type).packet(0), client))
+            .collect();
 
         let mut has_failed = false;
         for response in join_all(queries).await.into_iter().flatten() {
             let Ok(response) = Message::from_vec(&response) else { continue };
             has_failed |= response.metadata.response_code == ResponseCode::ServFail;
-            let section = if is_of_servers { &mut self.answer.additional } else { &mut self.answer.answers };
+            let section = if has_srv_records { &mut self.answer.additional } else { &mut self.answer.answers };
             section.extend(response.answers.into_iter().filter(|record| record.dns_class == DNSClass::IN));
-            if kind == RecordType::SRV {
+            if target_type == RecordType::SRV {
                 self.answer.additional.extend(response.additionals);
             }
         }
@@ -53,8 +57,8 @@ impl Follow {
     /// The response if a target cannot be resolved now. With only an alias, a C library would conclude that the name has no address,
     /// and might find another host through its search list.
     pub fn fail(mut self) -> Option<Vec<u8>> {
-        let asked = self.envelope.query.as_ref()?.query_type;
-        if asked.is_ip_addr() && self.answer.answers.iter().all(|record| record.record_type() != asked) {
+        let query_type = self.envelope.query.as_ref()?.query_type;
+        if query_type.is_ip_addr() && self.answer.answers.iter().all(|record| record.record_type() != query_type) {
             self.answer = DnsAnswer::not_ours(ResponseCode::ServFail);
         }
         self.send()

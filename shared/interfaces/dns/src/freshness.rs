@@ -10,23 +10,23 @@ use std::time::{Duration, Instant};
 
 use lictor_reads::Reads;
 
-/// How long a [`Verdict`] is cached. DNS may answer this much longer than HTTP.
-const VERDICT_LIMIT: Duration = Duration::from_millis(100);
+/// How long a [`CachedFreshness`] is valid. DNS may answer this much longer than HTTP.
+const CACHE_TIME: Duration = Duration::from_millis(100);
 
 /// Caches the result for a caller that checks often and already knows the time.
 #[derive(Debug, Default)]
-pub(super) struct Verdict {
-    found: Option<(Instant, bool)>,
+pub(super) struct CachedFreshness {
+    last_check: Option<(Instant, bool)>,
 }
 
-impl Verdict {
-    /// Whether the view is too old, as determined at most [`VERDICT_LIMIT`] ago.
+impl CachedFreshness {
+    /// Whether the view is too old, as determined at most [`CACHE_TIME`] ago.
     pub fn is_too_old(&mut self, reads: &Reads, now: Instant) -> bool {
-        match self.found {
-            Some((at, is_too_old)) if now.saturating_duration_since(at) < VERDICT_LIMIT => is_too_old,
+        match self.last_check {
+            Some((at, is_too_old)) if now.saturating_duration_since(at) < CACHE_TIME => is_too_old,
             _ => {
                 let is_too_old = reads.is_too_old();
-                self.found = Some((now, is_too_old));
+                self.last_check = Some((now, is_too_old));
                 is_too_old
             }
         }
@@ -69,11 +69,11 @@ mod tests {
         let fake = Fake::new();
         let now = Instant::now();
         let freshness = reads(&fake, Duration::ZERO);
-        let mut verdict = Verdict::default();
-        assert!(!verdict.is_too_old(&freshness, now));
+        let mut cached = CachedFreshness::default();
+        assert!(!cached.is_too_old(&freshness, now));
         fake.lose_leader(Duration::ZERO);
-        for (after, is_too_old) in [(Duration::ZERO, false), (VERDICT_LIMIT / 2, false), (VERDICT_LIMIT, true)] {
-            assert_eq!(verdict.is_too_old(&freshness, now + after), is_too_old, "{after:?}");
+        for (after, is_too_old) in [(Duration::ZERO, false), (CACHE_TIME / 2, false), (CACHE_TIME, true)] {
+            assert_eq!(cached.is_too_old(&freshness, now + after), is_too_old, "{after:?}");
         }
     }
 }

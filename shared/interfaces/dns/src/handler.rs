@@ -1,4 +1,4 @@
-//! Converts a query packet to a response packet, using [`answer`](super::answer()) for the content.
+//! Converts a query packet to a response packet, using [`answer`](super::answer) for the content.
 //!
 //! Pure, except for the random order of records. Invalid packets never cause a panic, and the cost is bounded by the
 //! packet's size: the counts in the header are not trusted.
@@ -20,7 +20,7 @@ use lictor_registry::state::State;
 use rand::Rng;
 
 use super::{
-    answer::{AnswerSource, DnsAnswer, Order, answer_in, answer_query, may_resolve},
+    answer::{AnswerSource, DnsAnswer, QueryContext, answer_executed_query, answer_question, may_resolve},
     follow::Follow,
     partial_view::MissingData,
     recursor::{ForwardedQuery, RecursorAnswer},
@@ -61,9 +61,9 @@ pub(super) enum Step {
 pub(super) struct Reply {
     pub message: Vec<u8>,
     /// The data it depends on; `None`: do not cache it.
-    pub basis: Option<AnswerSource>,
+    pub source: Option<AnswerSource>,
     /// The number of records in random order.
-    pub ordered: usize,
+    pub shuffled_records: usize,
     /// The recursor's cached response from which it was made, if nothing else can change it.
     pub forwarded: Option<RecursorAnswer>,
 }
@@ -111,7 +111,7 @@ pub(super) struct PendingRemoteQuery {
 /// A query for the recursors.
 #[derive(Debug)]
 pub(super) struct Forward {
-    pub asked: ForwardedQuery,
+    pub upstream_query: ForwardedQuery,
     /// The client's message size limit in bytes.
     pub limit: u16,
     envelope: Envelope,
@@ -128,73 +128,72 @@ pub fn answer_packet(
     settings: &Settings,
     random: &mut impl Rng,
 ) -> Option<Vec<u8>> {
-    match evaluate_query(packet, transport, state, settings, &mut Order::new(random, None))? {
+    match evaluate_query(packet, transport, state, settings, &mut QueryContext::new(random, None))? {
         Step::Reply(reply) => Some(reply.message),
         Step::Wait(wait) => wait.give_up(),
     }
 }
 
-/// As [`answer_packet`], with this order of instances. Also returns queries that need another server.
+/// As [`answer_packet`], with this context. Also returns queries that need another server.
 pub(super) fn evaluate_query(
     packet: &[u8],
     transport: Transport,
     state: &State,
     settings: &Settings,
-    order: &mut Order<impl Rng>,
+    context: &mut QueryContext<impl Rng>,
 ) -> Option<Step> {
     let mut decoder = BinDecoder::new(packet);
     let header = Header::read(&mut decoder).ok()?;
     if header.metadata.message_type == MessageType::Response {
         return None;
     }
+
     let mut metadata = Metadata::response_from_request(&header.metadata);
     metadata.recursion_available = !settings.recursors.is_empty();
-    let compress = !settings.disable_compression;
-    let mark_cut = settings.enable_truncate;
-    let mut envelope = Envelope { metadata, query: None, edns: None, compress, mark_cut };
+    let mut envelope = Envelope {
+        metadata,
+        query: None,
+        edns: None,
+        compress: !settings.disable_compression,
+        marks_truncation: settings.enable_truncate,
+    };
     if header.metadata.op_code != OpCode::Query {
-        return envelope.refuse(ResponseCode::NotImp).map(Reply::once);
+        return envelope.refuse(ResponseCode::NotImp).map(Reply::uncached);
     }
     let Some((query, edns)) = read(&mut decoder, &header) else {
-        return envelope.refuse(ResponseCode::FormErr).map(Reply::once);
+        return envelope.refuse(ResponseCode::FormErr).map(Reply::uncached);
     };
+
     let limit = limit(transport, edns.as_ref(), settings);
-    order.most = limit.most_answers() + 1;
+    context.max_records = limit.max_answers() + 1;
     let subnet = edns.as_ref().and_then(client_subnet);
-    order.requester = subnet.map(|subnet| subnet.addr());
+    context.requester = subnet.map(|subnet| subnet.addr());
     let is_for_address = matches!(query.query_type, RecordType::A | RecordType::AAAA);
-    order.is_stub = is_for_address && header.metadata.recursion_desired && edns.is_none();
+    context.is_stub = is_for_address && header.metadata.recursion_desired && edns.is_none();
+
     let evaluated = match &edns {
         Some(edns) if edns.version() > 0 => Err(ResponseCode::BADVERS),
         _ if !matches!(query.query_class, DNSClass::IN | DNSClass::ANY) => Err(ResponseCode::Refused),
-        _ => Ok(answer_in(state, settings, &query.name, query.query_type, order)),
+        _ => Ok(answer_question(state, settings, &query.name, query.query_type, context)),
     };
     let is_forwarded = evaluated.as_ref().is_ok_and(|answer| answer.is_elsewhere && may_resolve(settings, &query.name));
+
     envelope.query = Some(query);
-    envelope.edns = edns.as_ref().map(|asked| {
-        let mut edns = Edns::new();
-        // The DO bit is copied (RFC 3225, section 3).
-        edns.set_max_payload(QUESTION_BYTES).set_dnssec_ok(asked.flags().dnssec_ok);
-        edns
-    });
-    if let (Some(edns), Some(subnet), Ok(DnsAnswer { is_for_requester: true, .. })) =
-        (&mut envelope.edns, subnet, &evaluated)
-    {
-        let answered = ClientSubnet::new(subnet.addr(), subnet.source_prefix(), subnet.source_prefix());
-        edns.options_mut().insert(EdnsOption::Subnet(answered));
-    }
+    let is_for_requester = evaluated.as_ref().is_ok_and(|answer| answer.is_for_requester);
+    envelope.edns = edns.as_ref().map(|edns| response_edns(edns, subnet.filter(|_| is_for_requester)));
+
     match evaluated {
         Ok(DnsAnswer { missing: Some(missing), .. }) => {
             let incomplete = IncompleteAnswer { packet: packet.to_vec(), missing, envelope };
             Some(Step::Wait(Wait::MissingData(Box::new(incomplete))))
         }
         Ok(answer) if is_forwarded => match ForwardedQuery::read(packet, &header.metadata, edns.as_ref()) {
-            Some(asked) => {
+            Some(upstream_query) => {
                 let exists = answer.code == ResponseCode::NoError;
-                let forward = Forward { asked, limit: limit.bytes, envelope, exists };
+                let forward = Forward { upstream_query, limit: limit.bytes, envelope, exists };
                 Some(Step::Wait(Wait::Forward(Box::new(forward))))
             }
-            None => envelope.refuse(ResponseCode::FormErr).map(Reply::once),
+            None => envelope.refuse(ResponseCode::FormErr).map(Reply::uncached),
         },
         Ok(answer) if !answer.unresolved.is_empty() => envelope.complete(answer, limit),
         Ok(mut answer) => {
@@ -204,24 +203,24 @@ pub(super) fn evaluate_query(
                     envelope,
                     answer,
                     limit,
-                    requester: order.requester,
-                    is_stub: order.is_stub,
+                    requester: context.requester,
+                    is_stub: context.is_stub,
                 };
                 return Some(Step::Wait(Wait::RemoteQuery(Box::new(pending))));
             }
+
             let message = envelope.send(&answer, limit)?;
-            let is_certain = matches!(answer.code, ResponseCode::NoError | ResponseCode::NXDomain);
-            let basis = (is_certain && code(&message) == u16::from(answer.code)).then_some(answer.basis);
-            Some(Step::Reply(Reply { message, basis, ordered: answer.ordered, forwarded: None }))
+            let is_cacheable = matches!(answer.code, ResponseCode::NoError | ResponseCode::NXDomain);
+            let source = (is_cacheable && code(&message) == u16::from(answer.code)).then_some(answer.source);
+            Some(Step::Reply(Reply { message, source, shuffled_records: answer.shuffled_records, forwarded: None }))
         }
-        Err(code) => envelope.refuse(code).map(Reply::once),
+        Err(code) => envelope.refuse(code).map(Reply::uncached),
     }
 }
 
 impl Reply {
-    /// A response that must not be cached.
-    pub(super) fn once(message: Vec<u8>) -> Step {
-        Step::Reply(Self { message, basis: None, ordered: 0, forwarded: None })
+    pub(super) fn uncached(message: Vec<u8>) -> Step {
+        Step::Reply(Self { message, source: None, shuffled_records: 0, forwarded: None })
     }
 }
 
@@ -273,19 +272,19 @@ impl Forward {
             answer.code = ResponseCode::NoError;
         }
         // An alias of a large service gets a selection of its instances, as the service's own name does.
-        self.envelope.mark_cut |= answer.unresolved.is_empty();
+        self.envelope.marks_truncation |= answer.unresolved.is_empty();
         self.envelope.complete(answer, Limit { answers: usize::MAX, bytes: self.limit })
     }
 
     /// The response from the cache.
-    pub(super) fn answer_with(&self, kept: RecursorAnswer) -> Step {
-        let message = self.pass_on(kept.reply(&self.asked, self.limit));
+    pub(super) fn answer_with(&self, cached: RecursorAnswer) -> Step {
+        let message = self.pass_on(cached.reply(&self.upstream_query, self.limit));
         // The catalog may get a reverse name at any time.
         let is_reverse = self
             .query()
             .and_then(|query| query.name.iter().next_back())
             .is_some_and(|last| last.eq_ignore_ascii_case(b"arpa"));
-        Step::Reply(Reply { message, basis: None, ordered: 0, forwarded: (!is_reverse).then_some(kept) })
+        Step::Reply(Reply { message, source: None, shuffled_records: 0, forwarded: (!is_reverse).then_some(cached) })
     }
 
     /// Adapts a recursor's response for the client.
@@ -318,19 +317,19 @@ impl PendingRemoteQuery {
         let datacenter = if rows.datacenter.is_empty() { &self.lookup.datacenter } else { &rows.datacenter };
         let settings = settings.of_datacenter(datacenter);
         let query = self.envelope.query.as_ref()?;
-        let mut order = Order {
-            most: self.limit.most_answers() + 1,
+        let mut context = QueryContext {
+            max_records: self.limit.max_answers() + 1,
             requester: self.requester,
             is_stub: self.is_stub,
             has_only_subject: true,
-            ..Order::new(rand::rng(), None)
+            ..QueryContext::new(rand::rng(), None)
         };
         let answer = match &self.lookup {
             // The queried name contains no datacenter, or a different one.
             Lookup { subject: LookupSubject::Query(name, _), .. } => {
-                answer_query(&rows.state, &settings, query, name, &mut order)
+                answer_executed_query(&rows.state, &settings, query, name, &mut context)
             }
-            _ => answer_in(&rows.state, &settings, &query.name, query.query_type, &mut order),
+            _ => answer_question(&rows.state, &settings, &query.name, query.query_type, &mut context),
         };
         self.envelope.complete(answer, self.limit)
     }
@@ -353,6 +352,18 @@ fn read(decoder: &mut BinDecoder<'_>, header: &Header) -> Option<(Query, Option<
     Some((query, edns))
 }
 
+/// The EDNS record of a response. With a `scope`, the answer is valid for that subnet only.
+fn response_edns(of_query: &Edns, scope: Option<ClientSubnet>) -> Edns {
+    let mut edns = Edns::new();
+    // The DO bit is copied (RFC 3225, section 3).
+    edns.set_max_payload(QUESTION_BYTES).set_dnssec_ok(of_query.flags().dnssec_ok);
+    if let Some(subnet) = scope {
+        let scoped = ClientSubnet::new(subnet.addr(), subnet.source_prefix(), subnet.source_prefix());
+        edns.options_mut().insert(EdnsOption::Subnet(scoped));
+    }
+    edns
+}
+
 /// The client's subnet, if a resolver has sent it (RFC 7871).
 fn client_subnet(edns: &Edns) -> Option<ClientSubnet> {
     match edns.option(EdnsCode::Subnet)? {
@@ -362,11 +373,13 @@ fn client_subnet(edns: &Edns) -> Option<ClientSubnet> {
 }
 
 fn limit(transport: Transport, edns: Option<&Edns>, settings: &Settings) -> Limit {
-    let takes = edns.map_or(UDP_BYTES, Edns::max_payload).clamp(UDP_BYTES, MAX_UDP_BYTES);
+    let payload_bytes = edns.map_or(UDP_BYTES, Edns::max_payload).clamp(UDP_BYTES, MAX_UDP_BYTES);
     match transport {
         Transport::Tcp | Transport::Encrypted | Transport::Internal => Limit { answers: usize::MAX, bytes: u16::MAX },
-        Transport::Udp if takes == UDP_BYTES => Limit { answers: settings.udp_answer_limit, bytes: takes },
-        Transport::Udp => Limit { answers: usize::MAX, bytes: takes },
+        Transport::Udp if payload_bytes == UDP_BYTES => {
+            Limit { answers: settings.udp_answer_limit, bytes: payload_bytes }
+        }
+        Transport::Udp => Limit { answers: usize::MAX, bytes: payload_bytes },
     }
 }
 
@@ -374,7 +387,7 @@ impl Envelope {
     /// The next step for an answer that is not cached.
     fn complete(self, answer: DnsAnswer, limit: Limit) -> Option<Step> {
         if answer.unresolved.is_empty() {
-            return self.send(&answer, limit).map(Reply::once);
+            return self.send(&answer, limit).map(Reply::uncached);
         }
         Some(Step::Wait(Wait::Follow(Box::new(Follow { envelope: self, answer, limit }))))
     }

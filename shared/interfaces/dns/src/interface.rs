@@ -2,7 +2,10 @@
 
 use std::{
     net::SocketAddr,
-    sync::{Arc, OnceLock, Weak},
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -21,7 +24,7 @@ use tokio::time::sleep;
 
 use crate::{
     LoadedSettings, RecursorFault, Responder,
-    answer::Order,
+    answer::QueryContext,
     client::Client,
     files,
     handler::{Step, Wait, evaluate_query},
@@ -30,7 +33,7 @@ use crate::{
 
 /// The time between two rounds of probes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
-/// The time between two looks at the followed files.
+/// The time between two checks of the followed files.
 const FILE_INTERVAL: Duration = Duration::from_secs(2);
 /// A changed file is read if it then stays the same for this time, so that it is complete.
 const FILE_SETTLING: Duration = Duration::from_millis(100);
@@ -41,13 +44,20 @@ pub struct DnsInterface {
     pub(crate) tasks: Tasks,
     listeners: Vec<SocketAddr>,
     responder: OnceLock<Weak<Responder>>,
+    flush_count: AtomicU64,
 }
 
 impl DnsInterface {
     /// `listeners` are the addresses at which it will serve plain DNS.
     pub fn start(settings: LoadedSettings, listeners: Vec<SocketAddr>, tasks: &Tasks) -> Arc<Self> {
         let setup = ArcSwap::from_pointee(Setup::new(settings, None, &listeners, tasks));
-        let interface = Arc::new(Self { setup, tasks: tasks.clone(), listeners, responder: OnceLock::new() });
+        let interface = Arc::new(Self {
+            setup,
+            tasks: tasks.clone(),
+            listeners,
+            responder: OnceLock::new(),
+            flush_count: AtomicU64::new(0),
+        });
         tasks.spawn_loop("DNS files", interface.clone().follow_files());
         tasks.spawn_loop("DNS probes", interface.clone().probe_recursors());
         interface
@@ -82,8 +92,12 @@ impl DnsInterface {
     /// Forgets the responses of the recursors.
     pub fn flush(&self) {
         self.setup.load().recursors.flush();
-        // The UDP threads discard their own copies when they see other settings.
-        self.setup.rcu(|setup| Setup { settings: Arc::new(Settings::clone(&setup.settings)), ..Setup::clone(setup) });
+        self.flush_count.fetch_add(1, Ordering::Release);
+    }
+
+    /// The number of flushes so far. The UDP threads discard their caches when it changes.
+    pub(crate) fn flush_count(&self) -> u64 {
+        self.flush_count.load(Ordering::Acquire)
     }
 
     /// The recursors that have failed their last probe in this way.
@@ -129,7 +143,7 @@ impl DnsInterface {
                 client.transport,
                 &State::default(),
                 &setup.settings,
-                &mut Order::new(rand::rng(), None),
+                &mut QueryContext::new(rand::rng(), None),
             )?;
             match setup.advance(step, client)? {
                 Step::Reply(reply) => Some(reply.message),

@@ -14,7 +14,7 @@
 //!
 //! `hickory-proto` parses messages; the socket loops are our own. The listener of `hickory-server` spawns a task per packet, accepts
 //! any number of TCP connections, spins when file descriptors run out, allocates by a packet's question count before
-//! reading the questions, and logs two lines at info level per query.
+//! reading the questions, and logs two lines at info level per query. That library only holds the local zones.
 //!
 //! A prepared query with `_ip` measures distances from the client address that a resolver sends (RFC 7871). The source
 //! address of the packet is not used, since queries usually come from this host.
@@ -51,17 +51,15 @@ mod setup;
 #[cfg(test)]
 mod tests;
 mod truncate;
+mod wire;
 
 use std::net::SocketAddr;
 
 pub use self::{
-    answer::{DnsAnswer, answer},
     explain::explainer,
     files::{FileError, LoadedSettings},
     handler::{Transport, answer_packet},
     interface::DnsInterface,
-    partial_view::MissingData,
-    question::{ParsedName, Subject},
     recursor::RecursorFault,
     responder::Responder,
     response_cache::DnsResponseCache,
@@ -76,11 +74,9 @@ pub enum Error {
         "DNS: cannot listen on {address} ({protocol}): {reason}; stop what uses it or choose another with {setting}"
     )]
     Bind {
-        /// The requested address.
         address: SocketAddr,
         /// `UDP` or `TCP`.
         protocol: &'static str,
-        /// The system's error.
         reason: std::io::Error,
         /// The settings for another address.
         setting: &'static str,
@@ -94,7 +90,6 @@ pub enum Error {
         address: SocketAddr,
         /// `UDP` or `TCP`.
         protocol: &'static str,
-        /// The system's error.
         reason: std::io::Error,
     },
 }

@@ -15,14 +15,13 @@ use hickory_proto::{
     serialize::binary::{BinEncodable, BinEncoder, NameEncoding},
 };
 
+use crate::wire::HEADER_BYTES;
+
 /// The highest offset that a pointer can hold.
 const MAX_POINTER: usize = 0x3fff;
 /// The two highest bits of a pointer.
 const POINTER: u16 = 0xc000;
-/// The length of a header in bytes.
-const HEADER_BYTES: usize = 12;
 
-/// The parts of a message.
 pub(super) struct Parts<'r, I> {
     pub metadata: &'r Metadata,
     pub query: Option<&'r Query>,
@@ -34,10 +33,11 @@ pub(super) struct Parts<'r, I> {
 
 /// The result of writing a message.
 pub(super) enum Written {
-    /// The whole message.
     Whole(Vec<u8>),
     /// The message exceeds its limit; this many records of the answer section fit.
-    Cut { answers: usize },
+    TooLong {
+        answers: usize,
+    },
 }
 
 /// Writes a message of at most `limit` bytes.
@@ -59,6 +59,7 @@ pub(super) fn write<'r>(
         writer.number(query.query_class.into());
         counts.queries = 1;
     }
+
     let sections: [(&mut u16, &mut dyn Iterator<Item = &'r Record>); 3] = [
         (&mut counts.answers, &mut parts.answers.iter()),
         (&mut counts.authorities, &mut parts.authority.iter()),
@@ -78,16 +79,18 @@ pub(super) fn write<'r>(
             break;
         }
     }
+
     if let Some(edns) = parts.edns.filter(|_| fits) {
         let mut edns = edns.clone();
         edns.set_rcode_high(parts.metadata.response_code.high());
-        writer.foreign(&Record::from(&edns))?;
+        writer.uncompressed(&Record::from(&edns))?;
         fits = writer.fits();
         counts.additionals += 1;
     }
     if !fits {
-        return Ok(Written::Cut { answers: counts.answers.into() });
+        return Ok(Written::TooLong { answers: counts.answers.into() });
     }
+
     let header = Header { metadata: *parts.metadata, counts }.to_bytes()?;
     writer.message[..HEADER_BYTES].copy_from_slice(&header);
     Ok(Written::Whole(writer.message))
@@ -112,16 +115,17 @@ impl<'r> Writer<'r> {
 
     /// Writes a name. With `may_point`, its longest known suffix is replaced with a pointer.
     fn name(&mut self, name: &'r Name, may_point: bool) {
-        let mut known = 0;
-        let mut rest = 0;
+        let mut suffix_labels = 0;
+        let mut suffix_offset = 0;
         if let Some(names) = &self.names {
             for label in name.iter().rev() {
-                let Some(offset) = names.get(&(rest, label)) else { break };
-                known += 1;
-                rest = *offset;
+                let Some(offset) = names.get(&(suffix_offset, label)) else { break };
+                suffix_labels += 1;
+                suffix_offset = *offset;
             }
         }
-        let new = name.iter().len() - known;
+
+        let new = name.iter().len() - suffix_labels;
         let start = self.message.len();
         let written = if may_point { new } else { name.iter().len() };
         for label in name.iter().take(written) {
@@ -129,11 +133,12 @@ impl<'r> Writer<'r> {
             self.message.push(u8::try_from(label.len()).unwrap_or_default());
             self.message.extend(label);
         }
-        if may_point && known > 0 {
-            self.number(POINTER | rest);
+        if may_point && suffix_labels > 0 {
+            self.number(POINTER | suffix_offset);
         } else {
             self.message.push(0);
         }
+
         let Some(names) = &mut self.names else { return };
         let mut offset = start + name.iter().take(new).map(|label| 1 + label.len()).sum::<usize>();
         for label in name.iter().take(new).rev() {
@@ -141,8 +146,8 @@ impl<'r> Writer<'r> {
             let Some(offset) = u16::try_from(offset).ok().filter(|offset| usize::from(*offset) <= MAX_POINTER) else {
                 break;
             };
-            names.insert((rest, label), offset);
-            rest = offset;
+            names.insert((suffix_offset, label), offset);
+            suffix_offset = offset;
         }
     }
 
@@ -180,13 +185,13 @@ impl<'r> Writer<'r> {
                 // RFC 2782: the target is not compressed. Later names may point to it.
                 self.name(&srv.target, false);
             }
-            data => self.foreign(data)?,
+            data => self.uncompressed(data)?,
         }
         Ok(())
     }
 
     /// Writes record data that has no names to compress.
-    fn foreign(&mut self, data: &impl BinEncodable) -> Result<(), ProtoError> {
+    fn uncompressed(&mut self, data: &impl BinEncodable) -> Result<(), ProtoError> {
         let mut bytes = Vec::new();
         let mut encoder = BinEncoder::new(&mut bytes);
         encoder.set_name_encoding(NameEncoding::Uncompressed);

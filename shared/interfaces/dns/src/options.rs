@@ -21,15 +21,15 @@ pub(super) fn has(query: &[u8], code: EdnsCode) -> bool {
 /// Adds padding to a response that ends with an EDNS record, so that its size does not reveal the name (RFC 7830).
 pub(super) fn padded(mut response: Vec<u8>) -> Vec<u8> {
     let size = (response.len() + OPTION_HEAD_BYTES).next_multiple_of(BLOCK_BYTES).min(u16::MAX.into());
-    let lengths = last_edns_record(&response).and_then(|start| {
-        let padding = u16::try_from(size.checked_sub(response.len() + OPTION_HEAD_BYTES)?).ok()?;
-        Some((start + LENGTH_AT, u16::try_from(size - (start + LENGTH_AT + 2)).ok()?, padding))
-    });
-    if let Some((place, data, padding)) = lengths {
-        response[place..place + 2].copy_from_slice(&data.to_be_bytes());
-        response.extend([u16::from(EdnsCode::Padding), padding].into_iter().flat_map(u16::to_be_bytes));
-        response.resize(size, 0);
-    }
+    let Some(record_start) = last_edns_record(&response) else { return response };
+    let Some(padding) = size.checked_sub(response.len() + OPTION_HEAD_BYTES) else { return response };
+    let length_at = record_start + LENGTH_AT;
+    let Ok(padding) = u16::try_from(padding) else { return response };
+    let Ok(data_length) = u16::try_from(size - (length_at + 2)) else { return response };
+
+    response[length_at..length_at + 2].copy_from_slice(&data_length.to_be_bytes());
+    response.extend([u16::from(EdnsCode::Padding), padding].into_iter().flat_map(u16::to_be_bytes));
+    response.resize(size, 0);
     response
 }
 

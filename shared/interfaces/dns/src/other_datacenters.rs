@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::handler::{PendingRemoteQuery, Reply, Step};
 
 /// Timeout of one query.
-const LIMIT: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the next step, within the time limit.
 pub(super) async fn answer(query: PendingRemoteQuery, reads: &Reads, settings: &Settings) -> Option<Step> {
@@ -21,12 +21,12 @@ pub(super) async fn answer(query: PendingRemoteQuery, reads: &Reads, settings: &
     // really has the name of the domain.
     let is_from_search_list = is_domain(&query.lookup.datacenter, settings);
     if is_from_search_list && reads.backend.leader().is_none() {
-        return query.give_up().map(Reply::once);
+        return query.give_up().map(Reply::uncached);
     }
-    match timeout(LIMIT, look_up(reads, &query.lookup, &reads.authority.dns_credential())).await {
+    match timeout(TIMEOUT, look_up(reads, &query.lookup, &reads.authority.dns_credential())).await {
         Ok(Ok(Some(rows))) => query.finish(&rows, settings),
-        Ok(Err(_)) | Err(_) if !is_from_search_list => query.fail().map(Reply::once),
-        _ => query.give_up().map(Reply::once),
+        Ok(Err(_)) | Err(_) if !is_from_search_list => query.fail().map(Reply::uncached),
+        _ => query.give_up().map(Reply::uncached),
     }
 }
 
@@ -38,7 +38,7 @@ fn is_domain(datacenter: &str, settings: &Settings) -> bool {
 pub(super) async fn look_up(
     reads: &Reads,
     lookup: &Lookup,
-    by: &Credential,
+    token: &Credential,
 ) -> Result<Option<RemoteRows>, LookupError> {
-    reads.look_up(lookup, by).await.inspect_err(|error| tracing::debug!(%error, ?lookup, "DNS: lookup failed"))
+    reads.look_up(lookup, token).await.inspect_err(|error| tracing::debug!(%error, ?lookup, "DNS: lookup failed"))
 }

@@ -31,8 +31,8 @@ pub(super) fn needs_server(state: &State, query: &PreparedQuery) -> bool {
 }
 
 impl MissingData {
-    /// What the state lacks to answer a question about this subject. Marks the service or the node as used. One that `rights`
-    /// hide is not needed.
+    /// What the state lacks to answer a question about this subject. Marks the service or the node as used. Data that
+    /// `rights` hide is not needed.
     pub(super) fn of(state: &State, subject: &Subject, settings: &Settings, rights: Option<&Rights>) -> Option<Self> {
         if let Subject::Query { name, datacenter } = subject {
             let query = state
@@ -40,7 +40,7 @@ impl MissingData {
                 .ok()?
                 .filter(|query| is_own(datacenter, settings) && !needs_server(state, query))?;
             let service = Topic::Service(Key::new(&query.service.service));
-            // The caller's permissions do not count: the query may have a token of its own.
+            // The caller's permissions do not count: the query may have its own token.
             return (!state.covers(&service)).then_some(Self::Copy(service));
         }
         let rows = local_rows(subject, settings)?;
@@ -58,13 +58,13 @@ impl MissingData {
     }
 
     /// Gets the data, and returns a state with it. `None` if no server answers.
-    pub(super) async fn get(self, reads: &Reads, by: &Credential, has_other_names: bool) -> Option<Arc<State>> {
+    pub(super) async fn get(self, reads: &Reads, token: &Credential, has_other_names: bool) -> Option<Arc<State>> {
         let Reads { reader, backend, settings, .. } = reads;
         match self {
             Self::Copy(topic) => backend.copy(reader, &topic).await.ok(),
             Self::Rows(subject) => {
                 let lookup = Lookup { datacenter: settings.datacenter.as_str().into(), subject };
-                match look_up(reads, &lookup, by).await {
+                match look_up(reads, &lookup, token).await {
                     Ok(rows) => Some(Arc::new(rows?.state)),
                     // Most addresses are not in the registry. The recursors must still be asked about them.
                     Err(_) if has_other_names && matches!(lookup.subject, LookupSubject::Address(_)) => {

@@ -32,7 +32,6 @@ pub enum Subject {
     },
     /// `[tag.]NAME.service[.dc]` or, as in RFC 2782, `_NAME._TAG[.service][.dc]`. `PORT.port` may follow `service`.
     Service {
-        /// The service's name.
         name: SmolStr,
         /// Selects instances with this tag, which may contain dots.
         tag: Option<SmolStr>,
@@ -45,7 +44,6 @@ pub enum Subject {
     },
     /// `NAME.node[.dc]`; the name may contain dots.
     Node {
-        /// The node's name.
         name: SmolStr,
         /// `None`: the local one.
         datacenter: Option<SmolStr>,
@@ -61,7 +59,7 @@ pub enum Subject {
     Connect {
         /// The service whose proxies are asked for.
         name: SmolStr,
-        /// None: ours.
+        /// `None`: the local one.
         datacenter: Option<SmolStr>,
     },
     /// `HEX.addr[.dc]`: an address as 8 or 32 hexadecimal digits.
@@ -76,7 +74,6 @@ pub enum Subject {
     Elsewhere,
 }
 
-/// Parses `name`.
 pub fn parse<'s>(name: &Name, settings: &'s Settings) -> ParsedName<'s> {
     let labels: Vec<&[u8]> = name.iter().collect();
     let domains = || std::iter::once(&settings.domain).chain(&settings.alt_domain);
@@ -87,6 +84,7 @@ pub fn parse<'s>(name: &Name, settings: &'s Settings) -> ParsedName<'s> {
         let subject = if is_above { Subject::Parent { datacenter: None } } else { subject(rest) };
         return ParsedName { domain, subject };
     }
+
     let subject = match labels.as_slice() {
         [rest @ .., a, b] if is(a, "in-addr") && is(b, "arpa") => Subject::Reverse(reverse_v4(rest)),
         [rest @ .., a, b] if is(a, "ip6") && is(b, "arpa") => Subject::Reverse(reverse_v6(rest)),
@@ -102,8 +100,8 @@ fn is(label: &[u8], word: &str) -> bool {
 /// The labels before `domain`, if `labels` end with it.
 fn before<'l, 'n>(labels: &'l [&'n [u8]], domain: &Name) -> Option<&'l [&'n [u8]]> {
     let rest = labels.len().checked_sub(domain.iter().count())?;
-    let ends_so = labels[rest..].iter().zip(domain.iter()).all(|(a, b)| a.eq_ignore_ascii_case(b));
-    ends_so.then(|| &labels[..rest])
+    let is_suffix = labels[rest..].iter().zip(domain.iter()).all(|(a, b)| a.eq_ignore_ascii_case(b));
+    is_suffix.then(|| &labels[..rest])
 }
 
 fn subject(labels: &[&[u8]]) -> Subject {
@@ -111,7 +109,9 @@ fn subject(labels: &[&[u8]]) -> Subject {
         return Subject::Unknown;
     };
     match labels.iter().rposition(|label| label.eq_ignore_ascii_case("port")) {
-        Some(place) => with_port(&labels[..place], &labels[place + 1..]).unwrap_or_else(|| without_port(&labels)),
+        Some(position) => {
+            with_port(&labels[..position], &labels[position + 1..]).unwrap_or_else(|| without_port(&labels))
+        }
         None => without_port(&labels),
     }
 }
@@ -142,8 +142,8 @@ fn kind(label: &str) -> Option<&'static str> {
 }
 
 fn without_port(labels: &[&str]) -> Subject {
-    let place = labels.iter().rposition(|label| label.starts_with('_') || kind(label).is_some());
-    let (named, after) = labels.split_at(place.map_or(0, |place| place + 1));
+    let position = labels.iter().rposition(|label| label.starts_with('_') || kind(label).is_some());
+    let (named, after) = labels.split_at(position.map_or(0, |position| position + 1));
     let datacenter = match (named, after) {
         (_, []) => None,
         // The parent of `DC.dc`.
@@ -152,15 +152,18 @@ fn without_port(labels: &[&str]) -> Subject {
         (_, [datacenter, word]) if word.eq_ignore_ascii_case("dc") => Some(SmolStr::new(datacenter)),
         _ => return Subject::Unknown,
     };
-    let Some((last, asked)) = named.split_last() else { return Subject::Parent { datacenter } };
+
+    let Some((last, name_labels)) = named.split_last() else { return Subject::Parent { datacenter } };
     match kind(last) {
         None => service(named, datacenter, true),
-        Some("service" | "node" | "addr" | "query" | "connect") if asked.is_empty() => Subject::Parent { datacenter },
-        Some("service") => service(asked, datacenter, false),
-        Some("node") => Subject::Node { name: joined(asked), datacenter },
-        Some("query") => query(asked, datacenter),
-        Some("addr") => address(asked),
-        Some("connect") => match asked {
+        Some("service" | "node" | "addr" | "query" | "connect") if name_labels.is_empty() => {
+            Subject::Parent { datacenter }
+        }
+        Some("service") => service(name_labels, datacenter, false),
+        Some("node") => Subject::Node { name: joined(name_labels), datacenter },
+        Some("query") => query(name_labels, datacenter),
+        Some("addr") => address(name_labels),
+        Some("connect") => match name_labels {
             [name] => Subject::Connect { name: SmolStr::new(name), datacenter },
             _ => Subject::Unknown,
         },
@@ -169,8 +172,8 @@ fn without_port(labels: &[&str]) -> Subject {
     }
 }
 
-fn service(asked: &[&str], datacenter: Option<SmolStr>, is_short: bool) -> Subject {
-    let (name, tag) = match asked {
+fn service(name_labels: &[&str], datacenter: Option<SmolStr>, is_short: bool) -> Subject {
+    let (name, tag) = match name_labels {
         [protocol] if is_protocol(protocol) => return Subject::Parent { datacenter },
         [name, tag] if name.starts_with('_') && tag.starts_with('_') => {
             (SmolStr::new(&name[1..]), (!is_protocol(tag)).then(|| SmolStr::new(&tag[1..])))
@@ -181,13 +184,13 @@ fn service(asked: &[&str], datacenter: Option<SmolStr>, is_short: bool) -> Subje
     Subject::Service { name, tag, port: None, datacenter, is_short }
 }
 
-fn query(asked: &[&str], datacenter: Option<SmolStr>) -> Subject {
-    let name = match asked {
+fn query(name_labels: &[&str], datacenter: Option<SmolStr>) -> Subject {
+    let name = match name_labels {
         [protocol] if is_protocol(protocol) => return Subject::Parent { datacenter },
         [name @ .., protocol] if !name.is_empty() && name[0].starts_with('_') && protocol.starts_with('_') => {
             SmolStr::new(&joined(name)[1..])
         }
-        _ => joined(asked),
+        _ => joined(name_labels),
     };
     Subject::Query { name, datacenter }
 }
@@ -204,8 +207,8 @@ fn joined(labels: &[&str]) -> SmolStr {
     }
 }
 
-fn address(asked: &[&str]) -> Subject {
-    let [digits] = asked else { return Subject::Unknown };
+fn address(name_labels: &[&str]) -> Subject {
+    let [digits] = name_labels else { return Subject::Unknown };
     let is_number = digits.bytes().all(|b| b.is_ascii_hexdigit());
     let ip: Option<IpAddr> = match digits.len() {
         8 => u32::from_str_radix(digits, 16).ok().map(|number| Ipv4Addr::from(number).into()),
@@ -219,9 +222,9 @@ fn address(asked: &[&str]) -> Subject {
 /// Parses octets in decimal, last first (RFC 1035, section 3.5).
 fn reverse_v4(labels: &[&[u8]]) -> Option<Network> {
     let mut octets = [0; 4];
-    for (place, label) in labels.iter().rev().enumerate() {
+    for (position, label) in labels.iter().rev().enumerate() {
         let text = std::str::from_utf8(label).ok()?;
-        *octets.get_mut(place)? = text.bytes().all(|b| b.is_ascii_digit()).then(|| text.parse().ok()).flatten()?;
+        *octets.get_mut(position)? = text.bytes().all(|b| b.is_ascii_digit()).then(|| text.parse().ok()).flatten()?;
     }
     Some(Network::new(Ipv4Addr::from(octets).into(), 8 * u8::try_from(labels.len()).ok()?))
 }
@@ -229,10 +232,10 @@ fn reverse_v4(labels: &[&[u8]]) -> Option<Network> {
 /// Parses nibbles in hexadecimal, last first (RFC 3596, section 2.5).
 fn reverse_v6(labels: &[&[u8]]) -> Option<Network> {
     let mut octets = [0; 16];
-    for (place, label) in labels.iter().rev().enumerate() {
+    for (position, label) in labels.iter().rev().enumerate() {
         let [digit] = label else { return None };
         let nibble = u8::try_from(char::from(*digit).to_digit(16)?).ok()?;
-        *octets.get_mut(place / 2)? |= if place % 2 == 0 { nibble << 4 } else { nibble };
+        *octets.get_mut(position / 2)? |= if position % 2 == 0 { nibble << 4 } else { nibble };
     }
     Some(Network::new(Ipv6Addr::from(octets).into(), 4 * u8::try_from(labels.len()).ok()?))
 }

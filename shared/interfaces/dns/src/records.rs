@@ -48,8 +48,8 @@ pub(super) fn address_name(ip: IpAddr, settings: &Settings, domain: &Name) -> Op
 
 /// Whether a response to a query of this type may contain this address. ANY, TXT and NS queries get
 /// addresses too, because clients expect them.
-pub(super) fn fits(asked: RecordType, ip: IpAddr) -> bool {
-    match asked {
+pub(super) fn fits(query_type: RecordType, ip: IpAddr) -> bool {
+    match query_type {
         RecordType::ANY | RecordType::TXT | RecordType::NS => true,
         RecordType::A => ip.is_ipv4(),
         RecordType::AAAA => ip.is_ipv6(),

@@ -1,4 +1,4 @@
-//! Answers a packet from any socket: at once if it can, and otherwise after it has asked servers or recursors.
+//! Answers a packet from any socket: immediately if it can, and otherwise after it has asked servers or recursors.
 
 use std::{net::IpAddr, sync::Arc, time::Instant};
 
@@ -13,17 +13,18 @@ use lictor_telemetry::metrics::{DNS_SECONDS, ExceededLimit, count_dns, observe_d
 use lictor_usage::Interface;
 
 use crate::{
-    DnsInterface, MissingData,
-    answer::Order,
+    DnsInterface,
+    answer::QueryContext,
     client::Client,
     handler::{IncompleteAnswer, Step, Transport, Wait, evaluate_query},
     options, other_datacenters,
+    partial_view::MissingData,
     setup::Setup,
 };
 
 /// Limit on the queries of one client that wait for servers. All together get twice as many.
 const MAX_LOOKUPS: usize = 512;
-/// The same for queries that wait for the targets of their answers.
+/// Limit on the queries of one client that wait for the targets of their answers. All together get twice as many.
 const MAX_FOLLOWING: usize = 4096;
 
 /// A DNS interface with a catalog. The tasks and threads of all sockets share it.
@@ -32,7 +33,7 @@ pub struct Responder {
     pub(crate) reads: Arc<Reads>,
     pub(crate) tasks: Tasks,
     /// An empty state, used when the view is too old.
-    nothing: State,
+    empty_state: State,
     lookups: Capacity,
     following: Capacity,
 }
@@ -79,7 +80,7 @@ impl Responder {
             tasks: interface.tasks.clone(),
             interface,
             reads,
-            nothing: State::default(),
+            empty_state: State::default(),
             lookups: capacity(MAX_LOOKUPS),
             following: capacity(MAX_FOLLOWING),
         }
@@ -92,7 +93,7 @@ impl Responder {
         if transport == Transport::Encrypted && options::has(packet, EdnsCode::Padding) {
             match &mut outcome {
                 Outcome::Now(answer) => *answer = answer.take().map(options::padded),
-                Outcome::PendingReply(later) => later.is_padded = true,
+                Outcome::PendingReply(pending) => pending.is_padded = true,
             }
         }
         if let Outcome::Now(answer) = &outcome {
@@ -131,29 +132,29 @@ impl Responder {
     /// Handles a packet without the response cache, and counts its lookup unless the agent itself asks. A view that cannot be used counts
     /// as empty. If it is withheld, the servers are asked.
     pub(crate) fn first_step(&self, packet: &[u8], setup: &Setup, client: Client) -> Option<Step> {
-        let mut order = Order::new(rand::rng(), None);
+        let mut context = QueryContext::new(rand::rng(), None);
         let view = self.reads.reader.load();
         let state = if self.reads.is_too_old() || !self.can_use_view() {
-            order.asks_servers = self.reads.reader.is_withheld();
-            &self.nothing
+            context.asks_servers = self.reads.reader.is_withheld();
+            &self.empty_state
         } else {
-            order.rights = self.rights();
+            context.rights = self.rights();
             &view
         };
 
-        let step = evaluate_query(packet, client.transport, state, &setup.settings, &mut order);
-        if let Some(service) = order.service.filter(|_| client.address.is_some()) {
+        let step = evaluate_query(packet, client.transport, state, &setup.settings, &mut context);
+        if let Some(service) = context.service.filter(|_| client.address.is_some()) {
             self.reads.usage.count(&service, Interface::Dns, None);
         }
         step
     }
 
-    /// Continues after a step. A query that has to wait fails at once if its client has too many of them.
+    /// Continues after a step. A query that has to wait fails immediately if its client has too many of them.
     pub(crate) fn complete_step(self: &Arc<Self>, step: Option<Step>, setup: &Arc<Setup>, client: Client) -> Outcome {
         self.complete_advanced(step.and_then(|step| setup.advance(step, client)), setup, client)
     }
 
-    /// The same for a result of [`Setup::advance`].
+    /// Continues after a step that has already passed [`Setup::advance`].
     pub(crate) fn complete_advanced(
         self: &Arc<Self>,
         step: Option<Step>,
@@ -172,7 +173,7 @@ impl Responder {
 
     fn permit(&self, wait: &Wait, setup: &Setup, client: Client) -> Option<Lease> {
         match wait {
-            Wait::Forward(forward) => setup.recursors.query_permit(&forward.asked, client.claimant()),
+            Wait::Forward(forward) => setup.recursors.query_permit(&forward.upstream_query, client.claimant()),
             Wait::Follow(_) => self.following.take(client.claimant(), 1).ok(),
             Wait::RemoteQuery(_) | Wait::MissingData(_) => self.lookups.take(client.claimant(), 1).ok(),
         }
@@ -199,16 +200,16 @@ impl Responder {
     /// Gets the missing data, and answers again. Returns `None` if no server has answered.
     async fn complete_data(&self, incomplete: &IncompleteAnswer, setup: &Setup, client: Client) -> Option<Step> {
         let authority = &self.reads.authority;
-        let by = authority.dns_credential();
-        let state = incomplete.missing.clone().get(&self.reads, &by, setup.settings.has_other_names()).await?;
+        let token = authority.dns_credential();
+        let state = incomplete.missing.clone().get(&self.reads, &token, setup.settings.has_other_names()).await?;
         // Without the permissions, every name would seem not to exist.
-        if authority.dns_caller().is_none() && matches!(authority.identify(&by).await, Err(Denial::Unknown(_))) {
+        if authority.dns_caller().is_none() && matches!(authority.identify(&token).await, Err(Denial::Unknown(_))) {
             return None;
         }
 
-        let mut order = Order::new(rand::rng(), None);
-        order.rights = self.rights();
-        order.has_only_subject = matches!(incomplete.missing, MissingData::Rows(_));
-        evaluate_query(&incomplete.packet, client.transport, &state, &setup.settings, &mut order)
+        let mut context = QueryContext::new(rand::rng(), None);
+        context.rights = self.rights();
+        context.has_only_subject = matches!(incomplete.missing, MissingData::Rows(_));
+        evaluate_query(&incomplete.packet, client.transport, &state, &setup.settings, &mut context)
     }
 }

@@ -42,8 +42,9 @@ use rand::{Rng, SeedableRng, rngs::SmallRng};
 use smol_str::SmolStr;
 
 use super::{
-    answer::{AnswerSource, Order},
+    answer::{AnswerSource, QueryContext},
     handler::{Reply, Step, Transport, evaluate_query},
+    wire::{HEADER_BYTES, question_name_end},
 };
 
 /// Limit on the number of cached queries.
@@ -58,18 +59,16 @@ pub(super) const MAX_MESSAGE_BYTES: usize = 4096;
 const MESSAGES: std::ops::RangeInclusive<usize> = 32..=128;
 /// Number of responses per instance after which one message is replaced. Building a message then adds at most a
 /// tenth to the cost of the system calls.
-const ANSWERS_PER_DRAW: usize = 8;
-/// As above, for services with more instances than messages: one message is replaced after as many responses as there
+const ANSWERS_PER_REBUILD: usize = 8;
+/// For services with more instances than messages: one message is replaced after as many responses as there
 /// are instances, divided by this. Some instances then wait for their turn to come first.
 const INSTANCES_PER_ANSWER: usize = 2;
 /// Number of slots that remember queries seen once.
-const ASKED_ONCE: usize = 1024;
+const ADMISSION_SLOTS: usize = 1024;
 /// Approximate overhead of an entry in bytes, without its key and messages.
 const ENTRY_BYTES: usize = 256;
 /// Approximate overhead of a message in bytes.
 const MESSAGE_BYTES: usize = 32;
-/// The offset of the question in a message, in bytes (RFC 1035, section 4.1.1).
-const HEADER_BYTES: usize = 12;
 
 /// The response cache of one thread. See the module documentation.
 #[derive(Debug)]
@@ -78,15 +77,15 @@ pub struct DnsResponseCache {
     /// The keys of `entries`, in the order in which they are considered for eviction.
     queue: VecDeque<Arc<[u8]>>,
     bytes: usize,
-    asked_once: Box<[u64]>,
+    admission_hashes: Box<[u64]>,
     hasher: RandomState,
     random: SmallRng,
     /// The last snapshot. The weak reference keeps its address from being reused.
-    seen: Weak<State>,
+    snapshot: Weak<State>,
     /// The permissions that cached responses were built with; `None`: no restriction.
     rights: Option<Arc<Rights>>,
     /// The number of snapshots seen so far.
-    looks: u64,
+    snapshot_number: u64,
     key: Vec<u8>,
     /// The service that the last query on the normal path was about.
     service: Option<SmolStr>,
@@ -96,27 +95,27 @@ pub struct DnsResponseCache {
 #[derive(Debug)]
 pub(super) enum CacheResult {
     /// The response was written from the cache.
-    Answered,
+    Hit,
     /// The result of the normal path.
-    Left(Option<Step>),
+    Miss(Option<Step>),
 }
 
 #[derive(Debug)]
 struct Entry {
-    rests_on: Rows,
+    dependencies: Rows,
     /// The number of the snapshot for which the entry was last validated.
-    look: u64,
+    validated_at: u64,
     messages: Vec<Box<[u8]>>,
     /// The intended number of messages.
-    wanted: usize,
+    target_messages: usize,
     /// The number of records in random order.
-    ordered: usize,
+    shuffled_records: usize,
     /// The position of the instance that comes first in the next message.
     first: usize,
     /// The index of the message that the next one replaces.
     oldest: usize,
     /// The number of responses until the next replacement.
-    until_draw: usize,
+    until_rebuild: usize,
     /// Whether the entry was used since it was last considered for eviction.
     is_used: bool,
     /// Counts the responses, if the query is about a service.
@@ -133,8 +132,8 @@ enum Rows {
 }
 
 impl Rows {
-    fn new(basis: AnswerSource, state: &State) -> Self {
-        match basis {
+    fn new(source: AnswerSource, state: &State) -> Self {
+        match source {
             AnswerSource::Service(name) => {
                 Self::Service { instances: state.instances(&name).map(Arc::downgrade).collect(), name }
             }
@@ -191,12 +190,12 @@ impl DnsResponseCache {
             entries: HashMap::new(),
             queue: VecDeque::new(),
             bytes: 0,
-            asked_once: vec![0; ASKED_ONCE].into_boxed_slice(),
+            admission_hashes: vec![0; ADMISSION_SLOTS].into_boxed_slice(),
             hasher: RandomState::new(),
             random: SmallRng::seed_from_u64(seed),
-            seen: Weak::new(),
+            snapshot: Weak::new(),
             rights: None,
-            looks: 0,
+            snapshot_number: 0,
             key: Vec::with_capacity(MAX_QUESTION_BYTES),
             service: None,
         }
@@ -211,32 +210,32 @@ impl DnsResponseCache {
         settings: &Settings,
         into: &mut Vec<u8>,
     ) -> bool {
-        self.see(state, None);
+        self.set_snapshot(state, None);
         let message = match self.evaluate_query(packet, state, settings, None, into) {
-            CacheResult::Answered => return true,
-            CacheResult::Left(None) => None,
-            CacheResult::Left(Some(Step::Reply(reply))) => Some(reply.message),
-            CacheResult::Left(Some(Step::Wait(wait))) => wait.give_up(),
+            CacheResult::Hit => return true,
+            CacheResult::Miss(None) => None,
+            CacheResult::Miss(Some(Step::Reply(reply))) => Some(reply.message),
+            CacheResult::Miss(Some(Step::Wait(wait))) => wait.give_up(),
         };
         message.inspect(|message| into.extend_from_slice(message)).is_some()
     }
 
     /// Sets the current snapshot and the permissions for the following calls.
-    pub(super) fn see(&mut self, state: &Arc<State>, rights: Option<Arc<Rights>>) {
+    pub(super) fn set_snapshot(&mut self, state: &Arc<State>, rights: Option<Arc<Rights>>) {
         if rights.as_deref().map(Rights::fingerprint) != self.rights.as_deref().map(Rights::fingerprint) {
             self.entries.clear();
             self.queue.clear();
             self.bytes = 0;
         }
         self.rights = rights;
-        if Arc::as_ptr(state) != self.seen.as_ptr() {
-            self.seen = Arc::downgrade(state);
-            self.looks += 1;
+        if Arc::as_ptr(state) != self.snapshot.as_ptr() {
+            self.snapshot = Arc::downgrade(state);
+            self.snapshot_number += 1;
         }
     }
 
     /// Answers a packet from the cache or, failing that, by the normal path. `state` must be the
-    /// one last passed to [`see`](Self::see). Counts the lookup in `usage`.
+    /// one last passed to [`Self::set_snapshot`]. Counts the lookup in `usage`.
     pub(super) fn evaluate_query(
         &mut self,
         packet: &[u8],
@@ -246,7 +245,7 @@ impl DnsResponseCache {
         into: &mut Vec<u8>,
     ) -> CacheResult {
         let result = self.respond(packet, state, settings, usage, into);
-        if let (CacheResult::Left(_), Some(usage), Some(service)) = (&result, usage, &self.service) {
+        if let (CacheResult::Miss(_), Some(usage), Some(service)) = (&result, usage, &self.service) {
             usage.count(service, Interface::Dns, None);
         }
         result
@@ -261,124 +260,131 @@ impl DnsResponseCache {
         into: &mut Vec<u8>,
     ) -> CacheResult {
         let Some(name_end) = write_key(packet, !settings.disable_compression, &mut self.key) else {
-            return CacheResult::Left(self.draw(packet, state, settings, None));
+            return CacheResult::Miss(self.build(packet, state, settings, None));
         };
         let Some(entry) = self.entries.get_mut(&*self.key) else {
-            return self.first(packet, state, settings);
+            return self.handle_miss(packet, state, settings);
         };
+
         entry.is_used = true;
-        if entry.look != self.looks {
-            if entry.rests_on.are_in(state) {
-                entry.look = self.looks;
+        if entry.validated_at != self.snapshot_number {
+            if entry.dependencies.are_in(state) {
+                entry.validated_at = self.snapshot_number;
             } else {
                 return self.renew(packet, state, settings);
             }
         }
-        let wants_more = entry.messages.len() < entry.wanted;
-        if wants_more || (entry.wanted > 1 && entry.until_draw == 0) {
-            return self.another(packet, state, settings);
+
+        let wants_more = entry.messages.len() < entry.target_messages;
+        if wants_more || (entry.target_messages > 1 && entry.until_rebuild == 0) {
+            return self.add_message(packet, state, settings);
         }
-        entry.until_draw = entry.until_draw.saturating_sub(1);
-        let place = if entry.wanted > 1 { self.random.random_range(0..entry.messages.len()) } else { 0 };
-        give(&entry.messages[place], packet, name_end, into);
+
+        entry.until_rebuild = entry.until_rebuild.saturating_sub(1);
+        let index = if entry.target_messages > 1 { self.random.random_range(0..entry.messages.len()) } else { 0 };
+        copy_response(&entry.messages[index], packet, name_end, into);
         if let Some((tally, usage)) = entry.tally.as_mut().zip(usage) {
             tally.count(usage);
         }
-        CacheResult::Answered
+        CacheResult::Hit
     }
 
     /// Handles a query that is not cached.
-    fn first(&mut self, packet: &[u8], state: &State, settings: &Settings) -> CacheResult {
-        let step = self.draw(packet, state, settings, None);
+    fn handle_miss(&mut self, packet: &[u8], state: &State, settings: &Settings) -> CacheResult {
+        let step = self.build(packet, state, settings, None);
         if let Some(Step::Reply(reply)) = &step
-            && reply.basis.is_some()
+            && reply.source.is_some()
             && self.admits()
         {
             let key: Arc<[u8]> = self.key.as_slice().into();
             self.queue.push_back(key.clone());
             self.bytes += ENTRY_BYTES + key.len();
-            self.entries.insert(key, Entry::new(self.looks));
+            self.entries.insert(key, Entry::new(self.snapshot_number));
             return self.renew(packet, state, settings);
         }
-        CacheResult::Left(step)
+        CacheResult::Miss(step)
     }
 
     /// Whether the query was seen recently. Also remembers it.
     fn admits(&mut self) -> bool {
         let hash = self.hasher.hash_one(&self.key).max(1);
-        let place = usize::try_from(hash % ASKED_ONCE as u64).unwrap_or_default();
-        mem::replace(&mut self.asked_once[place], hash) == hash
+        let index = usize::try_from(hash % ADMISSION_SLOTS as u64).unwrap_or_default();
+        mem::replace(&mut self.admission_hashes[index], hash) == hash
     }
 
     /// Replaces an entry whose messages are no longer valid.
     fn renew(&mut self, packet: &[u8], state: &State, settings: &Settings) -> CacheResult {
         let first = self.random.random_range(0..usize::MAX / 2);
-        let step = self.draw(packet, state, settings, Some(first));
-        let Some(entry) = self.entries.get_mut(&*self.key) else { return CacheResult::Left(step) };
+        let step = self.build(packet, state, settings, Some(first));
+        let Some(entry) = self.entries.get_mut(&*self.key) else { return CacheResult::Miss(step) };
+
         self.bytes -= mem::take(&mut entry.bytes);
-        *entry = Entry { first: first + 1, tally: self.service.clone().map(Tally::new), ..Entry::new(self.looks) };
-        if let Some(Step::Reply(Reply { message, basis: Some(basis), ordered, .. })) = &step
+        *entry =
+            Entry { first: first + 1, tally: self.service.clone().map(Tally::new), ..Entry::new(self.snapshot_number) };
+        if let Some(Step::Reply(Reply { message, source: Some(source), shuffled_records, .. })) = &step
             && message.len() <= MAX_MESSAGE_BYTES
         {
-            entry.rests_on = Rows::new(basis.clone(), state);
-            entry.ordered = *ordered;
-            entry.wanted = wanted(*ordered);
-            entry.until_draw = until_draw(*ordered);
+            entry.dependencies = Rows::new(source.clone(), state);
+            entry.shuffled_records = *shuffled_records;
+            entry.target_messages = target_messages(*shuffled_records);
+            entry.until_rebuild = until_rebuild(*shuffled_records);
             entry.messages.push(message.as_slice().into());
-            entry.bytes = entry.rests_on.bytes() + MESSAGE_BYTES + message.len();
+            entry.bytes = entry.dependencies.bytes() + MESSAGE_BYTES + message.len();
             self.bytes += entry.bytes;
-            self.make_room();
+            self.evict();
         } else {
-            self.forget();
+            self.remove_entry();
         }
-        CacheResult::Left(step)
+        CacheResult::Miss(step)
     }
 
     /// Adds a message to an entry, or replaces its oldest one.
-    fn another(&mut self, packet: &[u8], state: &State, settings: &Settings) -> CacheResult {
+    fn add_message(&mut self, packet: &[u8], state: &State, settings: &Settings) -> CacheResult {
         let first = self.entries.get_mut(&*self.key).map(|entry| {
             entry.first = entry.first.wrapping_add(1);
             entry.first.wrapping_sub(1)
         });
-        let step = self.draw(packet, state, settings, first);
+        let step = self.build(packet, state, settings, first);
         let entry = self.entries.get_mut(&*self.key);
-        let (Some(entry), Some(Step::Reply(reply))) = (entry, &step) else { return CacheResult::Left(step) };
+        let (Some(entry), Some(Step::Reply(reply))) = (entry, &step) else { return CacheResult::Miss(step) };
+
         if reply.message.len() <= MAX_MESSAGE_BYTES {
             let message: Box<[u8]> = reply.message.as_slice().into();
-            let mut more = message.len();
-            let mut less = 0;
-            if entry.messages.len() < entry.wanted {
-                more += MESSAGE_BYTES;
+            let mut added_bytes = message.len();
+            let mut freed_bytes = 0;
+            if entry.messages.len() < entry.target_messages {
+                added_bytes += MESSAGE_BYTES;
                 entry.messages.push(message);
             } else if let Some(old) = entry.messages.get_mut(entry.oldest) {
-                less = mem::replace(old, message).len();
-                entry.oldest = (entry.oldest + 1) % entry.wanted;
+                freed_bytes = mem::replace(old, message).len();
+                entry.oldest = (entry.oldest + 1) % entry.target_messages;
             }
-            entry.bytes = entry.bytes + more - less;
-            self.bytes = self.bytes + more - less;
-            entry.until_draw = until_draw(entry.ordered);
-            self.make_room();
+            entry.bytes = entry.bytes + added_bytes - freed_bytes;
+            self.bytes = self.bytes + added_bytes - freed_bytes;
+            entry.until_rebuild = until_rebuild(entry.shuffled_records);
+            self.evict();
         }
-        CacheResult::Left(step)
+        CacheResult::Miss(step)
     }
 
-    fn draw(&mut self, packet: &[u8], state: &State, settings: &Settings, first: Option<usize>) -> Option<Step> {
-        let mut order = Order::new(&mut self.random, first);
-        order.rights.clone_from(&self.rights);
-        let step = evaluate_query(packet, Transport::Udp, state, settings, &mut order);
-        self.service = order.service;
+    /// Answers by the normal path. `first` is the position of the instance that comes first.
+    fn build(&mut self, packet: &[u8], state: &State, settings: &Settings, first: Option<usize>) -> Option<Step> {
+        let mut context = QueryContext::new(&mut self.random, first);
+        context.rights.clone_from(&self.rights);
+        let step = evaluate_query(packet, Transport::Udp, state, settings, &mut context);
+        self.service = context.service;
         step
     }
 
     /// Removes the entry of the current `key`.
-    fn forget(&mut self) {
+    fn remove_entry(&mut self) {
         if let Some((key, entry)) = self.entries.remove_entry(&*self.key) {
             self.bytes -= ENTRY_BYTES + key.len() + entry.bytes;
             self.queue.retain(|queued| *queued != key);
         }
     }
 
-    fn make_room(&mut self) {
+    fn evict(&mut self) {
         while self.entries.len() > MAX_QUESTIONS || self.bytes > MAX_BYTES {
             let Some(key) = self.queue.pop_front() else { return };
             if self.entries.get_mut(&key).is_some_and(|entry| mem::take(&mut entry.is_used)) {
@@ -398,27 +404,27 @@ impl DnsResponseCache {
     /// The number of entries and their size in bytes.
     #[cfg(test)]
     pub(super) fn size(&self) -> (usize, usize) {
-        let kept = |(key, entry): (&Arc<[u8]>, &Entry)| {
+        let entry_bytes = |(key, entry): (&Arc<[u8]>, &Entry)| {
             let messages: usize = entry.messages.iter().map(|message| MESSAGE_BYTES + message.len()).sum();
-            ENTRY_BYTES + key.len() + entry.rests_on.bytes() + messages
+            ENTRY_BYTES + key.len() + entry.dependencies.bytes() + messages
         };
-        assert_eq!(self.entries.iter().map(kept).sum::<usize>(), self.bytes, "the books are wrong");
+        assert_eq!(self.entries.iter().map(entry_bytes).sum::<usize>(), self.bytes, "the books are wrong");
         assert_eq!(self.entries.len(), self.queue.len());
         (self.entries.len(), self.bytes)
     }
 }
 
 impl Entry {
-    fn new(look: u64) -> Self {
+    fn new(validated_at: u64) -> Self {
         Self {
-            rests_on: Rows::State,
-            look,
+            dependencies: Rows::State,
+            validated_at,
             messages: Vec::new(),
-            wanted: 1,
-            ordered: 0,
+            target_messages: 1,
+            shuffled_records: 0,
             first: 0,
             oldest: 0,
-            until_draw: 0,
+            until_rebuild: 0,
             is_used: true,
             tally: None,
             bytes: 0,
@@ -428,18 +434,22 @@ impl Entry {
 
 /// The number of messages for a query. Each instance comes first in equally many of them,
 /// unless there are too many instances.
-fn wanted(ordered: usize) -> usize {
+fn target_messages(shuffled_records: usize) -> usize {
     let (least, most) = MESSAGES.into_inner();
-    if ordered < 2 { 1 } else { least.next_multiple_of(ordered).min(most) }
+    if shuffled_records < 2 { 1 } else { least.next_multiple_of(shuffled_records).min(most) }
 }
 
 /// The number of responses after which one message is replaced.
-fn until_draw(ordered: usize) -> usize {
-    if ordered <= *MESSAGES.end() { ordered * ANSWERS_PER_DRAW } else { ordered / INSTANCES_PER_ANSWER }
+fn until_rebuild(shuffled_records: usize) -> usize {
+    if shuffled_records <= *MESSAGES.end() {
+        shuffled_records * ANSWERS_PER_REBUILD
+    } else {
+        shuffled_records / INSTANCES_PER_ANSWER
+    }
 }
 
 /// Copies a message, with the ID and the letter case of the query.
-fn give(message: &[u8], packet: &[u8], name_end: usize, into: &mut Vec<u8>) {
+fn copy_response(message: &[u8], packet: &[u8], name_end: usize, into: &mut Vec<u8>) {
     let begin = into.len();
     into.extend_from_slice(message);
     for range in [0..2, HEADER_BYTES..name_end] {
@@ -455,19 +465,13 @@ fn write_key(packet: &[u8], fold: bool, key: &mut Vec<u8>) -> Option<usize> {
     if packet.len() > MAX_QUESTION_BYTES || packet.get(4..6)? != [0, 1] {
         return None;
     }
-    let mut end = HEADER_BYTES;
-    // A label has up to 63 bytes; more would be a pointer (RFC 1035, section 4.1.4).
-    while let length @ 1..64 = *packet.get(end)? {
-        end += 1 + usize::from(length);
-    }
-    if *packet.get(end)? != 0 {
-        return None;
-    }
+    let name_end = question_name_end(packet)?;
+
     key.clear();
     key.extend_from_slice(&packet[2..]);
     if fold {
         // This does not affect the label lengths, which are below the code of any letter.
-        key[HEADER_BYTES - 2..end - 2].make_ascii_lowercase();
+        key[HEADER_BYTES - 2..name_end - 2].make_ascii_lowercase();
     }
-    Some(end + 1)
+    Some(name_end)
 }

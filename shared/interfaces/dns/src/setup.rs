@@ -14,12 +14,11 @@ use crate::{
     recursor::Recursors,
 };
 
-#[derive(Clone)]
 pub(crate) struct Setup {
     pub loaded: LoadedSettings,
     /// With the recursors of the file.
     pub settings: Arc<Settings>,
-    pub gate: Arc<QueryLimiter>,
+    pub limiter: QueryLimiter,
     pub recursors: Arc<Recursors>,
 }
 
@@ -33,6 +32,7 @@ impl Setup {
             let of_same_file = former.filter(|former| former.settings.recursors_file.as_ref() == Some(path));
             loaded.name_servers = of_same_file.map(|former| former.loaded.name_servers.clone()).unwrap_or_default();
         }
+
         let mut settings = loaded.settings.clone();
         for recursor in loaded.name_servers.iter().map(|ip| Recursor::from(SocketAddr::new(*ip, DNS_PORT))) {
             if !settings.recursors.contains(&recursor) {
@@ -44,32 +44,34 @@ impl Setup {
             Some(former) if Recursors::are_same(&former.settings, &settings) => former.recursors.clone(),
             _ => Recursors::new(&settings, tasks),
         };
-        Self { loaded, gate: Arc::new(QueryLimiter::new(&settings)), recursors, settings: Arc::new(settings) }
+        Self { loaded, limiter: QueryLimiter::new(&settings), recursors, settings: Arc::new(settings) }
     }
 
     /// Takes a query for another name as far as it gets without the network: to a refusal, a local name, or the cache.
     pub fn advance(&self, step: Step, client: Client) -> Option<Step> {
         let Step::Wait(Wait::Forward(forward)) = step else { return Some(step) };
-        if !self.gate.recurses_for(client.address) {
-            return forward.refuse().map(Reply::once);
+        if !self.limiter.recurses_for(client.address) {
+            return forward.refuse().map(Reply::uncached);
         }
-        let recursor_labels = self.recursors.domain_labels(&forward.asked);
+
+        let recursor_labels = self.recursors.domain_labels(&forward.upstream_query);
         if let Some(answer) = self.loaded.local.answer(forward.query()?, recursor_labels.unwrap_or(0)) {
             return forward.answer_locally(answer);
         }
         if recursor_labels.is_none() {
-            return forward.refuse().map(Reply::once);
+            return forward.refuse().map(Reply::uncached);
         }
-        Some(match self.recursors.known(&forward.asked) {
-            Some(kept) => forward.answer_with(kept),
+
+        Some(match self.recursors.cached(&forward.upstream_query) {
+            Some(cached) => forward.answer_with(cached),
             None => Step::Wait(Wait::Forward(forward)),
         })
     }
 
     /// Returns the response of the recursors, within their time limit.
     pub async fn forward(&self, forward: Box<Forward>, client: Client) -> Option<Vec<u8>> {
-        match self.recursors.resolve(&forward.asked, client).await {
-            Some(kept) => Some(forward.pass_on(kept.reply(&forward.asked, forward.limit))),
+        match self.recursors.resolve(&forward.upstream_query, client).await {
+            Some(cached) => Some(forward.pass_on(cached.reply(&forward.upstream_query, forward.limit))),
             None => forward.fail(),
         }
     }

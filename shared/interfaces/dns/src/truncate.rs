@@ -4,7 +4,7 @@
 //! that only they need. TC is set only if the operator enabled that, or if no record fits. Aliases do not count as such a record: a C library
 //! does not follow them.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, ops::Range};
 
 use hickory_proto::{
     ProtoError,
@@ -34,7 +34,7 @@ pub(super) struct Limit {
 impl Limit {
     /// An upper bound for the number of address or SRV records in a message: no such
     /// record is shorter than an A record.
-    pub fn most_answers(&self) -> usize {
+    pub fn max_answers(&self) -> usize {
         self.answers.max(1).min(usize::from(self.bytes) / ADDRESS_BYTES)
     }
 }
@@ -47,7 +47,7 @@ pub(super) struct Envelope {
     pub edns: Option<Edns>,
     pub compress: bool,
     /// Whether to set TC if records of the answer section were removed.
-    pub mark_cut: bool,
+    pub marks_truncation: bool,
 }
 
 /// Writes the message within the limits.
@@ -60,14 +60,35 @@ pub(super) fn fit(envelope: &Envelope, answer: &DnsAnswer, limit: Limit) -> Resu
     let most = answer.answers.len().min(limit.answers).max(least);
     let written = match envelope.attempt(answer, most, limit.bytes)? {
         Written::Whole(message) => return Ok(message),
-        Written::Cut { answers } => answers,
+        Written::TooLong { answers } => answers,
     };
+    if let Some(message) = largest_fitting(envelope, answer, limit, least..most, written)? {
+        return Ok(message);
+    }
+
+    let bare = DnsAnswer { additional: Vec::new(), ..answer.clone() };
+    match envelope.attempt(&bare, least, limit.bytes)? {
+        Written::Whole(message) => Ok(message),
+        Written::TooLong { .. } => envelope.without_records(limit.bytes),
+    }
+}
+
+/// The message with the most answer records that fits, if their number is in `counts`. `written` records have fitted
+/// without their additional records.
+fn largest_fitting(
+    envelope: &Envelope,
+    answer: &DnsAnswer,
+    limit: Limit,
+    counts: Range<usize>,
+    written: usize,
+) -> Result<Option<Vec<u8>>, ProtoError> {
     // At most `written` records fit, and fewer if they need additional records, which are usually addresses. This
     // estimate needs few attempts, however many answers there are.
     let additional = ADDRESS_BYTES * answer.additional.len() / answer.answers.len().max(1);
     let guess = usize::from(limit.bytes) / (usize::from(limit.bytes) / written.max(1) + additional).max(1);
-    let mut fits = least.saturating_sub(1);
-    let mut fails = most.min(written + 1);
+
+    let mut fits = counts.start.saturating_sub(1);
+    let mut fails = counts.end.min(written + 1);
     let mut best = None;
     let mut next = guess;
     for attempt in 1.. {
@@ -76,49 +97,49 @@ pub(super) fn fit(envelope: &Envelope, answer: &DnsAnswer, limit: Limit) -> Resu
         }
         let count = next.clamp(fits + 1, fails - 1);
         match envelope.attempt(answer, count, limit.bytes)? {
-            Written::Whole(message) => (best, fits, next) = (Some(message), count, count + 1),
-            Written::Cut { .. } => (fails, next) = (count, count - 1),
+            Written::Whole(message) => {
+                best = Some(message);
+                fits = count;
+                next = count + 1;
+            }
+            Written::TooLong { .. } => {
+                fails = count;
+                next = count - 1;
+            }
         }
         if attempt >= GUESSES {
             next = fits + (fails - fits) / 2;
         }
     }
-    if let Some(message) = best {
-        return Ok(message);
-    }
-    let bare = DnsAnswer { additional: Vec::new(), ..answer.clone() };
-    match envelope.attempt(&bare, least, limit.bytes)? {
-        Written::Whole(message) => Ok(message),
-        Written::Cut { .. } => envelope.nothing(limit.bytes),
-    }
+    Ok(best)
 }
 
 impl Envelope {
     /// Writes a message with the first `count` records of the answer section, unless it is too long.
     fn attempt(&self, answer: &DnsAnswer, count: usize, bytes: u16) -> Result<Written, ProtoError> {
-        let cut = count < answer.answers.len();
+        let is_truncated = count < answer.answers.len();
         let answers = &answer.answers[..count];
-        let authority = if cut { &[][..] } else { &answer.authority };
-        let needed = if cut { targets(answers, &answer.additional) } else { HashSet::new() };
-        let additional = answer.additional.iter().filter(|record| !cut || needed.contains(&record.name));
+        let authority = if is_truncated { &[][..] } else { &answer.authority };
+        let needed = if is_truncated { targets(answers, &answer.additional) } else { HashSet::new() };
+        let additional = answer.additional.iter().filter(|record| !is_truncated || needed.contains(&record.name));
         let mut written = self.write(answers, authority, additional, bytes)?;
         if let Written::Whole(message) = &mut written
-            && cut
-            && self.mark_cut
+            && is_truncated
+            && self.marks_truncation
         {
-            mark(message);
+            set_truncated(message);
         }
         Ok(written)
     }
 
     /// Writes a message without records and with TC set, so that the client retries over TCP.
-    fn nothing(&self, bytes: u16) -> Result<Vec<u8>, ProtoError> {
+    fn without_records(&self, bytes: u16) -> Result<Vec<u8>, ProtoError> {
         match self.write(&[], &[], [].iter(), bytes)? {
             Written::Whole(mut message) => {
-                mark(&mut message);
+                set_truncated(&mut message);
                 Ok(message)
             }
-            Written::Cut { .. } => Err(ProtoError::MaxBufferSizeExceeded(bytes.into())),
+            Written::TooLong { .. } => Err(ProtoError::MaxBufferSizeExceeded(bytes.into())),
         }
     }
 
@@ -136,7 +157,7 @@ impl Envelope {
 }
 
 /// Sets TC: the second bit of the third byte (RFC 1035, section 4.1.1).
-fn mark(message: &mut [u8]) {
+fn set_truncated(message: &mut [u8]) {
     if let Some(flags) = message.get_mut(2) {
         *flags |= 0b10;
     }

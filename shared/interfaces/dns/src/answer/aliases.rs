@@ -10,14 +10,14 @@ impl<R: Rng> Search<'_, R> {
     /// Answers with a CNAME record, and with the target's records if the state has them.
     pub(super) fn alias(&mut self, target: Name, ttl: u32) -> DnsAnswer {
         let mut answer = DnsAnswer::of(vec![records::alias(self.name.clone(), ttl, target.clone())]);
-        self.follows = true;
-        if self.aliases > 0 && self.record_type != RecordType::CNAME {
+        self.has_followed_alias = true;
+        if self.aliases_left > 0 && self.record_type != RecordType::CNAME {
             let next = self.find_target(target, self.record_type);
             if let Some(missing) = next.missing {
-                return DnsAnswer::without(missing);
+                return DnsAnswer::incomplete(missing);
             }
             answer.answers.extend(next.answers);
-            answer.ordered = next.ordered;
+            answer.shuffled_records = next.shuffled_records;
             answer.unresolved = next.unresolved;
         }
         answer
@@ -26,14 +26,14 @@ impl<R: Rng> Search<'_, R> {
     /// The answer for a target, which counts as unresolved if it needs more than the state.
     pub(super) fn find_target(&mut self, target: Name, record_type: RecordType) -> DnsAnswer {
         let mut found =
-            find(self.state, self.settings, &target, record_type, self.aliases.saturating_sub(1), self.order);
+            find(self.state, self.settings, &target, record_type, self.aliases_left.saturating_sub(1), self.context);
         let needs_query = if found.is_elsewhere {
             may_resolve(self.settings, &target)
         } else {
-            self.follows = true;
+            self.has_followed_alias = true;
             found.lookup.is_some()
                 || found.missing.is_some()
-                || (self.order.has_only_subject && found.answers.is_empty())
+                || (self.context.has_only_subject && found.answers.is_empty())
         };
         found.unresolved.extend(needs_query.then_some(target));
         found

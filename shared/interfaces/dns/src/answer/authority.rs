@@ -21,15 +21,20 @@ impl<'a, R: Rng> Search<'a, R> {
         if servers.answers.is_empty() {
             return self.found(answers, Vec::new());
         }
-        DnsAnswer { authority: servers.answers, ordered: servers.ordered, ..self.found(answers, servers.additional) }
+        DnsAnswer {
+            authority: servers.answers,
+            shuffled_records: servers.shuffled_records,
+            ..self.found(answers, servers.additional)
+        }
     }
 
     pub(super) fn name_servers(&mut self) -> DnsAnswer {
-        let order = &*self.order;
-        let alive = |instance: &&Arc<Instance>| instance.status() != Status::Critical && order.sees(instance);
+        let context = &*self.context;
+        let alive = |instance: &&Arc<Instance>| instance.status() != Status::Critical && context.sees(instance);
         let mut servers: Vec<&'a Arc<Instance>> = self.state.instances(SERVER_SERVICE).filter(alive).collect();
-        self.order.arrange(&mut servers);
-        let ordered = servers.len();
+        self.context.shuffle(&mut servers);
+        let shuffled_records = servers.len();
+
         let ttl = self.node_ttl();
         let mut answers = Vec::new();
         let mut glue = Vec::new();
@@ -41,6 +46,6 @@ impl<'a, R: Rng> Search<'a, R> {
             glue.push(records::address(target.clone(), ttl, ip));
             answers.push(records::name_server(self.domain, ttl, target));
         }
-        DnsAnswer { ordered, ..self.found(answers, glue) }
+        DnsAnswer { shuffled_records, ..self.found(answers, glue) }
     }
 }

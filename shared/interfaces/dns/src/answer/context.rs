@@ -7,14 +7,13 @@ use lictor_registry::{model::Node, state::Instance};
 use rand::{Rng, seq::SliceRandom};
 use smol_str::SmolStr;
 
-/// The order of a service's instances, random for each answer.
-pub(crate) struct Order<R> {
-    /// The random generator.
+/// The circumstances of one query: its client, the source of its data, and the order of instances.
+pub(crate) struct QueryContext<R> {
     pub random: R,
     /// The position of the first instance in the catalog's order, modulo their number; `None`: random.
     pub first: Option<usize>,
     /// The number of records that are useful, at least 1: one more than fits into the response.
-    pub most: usize,
+    pub max_records: usize,
     /// The client's address according to the query's client subnet option (RFC 7871). Prepared
     /// queries can sort by distance from it.
     pub requester: Option<IpAddr>,
@@ -22,7 +21,8 @@ pub(crate) struct Order<R> {
     pub rights: Option<Arc<Rights>>,
     /// Whether the servers have the data for this datacenter's names, because this node has no view.
     pub asks_servers: bool,
-    /// Whether the state has only the rows that a server has sent for the question, and so lacks the targets of aliases.
+    /// Whether the state has only the rows that a server has sent for the question, and so lacks the targets of
+    /// aliases.
     pub has_only_subject: bool,
     /// Whether the query has the form of a C library's: see `empty_names`.
     pub is_stub: bool,
@@ -30,12 +30,12 @@ pub(crate) struct Order<R> {
     pub service: Option<SmolStr>,
 }
 
-impl<R: Rng> Order<R> {
+impl<R: Rng> QueryContext<R> {
     pub fn new(random: R, first: Option<usize>) -> Self {
         Self {
             random,
             first,
-            most: usize::MAX,
+            max_records: usize::MAX,
             requester: None,
             rights: None,
             asks_servers: false,
@@ -53,13 +53,14 @@ impl<R: Rng> Order<R> {
         self.rights.as_ref().is_none_or(|rights| rights.allow(Resource::Node, Level::Read, &node.name))
     }
 
-    pub(super) fn arrange<T>(&mut self, things: &mut [T]) {
+    /// Shuffles the instances. If `first` is set, that instance comes first.
+    pub(super) fn shuffle<T>(&mut self, instances: &mut [T]) {
         match self.first {
-            Some(first) if !things.is_empty() => {
-                things.swap(0, first % things.len());
-                things[1..].shuffle(&mut self.random);
+            Some(first) if !instances.is_empty() => {
+                instances.swap(0, first % instances.len());
+                instances[1..].shuffle(&mut self.random);
             }
-            _ => things.shuffle(&mut self.random),
+            _ => instances.shuffle(&mut self.random),
         }
     }
 }

@@ -26,21 +26,19 @@ impl<R: Rng> Search<'_, R> {
     pub(super) fn is_above_service(&self, service: &str, tag: Option<&str>) -> bool {
         match (tag, service.strip_prefix('_')) {
             (Some(tag), _) => {
-                let all = Selection { service, tag: None, port: None, rights: self.order.rights.as_deref() };
+                let all = Selection { service, tag: None, port: None, rights: self.context.rights.as_deref() };
                 // A distant instance is served under a tag that the nearby ones lack.
                 let is_available = |standing| match standing {
                     Standing::Judged(verdict) => verdict != Verdict::Unhealthy,
                     other => other == Standing::InvalidAddress,
                 };
                 let has_longer = |instance: &Instance| instance.service.tags.iter().any(|longer| is_below(longer, tag));
-                all.judge(self.state, self.settings)
-                    .0
-                    .into_iter()
-                    .any(|(instance, standing)| is_available(standing) && has_longer(instance))
+                let (standings, _) = all.standings(self.state, self.settings);
+                standings.into_iter().any(|(instance, standing)| is_available(standing) && has_longer(instance))
             }
             (None, Some(tag)) if !tag.is_empty() => {
                 let mut tagged = self.state.all_instances().filter(|instance| instance.has_tag(tag));
-                tagged.any(|instance| self.order.sees(instance))
+                tagged.any(|instance| self.context.sees(instance))
             }
             _ => false,
         }
@@ -48,7 +46,7 @@ impl<R: Rng> Search<'_, R> {
 
     pub(super) fn is_above_node(&self, node: &str) -> bool {
         let mut below = self.state.node_names().filter(|name| is_below(name.as_str(), node));
-        below.any(|name| self.state.node(name.as_str()).is_some_and(|node| self.order.sees_node(node)))
+        below.any(|name| self.state.node(name.as_str()).is_some_and(|node| self.context.sees_node(node)))
     }
 
     pub(super) fn is_above_query(&self, name: &str) -> bool {

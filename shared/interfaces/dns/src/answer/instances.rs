@@ -17,10 +17,14 @@ const MAX_HOSTS: usize = 8;
 
 impl<R: Rng> Search<'_, R> {
     pub(super) fn instances(&mut self, instances: &[&Arc<Instance>], ttl: u32) -> DnsAnswer {
-        if self.record_type == RecordType::SRV { self.servers(instances, ttl) } else { self.addresses(instances, ttl) }
+        if self.record_type == RecordType::SRV {
+            self.srv_records(instances, ttl)
+        } else {
+            self.address_records(instances, ttl)
+        }
     }
 
-    fn addresses(&mut self, instances: &[&Arc<Instance>], ttl: u32) -> DnsAnswer {
+    fn address_records(&mut self, instances: &[&Arc<Instance>], ttl: u32) -> DnsAnswer {
         let mut seen = HashSet::new();
         let mut answers = Vec::new();
         let mut alias = None;
@@ -30,7 +34,7 @@ impl<R: Rng> Search<'_, R> {
                     if records::fits(self.record_type, ip) && seen.insert(ip) =>
                 {
                     answers.push(records::address(self.name.clone(), ttl, ip));
-                    if answers.len() == self.settings.a_record_limit || answers.len() >= self.order.most {
+                    if answers.len() == self.settings.a_record_limit || answers.len() >= self.context.max_records {
                         break;
                     }
                 }
@@ -38,6 +42,7 @@ impl<R: Rng> Search<'_, R> {
                 _ => {}
             }
         }
+
         // A CNAME excludes other records (RFC 1034, section 3.6.2), so it is returned only if there is no address.
         match alias {
             Some(target) if answers.is_empty() => self.alias(target, ttl),
@@ -45,7 +50,7 @@ impl<R: Rng> Search<'_, R> {
         }
     }
 
-    fn servers(&mut self, instances: &[&Arc<Instance>], ttl: u32) -> DnsAnswer {
+    fn srv_records(&mut self, instances: &[&Arc<Instance>], ttl: u32) -> DnsAnswer {
         let mut answers = Vec::new();
         let mut additional = Vec::new();
         let mut seen = HashSet::new();
@@ -54,13 +59,14 @@ impl<R: Rng> Search<'_, R> {
         let mut hosts = 0;
         let mut unresolved = Vec::new();
         for instance in instances {
-            if answers.len() >= self.order.most {
+            if answers.len() >= self.context.max_records {
                 break;
             }
             let Some(((target, ip), port)) = self.target(instance).zip(self.port_of(instance)) else { continue };
             if !seen.insert((target.clone(), port)) {
                 continue;
             }
+
             if targets.insert(target.clone()) {
                 match ip {
                     Some(ip) => additional.push(records::address(target.clone(), ttl, ip)),
@@ -75,9 +81,10 @@ impl<R: Rng> Search<'_, R> {
                 }
             }
             answers.push(records::server(self.name.clone(), ttl, instance, port, target));
-            let tell_meta = self.settings.node_meta_txt && nodes.insert(&instance.node.name);
+
+            let adds_meta = self.settings.node_meta_txt && nodes.insert(&instance.node.name);
             let named = || records::node_name(&instance.node, self.settings, self.domain);
-            if let Some(name) = tell_meta.then(named).flatten() {
+            if let Some(name) = adds_meta.then(named).flatten() {
                 additional.extend(records::meta(&name, ttl, &instance.node));
             }
         }

@@ -1,7 +1,9 @@
-//! Answers a question from one snapshot. Pure, except that [`Order`] holds the caller's random generator.
+//! Answers a question from one snapshot. Pure, except that [`QueryContext`] holds the caller's random generator.
 //!
 //! An answer names the data it depends on, for the response cache (`response_cache`). This module does not know about
 //! packets: `truncate` handles the message size, `handler` the header flags and EDNS.
+//!
+//! [`find`] parses the name, and calls the method of [`Search`] for its kind. The submodules have these methods.
 
 mod aliases;
 mod authority;
@@ -23,7 +25,7 @@ use lictor_registry::{model::Index, state::State};
 use rand::Rng;
 use smol_str::SmolStr;
 
-pub(super) use self::context::Order;
+pub(super) use self::context::QueryContext;
 use super::{
     partial_view::MissingData,
     question::{self, Subject},
@@ -35,13 +37,11 @@ const MAX_ALIASES: usize = 3;
 /// The content of a response.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DnsAnswer {
-    /// The response code.
     pub code: ResponseCode,
     /// Whether the name is in our domains (AA).
     pub authoritative: bool,
     /// Whether recursion is available for the name (RA).
     pub recursion_available: bool,
-    /// The answer section.
     pub answers: Vec<Record>,
     /// The authority section: SOA in negative answers, NS with SOA.
     pub authority: Vec<Record>,
@@ -56,9 +56,9 @@ pub struct DnsAnswer {
     /// Set if the state lacks data for the answer, which is then incomplete.
     pub missing: Option<MissingData>,
     /// The data that the answer depends on.
-    pub basis: AnswerSource,
+    pub source: AnswerSource,
     /// The number of records in random order; below 2, the answer does not vary.
-    pub ordered: usize,
+    pub shuffled_records: usize,
     /// Whether the answer is valid for the client's subnet only (RFC 7871).
     pub is_for_requester: bool,
 }
@@ -87,8 +87,8 @@ impl DnsAnswer {
             is_elsewhere: false,
             lookup: None,
             missing: None,
-            basis: AnswerSource::State,
-            ordered: 0,
+            source: AnswerSource::State,
+            shuffled_records: 0,
             is_for_requester: false,
         }
     }
@@ -98,7 +98,7 @@ impl DnsAnswer {
     }
 
     /// An answer that needs other data first.
-    fn without(missing: MissingData) -> Self {
+    fn incomplete(missing: MissingData) -> Self {
         Self { missing: Some(missing), ..Self::with(ResponseCode::ServFail) }
     }
 
@@ -108,63 +108,55 @@ impl DnsAnswer {
 }
 
 /// Answers a question for `name` and `record_type`.
-pub fn answer(
+pub(super) fn answer_question(
     state: &State,
     settings: &Settings,
     name: &Name,
     record_type: RecordType,
-    random: &mut impl Rng,
-) -> DnsAnswer {
-    answer_in(state, settings, name, record_type, &mut Order::new(random, None))
-}
-
-/// As [`answer`], with this order of instances.
-pub(super) fn answer_in(
-    state: &State,
-    settings: &Settings,
-    name: &Name,
-    record_type: RecordType,
-    order: &mut Order<impl Rng>,
+    context: &mut QueryContext<impl Rng>,
 ) -> DnsAnswer {
     if matches!(record_type, RecordType::AXFR | RecordType::IXFR) {
         return DnsAnswer::with(ResponseCode::NotImp);
     }
-    find(state, settings, name, record_type, MAX_ALIASES, order)
+    find(state, settings, name, record_type, MAX_ALIASES, context)
 }
 
 /// Answers with the result of a prepared query that a server has executed, whatever datacenter the question names.
-pub(super) fn answer_query(
+pub(super) fn answer_executed_query(
     state: &State,
     settings: &Settings,
     asked: &Query,
     query: &str,
-    order: &mut Order<impl Rng>,
+    context: &mut QueryContext<impl Rng>,
 ) -> DnsAnswer {
     let domain = question::parse(&asked.name, settings).domain;
-    let search = Search::new(state, settings, (&asked.name, asked.query_type), domain, MAX_ALIASES, order);
+    let search = Search::new(state, settings, &asked.name, asked.query_type, domain, MAX_ALIASES, context);
     Search { keeps_order: true, ..search }.query(query)
 }
 
+/// Answers the question itself, or looks up the target of an alias.
 fn find(
     state: &State,
     settings: &Settings,
     name: &Name,
     record_type: RecordType,
-    aliases: usize,
-    order: &mut Order<impl Rng>,
+    aliases_left: usize,
+    context: &mut QueryContext<impl Rng>,
 ) -> DnsAnswer {
     let question = question::parse(name, settings);
-    if aliases == MAX_ALIASES {
-        order.service = service_of(&question.subject, state, settings);
+    if aliases_left == MAX_ALIASES {
+        context.service = service_of(&question.subject, state, settings);
     }
-    if let Some(missing) = MissingData::of(state, &question.subject, settings, order.rights.as_deref()) {
-        return DnsAnswer::without(missing);
+
+    if let Some(missing) = MissingData::of(state, &question.subject, settings, context.rights.as_deref()) {
+        return DnsAnswer::incomplete(missing);
     }
-    let asks_servers = order.asks_servers;
+    let asks_servers = context.asks_servers;
     if asks_servers && let Some(missing) = MissingData::without_view(&question.subject, settings) {
-        return DnsAnswer::without(missing);
+        return DnsAnswer::incomplete(missing);
     }
-    let mut search = Search::new(state, settings, (name, record_type), question.domain, aliases, order);
+
+    let mut search = Search::new(state, settings, name, record_type, question.domain, aliases_left, context);
     match question.subject {
         Subject::Elsewhere => DnsAnswer { is_elsewhere: true, ..DnsAnswer::not_ours(ResponseCode::Refused) },
         Subject::Reverse(addresses) => search.reverse(addresses),
@@ -173,25 +165,27 @@ fn find(
         Subject::Unknown => search.no_such_name(),
         Subject::NoAddress => DnsAnswer::with(ResponseCode::NoError),
         Subject::Address(ip) => search.address(ip),
-        Subject::Parent { .. } if search.order.is_stub => search.no_such_name(),
-        Subject::Parent { datacenter: Some(other) } if is_other(&other, settings) => {
-            search.lookup(other, LookupSubject::Datacenter)
+        Subject::Parent { .. } if search.context.is_stub => search.no_such_name(),
+        Subject::Parent { datacenter: Some(other) } if is_other_datacenter(&other, settings) => {
+            search.remote(other, LookupSubject::Datacenter)
         }
         Subject::Parent { .. } => search.negative(ResponseCode::NoError),
-        Subject::Service { datacenter: Some(other), name, .. } if is_other(&other, settings) => {
-            search.lookup(other, LookupSubject::Service(name))
+        Subject::Service { datacenter: Some(other), name, .. } if is_other_datacenter(&other, settings) => {
+            search.remote(other, LookupSubject::Service(name))
         }
-        Subject::Node { datacenter: Some(other), name } if is_other(&other, settings) => {
-            search.lookup(other, LookupSubject::Node(name))
+        Subject::Node { datacenter: Some(other), name } if is_other_datacenter(&other, settings) => {
+            search.remote(other, LookupSubject::Node(name))
         }
-        Subject::Query { datacenter: Some(other), name } if is_other(&other, settings) => {
-            search.lookup(other, LookupSubject::Query(name, None))
+        Subject::Query { datacenter: Some(other), name } if is_other_datacenter(&other, settings) => {
+            search.remote(other, LookupSubject::Query(name, None))
         }
-        Subject::Connect { datacenter: Some(other), .. } if is_other(&other, settings) => search.no_such_name(),
-        // The view is still empty, so it is unknown whether the name exists.
+        Subject::Connect { datacenter: Some(other), .. } if is_other_datacenter(&other, settings) => {
+            search.no_such_name()
+        }
         Subject::Query { name, .. } if asks_servers => {
-            search.lookup(SmolStr::default(), LookupSubject::Query(name, None))
+            search.remote(SmolStr::default(), LookupSubject::Query(name, None))
         }
+        // The view is still empty, so it is unknown whether the name exists.
         _ if state.index() == Index(0) => DnsAnswer::with(ResponseCode::ServFail),
         Subject::Service { name, tag, port, is_short, .. } => {
             search.port = port;
@@ -200,7 +194,7 @@ fn find(
             if has_records { found } else { search.negative(ResponseCode::NoError) }
         }
         Subject::Node { name, .. } => search.node(&name),
-        Subject::Connect { name, .. } => search.connected(&name),
+        Subject::Connect { name, .. } => search.mesh_service(&name),
         Subject::Query { name, .. } => search.query(&name),
     }
 }
@@ -212,7 +206,7 @@ fn service_of(subject: &Subject, state: &State, settings: &Settings) -> Option<S
         Subject::Query { name, datacenter } => (state.find_query(name).ok()??.service.service.clone(), datacenter),
         _ => return None,
     };
-    datacenter.as_ref().is_none_or(|datacenter| !is_other(datacenter, settings)).then_some(name)
+    datacenter.as_ref().is_none_or(|datacenter| !is_other_datacenter(datacenter, settings)).then_some(name)
 }
 
 /// Whether recursors or local names may answer for a name outside our domains.
@@ -220,10 +214,11 @@ pub(super) fn may_resolve(settings: &Settings, name: &Name) -> bool {
     settings.has_other_names() || name.is_localhost()
 }
 
-pub(super) fn is_other(datacenter: &str, settings: &Settings) -> bool {
+pub(super) fn is_other_datacenter(datacenter: &str, settings: &Settings) -> bool {
     !datacenter.eq_ignore_ascii_case(&settings.datacenter)
 }
 
+/// The search for the records of one name.
 struct Search<'a, R> {
     state: &'a State,
     settings: &'a Settings,
@@ -231,10 +226,11 @@ struct Search<'a, R> {
     name: &'a Name,
     record_type: RecordType,
     domain: &'a Name,
-    aliases: usize,
-    order: &'a mut Order<R>,
+    /// How many more aliases may be followed.
+    aliases_left: usize,
+    context: &'a mut QueryContext<R>,
     /// Whether the answer includes records of another name in our domains.
-    follows: bool,
+    has_followed_alias: bool,
     /// Whether the state has the result of a query that a server has executed, whose order may be by distance.
     keeps_order: bool,
     /// The name of the port that is asked for; `None`: the default one.
@@ -245,10 +241,11 @@ impl<'a, R: Rng> Search<'a, R> {
     fn new(
         state: &'a State,
         settings: &'a Settings,
-        (name, record_type): (&'a Name, RecordType),
+        name: &'a Name,
+        record_type: RecordType,
         domain: &'a Name,
-        aliases: usize,
-        order: &'a mut Order<R>,
+        aliases_left: usize,
+        context: &'a mut QueryContext<R>,
     ) -> Self {
         Self {
             state,
@@ -256,9 +253,9 @@ impl<'a, R: Rng> Search<'a, R> {
             name,
             record_type,
             domain,
-            aliases,
-            order,
-            follows: false,
+            aliases_left,
+            context,
+            has_followed_alias: false,
             keeps_order: false,
             port: None,
         }
@@ -275,11 +272,11 @@ impl<'a, R: Rng> Search<'a, R> {
 
     /// The answer for a name without records. The name exists if there are names below it.
     fn without_records(&self, is_parent: bool) -> DnsAnswer {
-        if is_parent && !self.order.is_stub { self.negative(ResponseCode::NoError) } else { self.no_such_name() }
+        if is_parent && !self.context.is_stub { self.negative(ResponseCode::NoError) } else { self.no_such_name() }
     }
 
     /// An answer from another datacenter. Until that responds, the name does not exist.
-    fn lookup(&self, datacenter: SmolStr, subject: LookupSubject) -> DnsAnswer {
+    fn remote(&self, datacenter: SmolStr, subject: LookupSubject) -> DnsAnswer {
         DnsAnswer { lookup: Some(Lookup { datacenter, subject }), ..self.no_such_name() }
     }
 
@@ -289,6 +286,12 @@ impl<'a, R: Rng> Search<'a, R> {
             return self.negative(ResponseCode::NoError);
         }
         DnsAnswer { answers, additional, ..DnsAnswer::with(ResponseCode::NoError) }
+    }
+
+    /// The source of an answer made from `rows`. A negative answer also contains the state's index, and an alias
+    /// depends on the rows of its target.
+    fn source_of(&self, answer: &DnsAnswer, rows: AnswerSource) -> AnswerSource {
+        if answer.authority.is_empty() && !self.has_followed_alias { rows } else { AnswerSource::State }
     }
 
     fn node_ttl(&self) -> u32 {

@@ -12,13 +12,14 @@ use crate::{address, partial_view::MissingData, records};
 
 impl<R: Rng> Search<'_, R> {
     pub(super) fn node(&mut self, name: &str) -> DnsAnswer {
-        let node = self.state.node(name).filter(|node| self.order.sees_node(node));
+        let node = self.state.node(name).filter(|node| self.context.sees_node(node));
         let Some(node) = node else {
-            if !self.order.is_stub && !self.state.covers(&Topic::Nodes) && !name.contains('`') {
-                return DnsAnswer::without(MissingData::Rows(LookupSubject::NodesBelow(name.into())));
+            if !self.context.is_stub && !self.state.covers(&Topic::Nodes) && !name.contains('`') {
+                return DnsAnswer::incomplete(MissingData::Rows(LookupSubject::NodesBelow(name.into())));
             }
             return self.without_records(self.is_above_node(name));
         };
+
         let ttl = self.node_ttl();
         let address = address::of_node(node, self.record_type);
         let mut answer = match address.parse::<IpAddr>() {
@@ -36,6 +37,7 @@ impl<R: Rng> Search<'_, R> {
         if answer.missing.is_some() {
             return answer;
         }
+
         let meta = records::meta(self.name, ttl, node);
         match self.record_type {
             RecordType::TXT | RecordType::ANY => answer.answers.extend(meta),
@@ -43,10 +45,8 @@ impl<R: Rng> Search<'_, R> {
             _ => {}
         }
         let found = self.found(answer.answers, answer.additional);
-        // See `service`.
-        let is_own = found.authority.is_empty() && !self.follows;
-        let basis = if is_own { AnswerSource::Node(node.name.as_str().into()) } else { AnswerSource::State };
-        DnsAnswer { unresolved: answer.unresolved, ordered: answer.ordered, basis, ..found }
+        let source = self.source_of(&found, AnswerSource::Node(node.name.as_str().into()));
+        DnsAnswer { unresolved: answer.unresolved, shuffled_records: answer.shuffled_records, source, ..found }
     }
 
     pub(super) fn address(&self, ip: IpAddr) -> DnsAnswer {

@@ -16,11 +16,11 @@ use crate::records;
 impl<R: Rng> Search<'_, R> {
     /// The PTR record for an address: the node's name or, if there is no such node, the service's.
     pub(super) fn reverse(&self, addresses: Option<Network>) -> DnsAnswer {
-        // A partial state cannot tell that a network has none of our addresses.
+        // A partial state may lack our addresses in this network.
         let may_be_parent = self.state.is_partial() && addresses.is_some_and(|addresses| !addresses.is_single());
-        let asked = matches!(self.record_type, RecordType::PTR | RecordType::ANY);
+        let wants_pointer = matches!(self.record_type, RecordType::PTR | RecordType::ANY);
         match addresses.and_then(|addresses| self.node_at(addresses).or_else(|| self.service_at(addresses))) {
-            Some(target) if asked && addresses.is_some_and(Network::is_single) => {
+            Some(target) if wants_pointer && addresses.is_some_and(Network::is_single) => {
                 let answers = vec![records::pointer(self.name.clone(), target)];
                 DnsAnswer::of(answers)
             }
@@ -41,15 +41,15 @@ impl<R: Rng> Search<'_, R> {
         }
     }
 
-    /// The name of a node with one of these addresses.
+    /// The name of a node with an address in this network.
     fn node_at(&self, addresses: Network) -> Option<Name> {
-        let node = self.state.nodes().find(|node| is_in(&node.address, addresses) && self.order.sees_node(node))?;
+        let node = self.state.nodes().find(|node| is_in(&node.address, addresses) && self.context.sees_node(node))?;
         records::node_name(node, self.settings, self.domain)
     }
 
-    /// The name of a service that has an instance with one of these addresses.
+    /// The name of a service that has an instance with an address in this network.
     fn service_at(&self, addresses: Network) -> Option<Name> {
-        let is_visible = |instance: &&Arc<Instance>| self.order.sees(instance);
+        let is_visible = |instance: &&Arc<Instance>| self.context.sees(instance);
         let instance = match addresses.single() {
             Some(IpAddr::V4(ip)) => {
                 let spellings = [ip.to_string(), ip.to_ipv6_mapped().to_string()];

@@ -29,7 +29,11 @@ pub fn worst_served(settings: &Settings) -> Status {
 
 impl Selection<'_> {
     /// The standing of each instance of the service, in the catalog's order, and the policies that have applied.
-    pub fn judge<'s>(&self, state: &'s State, settings: &Settings) -> (Vec<(&'s Arc<Instance>, Standing)>, Policies) {
+    pub fn standings<'s>(
+        &self,
+        state: &'s State,
+        settings: &Settings,
+    ) -> (Vec<(&'s Arc<Instance>, Standing)>, Policies) {
         let mut healthy =
             state.served(self.service, worst_served(settings), settings.protection).into_iter().peekable();
         // Both lists have the same order.
@@ -38,17 +42,19 @@ impl Selection<'_> {
         let all: Vec<_> = state
             .instances(self.service)
             .zip(health)
-            .map(|(own, health)| (own, self.mismatch(own, health), health))
+            .map(|(instance, health)| (instance, self.mismatch(instance, health), health))
             .collect();
+
         let candidates = all.iter().filter(|(_, mismatch, _)| mismatch.is_none());
         let steering =
             Steering::of(candidates.map(|(instance, _, health)| (&***instance, *health)), settings.requester.as_ref());
+
         let standings = all.into_iter().map(|(instance, mismatch, is_healthy)| {
-            let judged = || match steering.verdict(instance, is_healthy) {
+            let by_policy = || match steering.verdict(instance, is_healthy) {
                 Verdict::LastResort if !address::is_valid(instance) => Standing::InvalidAddress,
                 verdict => Standing::Judged(verdict),
             };
-            (instance, mismatch.unwrap_or_else(judged))
+            (instance, mismatch.unwrap_or_else(by_policy))
         });
         (standings.collect(), steering.policies)
     }

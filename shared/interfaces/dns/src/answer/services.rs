@@ -20,40 +20,39 @@ impl<'a, R: Rng> Search<'a, R> {
         let mut instances = self.served(service, tag);
         if instances.is_empty() {
             if tag.is_none() && service.starts_with('_') && !self.state.covers(&Topic::Services) {
-                return DnsAnswer::without(MissingData::Rows(LookupSubject::Services));
+                return DnsAnswer::incomplete(MissingData::Rows(LookupSubject::Services));
             }
             return self.without_records(self.is_above_service(service, tag));
         }
-        self.order.arrange(&mut instances);
+
+        self.context.shuffle(&mut instances);
         let found = self.instances(&instances, self.settings.service_ttl(service));
-        let ordered = instances.len().max(found.ordered);
-        // A negative answer contains the state's index, and an aliased name depends on more than these instances.
-        let is_own = found.authority.is_empty() && !self.follows;
-        let basis = if is_own { AnswerSource::Service(service.into()) } else { AnswerSource::State };
-        DnsAnswer { ordered, basis, ..found }
+        let shuffled_records = instances.len().max(found.shuffled_records);
+        let source = self.source_of(&found, AnswerSource::Service(service.into()));
+        DnsAnswer { shuffled_records, source, ..found }
     }
 
     /// The instances of a service that the answer may have.
     fn served(&self, service: &str, tag: Option<&str>) -> Vec<&'a Arc<Instance>> {
-        let selection = Selection { service, tag, port: self.port.as_deref(), rights: self.order.rights.as_deref() };
-        let (standings, _) = selection.judge(self.state, self.settings);
+        let selection = Selection { service, tag, port: self.port.as_deref(), rights: self.context.rights.as_deref() };
+        let (standings, _) = selection.standings(self.state, self.settings);
         // An instance with an invalid address gets no record, but its name exists.
-        let is_kept = |standing: Standing| standing.is_served() || standing == Standing::InvalidAddress;
-        standings.into_iter().filter(|(_, standing)| is_kept(*standing)).map(|(instance, _)| instance).collect()
+        let is_included = |standing: Standing| standing.is_served() || standing == Standing::InvalidAddress;
+        standings.into_iter().filter(|(_, standing)| is_included(*standing)).map(|(instance, _)| instance).collect()
     }
 
     /// The mesh proxies of a service, and its instances that need none.
-    pub(super) fn connected(&mut self, service: &str) -> DnsAnswer {
+    pub(super) fn mesh_service(&mut self, service: &str) -> DnsAnswer {
         let state = self.state;
         let worst = selection::worst_served(self.settings);
         let mut instances = state.connect_instances(service);
-        instances.retain(|instance| instance.status() <= worst && self.order.sees(instance));
+        instances.retain(|instance| instance.status() <= worst && self.context.sees(instance));
         if instances.is_empty() {
             return self.no_such_name();
         }
-        self.order.arrange(&mut instances);
+        self.context.shuffle(&mut instances);
         let found = self.instances(&instances, self.settings.service_ttl(service));
-        DnsAnswer { ordered: instances.len().max(found.ordered), ..found }
+        DnsAnswer { shuffled_records: instances.len().max(found.shuffled_records), ..found }
     }
 
     /// The answer for a prepared query. It depends on several tables, so it is valid for one snapshot only.
@@ -62,31 +61,33 @@ impl<'a, R: Rng> Search<'a, R> {
             return self.without_records(self.is_above_query(name));
         };
         let is_for_requester = prepared::depends_on_requester(&query);
-        let subject = LookupSubject::Query(name.into(), self.order.requester.filter(|_| is_for_requester));
+        let subject = LookupSubject::Query(name.into(), self.context.requester.filter(|_| is_for_requester));
         let by_server = Lookup { datacenter: SmolStr::default(), subject };
         if needs_server(self.state, &query) {
             return DnsAnswer { is_for_requester, lookup: Some(by_server), ..self.no_such_name() };
         }
-        let asked = ExecutionOptions {
+
+        let options = ExecutionOptions {
             own_node: &self.settings.node_name,
-            requester: self.order.requester,
+            requester: self.context.requester,
             protection: self.settings.protection,
-            rights: self.order.rights.as_deref(),
+            rights: self.context.rights.as_deref(),
             ..ExecutionOptions::default()
         };
-        let mut instances = prepared::execute(self.state, &query, &asked, &mut self.order.random);
+        let mut instances = prepared::execute(self.state, &query, &options, &mut self.context.random);
         if self.keeps_order {
             instances.sort_by_key(|instance| instance.service.create_index);
         }
         if instances.is_empty() {
             // Another datacenter may have instances, or the query's own token, which only servers know, may see some.
-            let may_see_more = self.order.rights.is_some() && !query.token.0.is_empty();
+            let may_see_more = self.context.rights.is_some() && !query.token.0.is_empty();
             let lookup = (query.service.failover.names_others() || may_see_more).then_some(by_server);
             return DnsAnswer { is_for_requester, lookup, ..self.without_records(self.is_above_query(name)) };
         }
+
         let ttl = prepared::dns_ttl(&query).as_ref().map(seconds);
         let ttl = ttl.unwrap_or_else(|| self.settings.service_ttl(&query.service.service));
         let found = self.instances(&instances, ttl);
-        DnsAnswer { ordered: instances.len().max(found.ordered), is_for_requester, ..found }
+        DnsAnswer { shuffled_records: instances.len().max(found.shuffled_records), is_for_requester, ..found }
     }
 }

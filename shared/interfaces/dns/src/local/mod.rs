@@ -1,4 +1,4 @@
-//! The names that this agent answers from files or by itself: those of the hosts file, of local zones, `localhost` and `invalid`.
+//! The names that this agent answers without recursors: the hosts file, local zones, `localhost` and `invalid`.
 
 #[cfg(test)]
 mod tests;
@@ -14,7 +14,7 @@ use hickory_proto::{
 use lictor_net::resolve::{Hosts, LOOPBACK};
 
 pub(crate) use self::{zone::Zone, zone_file::InvalidZone};
-use crate::{DnsAnswer, records};
+use crate::{answer::DnsAnswer, records};
 
 /// Cheap to clone.
 #[derive(Clone, Default)]

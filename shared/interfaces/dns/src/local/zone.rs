@@ -17,7 +17,7 @@ use hickory_server::{
 use rand::seq::SliceRandom;
 
 use super::zone_file::{self, InvalidZone, Problem};
-use crate::DnsAnswer;
+use crate::answer::DnsAnswer;
 
 pub(crate) struct Zone {
     store: InMemoryZoneHandler,
@@ -54,7 +54,7 @@ impl Zone {
 
     fn add(&mut self, record: Record) -> Result<(), Problem> {
         let name = record.name.clone();
-        let kind = record.record_type();
+        let record_type = record.record_type();
         if !self.origin().zone_of(&name) {
             return Err(Problem::Outside(name.to_string()));
         }
@@ -62,8 +62,8 @@ impl Zone {
             self.types.entry(ancestor).or_default();
         }
 
-        let is_new = !self.has(&name, kind);
-        let is_accepted = match kind {
+        let is_new = !self.has(&name, record_type);
+        let is_accepted = match record_type {
             // The library would replace the former record.
             RecordType::CNAME if !is_new => false,
             // It also refuses the repetition of a record, which does no harm.
@@ -72,12 +72,12 @@ impl Zone {
         if !is_accepted {
             return Err(Problem::BesideAlias(name.to_string()));
         }
-        self.types.entry(name).or_default().extend(is_new.then_some(kind));
+        self.types.entry(name).or_default().extend(is_new.then_some(record_type));
         Ok(())
     }
 
-    fn has(&self, name: &Name, kind: RecordType) -> bool {
-        self.types.get(name).is_some_and(|types| types.contains(&kind))
+    fn has(&self, name: &Name, record_type: RecordType) -> bool {
+        self.types.get(name).is_some_and(|types| types.contains(&record_type))
     }
 
     /// A name and its ancestors in this zone.
@@ -97,12 +97,12 @@ impl Zone {
         let closest = ancestors.into_iter().find(|name| self.types.contains_key(name))?;
         let owner = if closest == query.name { closest } else { closest.prepend_label("*").ok()? };
         let Some(types) = self.types.get(&owner) else { return negative(ResponseCode::NXDomain) };
-        let fits = |kind: &&RecordType| {
-            query.query_type == RecordType::ANY || [query.query_type, RecordType::CNAME].contains(kind)
+        let fits = |record_type: &&RecordType| {
+            query.query_type == RecordType::ANY || [query.query_type, RecordType::CNAME].contains(record_type)
         };
-        let Some(kind) = types.iter().find(fits) else { return negative(ResponseCode::NoError) };
+        let Some(record_type) = types.iter().find(fits) else { return negative(ResponseCode::NoError) };
 
-        let found = self.look_up(&owner, *kind)?;
+        let found = self.look_up(&owner, *record_type)?;
         let renamed = |record: &Record| Record::from_rdata(query.name.clone(), record.ttl, record.data.clone());
         let mut answer = DnsAnswer::of(found.iter().map(renamed).collect());
         answer.answers.shuffle(&mut rand::rng());
@@ -116,10 +116,10 @@ impl Zone {
         Some(answer)
     }
 
-    fn look_up(&self, owner: &Name, kind: RecordType) -> Option<AuthLookup> {
+    fn look_up(&self, owner: &Name, record_type: RecordType) -> Option<AuthLookup> {
         // The store has no writer, so its lock is always free.
         let owner = owner.into();
-        let lookup = self.store.lookup(&owner, kind, None, LookupOptions::default());
+        let lookup = self.store.lookup(&owner, record_type, None, LookupOptions::default());
         tokio::task::unconstrained(lookup).now_or_never()?.map_result()?.ok()
     }
 }

@@ -105,10 +105,10 @@ impl Context {
     fn record(&self, words: &[String]) -> Result<Record, ParseError> {
         let is_ttl_or_class =
             |word: &String| word.starts_with(|first: char| first.is_ascii_digit()) || word.eq_ignore_ascii_case("IN");
-        let kind = words.iter().position(|word| !is_ttl_or_class(word)).ok_or("no record")?;
-        let (head, data) = words.split_at(kind + 1);
+        let type_index = words.iter().position(|word| !is_ttl_or_class(word)).ok_or("no record")?;
+        let (head, data) = words.split_at(type_index + 1);
 
-        let record = match words[kind].eq_ignore_ascii_case("TXT") && !data.is_empty() {
+        let record = match words[type_index].eq_ignore_ascii_case("TXT") && !data.is_empty() {
             true => self.text_record(head, data)?,
             false => self.other_record(words)?,
         };
@@ -130,10 +130,12 @@ impl Context {
             return Err("only a TXT record may have a backslash with digits".into());
         }
         let record = self.parse_record(words).or_else(|error| self.with_relaxed_target(words).ok_or(error))?;
-        match self.parse_record(&words[..words.len() - 1]) {
-            Ok(shorter) if shorter.data == record.data => Err("too many words".into()),
-            _ => Ok(record),
-        }
+        if self.ignores_last_word(words, &record) { Err("too many words".into()) } else { Ok(record) }
+    }
+
+    /// The library does not report surplus words. Only a second parse without the last word reveals them.
+    fn ignores_last_word(&self, words: &[String], record: &Record) -> bool {
+        self.parse_record(&words[..words.len() - 1]).is_ok_and(|shorter| shorter.data == record.data)
     }
 
     /// The library refuses an underscore within a target, as in `my_db.service.consul.`.
@@ -167,13 +169,13 @@ fn entries(text: &str) -> Result<Vec<Entry>, InvalidZone> {
     let mut entry = Entry::default();
     let mut is_open = false;
     for (content, line) in text.lines().zip(1..) {
-        let unmatched = |line, sign| InvalidZone { line, problem: Problem::Unmatched(sign) };
+        let unmatched = |line, character| InvalidZone { line, problem: Problem::Unmatched(character) };
         if !is_open {
             entry.line = line;
             entry.is_indented = content.starts_with(char::is_whitespace);
         }
         let mut rest = content.chars().peekable();
-        while let Some(first) = rest.next_if(|sign| *sign != ';') {
+        while let Some(first) = rest.next_if(|character| *character != ';') {
             match first {
                 '(' if !is_open => is_open = true,
                 ')' if is_open => is_open = false,
@@ -193,9 +195,11 @@ fn entries(text: &str) -> Result<Vec<Entry>, InvalidZone> {
 fn word(first: char, rest: &mut Peekable<Chars<'_>>) -> Option<String> {
     let mut word = String::from(first);
     let mut is_quoted = first == '"';
-    while let Some(sign) = rest.next_if(|sign| is_quoted || !(sign.is_whitespace() || "();".contains(*sign))) {
-        word.push(sign);
-        match sign {
+    while let Some(character) =
+        rest.next_if(|character| is_quoted || !(character.is_whitespace() || "();".contains(*character)))
+    {
+        word.push(character);
+        match character {
             '\\' => word.extend(rest.next()),
             '"' => is_quoted = !is_quoted,
             _ => {}

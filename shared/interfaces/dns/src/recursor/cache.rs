@@ -10,7 +10,7 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::{question::Key, response::Received};
+use super::{question::Key, response::RawResponse};
 
 /// Limit on the number of entries.
 pub(super) const ENTRIES_MAX: usize = 20_000;
@@ -24,21 +24,21 @@ const RECHECK_AFTER: Duration = Duration::from_secs(10);
 /// A response and when it was received.
 #[derive(Clone, Debug)]
 pub(crate) struct RecursorAnswer {
-    pub(super) answer: Arc<Received>,
+    pub(super) answer: Arc<RawResponse>,
     pub(super) since: Instant,
 }
 
 impl RecursorAnswer {
     pub(super) fn is_expired(&self, now: Instant) -> bool {
-        now >= end(self)
+        now >= expiry(self)
     }
 }
 
 #[derive(Debug)]
 struct Entry {
-    kept: RecursorAnswer,
+    cached: RecursorAnswer,
     /// Until then, the recursors are not asked.
-    due: Instant,
+    refresh_at: Instant,
     number: u64,
 }
 
@@ -47,7 +47,7 @@ pub(super) struct Cache {
     max_stale: Duration,
     entries: HashMap<Key, Entry>,
     /// Keys by expiry time. The number distinguishes entries with the same time.
-    ends: BTreeMap<(Instant, u64), Key>,
+    by_expiry: BTreeMap<(Instant, u64), Key>,
     bytes: usize,
     number: u64,
 }
@@ -63,53 +63,57 @@ impl Cache {
 
     /// The response that is served without asking the recursors.
     pub(super) fn get(&self, key: &Key, now: Instant) -> Option<RecursorAnswer> {
-        self.entries.get(key).filter(|entry| now < entry.due).map(|entry| entry.kept.clone())
+        self.entries.get(key).filter(|entry| now < entry.refresh_at).map(|entry| entry.cached.clone())
     }
 
     /// The response that is served if the recursors fail.
     pub(super) fn fallback(&self, key: &Key, now: Instant) -> Option<RecursorAnswer> {
-        let kept = &self.entries.get(key)?.kept;
-        (kept.answer.is_conclusive() && !self.is_useless(end(kept), now)).then(|| kept.clone())
+        let cached = &self.entries.get(key)?.cached;
+        (cached.answer.is_conclusive() && !self.is_useless(expiry(cached), now)).then(|| cached.clone())
     }
 
-    fn is_useless(&self, end: Instant, now: Instant) -> bool {
-        now.checked_duration_since(end).is_some_and(|expired| expired >= self.max_stale)
+    fn is_useless(&self, expiry: Instant, now: Instant) -> bool {
+        now.checked_duration_since(expiry).is_some_and(|expired| expired >= self.max_stale)
     }
 
     /// Records the result of a query. A failure does not replace an expired answer.
     pub(super) fn record(&mut self, key: Key, result: Option<RecursorAnswer>, now: Instant) {
-        let has_failed = result.as_ref().is_none_or(|kept| !kept.answer.is_conclusive());
+        let has_failed = result.as_ref().is_none_or(|cached| !cached.answer.is_conclusive());
         if has_failed && let Some(stale) = self.fallback(&key, now) {
-            let remaining = self.max_stale - now.saturating_duration_since(end(&stale));
-            self.entries.entry(key).and_modify(|entry| entry.due = entry.due.max(now + RECHECK_AFTER.min(remaining)));
-        } else if let Some(kept) = result {
-            self.put(key, kept);
+            let remaining = self.max_stale - now.saturating_duration_since(expiry(&stale));
+            self.entries
+                .entry(key)
+                .and_modify(|entry| entry.refresh_at = entry.refresh_at.max(now + RECHECK_AFTER.min(remaining)));
+        } else if let Some(cached) = result {
+            self.put(key, cached);
         }
     }
 
     /// Caches a response, if its lifetime allows that. A denial without one is kept for outages, because musl uses the addresses of
     /// one family only if the query for the other has an answer, too.
-    pub(super) fn put(&mut self, key: Key, kept: RecursorAnswer) {
+    pub(super) fn put(&mut self, key: Key, cached: RecursorAnswer) {
         self.remove(&key);
-        let bytes = size(&key, &kept);
-        if (kept.answer.lifetime == 0 && !kept.answer.is_bare_denial()) || bytes > BYTES_MAX {
+        let bytes = size(&key, &cached);
+        if (cached.answer.lifetime == 0 && !cached.answer.is_bare_denial()) || bytes > BYTES_MAX {
             return;
         }
+
         while self.entries.len() >= ENTRIES_MAX || self.bytes + bytes > BYTES_MAX {
-            let Some(first) = self.ends.values().next().cloned() else { break };
+            let Some(first) = self.by_expiry.values().next().cloned() else { break };
             self.remove(&first);
         }
         // Remove useless entries even if there is room.
-        while let Some(((_, _), over)) =
-            self.ends.first_key_value().filter(|((end, _), _)| self.is_useless(*end, kept.since))
+        while let Some((_, expired_key)) =
+            self.by_expiry.first_key_value().filter(|((expiry, _), _)| self.is_useless(*expiry, cached.since))
         {
-            let over = over.clone();
-            self.remove(&over);
+            let expired_key = expired_key.clone();
+            self.remove(&expired_key);
         }
+
         self.number += 1;
         self.bytes += bytes;
-        self.ends.insert((end(&kept), self.number), key.clone());
-        self.entries.insert(key, Entry { due: end(&kept), kept, number: self.number });
+        self.by_expiry.insert((expiry(&cached), self.number), key.clone());
+        self.entries.insert(key, Entry { refresh_at: expiry(&cached), cached, number: self.number });
     }
 
     #[cfg(test)]
@@ -118,17 +122,17 @@ impl Cache {
     }
 
     fn remove(&mut self, key: &Key) {
-        if let Some(Entry { kept, number, .. }) = self.entries.remove(key) {
-            self.ends.remove(&(end(&kept), number));
-            self.bytes -= size(key, &kept);
+        if let Some(Entry { cached, number, .. }) = self.entries.remove(key) {
+            self.by_expiry.remove(&(expiry(&cached), number));
+            self.bytes -= size(key, &cached);
         }
     }
 }
 
-fn end(kept: &RecursorAnswer) -> Instant {
-    kept.since + Duration::from_secs(u64::from(kept.answer.lifetime))
+fn expiry(cached: &RecursorAnswer) -> Instant {
+    cached.since + Duration::from_secs(u64::from(cached.answer.lifetime))
 }
 
-fn size(key: &Key, kept: &RecursorAnswer) -> usize {
-    kept.answer.bytes() + 2 * key.bytes() + ENTRY_BYTES
+fn size(key: &Key, cached: &RecursorAnswer) -> usize {
+    cached.answer.bytes() + 2 * key.bytes() + ENTRY_BYTES
 }

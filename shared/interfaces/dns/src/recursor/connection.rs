@@ -1,5 +1,5 @@
 //! The connection to one recursor, over TCP (RFC 7766), TLS (RFC 7858) or HTTPS (RFC 8484). `hickory-resolver` sends all queries on it
-//! at once, and returns the original bytes of each response.
+//! concurrently, and returns the original bytes of each response.
 
 use std::{
     io,
@@ -27,11 +27,11 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
-use super::{question::ForwardedQuery, response::Received, shares::MAX_IN_FLIGHT};
+use super::{question::ForwardedQuery, response::RawResponse, shares::MAX_IN_FLIGHT};
 
 /// A connection that is idle for longer is closed, because a firewall may forget it.
 const IDLE_TIME: Duration = Duration::from_secs(30);
-/// The most connections that a query tries. A recursor may close an idle connection, or one that has carried many queries.
+/// The most connections that a query tries. A recursor may close a connection that is idle or has carried many queries.
 const ATTEMPTS: usize = 4;
 
 /// Connects when it is needed, and again after a failure.
@@ -51,14 +51,14 @@ struct Established {
 
 impl Connection {
     /// Sends a query. Takes at most `limit`.
-    pub async fn ask(&self, recursor: &Recursor, asked: &ForwardedQuery, limit: Duration) -> io::Result<Received> {
+    pub async fn ask(&self, recursor: &Recursor, query: &ForwardedQuery, limit: Duration) -> io::Result<RawResponse> {
         let deadline = Instant::now() + limit;
         let mut attempts = 0;
         loop {
             attempts += 1;
             let established = timeout_at(deadline, self.get(recursor)).await?.map_err(io::Error::other)?;
             let responses = established.responses.load(Relaxed);
-            match timeout_at(deadline, established.ask(asked)).await {
+            match timeout_at(deadline, established.ask(query)).await {
                 Ok(Ok(received)) => return Ok(received),
                 Ok(Err(error)) => {
                     established.is_broken.store(true, Relaxed);
@@ -67,7 +67,7 @@ impl Connection {
                     }
                 }
                 Err(elapsed) => {
-                    // If other queries were answered meanwhile, only this name is silent.
+                    // If other queries were answered during the wait, only this name is silent.
                     established.is_broken.fetch_or(established.responses.load(Relaxed) == responses, Relaxed);
                     return Err(elapsed.into());
                 }
@@ -137,15 +137,16 @@ impl Established {
         Self { exchange, activity, responses: AtomicUsize::new(0), is_broken: AtomicBool::new(false) }
     }
 
-    async fn ask(&self, asked: &ForwardedQuery) -> Result<Received, NetError> {
-        let query = Message::from_vec(&asked.packet(0)).map_err(io::Error::other)?;
-        let response = self.exchange.send(DnsRequest::new(query, DnsRequestOptions::default())).first_answer().await?;
+    async fn ask(&self, query: &ForwardedQuery) -> Result<RawResponse, NetError> {
+        let message = Message::from_vec(&query.packet(0)).map_err(io::Error::other)?;
+        let response =
+            self.exchange.send(DnsRequest::new(message, DnsRequestOptions::default())).first_answer().await?;
         self.responses.fetch_add(1, Relaxed);
         self.activity.notify_one();
 
         // The library has chosen and compared the ID.
-        let is_match = asked.is_asked_in(response.metadata.id, response.as_buffer());
-        let received = is_match.then(|| Received::read(response.into_buffer(), asked)).flatten();
+        let is_match = query.matches_response(response.metadata.id, response.as_buffer());
+        let received = is_match.then(|| RawResponse::read(response.into_buffer(), query)).flatten();
         received.ok_or_else(|| "the response does not match the query".into())
     }
 }

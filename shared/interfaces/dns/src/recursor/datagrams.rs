@@ -12,7 +12,7 @@ use tokio::{net::UdpSocket, time::timeout};
 
 use super::{
     question::ForwardedQuery,
-    response::{Received, is_bare_refusal},
+    response::{RawResponse, is_bare_refusal},
 };
 
 /// Number of UDP packets per query and recursor: the first one and one retry.
@@ -21,12 +21,12 @@ const DATAGRAMS: u32 = 2;
 const RESPONSE_BYTES: usize = 8192;
 
 /// Sends a query and one retry. Takes at most `limit`.
-pub(super) async fn ask(recursor: SocketAddr, asked: &ForwardedQuery, limit: Duration) -> io::Result<Received> {
+pub(super) async fn ask(recursor: SocketAddr, query: &ForwardedQuery, limit: Duration) -> io::Result<RawResponse> {
     let socket = connected_socket(recursor).await?;
     let id = rand::random();
     for _ in 0..DATAGRAMS {
-        socket.send(&asked.packet(id)).await?;
-        if let Ok(received) = timeout(limit / DATAGRAMS, answer(&socket, asked, id)).await {
+        socket.send(&query.packet(id)).await?;
+        if let Ok(received) = timeout(limit / DATAGRAMS, answer(&socket, query, id)).await {
             return received;
         }
     }
@@ -34,14 +34,14 @@ pub(super) async fn ask(recursor: SocketAddr, asked: &ForwardedQuery, limit: Dur
 }
 
 /// Returns the first matching response. Other packets may be forged or late.
-async fn answer(socket: &UdpSocket, asked: &ForwardedQuery, id: u16) -> io::Result<Received> {
+async fn answer(socket: &UdpSocket, query: &ForwardedQuery, id: u16) -> io::Result<RawResponse> {
     let mut buffer = Vec::with_capacity(RESPONSE_BYTES);
     loop {
         buffer.clear();
         let length = socket.recv_buf(&mut buffer).await?;
         let packet = &buffer[..length];
-        if asked.is_asked_in(id, packet)
-            && let Some(received) = Received::read(packet.to_vec(), asked)
+        if query.matches_response(id, packet)
+            && let Some(received) = RawResponse::read(packet.to_vec(), query)
         {
             return Ok(received);
         }

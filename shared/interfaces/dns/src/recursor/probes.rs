@@ -35,8 +35,8 @@ pub(super) struct Probe {
 
 impl Probe {
     /// Whether the query is this probe, which then counts as returned.
-    pub fn catches(&self, asked: &ForwardedQuery) -> bool {
-        let is_probe = asked.is_in(&self.name);
+    pub fn catches(&self, query: &ForwardedQuery) -> bool {
+        let is_probe = query.is_in(&self.name);
         self.has_returned.fetch_or(is_probe, Relaxed);
         is_probe
     }
@@ -51,7 +51,7 @@ impl Recursors {
         };
         let probes: Vec<_> = self.upstreams.all().filter(is_suspect).map(|upstream| self.probe(upstream)).collect();
         join_all(probes).await;
-        self.memory.lock().probes.clear();
+        self.state.lock().probes.clear();
     }
 
     pub(crate) fn faults(&self) -> Vec<(SocketAddr, RecursorFault)> {
@@ -66,7 +66,7 @@ impl Recursors {
         let Ok(name) = upstream.recursor.domain.prepend_label(label.as_bytes()) else { return };
         let query = ForwardedQuery::ours(&name, RecordType::TXT);
         let probe = Arc::new(Probe { name, has_returned: AtomicBool::new(false) });
-        self.memory.lock().probes.push(probe.clone());
+        self.state.lock().probes.push(probe.clone());
 
         let response = upstream.ask(&query, Transport::Udp, self.upstreams.timeout).await;
 

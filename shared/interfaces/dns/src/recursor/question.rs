@@ -5,13 +5,11 @@ use hickory_proto::{
     rr::{Name, RecordType},
 };
 
+use crate::wire::{HEADER_BYTES, TYPE_AND_CLASS_BYTES, question_name_end};
+
 /// The UDP payload size announced to recursors, in bytes. Packets of this size are not fragmented on
 /// any usual path (DNS flag day 2020).
 const PAYLOAD_BYTES: u16 = 1232;
-/// The offset of the question in a message (RFC 1035, section 4.1.1).
-pub(super) const HEADER_BYTES: usize = 12;
-/// The length of type and class, which follow the name.
-const FIXED_BYTES: usize = 4;
 /// The maximum length of an encoded name (RFC 1035, section 2.3.4).
 const NAME_BYTES_MAX: usize = 255;
 
@@ -46,7 +44,7 @@ impl ForwardedQuery {
     /// Reads the question from `packet`, whose header and EDNS record are already parsed.
     /// Returns `None` if the name is compressed.
     pub(crate) fn read(packet: &[u8], metadata: &Metadata, edns: Option<&Edns>) -> Option<Self> {
-        let end = plain_name_end(packet)? + FIXED_BYTES;
+        let end = question_name_end(packet)? + TYPE_AND_CLASS_BYTES;
         let bit = |set: bool, bit: u16| if set { bit } else { 0 };
         Some(Self {
             id: metadata.id,
@@ -59,22 +57,22 @@ impl ForwardedQuery {
     }
 
     /// A query of this agent.
-    pub(crate) fn ours(name: &Name, kind: RecordType) -> Self {
-        let mut question = Vec::with_capacity(NAME_BYTES_MAX + FIXED_BYTES);
+    pub(crate) fn ours(name: &Name, record_type: RecordType) -> Self {
+        let mut question = Vec::with_capacity(NAME_BYTES_MAX + TYPE_AND_CLASS_BYTES);
         for label in name.iter() {
             // A label of a name has at most 63 bytes.
             question.push(u8::try_from(label.len()).unwrap_or(0));
             question.extend(label);
         }
         question.push(0);
-        question.extend(u16::from(kind).to_be_bytes());
+        question.extend(u16::from(record_type).to_be_bytes());
         question.extend(1_u16.to_be_bytes());
         Self { id: 0, question, flags: RD, edns: None }
     }
 
     pub(super) fn key(&self) -> Key {
         let mut question = self.question.clone();
-        let name = question.len() - FIXED_BYTES;
+        let name = question.len() - TYPE_AND_CLASS_BYTES;
         // This does not affect the label lengths, which are below the code of any letter. Type and class are not text.
         question[..name].make_ascii_lowercase();
         Key { question, flags: self.flags, edns: self.edns }
@@ -125,8 +123,8 @@ impl ForwardedQuery {
     }
 
     /// Whether `message` is a response with this ID and this question, in any letter case.
-    pub(super) fn is_asked_in(&self, id: u16, message: &[u8]) -> bool {
-        let name = self.question.len() - FIXED_BYTES;
+    pub(super) fn matches_response(&self, id: u16, message: &[u8]) -> bool {
+        let name = self.question.len() - TYPE_AND_CLASS_BYTES;
         let Some(repeated) = message.get(HEADER_BYTES..HEADER_BYTES + self.question.len()) else { return false };
         // One question, QR set, opcode QUERY.
         message[..2] == id.to_be_bytes()
@@ -141,17 +139,5 @@ impl Key {
     /// Heap memory in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.question.capacity()
-    }
-}
-
-/// The end of the question's name, if it is not compressed.
-fn plain_name_end(packet: &[u8]) -> Option<usize> {
-    let mut at = HEADER_BYTES;
-    loop {
-        match *packet.get(at)? {
-            0 => return Some(at + 1),
-            length @ 1..=63 => at += 1 + usize::from(length),
-            _ => return None,
-        }
     }
 }

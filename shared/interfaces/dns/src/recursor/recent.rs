@@ -7,7 +7,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use lictor_telemetry::metrics::recursors::CacheUse;
 use tokio::time::Instant;
 
-use super::{RecursorAnswer, response::Received};
+use super::{RecursorAnswer, response::RawResponse};
 
 /// At this number of entries, all are discarded.
 const MAX_ENTRIES: usize = 2048;
@@ -22,21 +22,25 @@ pub(crate) struct RecentResponses(HashMap<Box<[u8]>, Entry>);
 struct Entry {
     message: Box<[u8]>,
     valid_until: Instant,
-    received: Arc<Received>,
+    received: Arc<RawResponse>,
 }
 
 impl RecentResponses {
-    /// Keeps the `message` that was made from `kept`, at `now` or later, as the response to `packet`.
-    pub fn keep(&mut self, packet: &[u8], message: &[u8], kept: RecursorAnswer, now: Instant) {
-        if kept.is_expired(now) || packet.len() + message.len() > MAX_ENTRY_BYTES || !kept.answer.is_whole_in(message) {
+    /// Stores the `message` made from `cached`, at `now` or later, as the response to `packet`.
+    pub fn keep(&mut self, packet: &[u8], message: &[u8], cached: RecursorAnswer, now: Instant) {
+        if cached.is_expired(now)
+            || packet.len() + message.len() > MAX_ENTRY_BYTES
+            || !cached.answer.is_whole_in(message)
+        {
             return;
         }
         if self.0.len() >= MAX_ENTRIES {
             self.0.clear();
         }
 
-        let valid_until = kept.since + Duration::from_secs(now.duration_since(kept.since).as_secs() + 1);
-        self.0.insert(packet[ID_BYTES..].into(), Entry { message: message.into(), valid_until, received: kept.answer });
+        let valid_until = cached.since + Duration::from_secs(now.duration_since(cached.since).as_secs() + 1);
+        self.0
+            .insert(packet[ID_BYTES..].into(), Entry { message: message.into(), valid_until, received: cached.answer });
     }
 
     /// Writes the response to `packet` into the empty `message`, if there is one and the client `may_recurse`.

@@ -4,7 +4,8 @@
 
 use std::ops::Range;
 
-use super::question::{ForwardedQuery, HEADER_BYTES};
+use super::question::ForwardedQuery;
+use crate::wire::HEADER_BYTES;
 
 const A: u16 = 1;
 const SOA: u16 = 6;
@@ -21,6 +22,11 @@ const STALE_TTL: u32 = 30;
 /// The length of a record's type, class, TTL and data length, which follow its name.
 const RECORD_FIXED_BYTES: usize = 10;
 
+/// The sections of a message, in their order.
+const ANSWER: usize = 0;
+const AUTHORITY: usize = 1;
+const ADDITIONAL: usize = 2;
+
 const QR: u8 = 1 << 7;
 const TC: u8 = 1 << 1;
 const RA: u8 = 1 << 7;
@@ -31,7 +37,7 @@ const NX_DOMAIN: u8 = 3;
 
 /// A response whose structure is validated as far as this module relies on it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Received {
+pub(crate) struct RawResponse {
     wire: Vec<u8>,
     records: Vec<RecordPosition>,
     /// The places in `records` of the first set of addresses in the answer section.
@@ -46,7 +52,6 @@ pub(crate) struct Received {
 /// The position of a record other than OPT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct RecordPosition {
-    /// 0: answer, 1: authority, 2: additional.
     section: usize,
     ttl_at: usize,
     end: usize,
@@ -59,24 +64,26 @@ impl RecordPosition {
     }
 }
 
-impl Received {
-    /// Parses a message that [`ForwardedQuery::is_asked_in`] has accepted. Returns `None` if it is malformed. A
+impl RawResponse {
+    /// Parses a message that [`ForwardedQuery::matches_response`] has accepted. Returns `None` if it is malformed. A
     /// truncated message (TC) may end anywhere, so only its header and question are kept.
-    pub(super) fn read(mut wire: Vec<u8>, asked: &ForwardedQuery) -> Option<Self> {
-        let question_end = HEADER_BYTES + asked.question.len();
+    pub(super) fn read(mut wire: Vec<u8>, query: &ForwardedQuery) -> Option<Self> {
+        let question_end = HEADER_BYTES + query.question.len();
         if wire.get(2)? & TC != 0 {
             wire.truncate(question_end);
             wire[6..HEADER_BYTES].fill(0);
             return Some(Self { wire, ..Self::default() });
         }
+
         let mut received = Self { wire, ..Self::default() };
         let mut at = question_end;
         let mut minimum = None;
-        for section in 0..3 {
-            for _ in 0..received.number(6 + 2 * section)? {
+        for section in [ANSWER, AUTHORITY, ADDITIONAL] {
+            for _ in 0..received.u16_at(6 + 2 * section)? {
                 at = received.record(section, at, &mut minimum)?;
             }
         }
+
         received.wire.truncate(at);
         received.limit_lifetime(minimum);
         received.addresses = received.find_addresses().unwrap_or_default();
@@ -86,24 +93,25 @@ impl Received {
     /// Parses one record and returns the start of the next one.
     fn record(&mut self, section: usize, start: usize, minimum: &mut Option<u32>) -> Option<usize> {
         let fixed = name_end(&self.wire, start)?;
-        let kind = self.number(fixed)?;
-        let end = fixed + RECORD_FIXED_BYTES + usize::from(self.number(fixed + 8)?);
+        let record_type = self.u16_at(fixed)?;
+        let end = fixed + RECORD_FIXED_BYTES + usize::from(self.u16_at(fixed + 8)?);
         self.wire.get(..end)?;
-        if kind == OPT {
+        if record_type == OPT {
             // A second OPT record, or one in another section, is malformed (RFC 6891, section 6.1.1).
-            return (section == 2 && self.opt.replace(start..end).is_none()).then_some(end);
+            return (section == ADDITIONAL && self.opt.replace(start..end).is_none()).then_some(end);
         }
-        if kind == SOA && section == 1 && end >= fixed + RECORD_FIXED_BYTES + 4 {
-            *minimum = Some(self.long(end - 4)?);
+        if record_type == SOA && section == AUTHORITY && end >= fixed + RECORD_FIXED_BYTES + 4 {
+            *minimum = Some(self.u32_at(end - 4)?);
         }
         self.records.push(RecordPosition { section, ttl_at: fixed + 4, end });
         Some(end)
     }
 
     fn find_addresses(&self) -> Option<Range<usize>> {
-        let form = |place: &RecordPosition| (place.section, self.number(place.ttl_at - 4), place.data().len());
-        let start = self.records.iter().position(|place| matches!(form(place), (0, Some(A | AAAA), _)))?;
-        let set = self.records[start..].iter().take_while(|place| form(place) == form(&self.records[start]));
+        let form =
+            |position: &RecordPosition| (position.section, self.u16_at(position.ttl_at - 4), position.data().len());
+        let start = self.records.iter().position(|position| matches!(form(position), (ANSWER, Some(A | AAAA), _)))?;
+        let set = self.records[start..].iter().take_while(|position| form(position) == form(&self.records[start]));
         Some(start..start + set.count())
     }
 
@@ -121,23 +129,23 @@ impl Received {
         }
     }
 
-    fn number(&self, at: usize) -> Option<u16> {
+    fn u16_at(&self, at: usize) -> Option<u16> {
         Some(u16::from_be_bytes(self.wire.get(at..at + 2)?.try_into().ok()?))
     }
 
-    fn long(&self, at: usize) -> Option<u32> {
+    fn u32_at(&self, at: usize) -> Option<u32> {
         Some(u32::from_be_bytes(self.wire.get(at..at + 4)?.try_into().ok()?))
     }
 
     /// RFC 2181, section 8: a TTL with the highest bit set counts as 0.
-    fn ttl(&self, place: RecordPosition) -> u32 {
-        self.long(place.ttl_at).filter(|ttl| *ttl <= i32::MAX as u32).unwrap_or(0)
+    fn ttl(&self, position: RecordPosition) -> u32 {
+        self.u32_at(position.ttl_at).filter(|ttl| *ttl <= i32::MAX as u32).unwrap_or(0)
     }
 
     /// A negative response is cached for the time in its SOA, and not at all without one (RFC 2308, section 5).
     fn limit_lifetime(&mut self, minimum: Option<u32>) {
-        let has_answer = self.records.iter().any(|place| place.section == 0);
-        let shortest = self.records.iter().map(|place| self.ttl(*place)).min().unwrap_or(0);
+        let has_answer = self.records.iter().any(|position| position.section == ANSWER);
+        let shortest = self.records.iter().map(|position| self.ttl(*position)).min().unwrap_or(0);
         self.negative = self.code() == NX_DOMAIN || minimum.is_some();
         self.lifetime = match minimum {
             _ if self.is_server_failure() => FAILURE_LIFETIME,
@@ -158,7 +166,7 @@ impl Received {
 
     /// Whether it says, without an SOA, that there are no records. dnsmasq does so for its own names.
     pub(super) fn is_bare_denial(&self) -> bool {
-        self.is_conclusive() && !self.is_cut() && self.records.is_empty()
+        self.is_conclusive() && !self.is_truncated() && self.records.is_empty()
     }
 
     /// Whether the recursor has tried to resolve the name, and failed. It may say why (RFC 8914).
@@ -167,7 +175,7 @@ impl Received {
     }
 
     /// Whether the response is truncated and must be repeated over TCP.
-    pub(super) fn is_cut(&self) -> bool {
+    pub(super) fn is_truncated(&self) -> bool {
         self.wire[2] & TC != 0
     }
 
@@ -183,72 +191,74 @@ impl Received {
 
     /// Builds the message for a client that accepts `limit` bytes, `age` seconds after the response was received.
     /// Records that do not fit are removed from the end. TC is set if they include more than additional records.
-    pub(crate) fn reply(&self, asked: &ForwardedQuery, age: u32, limit: u16) -> Vec<u8> {
-        let (kept, cut) = self.fitting(asked, usize::from(limit));
-        let whole = kept == self.records.len() && (asked.has_edns() || self.opt.is_none());
-        let mut message = if whole { self.wire.clone() } else { self.wire[..self.end(kept, asked)].to_vec() };
-        message[..2].copy_from_slice(&asked.id.to_be_bytes());
-        let flags = asked.flags.to_be_bytes();
+    pub(crate) fn reply(&self, query: &ForwardedQuery, age: u32, limit: u16) -> Vec<u8> {
+        let (record_count, is_truncated) = self.fitting(query, usize::from(limit));
+        let whole = record_count == self.records.len() && (query.has_edns() || self.opt.is_none());
+        let mut message = if whole { self.wire.clone() } else { self.wire[..self.end(record_count, query)].to_vec() };
+
+        message[..2].copy_from_slice(&query.id.to_be_bytes());
+        let flags = query.flags.to_be_bytes();
         // This server is not authoritative for the name (AA is 0).
         message[2] = QR | flags[0];
-        if cut || self.is_cut() {
+        if is_truncated || self.is_truncated() {
             message[2] |= TC;
         }
         message[3] = (message[3] & !CD) | (flags[1] & CD) | RA;
-        message[HEADER_BYTES..HEADER_BYTES + asked.question.len()].copy_from_slice(&asked.question);
-        for place in &self.records[..kept] {
+        message[HEADER_BYTES..HEADER_BYTES + query.question.len()].copy_from_slice(&query.question);
+
+        for position in &self.records[..record_count] {
             let longest = if self.negative { self.lifetime } else { u32::MAX };
-            let original = self.ttl(*place).min(longest);
+            let original = self.ttl(*position).min(longest);
             let ttl = if age < original { original - age } else { original.min(STALE_TTL) };
-            message[place.ttl_at..place.ttl_at + 4].copy_from_slice(&ttl.to_be_bytes());
+            message[position.ttl_at..position.ttl_at + 4].copy_from_slice(&ttl.to_be_bytes());
         }
         self.rotate_addresses(&mut message);
         if !whole {
-            self.count(&mut message, kept, asked, usize::from(limit));
+            self.write_counts(&mut message, record_count, query, usize::from(limit));
         }
         message
     }
 
     /// The number of records that fit, and whether to set TC for the others.
-    fn fitting(&self, asked: &ForwardedQuery, limit: usize) -> (usize, bool) {
+    fn fitting(&self, query: &ForwardedQuery, limit: usize) -> (usize, bool) {
         if self.wire.len() <= limit {
-            return (self.before_opt(asked), false);
+            return (self.before_opt(query), false);
         }
-        let opt = if asked.has_edns() { self.opt.clone().map_or(0, |opt| opt.len()) } else { 0 };
-        let wanted = self.records.iter().take_while(|place| place.section < 2).count();
-        let fits = |kept: &usize| self.end(*kept, asked) + opt <= limit;
+        let opt = if query.has_edns() { self.opt.clone().map_or(0, |opt| opt.len()) } else { 0 };
+        let wanted = self.records.iter().take_while(|position| position.section < ADDITIONAL).count();
+        let fits = |record_count: &usize| self.end(*record_count, query) + opt <= limit;
         if fits(&wanted) {
             return (wanted, false);
         }
-        let answers = self.records.iter().take_while(|place| place.section == 0).count();
+        let answers = self.records.iter().take_while(|position| position.section == ANSWER).count();
         ((0..=answers).rev().find(fits).unwrap_or(0), true)
     }
 
     /// The number of records before an EDNS record that the client cannot accept. OPT is usually
     /// the last record, so nothing is lost.
-    fn before_opt(&self, asked: &ForwardedQuery) -> usize {
+    fn before_opt(&self, query: &ForwardedQuery) -> usize {
         match &self.opt {
-            Some(opt) if !asked.has_edns() => self.records.iter().filter(|place| place.end <= opt.start).count(),
+            Some(opt) if !query.has_edns() => self.records.iter().filter(|position| position.end <= opt.start).count(),
             _ => self.records.len(),
         }
     }
 
-    fn end(&self, kept: usize, asked: &ForwardedQuery) -> usize {
-        match kept.checked_sub(1) {
+    fn end(&self, record_count: usize, query: &ForwardedQuery) -> usize {
+        match record_count.checked_sub(1) {
             Some(last) => self.records[last].end,
-            None => HEADER_BYTES + asked.question.len(),
+            None => HEADER_BYTES + query.question.len(),
         }
     }
 
     /// Writes the record counts, and the EDNS record after the other records. Records contain only backward
     /// pointers, so removing later ones is safe.
-    fn count(&self, message: &mut Vec<u8>, kept: usize, asked: &ForwardedQuery, limit: usize) {
-        let has_room = |opt: &Range<usize>| asked.has_edns() && message.len() + opt.len() <= limit;
+    fn write_counts(&self, message: &mut Vec<u8>, record_count: usize, query: &ForwardedQuery, limit: usize) {
+        let has_room = |opt: &Range<usize>| query.has_edns() && message.len() + opt.len() <= limit;
         let opt = self.opt.clone().filter(has_room);
         let mut counts = [0_u16; 3];
-        self.records[..kept].iter().for_each(|place| counts[place.section] += 1);
+        self.records[..record_count].iter().for_each(|position| counts[position.section] += 1);
         if let Some(opt) = opt {
-            counts[2] += 1;
+            counts[ADDITIONAL] += 1;
             message.extend(&self.wire[opt]);
         }
         for (section, count) in counts.into_iter().enumerate() {

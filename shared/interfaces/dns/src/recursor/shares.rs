@@ -35,7 +35,7 @@ impl Shares {
     }
 
     /// The permits to send a query.
-    pub fn send(&self, asked: &ForwardedQuery, claimant: Claimant) -> Option<[Lease; 2]> {
-        Some([self.sites.take(claimant.part(asked.site()), 1).ok()?, self.in_flight.take(claimant, 1).ok()?])
+    pub fn send(&self, query: &ForwardedQuery, claimant: Claimant) -> Option<[Lease; 2]> {
+        Some([self.sites.take(claimant.part(query.site()), 1).ok()?, self.in_flight.take(claimant, 1).ok()?])
     }
 }

@@ -12,7 +12,7 @@ use hickory_proto::{
 use proptest::prelude::*;
 
 use super::{
-    response::{Received, is_bare_refusal},
+    response::{RawResponse, is_bare_refusal},
     *,
 };
 
@@ -48,8 +48,8 @@ fn with_soa(mut answer: Message, ttl: u32, minimum: u32) -> Message {
     answer
 }
 
-fn received(answer: &Message, asked: &ForwardedQuery) -> Received {
-    Received::read(answer.to_vec().unwrap(), asked).unwrap()
+fn received(answer: &Message, asked: &ForwardedQuery) -> RawResponse {
+    RawResponse::read(answer.to_vec().unwrap(), asked).unwrap()
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn mismatched_response_is_ignored() {
     let changed = |change: &dyn Fn(&mut Message)| {
         let mut message = good.clone();
         change(&mut message);
-        asked.is_asked_in(7, &message.to_vec().unwrap())
+        asked.matches_response(7, &message.to_vec().unwrap())
     };
     assert!(changed(&|_| {}));
     assert!(changed(&|message| message.queries[0].name = name("www.EXAMPLE.test.")));
@@ -133,7 +133,7 @@ fn mismatched_response_is_ignored() {
     assert!(!changed(&|message| message.queries[0].name = name("ww.example.test.")));
     // 65 and 97 are upper and lower case of a letter, but different record types.
     assert!(!changed(&|message| message.queries[0].query_type = RecordType::Unknown(0x21)));
-    assert!(!asked.is_asked_in(7, &[]));
+    assert!(!asked.matches_response(7, &[]));
 }
 
 #[test]
@@ -216,7 +216,7 @@ async fn an_expired_answer_comes_sooner_for_checks_and_in_an_outage() {
     for (client, waits_ms) in [(program, [1800, 1800, 100]), (Client::AGENT, [400, 400, 100])] {
         let recursors = Recursors::new(&settings, &Tasks::new());
         let answer = Arc::new(received(&answer(&question, &[1]), &asked));
-        recursors.memory.lock().cache.put(asked.key(), RecursorAnswer { answer, since: Instant::now() });
+        recursors.state.lock().cache.put(asked.key(), RecursorAnswer { answer, since: Instant::now() });
         for (wait_ms, is_probed) in waits_ms.into_iter().zip([false, false, true]) {
             tokio::time::sleep(Duration::from_secs(60)).await;
             if is_probed {
@@ -307,7 +307,7 @@ proptest! {
             let place = usize::from(place) % wire.len();
             wire[place] = byte;
         }
-        if asked.is_asked_in(7, &wire) && let Some(received) = Received::read(wire, &asked) {
+        if asked.matches_response(7, &wire) && let Some(received) = RawResponse::read(wire, &asked) {
             let reply = received.reply(&asked, age, limit);
             prop_assert!(reply.len() <= usize::from(limit));
             prop_assert_eq!(&reply[..2], &[0, 7]);

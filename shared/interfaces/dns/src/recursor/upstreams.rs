@@ -10,12 +10,12 @@ use rand::seq::SliceRandom;
 use tokio::time::Instant;
 
 use super::{
-    RecursorFault, connection::Connection, datagrams, question::ForwardedQuery, response::Received, shares::Shares,
+    RecursorFault, connection::Connection, datagrams, question::ForwardedQuery, response::RawResponse, shares::Shares,
 };
 use crate::Transport;
 
 /// How long a recursor that failed is tried after the others. Then one query tries it at its usual place.
-const FAILED_LAST: Duration = Duration::from_secs(10);
+const DEMOTION_TIME: Duration = Duration::from_secs(10);
 /// The weight of a new response time in the average.
 const NEW_TIME_WEIGHT: f64 = 0.3;
 /// The factor on a recursor's average for each query that goes to another one, so that it is measured again some time.
@@ -66,7 +66,7 @@ impl TrackRecord {
     /// Whether the next query tries the other recursors first.
     fn comes_last(&mut self) -> bool {
         match &mut self.failed {
-            Some(since) if since.elapsed() >= FAILED_LAST => {
+            Some(since) if since.elapsed() >= DEMOTION_TIME => {
                 *since = Instant::now();
                 false
             }
@@ -109,21 +109,21 @@ impl Upstreams {
     }
 
     /// The recursors of the longest domain that contains the name. No others may learn of it.
-    pub fn route(&self, asked: &ForwardedQuery) -> Option<&Route> {
-        self.routes.iter().find(|route| asked.is_in(&route.domain))
+    pub fn route(&self, query: &ForwardedQuery) -> Option<&Route> {
+        self.routes.iter().find(|route| query.is_in(&route.domain))
     }
 
     /// Tries the recursors one after the other until one gives a conclusive response. Otherwise returns the first SERVFAIL.
-    pub async fn ask(&self, asked: &ForwardedQuery, transport: Transport) -> Option<Received> {
+    pub async fn ask(&self, query: &ForwardedQuery, transport: Transport) -> Option<RawResponse> {
         let mut failure = None;
-        for upstream in self.in_turn(asked) {
+        for upstream in self.in_order(query) {
             let address = upstream.recursor.address;
             let started = Instant::now();
-            let response = upstream.ask(asked, transport, self.timeout).await;
+            let response = upstream.ask(query, transport, self.timeout).await;
 
             let mut record = upstream.record.lock();
             record.failed = response.is_err().then(Instant::now);
-            record.has_answered = response.as_ref().is_ok_and(Received::is_conclusive);
+            record.has_answered = response.as_ref().is_ok_and(RawResponse::is_conclusive);
             match response {
                 Ok(answer) if answer.is_conclusive() => {
                     let took = started.elapsed();
@@ -150,34 +150,34 @@ impl Upstreams {
     }
 
     /// The responsible recursors in the order of the strategy, with those that failed recently last.
-    fn in_turn(&self, asked: &ForwardedQuery) -> Vec<&Upstream> {
-        let mut turn: Vec<&Upstream> = self.route(asked).into_iter().flat_map(|route| &route.upstreams).collect();
+    fn in_order(&self, query: &ForwardedQuery) -> Vec<&Upstream> {
+        let mut candidates: Vec<&Upstream> = self.route(query).into_iter().flat_map(|route| &route.upstreams).collect();
         match self.strategy {
             RecursorStrategy::Sequential => {}
-            RecursorStrategy::Random => turn.shuffle(&mut rand::rng()),
-            RecursorStrategy::Fastest => turn.sort_by_cached_key(|upstream| upstream.record.lock().response_time),
+            RecursorStrategy::Random => candidates.shuffle(&mut rand::rng()),
+            RecursorStrategy::Fastest => candidates.sort_by_cached_key(|upstream| upstream.record.lock().response_time),
         }
-        turn.sort_by_cached_key(|upstream| upstream.record.lock().comes_last());
-        for unused in turn.iter().skip(1) {
+        candidates.sort_by_cached_key(|upstream| upstream.record.lock().comes_last());
+        for unused in candidates.iter().skip(1) {
             let mut record = unused.record.lock();
             record.response_time = record.response_time.mul_f64(UNUSED_DECAY);
         }
-        turn
+        candidates
     }
 }
 
 impl Upstream {
     /// Uses TLS if the recursor has it, TCP if the client does, and else UDP. A truncated response over UDP is requested again
     /// over TCP, and returned if that fails. Takes at most `limit`.
-    pub async fn ask(&self, asked: &ForwardedQuery, transport: Transport, limit: Duration) -> io::Result<Received> {
+    pub async fn ask(&self, query: &ForwardedQuery, transport: Transport, limit: Duration) -> io::Result<RawResponse> {
         // Boxed, because this future is large, and most queries do not need it.
-        let by_connection = |limit| Box::pin(self.connection.ask(&self.recursor, asked, limit));
+        let by_connection = |limit| Box::pin(self.connection.ask(&self.recursor, query, limit));
         if transport == Transport::Tcp || self.recursor.tls_name.is_some() {
             return by_connection(limit).await;
         }
         let started = Instant::now();
-        let received = datagrams::ask(self.recursor.address, asked, limit).await?;
-        if !received.is_cut() {
+        let received = datagrams::ask(self.recursor.address, query, limit).await?;
+        if !received.is_truncated() {
             return Ok(received);
         }
         Ok(by_connection(limit.saturating_sub(started.elapsed())).await.unwrap_or(received))
@@ -196,10 +196,10 @@ mod tests {
     }
 
     fn ports(upstreams: &Upstreams, name: &str) -> Vec<u16> {
-        let asked = ForwardedQuery::ours(&Name::from_ascii(name).unwrap(), RecordType::A);
+        let query = ForwardedQuery::ours(&Name::from_ascii(name).unwrap(), RecordType::A);
         let ports: Vec<u16> =
-            upstreams.in_turn(&asked).iter().map(|upstream| upstream.recursor.address.port()).collect();
-        assert_eq!(upstreams.route(&asked).is_some(), !ports.is_empty());
+            upstreams.in_order(&query).iter().map(|upstream| upstream.recursor.address.port()).collect();
+        assert_eq!(upstreams.route(&query).is_some(), !ports.is_empty());
         ports
     }
 
@@ -223,7 +223,7 @@ mod tests {
     async fn only_one_query_tries_a_failed_recursor_again() {
         let all = upstreams(&["127.0.0.1:1", "127.0.0.1:2"], RecursorStrategy::Sequential);
         all.routes[0].upstreams[0].record.lock().failed = Some(Instant::now());
-        tokio::time::advance(FAILED_LAST).await;
+        tokio::time::advance(DEMOTION_TIME).await;
         assert_eq!([(); 3].map(|()| ports(&all, "example.")[0]), [1, 2, 2]);
     }
 

@@ -1,6 +1,6 @@
 //! Accepts connections for DNS over TCP, TLS and HTTPS, and limits their number.
 //!
-//! Encrypted connections have limits of their own, so their clients cannot keep others from using plain TCP.
+//! Encrypted connections have separate limits, so their clients cannot keep others from using plain TCP.
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -21,7 +21,7 @@ use crate::{handler::Transport, responder::Responder};
 /// Limit on concurrent plain TCP connections; one client may have a quarter of them. Further ones are closed
 /// immediately.
 const MAX_PLAIN: usize = 512;
-/// The same for encrypted connections. Clients keep them open, because a new one costs a handshake.
+/// Limit on concurrent encrypted connections. Clients keep them open, because a new one costs a handshake.
 const MAX_ENCRYPTED: usize = 16 * 1024;
 /// The most connections of one client to either kind of port. An unfinished handshake can hold 100 kB.
 const MAX_OF_CLIENT: usize = 1024;
@@ -52,7 +52,7 @@ pub(super) struct ConnectionLimits {
 impl ConnectionLimits {
     pub fn new() -> Self {
         let pool =
-            |places: usize| Capacity::new(ExceededLimit::DnsConnections, places, (places / 4).clamp(1, MAX_OF_CLIENT));
+            |total: usize| Capacity::new(ExceededLimit::DnsConnections, total, (total / 4).clamp(1, MAX_OF_CLIENT));
         Self {
             plain: pool(share(Port::Dns, MAX_PLAIN)),
             encrypted: pool(share(Port::EncryptedDns, MAX_ENCRYPTED)),
@@ -107,7 +107,7 @@ async fn serve(
     client: IpAddr,
 ) {
     let stopping = responder.tasks.stopping();
-    // In boxes, because a task would otherwise have space for all of them, and twice for one that can be cancelled.
+    // The futures are boxed. Otherwise a task would reserve space for all of them, and twice for a cancellable one.
     let ended = match protocol {
         Protocol::Tcp => {
             let (from, to) = stream.into_split();

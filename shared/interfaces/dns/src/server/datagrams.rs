@@ -6,17 +6,17 @@
 //! the number of these tasks is limited.
 //!
 //! After a batch of several packets, a thread pauses briefly, so that the next batch is larger. The cost of a system call
-//! is then shared by more packets, and more answers for the same client leave as one message, which takes less processor
+//! is then shared by more packets, and more answers for the same client leave as one message, which takes less CPU
 //! time per answer. A single packet is followed by no pause.
 //!
 //! **Threads.** The first thread blocks in the receiving system call, without a preceding poll and without waking
 //! another thread. A thread that repeatedly receives full batches wakes the next one, which sleeps again when it finds
 //! no packets. Fewer active threads mean larger batches. Runtime tasks with one socket each (`SO_REUSEPORT`) gave a
-//! sixth fewer answers for the same processor time, because all of them handled small batches. They also allowed other
+//! sixth fewer answers for the same CPU time, because all of them handled small batches. They also allowed other
 //! processes of the same user to share the port.
 //!
 //! **Shutdown.** When the task that supervises the threads ends, for whatever reason, it wakes them and waits until they
-//! have answered what they have received. The socket is not shut down, because the next process may use it. So the first
+//! have answered the received queries. The socket is not shut down, because the next process may use it. So the first
 //! thread blocks in the receiving call only for [`BLOCKING_LIMIT`], and then in a poll that the task can end.
 
 use std::{
@@ -45,9 +45,9 @@ use tokio::{runtime::Handle, sync::oneshot};
 
 use crate::{
     Error,
-    access_limits::{QueryAction, ask_by_tcp},
+    access_limits::{QueryAction, write_truncated},
     client::Client,
-    freshness::Verdict,
+    freshness::CachedFreshness,
     handler::{QUESTION_BYTES, Reply, Step, Transport},
     recursor::RecentResponses,
     responder::{Outcome, PendingReply, Responder},
@@ -55,7 +55,7 @@ use crate::{
 };
 
 /// Limit on the number of threads; there is at most one per processor.
-const MAX_LOOPS: usize = 4;
+const MAX_THREADS: usize = 4;
 /// Number of consecutive full batches after which a thread wakes the next one.
 const FULL_BATCHES: u32 = 4;
 /// Pause after a batch of several packets. The kernel extends it by about 50 microseconds.
@@ -81,22 +81,22 @@ pub(super) fn serve(socket: net::UdpSocket, address: SocketAddr, responder: &Arc
     let stopping = tasks.stopping();
     tasks.spawn("DNS by UDP", async move {
         let failed = |reason| Error::Socket { address, protocol: "UDP", reason };
-        let (loops, mut ends) = Loops::start(socket, &responder).map_err(failed)?;
+        let (workers, mut results) = Workers::start(socket, &responder).map_err(failed)?;
         tokio::select! {
             () = stopping.cancelled() => {}
-            (first, ..) = select_all(ends.iter_mut()) => {
+            (first, ..) = select_all(results.iter_mut()) => {
                 let panicked = |_| io::Error::other("a thread of it panicked");
                 return first.map_err(panicked).flatten().map_err(failed);
             }
         }
-        drop(loops);
-        join_all(ends).await;
+        drop(workers);
+        join_all(results).await;
         Ok(())
     });
 }
 
 /// The threads of a socket. Dropping this value ends them.
-struct Loops {
+struct Workers {
     socket: Arc<Socket>,
     threads: Vec<Thread>,
     /// Closing it ends the poll of the first thread.
@@ -124,48 +124,49 @@ impl Socket {
 }
 
 /// Receives the result of a thread, or an error if it panicked.
-type End = oneshot::Receiver<io::Result<()>>;
+type ThreadResult = oneshot::Receiver<io::Result<()>>;
 
-impl Loops {
-    fn start(socket: net::UdpSocket, responder: &Arc<Responder>) -> io::Result<(Self, Vec<End>)> {
+impl Workers {
+    fn start(socket: net::UdpSocket, responder: &Arc<Responder>) -> io::Result<(Self, Vec<ThreadResult>)> {
         let address = socket.local_addr()?.ip();
         let (stopped, running) = io::pipe()?;
         let socket = Arc::new(Socket { socket, address, is_stopping: AtomicBool::new(false), stopped });
-        let mut loops = Self { socket: socket.clone(), threads: Vec::new(), _running: running };
-        let mut ends = Vec::new();
-        let count = available_parallelism().map_or(1, usize::from).min(MAX_LOOPS);
+        let mut workers = Self { socket: socket.clone(), threads: Vec::new(), _running: running };
+        let mut results = Vec::new();
+        let count = available_parallelism().map_or(1, usize::from).min(MAX_THREADS);
         // Start the last thread first: each needs a handle to the next one.
-        for place in (0..count).rev() {
-            let (ended, end) = oneshot::channel();
+        for number in (0..count).rev() {
+            let (sender, receiver) = oneshot::channel();
             let socket = socket.clone();
             let responder = responder.clone();
-            let next = loops.threads.last().cloned();
+            let next = workers.threads.last().cloned();
             let runtime = Handle::current();
             let run = move || {
                 let result = {
                     // The threads spawn tasks that wait for recursors.
                     let _entered = runtime.enter();
-                    Datagrams::new(socket, responder, next, place == 0).run()
+                    Worker::new(socket, responder, next, number == 0).run()
                 };
                 // An error means that the runtime is gone and no task waits for the result.
-                let _ = ended.send(result);
+                let _ = sender.send(result);
             };
-            let thread = thread::Builder::new().name(format!("dns-{place}")).spawn(run)?;
-            loops.threads.push(thread.thread().clone());
-            ends.push(end);
+            let thread = thread::Builder::new().name(format!("dns-{number}")).spawn(run)?;
+            workers.threads.push(thread.thread().clone());
+            results.push(receiver);
         }
-        Ok((loops, ends))
+        Ok((workers, results))
     }
 }
 
-impl Drop for Loops {
+impl Drop for Workers {
     fn drop(&mut self) {
         self.socket.is_stopping.store(true, Relaxed);
         self.threads.iter().for_each(Thread::unpark);
     }
 }
 
-struct Datagrams {
+/// The state of one thread.
+struct Worker {
     socket: Arc<Socket>,
     responder: Arc<Responder>,
     /// The thread to wake when this one is overloaded.
@@ -174,24 +175,27 @@ struct Datagrams {
     is_first: bool,
     /// The settings with which the cached responses were built.
     settings: Arc<Settings>,
-    ready: DnsResponseCache,
+    /// The flush count of the interface when the caches were created.
+    flush_count: u64,
+    cache: DnsResponseCache,
     recent: RecentResponses,
-    verdict: Verdict,
+    freshness: CachedFreshness,
     batch: Batch,
     tally: DnsTally,
 }
 
-impl Datagrams {
+impl Worker {
     fn new(socket: Arc<Socket>, responder: Arc<Responder>, next: Option<Thread>, is_first: bool) -> Self {
         Self {
             socket,
             settings: responder.interface.settings(),
+            flush_count: responder.interface.flush_count(),
             responder,
             next,
             is_first,
-            ready: DnsResponseCache::default(),
+            cache: DnsResponseCache::default(),
             recent: RecentResponses::default(),
-            verdict: Verdict::default(),
+            freshness: CachedFreshness::default(),
             batch: Batch::new(usize::from(QUESTION_BYTES), MAX_MESSAGE_BYTES),
             tally: DnsTally::default(),
         }
@@ -205,12 +209,14 @@ impl Datagrams {
                 full_batches = 0;
                 next.unpark();
             }
+
             let began = Instant::now();
-            self.answer(began);
+            self.answer_batch(began);
             while let Err(error) = self.batch.send(self.socket.socket.as_fd()) {
                 tracing::debug!(%error, "DNS: cannot send response");
             }
             self.tally.add_up(began.elapsed());
+
             if (2..BATCH).contains(&received) {
                 thread::sleep(GATHER_PAUSE);
             }
@@ -245,56 +251,67 @@ impl Datagrams {
         Ok(None)
     }
 
-    fn answer(&mut self, now: Instant) {
-        let Self { socket, responder, ready, recent, verdict, batch, tally, settings, .. } = self;
-        let setup = responder.interface.setup.load();
-        if !Arc::ptr_eq(settings, &setup.settings) {
-            *settings = setup.settings.clone();
-            *ready = DnsResponseCache::default();
-            *recent = RecentResponses::default();
+    /// Empties the caches after a reload or a flush.
+    fn discard_outdated_caches(&mut self, settings: &Arc<Settings>) {
+        let flush_count = self.responder.interface.flush_count();
+        if !Arc::ptr_eq(&self.settings, settings) || self.flush_count != flush_count {
+            self.settings = settings.clone();
+            self.flush_count = flush_count;
+            self.cache = DnsResponseCache::default();
+            self.recent = RecentResponses::default();
         }
+    }
 
-        let is_limited = setup.gate.limits(socket.address);
-        let is_too_old = verdict.is_too_old(&responder.reads, now) || !responder.can_use_view();
+    fn answer_batch(&mut self, now: Instant) {
+        let setup = self.responder.interface.setup.load();
+        self.discard_outdated_caches(&setup.settings);
+
+        let Self { socket, responder, cache, recent, freshness, batch, tally, settings, .. } = self;
+        let is_limited = setup.limiter.limits(socket.address);
+        let is_too_old = freshness.is_too_old(&responder.reads, now) || !responder.can_use_view();
         let state = responder.reads.reader.load();
-        ready.see(&state, responder.rights());
+        cache.set_snapshot(&state, responder.rights());
         let usage = Some(&*responder.reads.usage).filter(|usage| usage.is_enabled());
+
         for exchange in batch.exchanges() {
             let client = || Client::new(Transport::Udp, requester(exchange.peer));
             if is_limited && let Some(requester) = requester(exchange.peer) {
-                match setup.gate.datagram(requester, now) {
-                    QueryAction::Yes => {}
-                    QueryAction::ByTcp => {
-                        ask_by_tcp(exchange.question, exchange.answer);
+                match setup.limiter.datagram(requester, now) {
+                    QueryAction::Answer => {}
+                    QueryAction::Truncate => {
+                        write_truncated(exchange.question, exchange.answer);
                         continue;
                     }
-                    QueryAction::No => continue,
+                    QueryAction::Drop => continue,
                 }
             }
 
-            let may_recurse = || setup.gate.recurses_for(requester(exchange.peer));
-            let taken = if recent.answer(exchange.question, now.into(), may_recurse, exchange.answer) {
-                CacheResult::Answered
+            let may_recurse = || setup.limiter.recurses_for(requester(exchange.peer));
+            let lookup = if recent.answer(exchange.question, now.into(), may_recurse, exchange.answer) {
+                CacheResult::Hit
             } else if is_too_old {
-                CacheResult::Left(responder.first_step(exchange.question, &setup, client()))
+                CacheResult::Miss(responder.first_step(exchange.question, &setup, client()))
             } else {
-                ready.evaluate_query(exchange.question, &state, settings, usage, exchange.answer)
+                cache.evaluate_query(exchange.question, &state, settings, usage, exchange.answer)
             };
-            let CacheResult::Left(step) = taken else {
+            let CacheResult::Miss(step) = lookup else {
                 tally.count(Some(exchange.answer));
                 continue;
             };
 
             let step = step.and_then(|step| setup.advance(step, client()));
-            if let Some(Step::Reply(Reply { message, forwarded: Some(kept), .. })) = &step {
-                recent.keep(exchange.question, message, kept.clone(), now.into());
+            if let Some(Step::Reply(Reply { message, forwarded: Some(cached), .. })) = &step {
+                recent.keep(exchange.question, message, cached.clone(), now.into());
             }
             match responder.complete_advanced(step, &setup, client()) {
                 Outcome::Now(message) => {
                     tally.count(message.as_deref());
+                    // Copied, not moved: the batch keeps its buffer, so that cached responses need no allocation.
                     exchange.answer.extend(message.unwrap_or_default());
                 }
-                Outcome::PendingReply(later) => spawn_reply(socket.clone(), responder, later, exchange.peer.clone()),
+                Outcome::PendingReply(pending) => {
+                    spawn_reply(socket.clone(), responder, pending, exchange.peer.clone())
+                }
             }
         }
     }
@@ -308,10 +325,10 @@ fn is_lack_of_memory(error: &io::Error) -> bool {
     [Errno::NOBUFS, Errno::NOMEM].iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 
-fn spawn_reply(socket: Arc<Socket>, responder: &Arc<Responder>, later: PendingReply, peer: Peer) {
+fn spawn_reply(socket: Arc<Socket>, responder: &Arc<Responder>, pending: PendingReply, peer: Peer) {
     let stopping = responder.tasks.stopping();
     responder.tasks.spawn_short(async move {
-        if let Some(Some(mut answer)) = run_with_grace(&stopping, later.reply()).await
+        if let Some(Some(mut answer)) = run_with_grace(&stopping, pending.reply()).await
             && let Err(error) = lictor_sys::datagrams::send(socket.socket.as_fd(), &mut answer, &peer)
         {
             tracing::debug!(client = ?peer, %error, "DNS: cannot send response");

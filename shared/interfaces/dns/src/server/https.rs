@@ -70,11 +70,13 @@ pub(super) async fn serve(
             Ok::<_, Infallible>(response)
         }
     });
+
     let mut builder = Builder::new(TokioExecutor::new());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(IDLE_ENCRYPTED).max_buf_size(HEADERS_BYTES as usize);
     builder.http2().max_concurrent_streams(MAX_WAITING).max_header_list_size(HEADERS_BYTES);
     let connection = builder.serve_connection(TokioIo::new(Paced::new(stream)), service);
     tokio::pin!(connection);
+
     let stopped = async {
         stopping.cancelled().await;
         if requests.begun.load(Relaxed) == 0 {
@@ -145,7 +147,7 @@ async fn respond(
     let question = question(request).await?;
     let answer = match responder.answer_packet(&question, Transport::Encrypted, client) {
         Outcome::Now(answer) => answer,
-        Outcome::PendingReply(later) => later.reply().await,
+        Outcome::PendingReply(pending) => pending.reply().await,
     };
     let answer = answer.ok_or((StatusCode::BAD_REQUEST, "The query is not a DNS query."))?;
     let age = HeaderValue::try_from(format!("max-age={}", least_ttl(&answer))).expect("digits");

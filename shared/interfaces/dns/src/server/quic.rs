@@ -1,4 +1,4 @@
-//! DNS over QUIC (RFC 9250). Every query has a stream of its own.
+//! DNS over QUIC (RFC 9250). Every query has its own stream.
 
 use std::{
     io,
@@ -35,7 +35,7 @@ const PROTOCOL_ERROR: VarInt = VarInt::from_u32(2);
 const EXCESSIVE_LOAD: VarInt = VarInt::from_u32(4);
 /// Timeout for a handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The data of a connection that may be in memory: queries that were not read yet, and responses that the client has not
+/// The data of a connection that may be in memory: unread queries, and responses that the client has not
 /// confirmed.
 const RECEIVED_BYTES: u32 = MAX_WAITING * QUESTION_BYTES as u32;
 const SENT_BYTES: u64 = 256 * 1024;
@@ -55,17 +55,20 @@ pub(super) async fn serve(
     socket.set_nonblocking(true).map_err(failed)?;
     let endpoint = Endpoint::new(EndpointConfig::default(), config.as_deref().cloned(), socket, Arc::new(TokioRuntime));
     let endpoint = endpoint.map_err(failed)?;
+
     while let Some(Some(incoming)) = stopping.run_until_cancelled(endpoint.accept()).await {
         // A forged source address must not use up the share of its owner (RFC 9000, section 8.1.2).
         if !incoming.remote_address_validated() {
             drop(incoming.retry());
             continue;
         }
+
         let current = tls.dns_quic();
         if current.as_ref().map(Arc::as_ptr) != certificate.as_ref().map(Arc::as_ptr) {
             config = current.as_deref().map(configuration).transpose().map_err(failed)?;
             certificate = current;
         }
+
         let client = incoming.remote_address();
         let Ok(connection_permit) = limits.encrypted().take(Claimant::client(client.ip()), 1) else {
             incoming.refuse();
@@ -83,6 +86,7 @@ pub(super) async fn serve(
             drop(connection_permit);
         });
     }
+
     endpoint.close(NO_ERROR, b"");
     // Frees the port for the next process.
     let _ = timeout(MESSAGE_TIMEOUT, endpoint.wait_idle()).await;
@@ -160,14 +164,16 @@ async fn answer(
         connection.close(PROTOCOL_ERROR, b"the option edns-tcp-keepalive is not allowed");
         return Ok(());
     }
+
     let answer = match responder.answer_packet(question, Transport::Encrypted, client) {
         Outcome::Now(answer) => answer,
-        Outcome::PendingReply(later) => later.reply().await,
+        Outcome::PendingReply(pending) => pending.reply().await,
     };
     let Some(answer) = answer else {
         connection.close(PROTOCOL_ERROR, b"this is not a query");
         return Ok(());
     };
+
     let length = u16::try_from(answer.len()).map_err(io::Error::other)?;
     to.write_all(&length.to_be_bytes()).await?;
     to.write_all(&answer).await?;

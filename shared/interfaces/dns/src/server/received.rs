@@ -20,15 +20,14 @@ const BUSY_BYTES: usize = 1024;
 const LENGTH_BYTES: usize = 2;
 
 /// The queries that have arrived.
-pub(super) struct Received<R> {
+pub(super) struct QueryReader<R> {
     from: R,
     bytes: Vec<u8>,
-    /// The end of the last query that was returned.
+    /// The end of the last returned query.
     start: usize,
 }
 
-impl<R: AsyncRead + Unpin> Received<R> {
-    /// Wraps a connection.
+impl<R: AsyncRead + Unpin> QueryReader<R> {
     pub fn new(from: R) -> Self {
         Self { from, bytes: Vec::with_capacity(IDLE_BYTES), start: 0 }
     }
@@ -112,7 +111,7 @@ mod tests {
         }
         for piece in [1, 2, 50, 128, 1000, sent.len()] {
             let (mut client, server) = tokio::io::duplex(sent.len());
-            let mut received = Received::new(server);
+            let mut received = QueryReader::new(server);
             let pieces = sent.chunks(piece).map(<[u8]>::to_vec).collect::<Vec<_>>();
             let sending = tokio::spawn(async move {
                 for piece in pieces {

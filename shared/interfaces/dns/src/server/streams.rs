@@ -19,7 +19,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::received::Received;
+use super::received::QueryReader;
 use crate::{
     handler::Transport,
     responder::{Outcome, Responder},
@@ -27,7 +27,7 @@ use crate::{
 
 /// Timeout for the next query on a plain connection.
 const IDLE_PLAIN: Duration = Duration::from_secs(10);
-/// The same for an encrypted connection, which costs more to replace.
+/// Timeout for the next query on an encrypted connection, which costs more to replace.
 pub(super) const IDLE_ENCRYPTED: Duration = Duration::from_secs(60);
 /// Timeout for the rest of a query after its length, and for the client to read a response.
 pub(super) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -61,7 +61,7 @@ async fn answer_all(
 ) -> io::Result<()> {
     let idle = if transport == Transport::Encrypted { IDLE_ENCRYPTED } else { IDLE_PLAIN };
     let waiting = Arc::new(Semaphore::new(MAX_WAITING as usize));
-    let mut received = Received::new(from);
+    let mut received = QueryReader::new(from);
     let mut answers = Vec::new();
     let mut stopped = Box::pin(responder.tasks.stopping().cancelled_owned());
     let mut has_asked = false;
@@ -83,13 +83,13 @@ async fn answer_all(
         match responder.answer_packet(question, transport, client) {
             Outcome::Now(None) => return send(to, &mut answers).await,
             Outcome::Now(Some(answer)) => append(&mut answers, &answer)?,
-            Outcome::PendingReply(later) => {
+            Outcome::PendingReply(pending) => {
                 send(to, &mut answers).await?;
                 let query_permit = waiting.clone().acquire_owned().await.map_err(io::Error::other)?;
                 let to = to.clone();
                 let stopping = responder.tasks.stopping();
                 responder.tasks.spawn_short(async move {
-                    if let Some(Some(answer)) = run_with_grace(&stopping, later.reply()).await
+                    if let Some(Some(answer)) = run_with_grace(&stopping, pending.reply()).await
                         && let Err(error) = send_one(&to, &answer).await
                     {
                         tracing::debug!(%error, "DNS: cannot write response");

@@ -135,7 +135,7 @@ impl Https {
         Self { certificate, address, tasks }
     }
 
-    /// Sends a request over a connection of its own. Returns the response and its body.
+    /// Sends a request over a new connection. Returns the response and its body.
     async fn ask(&self, protocol: &str, request: Request<Full<Bytes>>) -> (http::response::Parts, Bytes) {
         let stream = TokioIo::new(self.certificate.connect(self.address, protocol).await.unwrap());
         let response = if protocol == "h2" {

@@ -37,10 +37,10 @@ impl Asking {
 
     /// Whether the response is cached.
     fn is_ready(&mut self, question: &Message) -> bool {
-        self.ready.see(&self.state, None);
+        self.ready.set_snapshot(&self.state, None);
         let taken =
             self.ready.evaluate_query(&question.to_vec().unwrap(), &self.state, &self.settings, None, &mut Vec::new());
-        matches!(taken, CacheResult::Answered)
+        matches!(taken, CacheResult::Hit)
     }
 
     /// Repeats a query until all its messages are cached.
@@ -268,9 +268,9 @@ fn recursive_responses_are_not_cached() {
     ] {
         let packet = question(name, kind).to_vec().unwrap();
         for _ in 0..4 {
-            asking.ready.see(&asking.state, None);
+            asking.ready.set_snapshot(&asking.state, None);
             let taken = asking.ready.evaluate_query(&packet, &asking.state, &asking.settings, None, &mut Vec::new());
-            assert!(matches!(taken, CacheResult::Left(Some(Step::Wait(_)))), "{name}");
+            assert!(matches!(taken, CacheResult::Miss(Some(Step::Wait(_)))), "{name}");
         }
     }
     assert_eq!(asking.ready.size(), (0, 0));
