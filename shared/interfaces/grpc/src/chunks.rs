@@ -14,7 +14,7 @@ const FRAMING_BYTES: usize = 16;
 
 /// The part of the content that is not a row.
 #[derive(Clone, Debug, PartialEq)]
-pub struct End {
+pub struct Trailer {
     /// The state of a service.
     pub state: v1::ServiceState,
     /// The node, if a node is watched and exists.
@@ -28,32 +28,32 @@ pub struct Part<R: Row> {
     /// IDs of removed rows.
     pub removed: Vec<R::Id>,
     /// Set in the last part only.
-    pub end: Option<End>,
+    pub trailer: Option<Trailer>,
 }
 
 impl<R: Row> Part<R> {
     /// Whether this part completes the set.
     pub fn is_last(&self) -> bool {
-        self.end.is_some()
+        self.trailer.is_some()
     }
 
     /// The state of a service. Unspecified in all parts except the last.
     pub fn state(&self) -> v1::ServiceState {
-        self.end.as_ref().map_or(v1::ServiceState::Unspecified, |end| end.state)
+        self.trailer.as_ref().map_or(v1::ServiceState::Unspecified, |trailer| trailer.state)
     }
 }
 
-/// Iterates over the parts. The last one contains the `End`.
+/// Iterates over the parts. The last one contains the `Trailer`.
 pub struct Parts<'a, R> {
     removed: std::slice::Iter<'a, Arc<Entry<R>>>,
     upserted: std::slice::Iter<'a, Arc<Entry<R>>>,
-    end: Option<End>,
+    trailer: Option<Trailer>,
 }
 
 impl<'a, R: Row> Parts<'a, R> {
     /// The parts of a delta, or of a whole set if `removed` is empty.
-    pub fn new(upserted: &'a [Arc<Entry<R>>], removed: &'a [Arc<Entry<R>>], end: End) -> Self {
-        Self { removed: removed.iter(), upserted: upserted.iter(), end: Some(end) }
+    pub fn new(upserted: &'a [Arc<Entry<R>>], removed: &'a [Arc<Entry<R>>], trailer: Trailer) -> Self {
+        Self { removed: removed.iter(), upserted: upserted.iter(), trailer: Some(trailer) }
     }
 }
 
@@ -61,8 +61,8 @@ impl<R: Row> Iterator for Parts<'_, R> {
     type Item = Part<R>;
 
     fn next(&mut self) -> Option<Part<R>> {
-        self.end.as_ref()?;
-        let mut part = Part { upserted: Vec::new(), removed: Vec::new(), end: None };
+        self.trailer.as_ref()?;
+        let mut part = Part { upserted: Vec::new(), removed: Vec::new(), trailer: None };
         let mut bytes = 0;
         while bytes < PART_BYTES {
             if let Some(entry) = self.removed.next() {
@@ -72,7 +72,7 @@ impl<R: Row> Iterator for Parts<'_, R> {
                 bytes += entry.row.encoded_len() + FRAMING_BYTES;
                 part.upserted.push(entry.row.clone());
             } else {
-                part.end = self.end.take();
+                part.trailer = self.trailer.take();
                 break;
             }
         }

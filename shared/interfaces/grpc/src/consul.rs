@@ -24,15 +24,16 @@ use lictor_proto::{
 use lictor_registry::{
     model::{self, ANONYMOUS, Key, SERVER_SERVICE},
     state::{Instance, State, Topic},
+    view::Waiting,
 };
 use serde_json::{Value, json};
 use tonic::{Code, Request, Response, Status};
 
-use crate::{RegistryService, stream::Permit};
+use crate::{RegistryService, service::StreamPermits, stream::Authorization};
 
 /// Time limit of a login, for which the server may have to ask an issuer.
 const LOGIN_LIMIT: Duration = Duration::from_secs(30);
-/// The time between two looks at the voters, whose changes touch no topic.
+/// The time between two checks of the voters, whose changes touch no topic.
 const VOTERS_PAUSE: Duration = Duration::from_secs(1);
 
 /// Implements the three services.
@@ -67,6 +68,7 @@ impl ConsulServices {
         };
         let answer =
             self.interface.answer(fetch).await.ok_or_else(|| Status::unavailable("this server is starting"))?;
+
         let text = String::from_utf8_lossy(&answer.body);
         let code = match answer.status {
             200 => return serde_json::from_str(&text).map_err(|error| Status::internal(error.to_string())),
@@ -109,8 +111,9 @@ impl AclService for ConsulServices {
 }
 
 /// Any token may ask, except the anonymous one.
-fn require_token(permit: &Permit) -> Result<(), Status> {
-    let is_anonymous = permit.authority.recall(&permit.shown).is_some_and(|caller| caller.accessor == Some(ANONYMOUS));
+fn require_token(authorization: &Authorization) -> Result<(), Status> {
+    let is_anonymous =
+        authorization.authority.recall(&authorization.token).is_some_and(|caller| caller.accessor == Some(ANONYMOUS));
     if is_anonymous { Err(Status::unauthenticated("a token is required (x-consul-token)")) } else { Ok(()) }
 }
 
@@ -135,41 +138,66 @@ impl ServerDiscoveryService for ConsulServices {
         request: Request<WatchServersRequest>,
     ) -> Result<Response<Self::WatchServersStream>, Status> {
         let in_wan = request.get_ref().wan;
-        let (permit, stream_permits) = self.registry.admit(&request.map(drop)).await?;
-        require_token(&permit)?;
-        let reader = self.registry.reader().clone();
-        let stopping = self.registry.tasks().stopping();
-        let changes = reader.wait_for(&Topic::Service(Key::new(SERVER_SERVICE)));
-        let access = permit.authority.changes();
-        let held = (self.registry.clone(), changes, access, permit, stream_permits);
-        let responses = stream::try_unfold((held, Vec::new()), move |(held, sent)| async move {
-            let servers = loop {
-                let (registry, changes, access, permit, _) = &held;
-                let changed = changes.next();
-                let revoked = access.next();
-                if !permit.still_holds() {
-                    return Err(Status::unauthenticated("the token or its permissions have changed"));
-                }
-                let report = registry.backend().servers(true, &permit.authority.own_credential()).await;
-                let servers = report
-                    .map(|report| servers(&registry.reader().load(), &report.servers, in_wan))
-                    .unwrap_or_default();
-                if servers != sent && !servers.is_empty() {
-                    break servers;
-                }
-                tokio::select! {
-                    () = changed => {}
-                    () = revoked => {}
-                    () = tokio::time::sleep(VOTERS_PAUSE) => {}
-                }
-            };
-            Ok(Some((WatchServersResponse { servers: servers.clone() }, (held, servers))))
+        let (authorization, stream_permits) = self.registry.admit(&request.map(drop)).await?;
+        require_token(&authorization)?;
+
+        let watch = ServersWatch {
+            registry: self.registry.clone(),
+            changes: self.registry.reader().wait_for(&Topic::Service(Key::new(SERVER_SERVICE))),
+            access: authorization.authority.changes(),
+            authorization,
+            _stream_permits: stream_permits,
+            in_wan,
+            sent: Vec::new(),
+        };
+        let responses = stream::try_unfold(watch, |mut watch| async move {
+            watch.sent = watch.next_servers().await?;
+            Ok(Some((WatchServersResponse { servers: watch.sent.clone() }, watch)))
         });
-        Ok(Response::new(responses.take_until(stopping.cancelled_owned()).boxed()))
+        Ok(Response::new(responses.take_until(self.registry.tasks().stopping().cancelled_owned()).boxed()))
     }
 }
 
-/// The voters that are alive. Clients send their tokens there, so the catalog alone is not enough: a token for the service can extend it.
+/// The state of a `WatchServers` stream.
+struct ServersWatch {
+    registry: RegistryService,
+    changes: Waiting,
+    access: Waiting,
+    authorization: Authorization,
+    _stream_permits: StreamPermits,
+    in_wan: bool,
+    sent: Vec<Server>,
+}
+
+impl ServersWatch {
+    /// Waits for a list of servers that is not empty and differs from the last sent list.
+    async fn next_servers(&self) -> Result<Vec<Server>, Status> {
+        loop {
+            let changed = self.changes.next();
+            let revoked = self.access.next();
+            if !self.authorization.is_current() {
+                return Err(Status::unauthenticated("the token or its permissions have changed"));
+            }
+
+            let report = self.registry.backend().servers(true, &self.authorization.authority.own_credential()).await;
+            let servers = report
+                .map(|report| servers(&self.registry.reader().load(), &report.servers, self.in_wan))
+                .unwrap_or_default();
+            if servers != self.sent && !servers.is_empty() {
+                return Ok(servers);
+            }
+
+            tokio::select! {
+                () = changed => {}
+                () = revoked => {}
+                () = tokio::time::sleep(VOTERS_PAUSE) => {}
+            }
+        }
+    }
+}
+
+/// The voters that are alive. Clients send their tokens there, so the catalog alone is not enough: a token for
+/// the service can extend it.
 /// Any node can claim a voter's address, but only a token for the voter's node can take its ID.
 fn servers(state: &State, members: &[ServerReport], in_wan: bool) -> Vec<Server> {
     let server = |instance: &Arc<Instance>| {

@@ -26,7 +26,7 @@ struct Newest<S: Subject> {
     state: Weak<State>,
     /// Orders the snapshots of a view, whose index may decrease when it is replaced.
     order: (u64, Index),
-    seen: FeedSnapshot<S>,
+    snapshot: FeedSnapshot<S>,
 }
 
 /// The content of a subject at an index.
@@ -48,7 +48,7 @@ impl<S: Subject> Feed<S> {
         let newest = Newest {
             state: Weak::new(),
             order: (0, Index(0)),
-            seen: FeedSnapshot { index: Index(0), content: Arc::default() },
+            snapshot: FeedSnapshot { index: Index(0), content: Arc::default() },
         };
         Self { subject, newest: Mutex::new(newest) }
     }
@@ -58,16 +58,17 @@ impl<S: Subject> Feed<S> {
         let mut newest = self.newest.lock();
         let order = (state.replacements(), state.index());
         if order < newest.order || std::ptr::eq(newest.state.as_ptr(), Arc::as_ptr(state)) {
-            return newest.seen.clone();
+            return newest.snapshot.clone();
         }
-        let content = self.subject.list(state, &newest.seen.content);
+
+        let content = self.subject.list(state, &newest.snapshot.content);
         newest.state = Arc::downgrade(state);
         newest.order = order;
-        newest.seen.index = state.index();
-        if !content.is_same(&newest.seen.content) {
-            newest.seen.content = Arc::new(content);
+        newest.snapshot.index = state.index();
+        if !content.is_same(&newest.snapshot.content) {
+            newest.snapshot.content = Arc::new(content);
         }
-        newest.seen.clone()
+        newest.snapshot.clone()
     }
 }
 

@@ -3,7 +3,7 @@
 //!
 //! A change reaches an application as follows. The view's writer touches a topic, which wakes the streams that
 //! watch it. Each stream loads the newest snapshot (`stream`), takes its rows from the feed that all streams of
-//! the same subject share (`feed`, with rows from `subject`), compares them with what it has sent before (`sent_set`)
+//! the same subject share (`feed`, with rows from `subject`), compares them with the last sent set (`sent_set`)
 //! and sends the difference, split into messages (`chunks`). A burst of changes therefore becomes one delta. A
 //! stream that is not read does not affect others, and only two messages and the last sent rows are kept for it.
 //!
@@ -27,7 +27,7 @@ mod subject;
 mod tests;
 mod xds;
 
-use std::{error::Error, sync::Arc, time::Duration};
+use std::{convert::Infallible, error::Error, sync::Arc, time::Duration};
 
 use lictor_backend::LocalInterface;
 use lictor_base::tasks::Tasks;
@@ -93,9 +93,7 @@ pub struct Applications {
     pub reads: Arc<Reads>,
     /// The HTTP interface of a server; `None` on a sidecar.
     pub interface: Option<LocalInterface>,
-    /// The node's task group.
     pub tasks: Tasks,
-    /// The limits on connections.
     pub connections: Connections,
     /// Limit on concurrent watch streams per client.
     pub streams_per_client: usize,
@@ -112,6 +110,7 @@ pub fn serve(applications: Applications) {
     if listeners.is_empty() {
         return;
     }
+
     let Applications { domain, reads, interface, tasks, connections, streams_per_client, .. } = applications;
     let reader = reads.reader.clone();
     let registry = RegistryService::new(&reads, streams_per_client, &tasks);
@@ -120,23 +119,36 @@ pub fn serve(applications: Applications) {
     let acceptor = Arc::new(Acceptor::new(Port::Grpc, MAX_CONNECTIONS, connections));
     let memory = CallMemory::new(applications.memory_per_client);
     let health = HealthReporter::new();
-    tasks.spawn("gRPC health", report(health.clone(), reader, tasks.stopping()));
-    for listener in listeners {
-        let services = (registry.clone(), discovery.clone(), consul.clone(), health.clone());
-        let serving = listen(listener, services, acceptor.clone(), memory.clone(), tasks.stopping());
+    tasks.spawn("gRPC health", report_health(health.clone(), reader, tasks.stopping()));
+
+    let services = Services { registry, discovery, consul, health, memory };
+    for (listener, tls) in listeners {
+        let serving = listen(listener, tls, services.clone(), acceptor.clone(), tasks.stopping());
         tasks.spawn("gRPC", serving);
     }
+}
+
+/// The services that all listeners share.
+#[derive(Clone)]
+struct Services {
+    registry: RegistryService,
+    discovery: DiscoveryService,
+    /// `None` on a sidecar.
+    consul: Option<ConsulServices>,
+    health: HealthReporter,
+    memory: CallMemory,
 }
 
 /// Serves one listener, with TLS if given. Watches of the registry end automatically when the node
 /// stops. A peer that does not read, or that watches the health status, cannot delay the shutdown.
 async fn listen(
-    (listener, tls): (TcpListener, Option<Arc<Tls>>),
-    (registry, discovery, consul, health): (RegistryService, DiscoveryService, Option<ConsulServices>, HealthReporter),
+    listener: TcpListener,
+    tls: Option<Arc<Tls>>,
+    services: Services,
     acceptor: Arc<Acceptor>,
-    memory: CallMemory,
     stopping: CancellationToken,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let Services { registry, discovery, consul, health, memory } = services;
     let reflection = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(V1_DESCRIPTORS)
@@ -144,6 +156,7 @@ async fn listen(
     };
     let discovery = cfg!(feature = "xds").then(|| memory.meter(AggregatedDiscoveryServiceServer::new(discovery)));
     let health = tonic_health::server::HealthService::from_health_reporter(health);
+
     let router = connection::bounded_server()
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_LIMIT))
@@ -151,12 +164,13 @@ async fn listen(
         .initial_connection_window_size(WINDOW_BYTES)
         .add_service(memory.meter(TracedService::applications(RegistryServer::new(registry))))
         .add_optional_service(discovery)
-        .add_optional_service(consul.clone().map(|own| memory.meter(AclServiceServer::new(own))))
-        .add_optional_service(consul.clone().map(|own| memory.meter(DataplaneServiceServer::new(own))))
-        .add_optional_service(consul.map(|own| memory.meter(ServerDiscoveryServiceServer::new(own))))
+        .add_optional_service(consul.clone().map(|consul| memory.meter(AclServiceServer::new(consul))))
+        .add_optional_service(consul.clone().map(|consul| memory.meter(DataplaneServiceServer::new(consul))))
+        .add_optional_service(consul.map(|consul| memory.meter(ServerDiscoveryServiceServer::new(consul))))
         .add_service(memory.meter(tonic_health::pb::health_server::HealthServer::new(health)))
         .add_service(memory.meter(reflection().build_v1()?))
         .add_service(memory.meter(reflection().build_v1alpha()?));
+
     let drained = async {
         stopping.cancelled().await;
         tokio::time::sleep(DRAIN_LIMIT).await;
@@ -169,7 +183,7 @@ async fn listen(
 }
 
 /// Reports the registry as serving from the time the view has content until the node stops.
-async fn report(health: HealthReporter, reader: Reader, stopping: CancellationToken) -> Result<(), String> {
+async fn report_health(health: HealthReporter, reader: Reader, stopping: CancellationToken) -> Result<(), Infallible> {
     health.set_service_status(REGISTRY, ServingStatus::NotServing).await;
     if stopping.run_until_cancelled(reader.reach(Index(1))).await.is_some() {
         health.set_service_status(REGISTRY, ServingStatus::Serving).await;

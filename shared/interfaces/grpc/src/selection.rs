@@ -85,7 +85,8 @@ impl ServiceSelection {
         wanted: i32,
         tags: Vec<String>,
         filter: &str,
-        (datacenter, requester): (&str, &Requester),
+        datacenter: &str,
+        requester: &Requester,
         rights: Arc<Rights>,
     ) -> Result<Self, Status> {
         let wanted = Wanted::try_from(wanted)
@@ -94,8 +95,9 @@ impl ServiceSelection {
             return Err(Status::invalid_argument(format!("tags: {} items, the maximum is {MAX_TAGS}", tags.len())));
         }
         for tag in &tags {
-            checked("tags", tag)?;
+            check_length("tags", tag)?;
         }
+
         // The parser has the same limit, but its message is written for the HTTP API.
         if filter.len() > lictor_filter::MAX_TEXT_BYTES {
             let most = lictor_filter::MAX_TEXT_BYTES;
@@ -118,9 +120,12 @@ impl ServiceSelection {
         }
         let candidates = instances.zip(standings).filter(|(_, standing)| **standing >= RowMatch::Matching);
         let candidates: Vec<_> =
-            candidates.map(|(own, standing)| (own, *standing == RowMatch::Selected, standing)).collect();
-        let steering =
-            Steering::of(candidates.iter().map(|(own, is_healthy, _)| (*own, *is_healthy)), Some(&self.requester));
+            candidates.map(|(instance, standing)| (instance, *standing == RowMatch::Selected, standing)).collect();
+        let steering = Steering::of(
+            candidates.iter().map(|(instance, is_healthy, _)| (*instance, *is_healthy)),
+            Some(&self.requester),
+        );
+
         for (instance, is_healthy, standing) in candidates {
             *standing = match steering.verdict(instance, is_healthy) {
                 Verdict::Served | Verdict::LastResort => RowMatch::Selected,
@@ -130,7 +135,7 @@ impl ServiceSelection {
     }
 
     /// How an instance relates to this watch, without the policies.
-    pub fn judge(&self, instance: &Instance) -> RowMatch {
+    pub fn standing_of(&self, instance: &Instance) -> RowMatch {
         if !self.rights.sees_instance(&instance.node.name, &instance.service.name) {
             return RowMatch::Hidden;
         }
@@ -164,7 +169,7 @@ impl Selection for ServiceSelection {
     type Response = v1::WatchServiceResponse;
 
     fn standing(&self, entry: &Entry<v1::Instance>) -> RowMatch {
-        entry.instance.as_ref().map_or(RowMatch::Other, |instance| self.judge(instance))
+        entry.instance.as_ref().map_or(RowMatch::Other, |instance| self.standing_of(instance))
     }
 
     fn steer(&self, entries: &[Arc<Entry<v1::Instance>>], standings: &mut [RowMatch]) {
@@ -173,27 +178,27 @@ impl Selection for ServiceSelection {
     }
 
     fn response(position: v1::Position, event: Event<v1::Instance>) -> v1::WatchServiceResponse {
-        use watch_service_response::Event as ServiceEvent;
+        use watch_service_response::Event as WireEvent;
         let event = match event {
-            Event::Whole(part) => ServiceEvent::Whole(v1::ServiceInstances {
+            Event::Whole(part) => WireEvent::Whole(v1::ServiceInstances {
                 complete: part.is_last(),
                 state: part.state().into(),
                 instances: part.upserted,
             }),
-            Event::Delta(part) => ServiceEvent::Delta(v1::ServiceDelta {
+            Event::Delta(part) => WireEvent::Delta(v1::ServiceDelta {
                 complete: part.is_last(),
                 state: part.state().into(),
                 upserted: part.upserted,
                 removed: part.removed,
             }),
-            Event::Resumed => ServiceEvent::Resumed(v1::Resumed {}),
-            Event::Heartbeat(freshness) => ServiceEvent::Heartbeat(v1::Heartbeat { freshness: Some(freshness) }),
+            Event::Resumed => WireEvent::Resumed(v1::Resumed {}),
+            Event::Heartbeat(freshness) => WireEvent::Heartbeat(v1::Heartbeat { freshness: Some(freshness) }),
         };
         v1::WatchServiceResponse { position: Some(position), event: Some(event) }
     }
 }
 
-fn shown(is_visible: bool) -> RowMatch {
+fn select_if(is_visible: bool) -> RowMatch {
     if is_visible { RowMatch::Selected } else { RowMatch::Hidden }
 }
 
@@ -210,22 +215,22 @@ impl Selection for NamesSelection {
     const PACE: Duration = Duration::from_millis(100);
 
     fn standing(&self, entry: &Entry<v1::ServiceName>) -> RowMatch {
-        shown(self.rights.allow(Resource::Service, Level::Read, &entry.row.name))
+        select_if(self.rights.allow(Resource::Service, Level::Read, &entry.row.name))
     }
 
     fn response(position: v1::Position, event: Event<v1::ServiceName>) -> v1::WatchServicesResponse {
-        use watch_services_response::Event as ServiceEvent;
+        use watch_services_response::Event as WireEvent;
         let event = match event {
             Event::Whole(part) => {
-                ServiceEvent::Whole(v1::ServiceNames { complete: part.is_last(), services: part.upserted })
+                WireEvent::Whole(v1::ServiceNames { complete: part.is_last(), services: part.upserted })
             }
-            Event::Delta(part) => ServiceEvent::Delta(v1::ServiceNamesDelta {
+            Event::Delta(part) => WireEvent::Delta(v1::ServiceNamesDelta {
                 complete: part.is_last(),
                 upserted: part.upserted,
                 removed: part.removed,
             }),
-            Event::Resumed => ServiceEvent::Resumed(v1::Resumed {}),
-            Event::Heartbeat(freshness) => ServiceEvent::Heartbeat(v1::Heartbeat { freshness: Some(freshness) }),
+            Event::Resumed => WireEvent::Resumed(v1::Resumed {}),
+            Event::Heartbeat(freshness) => WireEvent::Heartbeat(v1::Heartbeat { freshness: Some(freshness) }),
         };
         v1::WatchServicesResponse { position: Some(position), event: Some(event) }
     }
@@ -242,25 +247,25 @@ impl Selection for NodeSelection {
     type Response = v1::WatchNodeResponse;
 
     fn standing(&self, entry: &Entry<v1::Instance>) -> RowMatch {
-        shown(self.rights.allow(Resource::Service, Level::Read, &entry.row.service))
+        select_if(self.rights.allow(Resource::Service, Level::Read, &entry.row.service))
     }
 
     fn response(position: v1::Position, event: Event<v1::Instance>) -> v1::WatchNodeResponse {
-        use watch_node_response::Event as ServiceEvent;
+        use watch_node_response::Event as WireEvent;
         let event = match event {
-            Event::Whole(part) => ServiceEvent::Whole(v1::NodeInstances {
+            Event::Whole(part) => WireEvent::Whole(v1::NodeInstances {
                 complete: part.is_last(),
-                node: part.end.and_then(|end| end.node),
+                node: part.trailer.and_then(|trailer| trailer.node),
                 instances: part.upserted,
             }),
-            Event::Delta(part) => ServiceEvent::Delta(v1::NodeDelta {
+            Event::Delta(part) => WireEvent::Delta(v1::NodeDelta {
                 complete: part.is_last(),
-                node: part.end.and_then(|end| end.node),
+                node: part.trailer.and_then(|trailer| trailer.node),
                 upserted: part.upserted,
                 removed: part.removed,
             }),
-            Event::Resumed => ServiceEvent::Resumed(v1::Resumed {}),
-            Event::Heartbeat(freshness) => ServiceEvent::Heartbeat(v1::Heartbeat { freshness: Some(freshness) }),
+            Event::Resumed => WireEvent::Resumed(v1::Resumed {}),
+            Event::Heartbeat(freshness) => WireEvent::Heartbeat(v1::Heartbeat { freshness: Some(freshness) }),
         };
         v1::WatchNodeResponse { position: Some(position), event: Some(event) }
     }
@@ -271,10 +276,10 @@ pub fn name(field: &str, text: &str) -> Result<Key, Status> {
     if text.is_empty() {
         return Err(Status::invalid_argument(format!("{field}: empty (give a name)")));
     }
-    checked(field, text).map(Key::new)
+    check_length(field, text).map(Key::new)
 }
 
-fn checked<'a>(field: &str, text: &'a str) -> Result<&'a str, Status> {
+fn check_length<'a>(field: &str, text: &'a str) -> Result<&'a str, Status> {
     if text.len() > MAX_NAME_BYTES {
         let length = text.len();
         return Err(Status::invalid_argument(format!("{field}: {length} bytes, the maximum is {MAX_NAME_BYTES}")));

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    chunks::End,
+    chunks::Trailer,
     selection::{RowMatch, Selection, service_state},
     subject::{Content, Entry, Row, Subject, digest},
 };
@@ -15,12 +15,12 @@ use crate::{
 #[derive(Debug)]
 pub struct SentSet<R> {
     content: Arc<Content<R>>,
-    /// The standing of each entry in `content` by itself, which the next set can reuse.
-    alone: Vec<RowMatch>,
-    /// The same among the others.
+    /// The standing of each entry in `content` before the lookup policies. The next set can reuse it.
+    before_policies: Vec<RowMatch>,
+    /// The standing of each entry after the lookup policies.
     standings: Vec<RowMatch>,
     /// The part of the content that is not a row.
-    pub end: End,
+    pub trailer: Trailer,
     /// A digest of the whole set. Never 0.
     pub digest: u64,
 }
@@ -35,28 +35,29 @@ pub struct Difference<R> {
 
 impl<R: Row> SentSet<R> {
     /// Selects the rows of `content` for a watch. Only entries that are not in `before` are evaluated.
-    pub fn new<Q>(question: &Q, content: Arc<Content<R>>, before: Option<&Self>) -> Self
+    pub fn new<S>(selection: &S, content: Arc<Content<R>>, before: Option<&Self>) -> Self
     where
-        Q: Selection,
-        Q::Subject: Subject<Row = R>,
+        S: Selection,
+        S::Subject: Subject<Row = R>,
     {
         let mut known = before
-            .map(|set| set.content.entries.iter().zip(set.alone.iter().copied()))
+            .map(|set| set.content.entries.iter().zip(set.before_policies.iter().copied()))
             .into_iter()
             .flatten()
             .peekable();
-        let judge = |entry: &Arc<Entry<R>>| {
+        let standing_of = |entry: &Arc<Entry<R>>| {
             while known.next_if(|(known, _)| known.identity < entry.identity).is_some() {}
             match known.peek() {
                 Some((known, standing)) if Arc::ptr_eq(known, entry) => *standing,
-                _ => question.standing(entry),
+                _ => selection.standing(entry),
             }
         };
-        let alone: Vec<RowMatch> = content.entries.iter().map(judge).collect();
-        let mut standings = alone.clone();
-        question.steer(&content.entries, &mut standings);
-        let end = End { state: service_state(standings.iter().copied()), node: content.node.clone() };
-        let mut sent = Self { content, alone, standings, end, digest: 0 };
+        let before_policies: Vec<RowMatch> = content.entries.iter().map(standing_of).collect();
+        let mut standings = before_policies.clone();
+        selection.steer(&content.entries, &mut standings);
+
+        let trailer = Trailer { state: service_state(standings.iter().copied()), node: content.node.clone() };
+        let mut sent = Self { content, before_policies, standings, trailer, digest: 0 };
         sent.digest = sent.digest_of_all();
         sent
     }
@@ -94,8 +95,8 @@ impl<R: Row> SentSet<R> {
 
     fn digest_of_all(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
-        i32::from(self.end.state).hash(&mut hasher);
-        self.end.node.as_ref().map(digest).hash(&mut hasher);
+        i32::from(self.trailer.state).hash(&mut hasher);
+        self.trailer.node.as_ref().map(digest).hash(&mut hasher);
         self.selected().for_each(|entry| entry.digest.hash(&mut hasher));
         hasher.finish().max(1)
     }

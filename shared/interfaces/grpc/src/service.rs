@@ -33,7 +33,7 @@ use crate::{
     selection::{
         MAX_RESOLVED, NamesSelection, NodeSelection, RowMatch, Selection, ServiceSelection, name, service_state,
     },
-    stream::{self, Events, Opening, Permit},
+    stream::{self, Authorization, Events, WatchParameters},
     subject::{NamesSubject, NodeSubject, ServiceSubject, Subject},
 };
 
@@ -46,7 +46,7 @@ const MAX_RESOLVED_BYTES: usize = 1 << 20;
 
 /// The permits of a watch, released on drop.
 pub struct StreamPermits {
-    _place: Lease,
+    _lease: Lease,
     /// Counts it as a consumer of its service.
     _watching: Watching,
 }
@@ -65,7 +65,7 @@ struct Inner {
     datacenter: String,
     requester: Requester,
     tasks: Tasks,
-    places: Capacity,
+    streams: Capacity,
     services: Feeds<ServiceSubject>,
     nodes: Feeds<NodeSubject>,
     names: Feeds<NamesSubject>,
@@ -85,7 +85,7 @@ impl RegistryService {
             datacenter: reads.settings.datacenter.clone(),
             requester: reads.settings.requester.clone(),
             tasks: tasks.clone(),
-            places: Capacity::measured(ExceededLimit::GrpcStreams, total, per_client, &GRPC_WATCHING_CLIENTS),
+            streams: Capacity::measured(ExceededLimit::GrpcStreams, total, per_client, &GRPC_WATCHING_CLIENTS),
             services: Feeds::default(),
             nodes: Feeds::default(),
             names: Feeds::default(),
@@ -94,18 +94,19 @@ impl RegistryService {
     }
 
     /// Admits a caller to a stream.
-    pub(crate) async fn admit(&self, request: &Request<()>) -> Result<(Permit, StreamPermits), Status> {
+    pub(crate) async fn admit(&self, request: &Request<()>) -> Result<(Authorization, StreamPermits), Status> {
         let caller = self.inner.caller(request).await?;
         let stream_permits = self.inner.stream_permits(caller.client, Watching::default())?;
-        let permit = Permit { authority: self.inner.authority.clone(), shown: caller.shown, rights: caller.rights };
-        Ok((permit, stream_permits))
+        let authorization =
+            Authorization { authority: self.inner.authority.clone(), token: caller.token, rights: caller.rights };
+        Ok((authorization, stream_permits))
     }
 
     /// The permissions of a token.
-    pub(crate) async fn permit(&self, shown: Credential, claimant: Claimant) -> Result<Permit, Status> {
+    pub(crate) async fn authorization(&self, token: Credential, claimant: Claimant) -> Result<Authorization, Status> {
         let authority = self.inner.authority.clone();
-        let rights = authority.identify_for(&shown, claimant).await.map_err(denied)?.rights.clone();
-        Ok(Permit { authority, shown, rights })
+        let rights = authority.identify_for(&token, claimant).await.map_err(denied)?.rights.clone();
+        Ok(Authorization { authority, token, rights })
     }
 
     /// The node's view.
@@ -118,19 +119,17 @@ impl RegistryService {
         &self.inner.backend
     }
 
-    /// The node's datacenter.
     pub(crate) fn datacenter(&self) -> &str {
         &self.inner.datacenter
     }
 
-    /// The node's task group.
     pub(crate) fn tasks(&self) -> &Tasks {
         &self.inner.tasks
     }
 
     /// The number of watches.
     pub fn streams(&self) -> usize {
-        self.inner.places.used()
+        self.inner.streams.used()
     }
 }
 
@@ -141,9 +140,18 @@ const WITHHELD: &str =
 /// The caller's identity, from `x-consul-token` or a bearer token. Without either, the node's default token applies.
 struct Caller {
     client: Claimant,
-    shown: Credential,
+    token: Credential,
     accessor: Option<Uuid>,
     rights: Arc<Rights>,
+}
+
+impl Caller {
+    /// Validates the name of a service, and checks that the caller may read it.
+    fn readable_service(&self, service: &str) -> Result<Key, Status> {
+        let key = name("service", service)?;
+        self.rights.require(Resource::Service, Level::Read, service).map_err(denied)?;
+        Ok(key)
+    }
 }
 
 impl Inner {
@@ -151,60 +159,82 @@ impl Inner {
         if self.reader.is_withheld() {
             return Err(Status::unavailable(WITHHELD));
         }
+
         let text = |name| request.metadata().get(name).and_then(|value| value.to_str().ok());
         let bearer = || {
             let (scheme, token) = text(AUTHORIZATION)?.split_once(' ')?;
             scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
         };
-        let shown = Credential::new(text(TOKEN).or_else(bearer).unwrap_or_default());
-        let shown = shown.or(&self.authority.own().default);
+        let token = Credential::new(text(TOKEN).or_else(bearer).unwrap_or_default());
+        let token = token.or(&self.authority.own().default);
+
         let client = ConnectInfo::claimant(request.extensions());
-        let known = self.authority.identify_for(&shown, client).await.map_err(denied)?;
-        Ok(Caller { shown, accessor: known.accessor, rights: known.rights.clone(), client })
+        let identity = self.authority.identify_for(&token, client).await.map_err(denied)?;
+        Ok(Caller { token, accessor: identity.accessor, rights: identity.rights.clone(), client })
     }
 
-    fn refuse_other_datacenter(&self, asked: &str) -> Result<(), Status> {
-        if asked.is_empty() || asked.eq_ignore_ascii_case(&self.datacenter) {
+    fn refuse_other_datacenter(&self, requested: &str) -> Result<(), Status> {
+        if requested.is_empty() || requested.eq_ignore_ascii_case(&self.datacenter) {
             return Ok(());
         }
         let ours = &self.datacenter;
-        let asked: String = asked.chars().take(64).collect();
+        let requested: String = requested.chars().take(64).collect();
         Err(Status::failed_precondition(format!(
-            "datacenter: this agent serves {ours:?}, not {asked:?} (use an agent in that datacenter)"
+            "datacenter: this agent serves {ours:?}, not {requested:?} (use an agent in that datacenter)"
         )))
     }
 
-    fn stream_permits(&self, client: Claimant, watching: Watching) -> Result<StreamPermits, Status> {
-        Ok(StreamPermits { _place: self.places.take(client, 1).map_err(metering::refusal)?, _watching: watching })
+    fn selection(
+        &self,
+        wanted: i32,
+        tags: Vec<String>,
+        filter: &str,
+        caller: &Caller,
+    ) -> Result<ServiceSelection, Status> {
+        ServiceSelection::new(wanted, tags, filter, &self.datacenter, &self.requester, caller.rights.clone())
     }
 
-    fn watch<Q: Selection>(
+    fn stream_permits(&self, client: Claimant, watching: Watching) -> Result<StreamPermits, Status> {
+        Ok(StreamPermits { _lease: self.streams.take(client, 1).map_err(metering::refusal)?, _watching: watching })
+    }
+
+    fn watch<S: Selection>(
         &self,
-        question: Q,
-        feed: Arc<Feed<Q::Subject>>,
+        selection: S,
+        feed: Arc<Feed<S::Subject>>,
         resume: Option<v1::Position>,
         caller: Caller,
-    ) -> Result<Response<Events<Q::Response>>, Status> {
+    ) -> Result<Response<Events<S::Response>>, Status> {
         let watching = match feed.subject.topic() {
             Topic::Service(name) => self.usage.watch(name.as_str(), Interface::Grpc, caller.accessor),
             _ => Watching::default(),
         };
-        let reader = self.reader.clone();
-        let backend = self.backend.clone();
+
         let stream_permits = self.stream_permits(caller.client, watching)?;
-        let permit = Permit { authority: self.authority.clone(), shown: caller.shown, rights: caller.rights };
-        let opening = Opening { question, feed, resume, reader, backend, permit, stream_permits };
-        Ok(Response::new(stream::start(opening, &self.tasks)))
+        let authorization =
+            Authorization { authority: self.authority.clone(), token: caller.token, rights: caller.rights };
+        let parameters = WatchParameters {
+            selection,
+            feed,
+            resume,
+            reader: self.reader.clone(),
+            backend: self.backend.clone(),
+            authorization,
+            stream_permits,
+        };
+        Ok(Response::new(stream::start(parameters, &self.tasks)))
     }
 
-    fn resolve(&self, state: &State, key: &Key, question: &ServiceSelection, limit: u32) -> ResolveResponse {
+    fn resolve(&self, state: &State, key: &Key, selection: &ServiceSelection, limit: u32) -> ResolveResponse {
         let all = || state.instances(key.as_str()).map(|instance| &**instance);
-        let mut standings: Vec<RowMatch> = all().map(|instance| question.judge(instance)).collect();
-        question.apply_policies(all(), &mut standings);
+        let mut standings: Vec<RowMatch> = all().map(|instance| selection.standing_of(instance)).collect();
+        selection.apply_policies(all(), &mut standings);
         let service_state = service_state(standings.iter().copied());
+
         let selected = all().zip(standings).filter(|(_, standing)| *standing == RowMatch::Selected);
         let mut selected: Vec<&Instance> = selected.map(|(instance, _)| instance).collect();
         selected.shuffle(&mut rand::rng());
+
         let limit = usize::try_from(limit).ok().filter(|limit| (1..MAX_RESOLVED).contains(limit));
         let mut bytes = 0;
         let sent = selected.iter().take(limit.unwrap_or(MAX_RESOLVED)).map(|instance| v1::Instance::from(*instance));
@@ -244,18 +274,12 @@ impl Registry for RegistryService {
     ) -> Result<Response<Self::WatchServiceStream>, Status> {
         let inner = &self.inner;
         let caller = inner.caller(&request).await?;
-        let asked = request.into_inner();
-        inner.refuse_other_datacenter(&asked.datacenter)?;
-        let key = name("service", &asked.service)?;
-        caller.rights.require(Resource::Service, Level::Read, &asked.service).map_err(denied)?;
-        let question = ServiceSelection::new(
-            asked.wanted,
-            asked.tags,
-            &asked.filter,
-            (&inner.datacenter, &inner.requester),
-            caller.rights.clone(),
-        )?;
-        inner.watch(question, inner.services.get(&key, ServiceSubject), asked.resume, caller)
+        let request = request.into_inner();
+        inner.refuse_other_datacenter(&request.datacenter)?;
+        let key = caller.readable_service(&request.service)?;
+        let selection = inner.selection(request.wanted, request.tags, &request.filter, &caller)?;
+
+        inner.watch(selection, inner.services.get(&key, ServiceSubject), request.resume, caller)
     }
 
     async fn watch_services(
@@ -264,41 +288,35 @@ impl Registry for RegistryService {
     ) -> Result<Response<Self::WatchServicesStream>, Status> {
         let inner = &self.inner;
         let caller = inner.caller(&request).await?;
-        let asked = request.into_inner();
-        inner.refuse_other_datacenter(&asked.datacenter)?;
-        let question = NamesSelection { rights: caller.rights.clone() };
-        inner.watch(question, inner.names.get(&Key::default(), |_| NamesSubject), asked.resume, caller)
+        let request = request.into_inner();
+        inner.refuse_other_datacenter(&request.datacenter)?;
+        let selection = NamesSelection { rights: caller.rights.clone() };
+        inner.watch(selection, inner.names.get(&Key::default(), |_| NamesSubject), request.resume, caller)
     }
 
     async fn watch_node(&self, request: Request<WatchNodeRequest>) -> Result<Response<Self::WatchNodeStream>, Status> {
         let inner = &self.inner;
         let caller = inner.caller(&request).await?;
-        let asked = request.into_inner();
-        inner.refuse_other_datacenter(&asked.datacenter)?;
-        let key = name("node", &asked.node)?;
-        caller.rights.require(Resource::Node, Level::Read, &asked.node).map_err(denied)?;
-        let question = NodeSelection { rights: caller.rights.clone() };
-        inner.watch(question, inner.nodes.get(&key, NodeSubject), asked.resume, caller)
+        let request = request.into_inner();
+        inner.refuse_other_datacenter(&request.datacenter)?;
+        let key = name("node", &request.node)?;
+        caller.rights.require(Resource::Node, Level::Read, &request.node).map_err(denied)?;
+        let selection = NodeSelection { rights: caller.rights.clone() };
+        inner.watch(selection, inner.nodes.get(&key, NodeSubject), request.resume, caller)
     }
 
     async fn resolve(&self, request: Request<ResolveRequest>) -> Result<Response<ResolveResponse>, Status> {
         let inner = &self.inner;
         let caller = inner.caller(&request).await?;
-        let asked = request.into_inner();
-        inner.refuse_other_datacenter(&asked.datacenter)?;
-        let key = name("service", &asked.service)?;
-        caller.rights.require(Resource::Service, Level::Read, &asked.service).map_err(denied)?;
-        let question = ServiceSelection::new(
-            asked.wanted,
-            asked.tags,
-            &asked.filter,
-            (&inner.datacenter, &inner.requester),
-            caller.rights.clone(),
-        )?;
+        let request = request.into_inner();
+        inner.refuse_other_datacenter(&request.datacenter)?;
+        let key = caller.readable_service(&request.service)?;
+        let selection = inner.selection(request.wanted, request.tags, &request.filter, &caller)?;
+
         inner.usage.count(key.as_str(), Interface::Grpc, caller.accessor);
         let state = inner.backend.copy(&inner.reader, &Topic::Service(key.clone())).await.map_err(|_| {
             Status::unavailable("this agent has no copy of the service, and no server can be reached (try again)")
         })?;
-        Ok(Response::new(inner.resolve(&state, &key, &question, asked.limit)))
+        Ok(Response::new(inner.resolve(&state, &key, &selection, request.limit)))
     }
 }

@@ -24,7 +24,7 @@ use tokio::{
     time::{Instant, sleep_until, timeout, timeout_at},
 };
 use tonic::Status;
-use tracing::{Instrument, debug, debug_span};
+use tracing::{Instrument, Span, debug, debug_span};
 
 use crate::{
     chunks::Parts,
@@ -46,16 +46,11 @@ pub const QUEUED_MESSAGES: usize = 2;
 #[derive(Debug)]
 pub struct Events<T> {
     messages: mpsc::Receiver<T>,
-    ended: Arc<OnceLock<Status>>,
+    final_status: Arc<OnceLock<Status>>,
     is_over: bool,
 }
 
 impl<T> Events<T> {
-    /// A stream of these messages, and of the status that is set before the last sender is dropped.
-    pub(crate) fn new(messages: mpsc::Receiver<T>, ended: Arc<OnceLock<Status>>) -> Self {
-        Self { messages, ended, is_over: false }
-    }
-
     /// The number of queued messages.
     #[cfg(test)]
     pub fn queued(&self) -> usize {
@@ -73,7 +68,7 @@ impl<T> Stream for Events<T> {
         match self.messages.poll_recv(context) {
             Poll::Ready(None) => {
                 self.is_over = true;
-                Poll::Ready(self.ended.get().cloned().map(Err))
+                Poll::Ready(self.final_status.get().cloned().map(Err))
             }
             other => other.map(|message| message.map(Ok)),
         }
@@ -81,11 +76,10 @@ impl<T> Stream for Events<T> {
 }
 
 /// The parameters of a new watch.
-pub struct Opening<Q: Selection> {
-    /// What the watch selects.
-    pub question: Q,
+pub struct WatchParameters<S: Selection> {
+    pub selection: S,
     /// The watched subject.
-    pub feed: Arc<Feed<Q::Subject>>,
+    pub feed: Arc<Feed<S::Subject>>,
     /// The watcher's last position.
     pub resume: Option<v1::Position>,
     /// The node's view.
@@ -93,68 +87,92 @@ pub struct Opening<Q: Selection> {
     /// Provides the age of the view.
     pub backend: Arc<dyn Backend>,
     /// The watcher's permissions.
-    pub permit: Permit,
-    /// The permits of the watch.
+    pub authorization: Authorization,
     pub stream_permits: StreamPermits,
 }
 
 /// The permissions of a watch. The watch ends when they change; the watcher can then start a new one.
-pub struct Permit {
+pub struct Authorization {
     /// Checks tokens and permissions.
     pub authority: Arc<Authority>,
-    /// The watcher's token.
-    pub shown: Credential,
+    pub token: Credential,
     /// The permissions at the start of the watch.
     pub rights: Arc<Rights>,
 }
 
-impl Permit {
+impl Authorization {
     /// Whether the token still has these permissions.
-    pub(crate) fn still_holds(&self) -> bool {
-        self.authority.still_has(&self.shown, &self.rights)
+    pub(crate) fn is_current(&self) -> bool {
+        self.authority.still_has(&self.token, &self.rights)
     }
 }
 
 /// Starts the task of a watch. It ends when the watcher disconnects or `tasks` stop.
-pub fn start<Q: Selection>(opening: Opening<Q>, tasks: &Tasks) -> Events<Q::Response> {
-    let (sender, messages) = mpsc::channel(QUEUED_MESSAGES);
-    let ended = Arc::new(OnceLock::new());
-    let Opening { question, feed, resume, reader, backend, permit, stream_permits } = opening;
+pub fn start<S: Selection>(parameters: WatchParameters<S>, tasks: &Tasks) -> Events<S::Response> {
+    let WatchParameters { selection, feed, resume, reader, backend, authorization, stream_permits } = parameters;
     let topic = feed.subject.topic();
-    let watch = Watch {
-        question,
-        feed,
-        resume,
-        reader,
-        backend,
-        permit,
-        sender,
-        reported: None,
-        index: Index(0),
-        beat: Instant::now(),
-    };
+    spawn_stream(tasks, debug_span!("application watch", ?topic), stream_permits, move |sender| {
+        let watch = Watch {
+            selection,
+            feed,
+            resume,
+            reader,
+            backend,
+            authorization,
+            sender,
+            sent: None,
+            index: Index(0),
+            next_heartbeat: Instant::now(),
+        };
+        watch.run()
+    })
+}
+
+/// Runs `produce` in a task. Returns its messages, followed by the status with which it has ended.
+pub(crate) fn spawn_stream<T, F>(
+    tasks: &Tasks,
+    span: Span,
+    stream_permits: StreamPermits,
+    produce: impl FnOnce(mpsc::Sender<T>) -> F + Send + 'static,
+) -> Events<T>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<Infallible, CloseReason>> + Send,
+{
+    let (sender, messages) = mpsc::channel(QUEUED_MESSAGES);
+    let final_status = Arc::new(OnceLock::new());
+    let events = Events { messages, final_status: final_status.clone(), is_over: false };
+
     let stopping = tasks.stopping();
-    let reason = ended.clone();
-    // The connection reads the status after the last sender has been dropped.
-    let last_sender = watch.sender.clone();
-    let life = async move {
+    let task = async move {
         let _counted = APPLICATION_STREAMS.hold();
-        let end = stopping.run_until_cancelled(watch.run()).await;
-        if let Some(status) = Ended::status(end.and_then(Result::err)) {
+        let result = stopping.run_until_cancelled(produce(sender.clone())).await;
+        if let Some(status) = result.and_then(Result::err).unwrap_or(CloseReason::Shutdown).status() {
             debug!(%status, "ended");
             // No other code sets it.
-            let _ = reason.set(status);
+            let _ = final_status.set(status);
         }
-        drop((last_sender, stream_permits));
+        // The connection reads the status after the last sender has been dropped.
+        drop(sender);
+        drop(stream_permits);
     };
-    tasks.spawn_short(life.instrument(debug_span!("application watch", ?topic)));
-    Events::new(messages, ended)
+    tasks.spawn_short(task.instrument(span));
+    events
+}
+
+/// Queues a message. Waits at most [`STALL_LIMIT`] for the client to read.
+pub(crate) async fn enqueue<T>(sender: &mpsc::Sender<T>, message: T) -> Result<(), CloseReason> {
+    timeout(STALL_LIMIT, sender.send(message))
+        .await
+        .map_err(|_| CloseReason::Stalled)?
+        .map_err(|_| CloseReason::Disconnected)
 }
 
 /// Why a stream ended.
-pub(crate) enum Ended {
-    /// The client has disconnected.
-    Gone,
+pub(crate) enum CloseReason {
+    /// The node stops.
+    Shutdown,
+    Disconnected,
     /// The client reads nothing.
     Stalled,
     /// The permissions of the client's token have changed.
@@ -163,105 +181,111 @@ pub(crate) enum Ended {
     Refused(Status),
 }
 
-impl Ended {
-    /// The status for the client, if it is still there. `None` as the reason: the node stops.
-    pub fn status(reason: Option<Self>) -> Option<Status> {
-        Some(match reason {
-            None => Status::unavailable("the agent is stopping (use another agent, or retry when it is back)"),
-            Some(Self::Gone) => return None,
-            Some(Self::Revoked) => Status::permission_denied(
+impl CloseReason {
+    /// The status for the client, if it is still there.
+    fn status(self) -> Option<Status> {
+        Some(match self {
+            Self::Shutdown => {
+                Status::unavailable("the agent is stopping (use another agent, or retry when it is back)")
+            }
+            Self::Disconnected => return None,
+            Self::Revoked => Status::permission_denied(
                 "the permissions of this token have changed (start the watch again with a valid token)",
             ),
-            Some(Self::Stalled) => Status::resource_exhausted(format!(
+            Self::Stalled => Status::resource_exhausted(format!(
                 "the client read nothing for {STALL_LIMIT:?} (resume the watch from the last position)"
             )),
-            Some(Self::Refused(status)) => status,
+            Self::Refused(status) => status,
         })
     }
 }
 
-struct Watch<Q: Selection> {
-    question: Q,
-    feed: Arc<Feed<Q::Subject>>,
+struct Watch<S: Selection> {
+    selection: S,
+    feed: Arc<Feed<S::Subject>>,
     resume: Option<v1::Position>,
     reader: Reader,
     backend: Arc<dyn Backend>,
-    permit: Permit,
-    sender: mpsc::Sender<Q::Response>,
+    authorization: Authorization,
+    sender: mpsc::Sender<S::Response>,
     /// The last sent set. `None` until the watcher has one.
-    reported: Option<SentSet<RowOf<Q>>>,
+    sent: Option<SentSet<RowOf<S>>>,
     /// The index up to which the watcher has everything.
     index: Index,
-    /// The time of the next heartbeat.
-    beat: Instant,
+    next_heartbeat: Instant,
 }
 
-type RowOf<Q> = <<Q as Selection>::Subject as Subject>::Row;
+type RowOf<S> = <<S as Selection>::Subject as Subject>::Row;
 
-impl<Q: Selection> Watch<Q> {
-    async fn run(mut self) -> Result<Infallible, Ended> {
+impl<S: Selection> Watch<S> {
+    async fn run(mut self) -> Result<Infallible, CloseReason> {
         let topic = self.feed.subject.topic();
         let waiting = self.reader.wait_for(&topic);
         // The list of all services needs the whole catalog, even if this node usually copies only a part.
-        let is_always_empty = !topic.can_be_copied() && !self.permit.rights.sees_any_service();
+        let is_always_empty = !topic.can_be_copied() && !self.authorization.rights.sees_any_service();
         let _whole = (!topic.can_be_copied() && !is_always_empty).then(|| self.reader.require_whole());
-        let access = self.permit.authority.changes();
+        let access = self.authorization.authority.changes();
         loop {
             // Register before reading the state, so that no change is missed in between.
             let next = waiting.next();
             let revoked = access.next();
-            if !self.permit.still_holds() {
-                return Err(Ended::Revoked);
+            if !self.authorization.is_current() {
+                return Err(CloseReason::Revoked);
             }
-            let looked = Instant::now();
+
+            let loaded_at = Instant::now();
             let state = self.reader.load_full();
-            if looked >= self.beat && self.reported.is_none() {
-                self.heartbeat(looked).await?;
+            if loaded_at >= self.next_heartbeat && self.sent.is_none() {
+                self.heartbeat(loaded_at).await?;
             }
             let is_covered = state.covers(&topic);
             // An empty view has not been filled yet. It must not be sent as "there are no instances".
             if state.index() > Index(0) && is_covered && !is_always_empty {
-                self.tell(&state).await?;
-            } else if state.index() > Index(0) && is_always_empty && self.reported.is_none() {
+                self.send_changes(&state).await?;
+            } else if state.index() > Index(0) && is_always_empty && self.sent.is_none() {
                 self.index = state.index();
-                self.begin(Arc::default()).await?;
+                self.send_initial(Arc::default()).await?;
             }
-            if Instant::now() >= self.beat {
-                self.heartbeat(looked).await?;
+            if Instant::now() >= self.next_heartbeat {
+                self.heartbeat(loaded_at).await?;
             }
+
             tokio::select! {
-                () = self.sender.closed() => return Err(Ended::Gone),
-                _ = timeout_at(self.beat, next) => {}
+                () = self.sender.closed() => return Err(CloseReason::Disconnected),
+                _ = timeout_at(self.next_heartbeat, next) => {}
                 () = revoked => {}
                 // The change that fills the view need not touch the watched topic.
                 () = self.reader.reach(Index(1)), if state.index() == Index(0) => {}
                 _ = self.reader.copy(&topic), if !is_covered && topic.can_be_copied() => {}
             }
-            if !Q::PACE.is_zero() {
+            if !S::PACE.is_zero() {
                 tokio::select! {
-                    () = self.sender.closed() => return Err(Ended::Gone),
-                    () = sleep_until(looked + Q::PACE) => {}
+                    () = self.sender.closed() => return Err(CloseReason::Disconnected),
+                    () = sleep_until(loaded_at + S::PACE) => {}
                 }
             }
         }
     }
 
     /// Sends the difference between `state` and the last sent set.
-    async fn tell(&mut self, state: &Arc<State>) -> Result<(), Ended> {
+    async fn send_changes(&mut self, state: &Arc<State>) -> Result<(), CloseReason> {
         let FeedSnapshot { index, content } = self.feed.at(state);
         self.index = self.index.max(index);
-        let Some(before) = &self.reported else { return self.begin(content).await };
+        let Some(before) = &self.sent else { return self.send_initial(content).await };
         if before.is_of(&content) {
             return Ok(());
         }
-        let reported = SentSet::new(&self.question, content, Some(before));
-        let difference = reported.since(before);
-        let is_news = reported.end != before.end || !difference.upserted.is_empty() || !difference.removed.is_empty();
-        let end = reported.end.clone();
-        let digest = reported.digest;
-        self.reported = Some(reported);
-        if is_news {
-            for part in Parts::new(&difference.upserted, &difference.removed, end) {
+
+        let sent = SentSet::new(&self.selection, content, Some(before));
+        let difference = sent.since(before);
+        let has_changed =
+            sent.trailer != before.trailer || !difference.upserted.is_empty() || !difference.removed.is_empty();
+        let trailer = sent.trailer.clone();
+        let digest = sent.digest;
+        self.sent = Some(sent);
+
+        if has_changed {
+            for part in Parts::new(&difference.upserted, &difference.removed, trailer) {
                 self.send(if part.is_last() { digest } else { 0 }, Event::Delta(part)).await?;
             }
         }
@@ -269,31 +293,31 @@ impl<Q: Selection> Watch<Q> {
     }
 
     /// Sends the whole set, unless the watcher has it from an earlier stream.
-    async fn begin(&mut self, content: Arc<Content<RowOf<Q>>>) -> Result<(), Ended> {
-        let reported = SentSet::new(&self.question, content, None);
-        let digest = reported.digest;
-        let end = reported.end.clone();
-        let has_it = self.resume.take().is_some_and(|at| at.digest == digest && at.index <= self.index.0);
-        let rows: Vec<_> = if has_it { Vec::new() } else { reported.selected().cloned().collect() };
-        self.reported = Some(reported);
-        if has_it {
+    async fn send_initial(&mut self, content: Arc<Content<RowOf<S>>>) -> Result<(), CloseReason> {
+        let sent = SentSet::new(&self.selection, content, None);
+        let digest = sent.digest;
+        let trailer = sent.trailer.clone();
+        let can_resume = self.resume.take().is_some_and(|at| at.digest == digest && at.index <= self.index.0);
+        let rows: Vec<_> = if can_resume { Vec::new() } else { sent.selected().cloned().collect() };
+        self.sent = Some(sent);
+
+        if can_resume {
             return self.send(digest, Event::Resumed).await;
         }
-        for part in Parts::new(&rows, &[], end) {
+        for part in Parts::new(&rows, &[], trailer) {
             self.send(if part.is_last() { digest } else { 0 }, Event::Whole(part)).await?;
         }
         Ok(())
     }
 
-    async fn heartbeat(&mut self, now: Instant) -> Result<(), Ended> {
-        self.beat = now + HEARTBEAT;
-        let digest = self.reported.as_ref().map_or(0, |reported| reported.digest);
+    async fn heartbeat(&mut self, now: Instant) -> Result<(), CloseReason> {
+        self.next_heartbeat = now + HEARTBEAT;
+        let digest = self.sent.as_ref().map_or(0, |sent| sent.digest);
         self.send(digest, Event::Heartbeat(self.backend.contact().into())).await
     }
 
-    async fn send(&self, digest: u64, event: Event<RowOf<Q>>) -> Result<(), Ended> {
-        let response = Q::response(v1::Position { index: self.index.0, digest }, event);
-        let sent = timeout(STALL_LIMIT, self.sender.send(response)).await;
-        sent.map_err(|_| Ended::Stalled)?.map_err(|_| Ended::Gone)
+    async fn send(&self, digest: u64, event: Event<RowOf<S>>) -> Result<(), CloseReason> {
+        let response = S::response(v1::Position { index: self.index.0, digest }, event);
+        enqueue(&self.sender, response).await
     }
 }

@@ -134,8 +134,8 @@ impl Subject for ServiceSubject {
         let entry = |instance: &Arc<Instance>| {
             let identity = (instance.node.name.key(), instance.service.id.key());
             match previous.find(&identity) {
-                Some(kept) if kept.instance.as_ref().is_some_and(|made_from| Arc::ptr_eq(made_from, instance)) => {
-                    kept.clone()
+                Some(entry) if entry.instance.as_ref().is_some_and(|made_from| Arc::ptr_eq(made_from, instance)) => {
+                    entry.clone()
                 }
                 _ => Arc::new(Entry::new(identity, (&**instance).into(), Some(instance.clone()))),
             }
@@ -168,7 +168,7 @@ impl Subject for NamesSubject {
             }
             let tags = tags.into_iter().map(ToString::to_string).collect();
             let row = v1::ServiceName { name: service.name.to_string(), tags, instances: count };
-            unless_known(&mut previous, (name, Key::default()), row)
+            reuse_or_create(&mut previous, (name, Key::default()), row)
         };
         Content { node: None, entries: state.services().map(entry).collect() }
     }
@@ -193,7 +193,7 @@ impl Subject for NodeSubject {
             let id = service.id.key();
             let checks = state.checks_about(&self.0, &of_node).chain(state.checks_about(&self.0, &id)).cloned();
             let instance = Instance { node: node.clone(), service: service.clone(), checks: checks.collect() };
-            unless_known(&mut previous, (self.0.clone(), id), (&instance).into())
+            reuse_or_create(&mut previous, (self.0.clone(), id), (&instance).into())
         };
         let entries = state.node_services(name).map(entry).collect();
         Content { node: Some(v1::Node::new(node, state.checks_about(&self.0, &of_node))), entries }
@@ -201,9 +201,9 @@ impl Subject for NodeSubject {
 }
 
 /// Reuses the previous entry if the row has not changed.
-fn unless_known<R: Row>(previous: &mut Previous<'_, R>, identity: Identity, row: R) -> Arc<Entry<R>> {
+fn reuse_or_create<R: Row>(previous: &mut Previous<'_, R>, identity: Identity, row: R) -> Arc<Entry<R>> {
     match previous.find(&identity) {
-        Some(kept) if kept.row == row => kept.clone(),
+        Some(entry) if entry.row == row => entry.clone(),
         _ => Arc::new(Entry::new(identity, row, None)),
     }
 }

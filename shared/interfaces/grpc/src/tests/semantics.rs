@@ -182,7 +182,7 @@ async fn large_sets_and_deltas_come_in_parts() {
         ("heartbeat", "part", "whole")
     );
     assert_eq!((received_events.len(), watcher.ids().len()), (5, 10));
-    // A change of the node's check affects all instances at once.
+    // A change of the node's check affects all instances together.
     world.apply(&register_node("n1", Status::Critical));
     watcher.catch_up().await;
     assert_eq!(watcher.received_events(), ["part", "part", "part", "delta"]);

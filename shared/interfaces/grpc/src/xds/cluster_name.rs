@@ -54,8 +54,9 @@ impl ClusterName {
         let datacenter = datacenter.to_lowercase();
         let labels: Vec<&str> = name.split('.').collect();
         let domain: Vec<&str> = domain.split('.').collect();
+
         let mut port = None;
-        let (labels, place) = match labels.strip_suffix(&domain[..]) {
+        let (labels, named_datacenter) = match labels.strip_suffix(&domain[..]) {
             Some([rest @ .., "service", name, "port"]) => {
                 port = Some((*name).to_owned());
                 (rest, None)
@@ -73,12 +74,13 @@ impl ClusterName {
                 whole => (whole, None),
             },
         };
+
         let (tag, service) = match labels {
             [service] => (None, service),
             [tag, service] => (Some((*tag).to_owned()), service),
             _ => return None,
         };
-        let elsewhere = place.filter(|place| *place != datacenter).map(str::to_owned);
+        let elsewhere = named_datacenter.filter(|named_datacenter| *named_datacenter != datacenter).map(str::to_owned);
         Some(Self { service: Key::new(service), tag, datacenter: elsewhere, port, whole: None })
     }
 

@@ -11,34 +11,18 @@ use lictor_registry::{
     state::{Instance, Requester, Steering, Verdict},
 };
 
-/// The endpoints of a cluster at the port with this name, by locality. Clients accept only IP addresses, and each of them
-/// once: of instances with the same address, the healthiest counts. `requester` is `None` for another datacenter.
+/// The endpoints of a cluster at the port with this name, by locality. `requester` is `None` for another datacenter.
 pub(super) fn endpoints<'a>(
     cluster: &str,
     port: Option<&str>,
     instances: impl Iterator<Item = &'a Instance>,
     requester: Option<&Requester>,
 ) -> ClusterLoadAssignment {
-    let usable = instances.filter_map(|instance| {
-        let port = instance.service.port_named(port).filter(|port| *port > 0)?;
-        Some(((instance.address().parse().ok()?, port), instance, instance.status() != Status::Critical))
-    });
-    let usable: Vec<((IpAddr, u16), &Instance, bool)> = usable.collect();
-    let steering = Steering::of(usable.iter().map(|(_, instance, is_healthy)| (*instance, *is_healthy)), requester);
-    let mut unique: BTreeMap<(IpAddr, u16), (&Instance, Verdict)> = BTreeMap::new();
-    for (address, instance, is_healthy) in usable {
-        let verdict = steering.verdict(instance, is_healthy);
-        if verdict != Verdict::Distant {
-            let known = unique.entry(address).or_insert((instance, verdict));
-            if (!verdict.is_served(), instance.status()) < (!known.1.is_served(), known.0.status()) {
-                *known = (instance, verdict);
-            }
-        }
-    }
     let mut localities: BTreeMap<[&str; 2], Vec<LbEndpoint>> = BTreeMap::new();
-    for ((address, port), (instance, verdict)) in unique {
+    for ((address, port), (instance, verdict)) in by_address(instances, port, requester) {
         localities.entry(instance.place()).or_default().push(endpoint(address, port, instance, verdict));
     }
+
     let endpoints = localities.into_iter().map(|([region, zone], lb_endpoints)| {
         // gRPC clients choose a locality by this weight, however few of its endpoints are healthy (gRFC A27).
         let healthy = lb_endpoints.iter().filter(|endpoint| endpoint.health_status() == HealthStatus::Healthy);
@@ -52,6 +36,32 @@ pub(super) fn endpoints<'a>(
         }
     });
     ClusterLoadAssignment { cluster_name: cluster.to_owned(), endpoints: endpoints.collect() }
+}
+
+/// Clients accept only IP addresses, and each of them once: of instances with the same address, the healthiest counts.
+fn by_address<'a>(
+    instances: impl Iterator<Item = &'a Instance>,
+    port: Option<&str>,
+    requester: Option<&Requester>,
+) -> BTreeMap<(IpAddr, u16), (&'a Instance, Verdict)> {
+    let usable = instances.filter_map(|instance| {
+        let port = instance.service.port_named(port).filter(|port| *port > 0)?;
+        Some(((instance.address().parse().ok()?, port), instance, instance.status() != Status::Critical))
+    });
+    let usable: Vec<((IpAddr, u16), &Instance, bool)> = usable.collect();
+    let steering = Steering::of(usable.iter().map(|(_, instance, is_healthy)| (*instance, *is_healthy)), requester);
+
+    let mut unique: BTreeMap<(IpAddr, u16), (&Instance, Verdict)> = BTreeMap::new();
+    for (address, instance, is_healthy) in usable {
+        let verdict = steering.verdict(instance, is_healthy);
+        if verdict != Verdict::Distant {
+            let known = unique.entry(address).or_insert((instance, verdict));
+            if (!verdict.is_served(), instance.status()) < (!known.1.is_served(), known.0.status()) {
+                *known = (instance, verdict);
+            }
+        }
+    }
+    unique
 }
 
 fn endpoint(address: IpAddr, port: u16, instance: &Instance, verdict: Verdict) -> LbEndpoint {

@@ -4,8 +4,8 @@
 //! `http://NAME.service.consul/`; a gRPC client gets a listener for each `xds:///NAME` that it uses.
 //!
 //! `cluster_name` defines what names select, `client` the settings of a client, and `service_settings` what the
-//! metadata of a service sets. `resources` and `endpoints` make the messages; `remote` follows other datacenters. `subscription` knows what a client has,
-//! `request` unites both variants of the protocol, and `stream` sends what has changed.
+//! metadata of a service sets. `resources` and `endpoints` make the messages. `subscription` knows what a client has,
+//! `request` unites both variants of the protocol, and `stream` sends the changes.
 //!
 //! Like the rest of this interface, it answers from the node's view, with the rights of the caller, also without servers.
 

@@ -9,11 +9,11 @@ use lictor_proto::discovery::{
     Any, Client, DeltaDiscoveryRequest, DeltaDiscoveryResponse, DiscoveryRequest, DiscoveryResponse, Resource, Status,
 };
 
-use super::resources::Kind;
+use super::resources::ResourceType;
 
-/// A request.
+/// A request of either variant.
 #[derive(Debug, Default)]
-pub(super) struct Asked {
+pub(super) struct XdsRequest {
     /// In the first request only.
     pub client: Option<Client>,
     pub type_url: String,
@@ -25,7 +25,7 @@ pub(super) struct Asked {
     pub error: Option<Status>,
 }
 
-impl Asked {
+impl XdsRequest {
     /// The names of all resources in the request.
     pub fn all_names(&self) -> impl Iterator<Item = &String> {
         let (names, removed) = match &self.names {
@@ -49,17 +49,24 @@ impl Default for Names {
     }
 }
 
-/// A response.
+/// A response of either variant.
 #[derive(Debug)]
 pub(super) struct Update {
-    pub kind: Kind,
+    pub kind: ResourceType,
     /// The number of the response.
     pub nonce: String,
     /// The index of the registry.
     pub index: u64,
-    /// Names, versions and resources.
-    pub resources: Vec<(String, u64, Any)>,
+    pub resources: Vec<NamedResource>,
     pub removed: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct NamedResource {
+    pub name: String,
+    /// A digest of the resource. Only the incremental variant sends it.
+    pub version: u64,
+    pub resource: Any,
 }
 
 /// The text of a resource's version.
@@ -69,7 +76,7 @@ pub(super) fn version_text(version: u64) -> String {
 
 /// A variant of the protocol, named by its responses.
 pub(super) trait Variant: From<Update> + Send + 'static {
-    type Request: Into<Asked> + Send + 'static;
+    type Request: Into<XdsRequest> + Send + 'static;
     const IS_INCREMENTAL: bool;
 }
 
@@ -83,7 +90,7 @@ impl Variant for DeltaDiscoveryResponse {
     const IS_INCREMENTAL: bool = true;
 }
 
-impl From<DiscoveryRequest> for Asked {
+impl From<DiscoveryRequest> for XdsRequest {
     fn from(request: DiscoveryRequest) -> Self {
         Self {
             client: request.node,
@@ -96,14 +103,15 @@ impl From<DiscoveryRequest> for Asked {
     }
 }
 
-impl From<DeltaDiscoveryRequest> for Asked {
+impl From<DeltaDiscoveryRequest> for XdsRequest {
     fn from(request: DeltaDiscoveryRequest) -> Self {
-        let added = request.resource_names_subscribe;
-        let removed = request.resource_names_unsubscribe;
         Self {
             client: request.node,
             type_url: request.type_url,
-            names: Names::Changes { added, removed },
+            names: Names::Changes {
+                added: request.resource_names_subscribe,
+                removed: request.resource_names_unsubscribe,
+            },
             versions: request.initial_resource_versions,
             nonce: request.response_nonce,
             error: request.error_detail,
@@ -115,7 +123,7 @@ impl From<Update> for DiscoveryResponse {
     fn from(update: Update) -> Self {
         Self {
             version_info: update.index.to_string(),
-            resources: update.resources.into_iter().map(|(_, _, resource)| resource).collect(),
+            resources: update.resources.into_iter().map(|named| named.resource).collect(),
             type_url: update.kind.url().to_owned(),
             nonce: update.nonce,
         }
@@ -124,8 +132,11 @@ impl From<Update> for DiscoveryResponse {
 
 impl From<Update> for DeltaDiscoveryResponse {
     fn from(update: Update) -> Self {
-        let resource =
-            |(name, version, resource)| Resource { name, version: version_text(version), resource: Some(resource) };
+        let resource = |NamedResource { name, version, resource }| Resource {
+            name,
+            version: version_text(version),
+            resource: Some(resource),
+        };
         Self {
             system_version_info: update.index.to_string(),
             resources: update.resources.into_iter().map(resource).collect(),

@@ -36,14 +36,14 @@ const V3: i32 = 2;
 
 /// The kinds of resources, in the order in which they must arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
+pub(super) enum ResourceType {
     Cluster,
     Endpoints,
     Listener,
     Routes,
 }
 
-impl Kind {
+impl ResourceType {
     pub const ALL: [Self; 4] = [Self::Cluster, Self::Endpoints, Self::Listener, Self::Routes];
 
     /// The URL that identifies the type.

@@ -21,23 +21,30 @@ pub(super) struct ServiceList {
 /// The newest list.
 #[derive(Clone, Default)]
 pub(crate) struct ServiceLists {
-    newest: Arc<Mutex<(Index, ServiceList)>>,
+    newest: Arc<Mutex<Newest>>,
+}
+
+#[derive(Default)]
+struct Newest {
+    /// The index up to which the list is current.
+    index: Index,
+    list: ServiceList,
 }
 
 impl ServiceLists {
-    /// The list in `state`, or in a newer one that another stream has seen.
+    /// The list in `state`, or in a newer state that another stream has seen.
     pub(super) fn at(&self, state: &State) -> ServiceList {
         let index = state.index_of(&Topic::Services);
         let mut newest = self.newest.lock();
-        if newest.0 < index {
+        if newest.index < index {
             let names = state.services().map(|service| service.name.key());
-            if !names.eq(newest.1.names.iter().cloned()) {
+            if !names.eq(newest.list.names.iter().cloned()) {
                 let names = state.services().map(|service| service.name.key()).collect();
-                newest.1 = ServiceList { version: newest.1.version + 1, names };
+                newest.list = ServiceList { version: newest.list.version + 1, names };
             }
             // A partial state gets more services without a new index.
-            newest.0 = if state.is_partial() { Index(0) } else { index };
+            newest.index = if state.is_partial() { Index(0) } else { index };
         }
-        newest.1.clone()
+        newest.list.clone()
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct ServiceSettings {
     pub connect_timeout: Duration,
     /// `proxy-balance`
     pub balance: LbPolicy,
-    /// `proxy-retry`: whether gRPC clients may repeat a call that was possibly executed.
+    /// `proxy-retry`: whether gRPC clients may repeat a call that the instance may have executed.
     pub repeats_calls: bool,
 }
 

@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, OnceLock},
+    convert::Infallible,
     time::Duration,
 };
 
@@ -22,28 +22,27 @@ use lictor_registry::{
     state::{State, Topic},
     view::{RequiresWhole, Waiting},
 };
-use lictor_telemetry::metrics::APPLICATION_STREAMS;
 use lictor_usage::{ALL_SERVICES, Interface, Watching};
 use tokio::{
     sync::{mpsc, watch},
-    time::{sleep, timeout},
+    time::sleep,
 };
 use tonic::{Request, Status, Streaming};
-use tracing::{Instrument, debug, debug_span, warn};
+use tracing::{debug, debug_span, warn};
 
 use super::{
     DiscoveryService,
     client::ClientSettings,
     cluster_name::ClusterName,
     endpoints::endpoints,
-    request::{Asked, Update, Variant},
-    resources::{Kind, SERVICES, client_listener, cluster, proxy_listener, routes},
+    request::{NamedResource, Update, Variant, XdsRequest},
+    resources::{ResourceType, SERVICES, client_listener, cluster, proxy_listener, routes},
     service_list::ServiceList,
     service_settings::ServiceSettings,
     subscription::{MAX_NAMES, Subscription, Version},
 };
 use crate::{
-    stream::{Ended, Events, Permit, QUEUED_MESSAGES, STALL_LIMIT},
+    stream::{Authorization, CloseReason, Events, enqueue, spawn_stream},
     subject::digest,
 };
 
@@ -53,7 +52,7 @@ const MAX_REMOTE_SERVICES: usize = 1024;
 const NAME_BYTES: usize = 768;
 /// The memory for following a service of another datacenter, in bytes.
 const REMOTE_BYTES: usize = 24 << 10;
-/// The shortest time between two looks at the catalog.
+/// The shortest time between two reads of the catalog.
 const PACE: Duration = Duration::from_millis(5);
 /// While a stream waits for the whole catalog, it checks this often whether the servers are lost.
 const WHOLE_PAUSE: Duration = Duration::from_millis(500);
@@ -71,50 +70,39 @@ pub(super) async fn start<V: Variant>(
     let (metadata, extensions, requests) = request.into_parts();
     let meter = Meter::of(&extensions);
     let claimant = ConnectInfo::claimant(&extensions);
-    let (permit, stream_permits) = service.registry.admit(&Request::from_parts(metadata, extensions, ())).await?;
-    let (sender, messages) = mpsc::channel(QUEUED_MESSAGES);
-    let ended = Arc::new(OnceLock::new());
-    let session = Session {
-        service: service.clone(),
-        permit,
-        meter,
-        claimant,
-        requests,
-        sender,
-        client: ClientSettings::default(),
-        subscriptions: Default::default(),
-        remotes: BTreeMap::new(),
-        consumed: BTreeMap::new(),
-        responses: 0,
-    };
+    let (authorization, stream_permits) =
+        service.registry.admit(&Request::from_parts(metadata, extensions, ())).await?;
+
     let tasks = service.registry.tasks();
-    let reason = ended.clone();
-    let last_sender = session.sender.clone();
-    let stopping = tasks.stopping();
-    let life = async move {
-        let _counted = APPLICATION_STREAMS.hold();
-        let end = stopping.run_until_cancelled(session.run()).await;
-        if let Some(status) = Ended::status(end.and_then(Result::err)) {
-            debug!(%status, "ended");
-            // No other code sets it.
-            let _ = reason.set(status);
-        }
-        drop((last_sender, stream_permits));
-    };
-    tasks.spawn_short(life.instrument(debug_span!("discovery")));
-    Ok(Events::new(messages, ended))
+    let service = service.clone();
+    Ok(spawn_stream(tasks, debug_span!("discovery"), stream_permits, move |sender| {
+        let session = Session {
+            service,
+            authorization,
+            meter,
+            claimant,
+            requests,
+            sender,
+            client: ClientSettings::default(),
+            subscriptions: Default::default(),
+            remotes: BTreeMap::new(),
+            consumed: BTreeMap::new(),
+            responses: 0,
+        };
+        session.run()
+    }))
 }
 
 struct Session<V: Variant> {
     service: DiscoveryService,
-    permit: Permit,
+    authorization: Authorization,
     meter: Meter,
     claimant: Claimant,
     requests: Streaming<V::Request>,
     sender: mpsc::Sender<V>,
     client: ClientSettings,
     /// By kind; `None` until the client asks.
-    subscriptions: [Option<Subscription>; Kind::ALL.len()],
+    subscriptions: [Option<Subscription>; ResourceType::ALL.len()],
     /// The instances in other datacenters, by the name of their cluster.
     remotes: BTreeMap<ClusterName, watch::Receiver<SubscribedInstances>>,
     /// Counts the client as a consumer of these services.
@@ -147,18 +135,19 @@ fn for_log(text: &str) -> String {
 }
 
 impl<V: Variant> Session<V> {
-    async fn run(mut self) -> Result<(), Ended> {
+    async fn run(mut self) -> Result<Infallible, CloseReason> {
         let reader = self.service.registry.reader().clone();
-        let access = self.permit.authority.changes();
-        let mut watched = self.watched().map_err(Ended::Refused)?;
+        let access = self.authorization.authority.changes();
+        let mut watched = self.watched().map_err(CloseReason::Refused)?;
         loop {
             // Register before reading the state, so that no change is missed in between.
             let local = watched.waiting.iter().map(|waiting| waiting.next().boxed());
             let changed = select_all(local.chain(self.remotes.values_mut().map(change)));
             let revoked = access.next();
-            if !self.permit.still_holds() {
-                return Err(Ended::Revoked);
+            if !self.authorization.is_current() {
+                return Err(CloseReason::Revoked);
             }
+
             let state = reader.load_full();
             // A proxy would drop the services that a partial view lacks. Without servers, a part is better than nothing.
             let awaits_whole =
@@ -167,11 +156,12 @@ impl<V: Variant> Session<V> {
             if state.index() > Index(0) && !awaits_whole {
                 self.update(&state).await?;
             }
+
             tokio::select! {
                 request = self.requests.message() => {
-                    let request = request.map_err(Ended::Refused)?.ok_or(Ended::Gone)?;
-                    self.take(request.into()).await?;
-                    watched = self.watched().map_err(Ended::Refused)?;
+                    let request = request.map_err(CloseReason::Refused)?.ok_or(CloseReason::Disconnected)?;
+                    self.handle_request(request.into()).await.map_err(CloseReason::Refused)?;
+                    watched = self.watched().map_err(CloseReason::Refused)?;
                     continue;
                 }
                 _ = changed => {}
@@ -184,33 +174,41 @@ impl<V: Variant> Session<V> {
         }
     }
 
-    async fn take(&mut self, mut asked: Asked) -> Result<(), Ended> {
-        if let Some(client) = asked.client.take() {
-            self.client = client.into();
-            self.client.id = for_log(&self.client.id);
-            let count = self.client.services.len();
-            if count > MAX_NAMES {
-                let reason = format!("{count} services in the node's metadata: at most {MAX_NAMES} are possible");
-                return Err(Ended::Refused(Status::invalid_argument(reason)));
-            }
-            if !self.client.token.is_empty() {
-                self.count_memory(self.remotes.len(), Some(&asked)).map_err(Ended::Refused)?;
-                let token = Credential::new(&self.client.token);
-                self.permit = self.service.registry.permit(token, self.claimant).await.map_err(Ended::Refused)?;
-            }
+    async fn handle_request(&mut self, mut request: XdsRequest) -> Result<(), Status> {
+        if let Some(client) = request.client.take() {
+            self.set_client(client.into(), &request).await?;
         }
-        let Some(kind) = Kind::ALL.into_iter().find(|kind| kind.url() == asked.type_url) else {
-            debug!(client = self.client.id, kind = for_log(&asked.type_url), "unsupported kind of resources");
+
+        let Some(kind) = ResourceType::ALL.into_iter().find(|kind| kind.url() == request.type_url) else {
+            debug!(client = self.client.id, kind = for_log(&request.type_url), "unsupported kind of resources");
             return Ok(());
         };
-        if let Some(error) = &asked.error {
+        if let Some(error) = &request.error {
             warn!(client = self.client.id, ?kind, reason = for_log(&error.message), "a client rejected resources");
         }
+
         let is_first = self.subscriptions[kind as usize].is_none();
         let mut subscription = self.subscriptions[kind as usize].take().unwrap_or_default();
-        let taken = subscription.take(&asked, is_first, |name| self.parse(name));
+        let applied = subscription.apply(&request, is_first, |name| self.parse(name));
         self.subscriptions[kind as usize] = Some(subscription);
-        taken.map_err(|reason| Ended::Refused(Status::invalid_argument(reason)))
+        applied
+    }
+
+    /// Applies the settings in the first request, and identifies their token.
+    async fn set_client(&mut self, client: ClientSettings, request: &XdsRequest) -> Result<(), Status> {
+        self.client = client;
+        self.client.id = for_log(&self.client.id);
+        let count = self.client.services.len();
+        if count > MAX_NAMES {
+            let reason = format!("{count} services in the node's metadata: at most {MAX_NAMES} are possible");
+            return Err(Status::invalid_argument(reason));
+        }
+        if !self.client.token.is_empty() {
+            self.count_memory(self.remotes.len(), Some(request))?;
+            let token = Credential::new(&self.client.token);
+            self.authorization = self.service.registry.authorization(token, self.claimant).await?;
+        }
+        Ok(())
     }
 
     /// A partial view copies what streams wait for, so a stream waits only for services that its client may read.
@@ -218,7 +216,7 @@ impl<V: Variant> Session<V> {
         let reader = self.service.registry.reader().clone();
         let subscriptions = self.subscriptions.iter().flatten();
         let is_whole = self.client.services.is_empty()
-            && self.permit.rights.sees_any_service()
+            && self.authorization.rights.sees_any_service()
             && subscriptions.clone().any(|subscription| subscription.wants_all);
         let clusters =
             subscriptions.flat_map(|subscription| subscription.items.values()).filter_map(|item| item.cluster.clone());
@@ -227,9 +225,11 @@ impl<V: Variant> Session<V> {
         let services = clusters.iter().flat_map(|cluster| cluster.whole.iter().chain([&cluster.service]));
         let mut topics: BTreeSet<Topic> =
             services.filter(|name| self.sees(name)).cloned().map(Topic::Service).collect();
+
         let state = reader.load_full();
         self.follow_remotes(&state, clusters.clone())?;
         self.count_as_consumer(&state, &clusters, is_whole);
+
         if is_whole || topics.is_empty() {
             topics = [Topic::Services, Topic::Checks, Topic::Nodes].into();
         }
@@ -248,7 +248,7 @@ impl<V: Variant> Session<V> {
             true => [Key::new(ALL_SERVICES)].into(),
             false => clusters.iter().filter_map(service).collect(),
         };
-        let token = self.permit.authority.accessor(&self.permit.shown);
+        let token = self.authorization.authority.accessor(&self.authorization.token);
         self.consumed.retain(|name, _| services.contains(name));
         for name in services {
             self.consumed.entry(name).or_insert_with_key(|name| usage.watch(name.as_str(), Interface::Xds, token));
@@ -273,60 +273,69 @@ impl<V: Variant> Session<V> {
 
         let mut known = std::mem::take(&mut self.remotes);
         for (cluster, name) in wanted {
-            let remote = known.remove(&cluster).map_or_else(|| self.service.follow(name, &self.permit.shown), Ok)?;
+            let remote =
+                known.remove(&cluster).map_or_else(|| self.service.follow(name, &self.authorization.token), Ok)?;
             self.remotes.insert(cluster, remote);
         }
         Ok(())
     }
 
     /// Counts what the client has made this stream keep. What only `*` selects is limited by the catalog and by permissions.
-    fn count_memory(&self, remotes: usize, pending: Option<&Asked>) -> Result<(), Status> {
+    fn count_memory(&self, remotes: usize, pending: Option<&XdsRequest>) -> Result<(), Status> {
         let requested = self.subscriptions.iter().flatten().flat_map(Subscription::requested);
-        let names = requested.chain(&self.client.services).chain(pending.into_iter().flat_map(Asked::all_names));
+        let names = requested.chain(&self.client.services).chain(pending.into_iter().flat_map(XdsRequest::all_names));
         self.meter.hold(names.map(|name| NAME_BYTES + 8 * name.len()).sum::<usize>() + remotes * REMOTE_BYTES)
     }
 
     /// Sends everything that the client does not have.
-    async fn update(&mut self, state: &State) -> Result<(), Ended> {
+    async fn update(&mut self, state: &State) -> Result<(), CloseReason> {
         // A cluster is removed after the routes that lead to it.
-        let has_routes = self.subscriptions[Kind::Routes as usize].is_some();
-        for kind in Kind::ALL {
-            self.send_changes(state, kind, kind != Kind::Cluster || !has_routes).await?;
+        let has_routes = self.subscriptions[ResourceType::Routes as usize].is_some();
+        for kind in ResourceType::ALL {
+            self.send_changes(state, kind, kind != ResourceType::Cluster || !has_routes).await?;
         }
-        if self.subscriptions[Kind::Cluster as usize].as_ref().is_some_and(|clusters| !clusters.gone.is_empty()) {
-            self.send_changes(state, Kind::Cluster, true).await?;
+        if self.subscriptions[ResourceType::Cluster as usize].as_ref().is_some_and(|clusters| !clusters.gone.is_empty())
+        {
+            self.send_changes(state, ResourceType::Cluster, true).await?;
         }
         Ok(())
     }
 
-    async fn send_changes(&mut self, state: &State, kind: Kind, removes: bool) -> Result<(), Ended> {
+    async fn send_changes(&mut self, state: &State, kind: ResourceType, removes: bool) -> Result<(), CloseReason> {
         let Some(mut subscription) = self.subscriptions[kind as usize].take() else { return Ok(()) };
         let update = self.changes(state, kind, &mut subscription, removes);
         self.subscriptions[kind as usize] = Some(subscription);
         let Some(update) = update else { return Ok(()) };
+
         // A client that receives a cluster or a listener waits for its endpoints or routes.
         let dependent = match kind {
-            Kind::Cluster => Some(Kind::Endpoints),
-            Kind::Listener => Some(Kind::Routes),
-            Kind::Endpoints | Kind::Routes => None,
+            ResourceType::Cluster => Some(ResourceType::Endpoints),
+            ResourceType::Listener => Some(ResourceType::Routes),
+            ResourceType::Endpoints | ResourceType::Routes => None,
         };
         if let Some(dependent) = dependent.and_then(|kind| self.subscriptions[kind as usize].as_mut()) {
-            update.resources.iter().for_each(|(name, ..)| dependent.send_again(name));
+            update.resources.iter().for_each(|resource| dependent.send_again(&resource.name));
         }
-        let sent = timeout(STALL_LIMIT, self.sender.send(update.into())).await;
-        sent.map_err(|_| Ended::Stalled)?.map_err(|_| Ended::Gone)
+        enqueue(&self.sender, update.into()).await
     }
 
-    /// What has changed of one kind, or everything if the protocol requires that.
-    fn changes(&mut self, state: &State, kind: Kind, subscription: &mut Subscription, removes: bool) -> Option<Update> {
+    /// The changed resources of one type, or all if the protocol requires that.
+    fn changes(
+        &mut self,
+        state: &State,
+        kind: ResourceType,
+        subscription: &mut Subscription,
+        removes: bool,
+    ) -> Option<Update> {
         let services = self.service.lists.at(state);
-        subscription.list(services.version, || self.all(&services, kind));
+        subscription.expand_wildcard(services.version, || self.all(&services, kind));
         let removed = if removes { subscription.remove_gone() } else { Vec::new() };
         let mut update = Update { kind, nonce: String::new(), index: state.index().0, resources: Vec::new(), removed };
+
         let mut is_complete = true;
         for (name, item) in subscription.items.iter_mut().filter(|(name, _)| !subscription.gone.contains(*name)) {
             let index = self.data_index(state, &services, kind, item.cluster.as_ref());
-            if item.at == index && item.version != Version::Unsent {
+            if item.compared_at == index && item.version != Version::Unsent {
                 continue;
             }
             if let Some(cluster) = item.cluster.as_ref().filter(|_| index == Index(0)) {
@@ -336,28 +345,35 @@ impl<V: Variant> Session<V> {
             }
             let resource = self.resource(state, &services, kind, name, item.cluster.as_ref());
             let version = resource.as_ref().map_or(Version::Missing, |resource| Version::Sent(digest(resource)));
-            item.at = index;
+            item.compared_at = index;
             if std::mem::replace(&mut item.version, version) == version {
                 continue;
             }
             match (resource, version) {
-                (Some(resource), Version::Sent(version)) => update.resources.push((name.clone(), version, resource)),
+                (Some(resource), Version::Sent(version)) => {
+                    update.resources.push(NamedResource { name: name.clone(), version, resource })
+                }
                 _ => update.removed.push(name.clone()),
             }
         }
+
         if update.resources.is_empty() && update.removed.is_empty() && !subscription.must_answer {
             return None;
         }
-        if !V::IS_INCREMENTAL && matches!(kind, Kind::Cluster | Kind::Listener) {
+
+        // In the non-incremental variant, a response must have all clusters or listeners.
+        if !V::IS_INCREMENTAL && matches!(kind, ResourceType::Cluster | ResourceType::Listener) {
             subscription.must_answer = !is_complete;
             if !is_complete {
                 return None;
             }
             let all = subscription.items.iter().filter_map(|(name, item)| {
-                Some((name.clone(), 0, self.resource(state, &services, kind, name, item.cluster.as_ref())?))
+                let resource = self.resource(state, &services, kind, name, item.cluster.as_ref())?;
+                Some(NamedResource { name: name.clone(), version: 0, resource })
             });
             update.resources = all.collect();
         }
+
         subscription.must_answer = false;
         self.responses += 1;
         update.nonce = self.responses.to_string();
@@ -366,21 +382,23 @@ impl<V: Variant> Session<V> {
     }
 
     /// All resources of a kind.
-    fn all(&self, services: &ServiceList, kind: Kind) -> BTreeMap<String, Option<ClusterName>> {
+    fn all(&self, services: &ServiceList, kind: ResourceType) -> BTreeMap<String, Option<ClusterName>> {
         let named = |name: &str| Some((name.to_owned(), Some(self.parse(name)?)));
         match kind {
-            Kind::Cluster if self.client.services.is_empty() && !self.permit.rights.sees_any_service() => {
+            ResourceType::Cluster
+                if self.client.services.is_empty() && !self.authorization.rights.sees_any_service() =>
+            {
                 BTreeMap::new()
             }
-            Kind::Cluster if self.client.services.is_empty() => {
+            ResourceType::Cluster if self.client.services.is_empty() => {
                 let visible = services.names.iter().filter(|service| self.sees(service));
                 visible
                     .filter_map(|name| Some((name.to_string(), Some(ClusterName::of_service(name.as_str())?))))
                     .collect()
             }
-            Kind::Cluster => self.client.services.iter().filter_map(|name| named(name)).collect(),
-            Kind::Listener => [(SERVICES.to_owned(), None)].into(),
-            Kind::Endpoints | Kind::Routes => BTreeMap::new(),
+            ResourceType::Cluster => self.client.services.iter().filter_map(|name| named(name)).collect(),
+            ResourceType::Listener => [(SERVICES.to_owned(), None)].into(),
+            ResourceType::Endpoints | ResourceType::Routes => BTreeMap::new(),
         }
     }
 
@@ -389,7 +407,7 @@ impl<V: Variant> Session<V> {
         &self,
         state: &State,
         services: &ServiceList,
-        kind: Kind,
+        kind: ResourceType,
         name: &str,
         cluster_name: Option<&ClusterName>,
     ) -> Option<Any> {
@@ -399,8 +417,9 @@ impl<V: Variant> Session<V> {
         // Another datacenter checks the permissions itself.
         let selected = cluster_name.filter(|cluster| remote.is_some() || self.sees(&cluster.service));
         let requester = remote.is_none().then_some(&self.service.reads.settings.requester);
-        let rights = &self.permit.rights;
+        let rights = &self.authorization.rights;
         let remote = remote.unwrap_or_default();
+
         let instances = |cluster: &ClusterName| {
             if remote.index > Index(0) {
                 let is_certain = cluster.remote().is_some_and(|(_, is_certain)| is_certain);
@@ -411,21 +430,24 @@ impl<V: Variant> Session<V> {
             visible.map(|instance| &**instance).collect::<Vec<_>>()
         };
         let settings = |cluster| ServiceSettings::of(instances(cluster).into_iter());
+
         match kind {
-            Kind::Listener if name == SERVICES && !self.client.is_grpc => {
+            ResourceType::Listener if name == SERVICES && !self.client.is_grpc => {
                 Some(kind.wrap(&proxy_listener(&self.client)))
             }
-            Kind::Listener => selected.map(|selected| kind.wrap(&client_listener(name, settings(selected)))),
-            Kind::Routes if name == SERVICES => {
+            ResourceType::Listener => selected.map(|selected| kind.wrap(&client_listener(name, settings(selected)))),
+            ResourceType::Routes if name == SERVICES => {
                 let datacenter = self.service.registry.datacenter();
                 let domain = &self.service.domain;
-                let clusters = self.all(services, Kind::Cluster).into_iter();
+                let clusters = self.all(services, ResourceType::Cluster).into_iter();
                 let hosts = clusters.filter_map(|(name, cluster)| Some((name, cluster?.hosts(datacenter, domain))));
                 Some(kind.wrap(&routes(hosts)))
             }
-            Kind::Routes => None,
-            Kind::Cluster => selected.map(|selected| kind.wrap(&cluster(name, settings(selected), &self.client))),
-            Kind::Endpoints => selected.map(|selected| {
+            ResourceType::Routes => None,
+            ResourceType::Cluster => {
+                selected.map(|selected| kind.wrap(&cluster(name, settings(selected), &self.client)))
+            }
+            ResourceType::Endpoints => selected.map(|selected| {
                 kind.wrap(&endpoints(name, selected.port.as_deref(), instances(selected).into_iter(), requester))
             }),
         }
@@ -437,7 +459,7 @@ impl<V: Variant> Session<V> {
     }
 
     fn sees(&self, service: &Key) -> bool {
-        self.permit.rights.allow(Resource::Service, Level::Read, service.as_str())
+        self.authorization.rights.allow(Resource::Service, Level::Read, service.as_str())
     }
 
     fn parse(&self, name: &str) -> Option<ClusterName> {
@@ -453,9 +475,15 @@ impl<V: Variant> Session<V> {
     }
 
     /// The index of the data that a resource is made of; 0 if this node does not have the data yet.
-    fn data_index(&self, state: &State, services: &ServiceList, kind: Kind, cluster: Option<&ClusterName>) -> Index {
-        let has_instances =
-            matches!(kind, Kind::Cluster | Kind::Endpoints) || kind == Kind::Listener && self.client.is_grpc;
+    fn data_index(
+        &self,
+        state: &State,
+        services: &ServiceList,
+        kind: ResourceType,
+        cluster: Option<&ClusterName>,
+    ) -> Index {
+        let has_instances = matches!(kind, ResourceType::Cluster | ResourceType::Endpoints)
+            || kind == ResourceType::Listener && self.client.is_grpc;
         match (kind, cluster) {
             // The indexes of the three sources must differ from each other.
             (_, Some(cluster)) if has_instances => match (self.exact(state, cluster), self.remote(state, cluster)) {
@@ -464,7 +492,7 @@ impl<V: Variant> Session<V> {
                 (None, None) if self.sees(&cluster.service) => state.index_of(&cluster.topic()),
                 (None, None) => Index(1),
             },
-            (Kind::Routes, _) => Index(services.version + 1),
+            (ResourceType::Routes, _) => Index(services.version + 1),
             _ => Index(1),
         }
     }

@@ -1,12 +1,13 @@
-//! What a client has asked for of one kind, and what it has.
+//! The resources of one type that a client wants, and its versions of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use lictor_registry::model::Index;
+use tonic::Status;
 
 use super::{
     cluster_name::ClusterName,
-    request::{Asked, Names},
+    request::{Names, XdsRequest},
 };
 
 /// The name that stands for all.
@@ -25,7 +26,7 @@ pub(super) struct Subscription {
     has_named: bool,
     /// The resources by name.
     pub items: BTreeMap<String, Item>,
-    /// Those of them that no longer exist, until the client is told.
+    /// Those of them that no longer exist, until the client is notified.
     pub gone: BTreeSet<String>,
     /// Whether the client waits for a response, even if nothing has changed.
     pub must_answer: bool,
@@ -43,7 +44,7 @@ pub(super) struct Item {
     /// What the name selects; `None` if it is not that of a cluster.
     pub cluster: Option<ClusterName>,
     /// The index of the data when the client's version was last compared.
-    pub at: Index,
+    pub compared_at: Index,
     /// What the client has.
     pub version: Version,
 }
@@ -58,22 +59,27 @@ pub(super) enum Version {
 }
 
 impl Subscription {
-    /// Takes a request. `is_first` is the first one of this kind.
+    /// Applies a request. `is_first` marks the first request for this type.
     ///
     /// # Errors
     /// The names are too many or too long.
-    pub fn take(
+    pub fn apply(
         &mut self,
-        asked: &Asked,
+        request: &XdsRequest,
         is_first: bool,
         parse: impl Fn(&str) -> Option<ClusterName>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Status> {
         // The client has not seen the last response yet, and sends all names again when it has. Changes are sent only once.
-        if matches!(asked.names, Names::All(_)) && !is_first && !asked.nonce.is_empty() && asked.nonce != self.nonce {
+        if matches!(request.names, Names::All(_))
+            && !is_first
+            && !request.nonce.is_empty()
+            && request.nonce != self.nonce
+        {
             return Ok(());
         }
+
         let wanted_all = self.wants_all;
-        let (added, removed): (Vec<&String>, Vec<String>) = match &asked.names {
+        let (added, removed): (Vec<&String>, Vec<String>) = match &request.names {
             Names::All(names) => {
                 self.has_named |= !names.is_empty();
                 self.wants_all = !self.has_named || names.iter().any(|name| name == ALL);
@@ -91,6 +97,7 @@ impl Subscription {
         };
         let added: Vec<&String> = added.into_iter().filter(|name| *name != ALL).collect();
         self.must_answer |= is_first || !added.is_empty() || !removed.is_empty() || self.wants_all != wanted_all;
+
         if wanted_all && !self.wants_all {
             self.items.retain(|_, item| item.is_named);
         }
@@ -105,10 +112,11 @@ impl Subscription {
             self.items.insert(name.clone(), Item::new(parse(name), true));
         }
         // The protocol has versions only in the first request, whose size limits their number.
-        for (name, version) in asked.versions.iter().filter(|_| is_first) {
+        for (name, version) in request.versions.iter().filter(|_| is_first) {
             let item = self.items.entry(name.clone()).or_insert_with(|| Item::new(parse(name), false));
             item.version = u64::from_str_radix(version, 16).map_or(Version::Unsent, Version::Sent);
         }
+
         self.listed = None;
         self.check_limits()
     }
@@ -119,19 +127,21 @@ impl Subscription {
     }
 
     /// The resources that only `*` selects do not count, because the catalog limits them.
-    fn check_limits(&self) -> Result<(), String> {
+    fn check_limits(&self) -> Result<(), Status> {
         let (count, bytes) = self.requested().fold((0, 0), |(count, bytes), name| (count + 1, bytes + name.len()));
         if count > MAX_NAMES {
-            return Err(format!("{count} names of one kind: at most {MAX_NAMES} are possible"));
+            let reason = format!("{count} names of one kind: at most {MAX_NAMES} are possible");
+            return Err(Status::invalid_argument(reason));
         }
         if bytes > MAX_NAMES_BYTES {
-            return Err(format!("{bytes} bytes of names of one kind: at most {MAX_NAMES_BYTES} are possible"));
+            let reason = format!("{bytes} bytes of names of one kind: at most {MAX_NAMES_BYTES} are possible");
+            return Err(Status::invalid_argument(reason));
         }
         Ok(())
     }
 
-    /// Compares the resources with all that there are, if the list of services has changed.
-    pub fn list(&mut self, version: u64, all: impl FnOnce() -> BTreeMap<String, Option<ClusterName>>) {
+    /// Updates the resources that `*` selects, if the list of services has changed.
+    pub fn expand_wildcard(&mut self, version: u64, all: impl FnOnce() -> BTreeMap<String, Option<ClusterName>>) {
         if !self.wants_all || self.listed.replace(version) == Some(version) {
             return;
         }
@@ -160,6 +170,6 @@ impl Subscription {
 
 impl Item {
     fn new(cluster: Option<ClusterName>, is_named: bool) -> Self {
-        Self { is_named, cluster, at: Index(0), version: Version::Unsent }
+        Self { is_named, cluster, compared_at: Index(0), version: Version::Unsent }
     }
 }
