@@ -12,7 +12,7 @@ use lictor_base::cluster::OwnCluster;
 use super::{envelope::SEAL_BYTES, keyring::Keyring, limits::MAX_PACKET_BYTES};
 
 /// Minimum of all intervals.
-const SHORTEST: Duration = Duration::from_millis(5);
+const MIN_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The configuration for [`super::Pool::start`].
 #[derive(Clone, Debug)]
@@ -30,7 +30,6 @@ pub struct PoolConfig {
     pub advertise: Option<SocketAddr>,
     /// The node's tags. At most 64 keys and 4096 bytes.
     pub tags: BTreeMap<String, String>,
-    /// The intervals and timeouts.
     pub timing: Timing,
     /// Addresses of members from the previous run. While no other member is alive, they are tried in turn, about one
     /// per [`Timing::probe_period`]. Empty: wait until another node joins.
@@ -136,14 +135,14 @@ impl Timing {
 
     /// Raises intervals that would cause busy loops or that foca rejects.
     pub(super) fn clamped(self) -> Self {
-        let probe_period = self.probe_period.max(4 * SHORTEST);
+        let probe_period = self.probe_period.max(4 * MIN_INTERVAL);
         Self {
             probe_period,
-            probe_rtt: self.probe_rtt.clamp(SHORTEST, probe_period / 2),
-            suspicion: self.suspicion.max(SHORTEST),
-            gossip: self.gossip.max(SHORTEST),
-            push_pull: self.push_pull.max(SHORTEST),
-            reconnect: self.reconnect.max(SHORTEST),
+            probe_rtt: self.probe_rtt.clamp(MIN_INTERVAL, probe_period / 2),
+            suspicion: self.suspicion.max(MIN_INTERVAL),
+            gossip: self.gossip.max(MIN_INTERVAL),
+            push_pull: self.push_pull.max(MIN_INTERVAL),
+            reconnect: self.reconnect.max(MIN_INTERVAL),
             reap: self.reap.max(Duration::from_secs(1)),
             reap_left: self.reap_left.max(Duration::from_secs(1)),
             leave: self.leave,
@@ -152,7 +151,7 @@ impl Timing {
 
     /// The suspicion timeout in a pool of `size` members, if enough members suspect the same one.
     pub(super) fn suspicion_in(&self, size: usize) -> Duration {
-        self.suspicion.mul_f64(decades(size).max(1.0))
+        self.suspicion.mul_f64(log10(size).max(1.0))
     }
 
     /// Foca's configuration for a pool of `size` members.
@@ -183,7 +182,7 @@ impl Timing {
 }
 
 /// The decimal logarithm of the pool's size.
-fn decades(size: usize) -> f64 {
+fn log10(size: usize) -> f64 {
     f64::from(u32::try_from(size.max(1)).unwrap_or(u32::MAX)).log10()
 }
 
@@ -192,7 +191,7 @@ fn decades(size: usize) -> f64 {
 /// next table exchange. Packets have room for more transmissions. In small pools, two per member are enough.
 fn transmissions(size: usize) -> NonZeroU8 {
     let enough = f64::from(u32::try_from(2 * size + 2).unwrap_or(u32::MAX));
-    let count = (8.0 + 4.0 * decades(size + 1)).min(enough).ceil().clamp(1.0, 255.0);
+    let count = (8.0 + 4.0 * log10(size + 1)).min(enough).ceil().clamp(1.0, 255.0);
     // The clamp keeps the value in range.
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     NonZeroU8::new(count as u8).unwrap_or(NonZeroU8::MIN)

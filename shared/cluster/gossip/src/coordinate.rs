@@ -31,7 +31,7 @@ type Position = [f64; COORDINATE_DIMENSIONS];
 pub(super) struct Vivaldi {
     own: Coordinate,
     /// The differences between the latest observations and their estimates.
-    misses_s: VecDeque<f64>,
+    residuals_s: VecDeque<f64>,
 }
 
 impl Vivaldi {
@@ -47,9 +47,9 @@ impl Vivaldi {
         if !peer.is_valid() || !(0.0..=LONGEST_TRIP_S).contains(&trip_s) {
             return false;
         }
-        self.spring(peer, trip_s.max(ZERO_S), &mut random);
+        self.apply_spring(peer, trip_s.max(ZERO_S), &mut random);
         self.adjust(peer, trip_s);
-        self.fall(&mut random);
+        self.apply_gravity(&mut random);
         if !self.own.is_valid() {
             // The peer's values led to an invalid coordinate, so start again.
             *self = Self::default();
@@ -57,32 +57,32 @@ impl Vivaldi {
         true
     }
 
-    fn spring(&mut self, peer: &Coordinate, trip_s: f64, random: &mut impl FnMut() -> f64) {
+    fn apply_spring(&mut self, peer: &Coordinate, trip_s: f64, random: &mut impl FnMut() -> f64) {
         let estimate_s = self.own.distance_s(peer);
-        let miss = (estimate_s - trip_s).abs() / trip_s;
+        let relative_error = (estimate_s - trip_s).abs() / trip_s;
         let weight = self.own.error / (self.own.error + peer.error).max(ZERO_S);
-        let error = miss * ERROR_GAIN * weight + self.own.error * (1.0 - ERROR_GAIN * weight);
+        let error = relative_error * ERROR_GAIN * weight + self.own.error * (1.0 - ERROR_GAIN * weight);
         self.own.error = error.clamp(0.0, COORDINATE_ERROR_MAX);
-        self.push(peer, POSITION_GAIN * weight * (trip_s - estimate_s), random);
+        self.apply_force(peer, POSITION_GAIN * weight * (trip_s - estimate_s), random);
     }
 
     fn adjust(&mut self, peer: &Coordinate, trip_s: f64) {
-        self.misses_s.push_back(trip_s - self.own.raw_distance_s(peer));
-        if self.misses_s.len() > ADJUSTMENT_WINDOW {
-            self.misses_s.pop_front();
+        self.residuals_s.push_back(trip_s - self.own.raw_distance_s(peer));
+        if self.residuals_s.len() > ADJUSTMENT_WINDOW {
+            self.residuals_s.pop_front();
         }
         // Each end accounts for half of the difference. Missing observations count as zero.
-        self.own.adjustment = self.misses_s.iter().sum::<f64>() / (2.0 * ADJUSTMENT_WINDOW as f64);
+        self.own.adjustment = self.residuals_s.iter().sum::<f64>() / (2.0 * ADJUSTMENT_WINDOW as f64);
     }
 
-    fn fall(&mut self, random: &mut impl FnMut() -> f64) {
+    fn apply_gravity(&mut self, random: &mut impl FnMut() -> f64) {
         let origin = Coordinate::default();
         let away = self.own.distance_s(&origin) / GRAVITY_RHO;
-        self.push(&origin, -away * away, random);
+        self.apply_force(&origin, -away * away, random);
     }
 
     /// Moves away from `from` by `force_s`, or towards it if that is negative.
-    fn push(&mut self, from: &Coordinate, force_s: f64, random: &mut impl FnMut() -> f64) {
+    fn apply_force(&mut self, from: &Coordinate, force_s: f64, random: &mut impl FnMut() -> f64) {
         let (direction, length_s) = direction(&from.position, &self.own.position, random);
         for (place, share) in self.own.position.iter_mut().zip(direction) {
             *place += share * force_s;
@@ -138,10 +138,10 @@ mod tests {
             }
         }
         let pairs: Vec<_> = (0..nodes).flat_map(|a| (0..nodes).map(move |b| (a, b))).filter(|(a, b)| a != b).collect();
-        let miss = |(a, b): &(usize, usize)| {
+        let relative_error = |(a, b): &(usize, usize)| {
             (all[*a].coordinate().distance_s(&all[*b].coordinate()) - trip_s(*a, *b)).abs() / trip_s(*a, *b)
         };
-        let mean = pairs.iter().map(miss).sum::<f64>() / pairs.len() as f64;
+        let mean = pairs.iter().map(relative_error).sum::<f64>() / pairs.len() as f64;
         (all, mean)
     }
 

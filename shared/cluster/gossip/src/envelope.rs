@@ -38,7 +38,7 @@ pub(super) const SEAL_BYTES: usize = HEADER_BYTES + NONCE_BYTES + TAG_BYTES;
 
 /// The type of a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum MessageKind {
     /// A foca packet.
     Swim = 0,
     /// A [`super::wire::Request`].
@@ -53,7 +53,7 @@ pub(super) enum Kind {
     KeysReply = 5,
 }
 
-impl Kind {
+impl MessageKind {
     /// The type in the header, which is not authenticated yet.
     pub fn of(sealed: &[u8]) -> Option<Self> {
         [Self::Swim, Self::Exchange, Self::RoundTrip, Self::Reply, Self::Keys, Self::KeysReply]
@@ -120,18 +120,18 @@ pub(super) struct Envelope {
 
 #[derive(Debug)]
 struct Nonces {
-    drawn: [u8; 8],
+    prefix: [u8; 8],
     count: u32,
 }
 
 impl Nonces {
     fn next(&mut self) -> MessageNonce {
         let mut nonce = [0; NONCE_BYTES];
-        nonce[..8].copy_from_slice(&self.drawn);
+        nonce[..8].copy_from_slice(&self.prefix);
         nonce[8..].copy_from_slice(&self.count.to_be_bytes());
         self.count = self.count.wrapping_add(1);
         if self.count == 0 {
-            self.drawn = rand::random();
+            self.prefix = rand::random();
         }
         nonce
     }
@@ -141,17 +141,17 @@ impl Envelope {
     pub fn new(label: &str, keyring: Keyring) -> Self {
         // FNV-1a. It only has to detect pools joined by mistake.
         let hash = label.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
-        let nonces = Nonces { drawn: rand::random(), count: 0 };
+        let nonces = Nonces { prefix: rand::random(), count: 0 };
         Self { label: label.into(), hash: hash.to_be_bytes(), keyring, nonces: Arc::new(Mutex::new(nonces)) }
     }
 
     /// Seals a message that is not a reply.
-    pub fn seal(&self, kind: Kind, payload: &[u8]) -> Vec<u8> {
-        self.seal_as(kind, None, payload)
+    pub fn seal(&self, kind: MessageKind, payload: &[u8]) -> Vec<u8> {
+        self.seal_reply(kind, None, payload)
     }
 
-    /// Seals a reply to the message with the nonce `of`.
-    pub fn seal_as(&self, kind: Kind, of: Option<MessageNonce>, payload: &[u8]) -> Vec<u8> {
+    /// Seals a reply to the message with the nonce `request_nonce`.
+    pub fn seal_reply(&self, kind: MessageKind, request_nonce: Option<MessageNonce>, payload: &[u8]) -> Vec<u8> {
         let mut sealed = Vec::with_capacity(payload.len() + SEAL_BYTES);
         let keys = self.keyring.keys();
         let key = keys.first().filter(|_| self.keyring.seals() || kind.is_secret());
@@ -161,13 +161,14 @@ impl Envelope {
             sealed.extend_from_slice(payload);
             return sealed;
         };
-        let authenticated = self.authenticated(&sealed, of);
+
+        let associated_data = self.associated_data(&sealed, request_nonce);
         let nonce = self.nonces.lock().next();
         sealed.extend_from_slice(&nonce);
         let start = sealed.len();
         sealed.extend_from_slice(payload);
         let nonce = Nonce::assume_unique_for_key(nonce);
-        let tag = key.seal_in_place_separate_tag(nonce, Aad::from(authenticated), &mut sealed[start..]);
+        let tag = key.seal_in_place_separate_tag(nonce, Aad::from(associated_data), &mut sealed[start..]);
         // Fails only above 64 GiB, which the frame limit excludes. Never send a message that could not be sealed.
         match tag {
             Ok(tag) => sealed.extend_from_slice(tag.as_ref()),
@@ -177,15 +178,15 @@ impl Envelope {
     }
 
     /// Opens a message that is not a reply.
-    pub fn open<'bytes>(&self, kind: Kind, sealed: &'bytes [u8]) -> Result<Opened<'bytes>, OpenError> {
-        self.open_as(kind, None, sealed)
+    pub fn open<'bytes>(&self, kind: MessageKind, sealed: &'bytes [u8]) -> Result<Opened<'bytes>, OpenError> {
+        self.open_reply(kind, None, sealed)
     }
 
-    /// Opens a reply to the message with the nonce `of`.
-    pub fn open_as<'bytes>(
+    /// Opens a reply to the message with the nonce `request_nonce`.
+    pub fn open_reply<'bytes>(
         &self,
-        kind: Kind,
-        of: Option<MessageNonce>,
+        kind: MessageKind,
+        request_nonce: Option<MessageNonce>,
         sealed: &'bytes [u8],
     ) -> Result<Opened<'bytes>, OpenError> {
         let (header, rest) = sealed.split_at_checked(HEADER_BYTES).ok_or(OpenError::Foreign)?;
@@ -195,21 +196,23 @@ impl Envelope {
         if header[2..] != self.hash {
             return Err(OpenError::OtherPool);
         }
+
         let keys = self.keyring.keys();
         if header[0] == PLAIN {
             let secret = kind.is_secret() && self.keyring.is_encrypted();
-            let taken = self.keyring.opens_plain() && !secret;
-            return if taken { Ok(Opened { payload: rest.into(), nonce: None }) } else { Err(OpenError::Plain) };
+            let is_accepted = self.keyring.opens_plain() && !secret;
+            return if is_accepted { Ok(Opened { payload: rest.into(), nonce: None }) } else { Err(OpenError::Plain) };
         }
         if keys.all().is_empty() {
             return Err(OpenError::NoKey);
         }
+
         let (nonce, ciphertext) = rest.split_first_chunk::<NONCE_BYTES>().ok_or(OpenError::Unopened)?;
-        let authenticated = self.authenticated(header, of);
+        let associated_data = self.associated_data(header, request_nonce);
         for key in keys.all() {
             let mut bytes = ciphertext.to_vec();
-            let tried = Nonce::assume_unique_for_key(*nonce);
-            if let Ok(payload) = key.open_in_place(tried, Aad::from(&authenticated), &mut bytes) {
+            let aead_nonce = Nonce::assume_unique_for_key(*nonce);
+            if let Ok(payload) = key.open_in_place(aead_nonce, Aad::from(&associated_data), &mut bytes) {
                 let length = payload.len();
                 bytes.truncate(length);
                 return Ok(Opened { payload: bytes.into(), nonce: Some(*nonce) });
@@ -224,8 +227,8 @@ impl Envelope {
         (sealed[0] == SEALED).then_some(*nonce)
     }
 
-    fn authenticated(&self, header: &[u8], of: Option<MessageNonce>) -> Vec<u8> {
-        [header, of.as_ref().map_or(&[][..], |nonce| nonce), self.label.as_bytes()].concat()
+    fn associated_data(&self, header: &[u8], request_nonce: Option<MessageNonce>) -> Vec<u8> {
+        [header, request_nonce.as_ref().map_or(&[][..], |nonce| nonce), self.label.as_bytes()].concat()
     }
 }
 
@@ -246,7 +249,7 @@ mod tests {
         Envelope::new("lan dc1", keyring.lenient(opens_plain, seals))
     }
 
-    fn verdict(receiver: &Envelope, kind: Kind, sealed: &[u8]) -> Result<Vec<u8>, OpenError> {
+    fn verdict(receiver: &Envelope, kind: MessageKind, sealed: &[u8]) -> Result<Vec<u8>, OpenError> {
         receiver.open(kind, sealed).map(|opened| opened.payload.into_owned())
     }
 
@@ -266,63 +269,70 @@ mod tests {
             ("sent plain", &lenient(&[1], true, false), keyed("lan dc1", &[]), Ok(b"payload".to_vec())),
         ];
         for (what, sender, receiver, expected) in table {
-            assert_eq!(verdict(&receiver, Kind::Swim, &sender.seal(Kind::Swim, b"payload")), expected, "{what}");
+            assert_eq!(
+                verdict(&receiver, MessageKind::Swim, &sender.seal(MessageKind::Swim, b"payload")),
+                expected,
+                "{what}"
+            );
         }
     }
 
     #[test]
     fn other_kinds_and_what_is_not_gossip_are_not_opened() {
         let envelope = keyed("lan dc1", &[]);
-        let good = envelope.seal(Kind::Exchange, b"payload");
+        let good = envelope.seal(MessageKind::Exchange, b"payload");
         for garbage in [&b""[..], b"\x01", b"\x02\x00", b"GET / HTTP/1.1", &good] {
-            assert_eq!(verdict(&envelope, Kind::Swim, garbage), Err(OpenError::Foreign));
+            assert_eq!(verdict(&envelope, MessageKind::Swim, garbage), Err(OpenError::Foreign));
         }
     }
 
     #[test]
     fn keys_travel_sealed_even_where_little_else_is() {
         let careless = lenient(&[1], true, false);
-        assert_eq!(verdict(&keyed("lan dc1", &[]), Kind::Keys, &careless.seal(Kind::Keys, b"")), Err(OpenError::NoKey));
-        let plain = keyed("lan dc1", &[]).seal(Kind::Keys, b"");
-        assert_eq!(verdict(&careless, Kind::Keys, &plain), Err(OpenError::Plain));
+        assert_eq!(
+            verdict(&keyed("lan dc1", &[]), MessageKind::Keys, &careless.seal(MessageKind::Keys, b"")),
+            Err(OpenError::NoKey)
+        );
+        let plain = keyed("lan dc1", &[]).seal(MessageKind::Keys, b"");
+        assert_eq!(verdict(&careless, MessageKind::Keys, &plain), Err(OpenError::Plain));
     }
 
     #[test]
     fn no_byte_of_a_sealed_message_can_be_changed_or_left_out() {
         let envelope = keyed("lan dc1", &[1]);
-        let sealed = envelope.seal(Kind::Swim, b"payload");
+        let sealed = envelope.seal(MessageKind::Swim, b"payload");
         assert_eq!(sealed.len(), 7 + SEAL_BYTES);
         assert!(!sealed.windows(7).any(|window| window == b"payload"));
         for place in 0..sealed.len() {
             for bit in 0..8 {
                 let mut changed = sealed.clone();
                 changed[place] ^= 1 << bit;
-                assert!(verdict(&envelope, Kind::Swim, &changed).is_err(), "bit {bit} of byte {place}");
+                assert!(verdict(&envelope, MessageKind::Swim, &changed).is_err(), "bit {bit} of byte {place}");
             }
-            assert!(verdict(&envelope, Kind::Swim, &sealed[..place]).is_err(), "{place} bytes");
+            assert!(verdict(&envelope, MessageKind::Swim, &sealed[..place]).is_err(), "{place} bytes");
         }
         // With another type, also in the header.
         let mut other = sealed;
-        other[1] = Kind::RoundTrip as u8;
-        assert_eq!(verdict(&envelope, Kind::RoundTrip, &other), Err(OpenError::Unopened));
+        other[1] = MessageKind::RoundTrip as u8;
+        assert_eq!(verdict(&envelope, MessageKind::RoundTrip, &other), Err(OpenError::Unopened));
     }
 
     #[test]
     fn a_reply_belongs_to_its_question_alone() {
         let envelope = keyed("lan dc1", &[1]);
-        let nonce_of = |sealed: &[u8]| envelope.open(Kind::Exchange, sealed).unwrap().nonce;
-        let first = nonce_of(&envelope.seal(Kind::Exchange, b"?"));
-        let second = nonce_of(&envelope.seal(Kind::Exchange, b"?"));
+        let nonce_of = |sealed: &[u8]| envelope.open(MessageKind::Exchange, sealed).unwrap().nonce;
+        let first = nonce_of(&envelope.seal(MessageKind::Exchange, b"?"));
+        let second = nonce_of(&envelope.seal(MessageKind::Exchange, b"?"));
         assert_ne!(first, second);
-        let reply = envelope.seal_as(Kind::Reply, first, b"!");
-        assert!(envelope.open_as(Kind::Reply, first, &reply).is_ok());
-        assert_eq!(envelope.open_as(Kind::Reply, second, &reply), Err(OpenError::Unopened));
-        assert_eq!(envelope.open_as(Kind::Reply, None, &reply), Err(OpenError::Unopened));
+        let reply = envelope.seal_reply(MessageKind::Reply, first, b"!");
+        assert!(envelope.open_reply(MessageKind::Reply, first, &reply).is_ok());
+        assert_eq!(envelope.open_reply(MessageKind::Reply, second, &reply), Err(OpenError::Unopened));
+        assert_eq!(envelope.open_reply(MessageKind::Reply, None, &reply), Err(OpenError::Unopened));
     }
 
     #[test]
     fn nonces_never_repeat_when_the_count_ends() {
-        let mut nonces = Nonces { drawn: [7; 8], count: u32::MAX };
+        let mut nonces = Nonces { prefix: [7; 8], count: u32::MAX };
         let last = nonces.next();
         let next = nonces.next();
         assert_eq!(last[8..], [255; 4]);

@@ -17,7 +17,6 @@ pub enum PoolError {
     AddressInUse {
         /// `udp` or `tcp`.
         protocol: &'static str,
-        /// The requested address.
         address: SocketAddr,
     },
     /// Binding the address failed for another reason.
@@ -25,9 +24,7 @@ pub enum PoolError {
     Listen {
         /// `udp` or `tcp`.
         protocol: &'static str,
-        /// The requested address.
         address: SocketAddr,
-        /// The system's error.
         reason: io::Error,
     },
     /// The advertised address is invalid.
@@ -63,43 +60,22 @@ impl std::error::Error for JoinError {}
 pub enum ExchangeError {
     /// The connection could not be established.
     #[error("dial tcp {address}: {}", connect_text(reason))]
-    Connect {
-        /// The peer's address.
-        address: SocketAddr,
-        /// The system's error.
-        reason: io::Error,
-    },
+    Connect { address: SocketAddr, reason: io::Error },
     /// The connection failed during the exchange.
     #[error("the exchange with {address} failed: {reason}")]
-    Stream {
-        /// The peer's address.
-        address: SocketAddr,
-        /// The system's error.
-        reason: io::Error,
-    },
+    Stream { address: SocketAddr, reason: io::Error },
     #[error("{address} did not respond within {} s", limit.as_secs())]
-    TimedOut {
-        /// The peer's address.
-        address: SocketAddr,
-        /// The timeout.
-        limit: Duration,
-    },
+    TimedOut { address: SocketAddr, limit: Duration },
     /// The response is invalid.
     #[error("invalid response from {address}: {reason}")]
     Protocol {
-        /// The peer's address.
         address: SocketAddr,
         /// The error in the response.
         reason: String,
     },
     /// The peer rejected the request.
     #[error("{address} refused: {reason}")]
-    Refused {
-        /// The peer's address.
-        address: SocketAddr,
-        /// The peer's reason.
-        reason: String,
-    },
+    Refused { address: SocketAddr, reason: String },
     /// This node rejected the peer.
     #[error(transparent)]
     OtherCluster(#[from] OtherCluster),

@@ -1,7 +1,7 @@
 //! Joins a pool by exchanging tables with some of its members.
 //!
 //! A node that knows no cluster joins one address at a time, so that it does not connect the pools of two. A sidecar may
-//! change its cluster: if a join is refused by another one, and no server of its own answers anywhere. If most of
+//! change its cluster: if a join is refused by another one, and none of its servers answers anywhere. If most of
 //! its servers are still join targets, and the other cluster has not taken their place, it first waits for them.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -18,12 +18,12 @@ use super::{
     protocol::Presence,
     runtime::Shared,
     tags, transport,
-    wire::{Knowledge, Request},
+    wire::{PoolState, Request},
 };
 
 /// How long a sidecar's servers may be silent before it changes to a cluster that has not replaced them. It covers a reboot, or
 /// a short partition.
-const PATIENCE: Duration = Duration::from_secs(300);
+const SERVER_GRACE_PERIOD: Duration = Duration::from_secs(300);
 
 /// What an address knows of a running cluster.
 struct ServingPool {
@@ -55,18 +55,12 @@ impl Pool {
 
     /// As [`Pool::join`], for a node that has lost its servers. Skips the addresses that know no running cluster: new servers
     /// would not form one after they have heard of the failed servers.
-    ///
-    /// # Errors
-    /// As [`Pool::join`].
     pub async fn rejoin(&self, addresses: &[SocketAddr]) -> Result<usize, JoinError> {
         let serving = self.servers_known_at(addresses).await;
         self.join_some(&serving.into_iter().map(|pool| pool.address).collect::<Vec<_>>(), addresses).await
     }
 
     /// Exchanges tables with a failed member if it is back. Another node at its address refuses that.
-    ///
-    /// # Errors
-    /// Why the exchange has failed.
     pub async fn reconnect(&self, address: SocketAddr) -> Result<(), ExchangeError> {
         let addressee = self.shared.lock().addressee(address);
         exchange(&self.shared, address, addressee).await
@@ -100,7 +94,7 @@ impl Pool {
         exchange(shared, address, None).await
     }
 
-    /// Lets a sidecar change to the cluster at one of these addresses, if that has a server and its own has none.
+    /// Lets a sidecar change to the cluster at any of these addresses, if only that cluster has a running server.
     async fn change_cluster(&self, addresses: &[SocketAddr], targets: &[SocketAddr]) -> bool {
         let Some(own) = self.shared.cluster.as_ref() else { return false };
         let former = own.get();
@@ -108,25 +102,19 @@ impl Pool {
         if addresses.is_empty() || !is_sidecar || former.is_none() || self.knows_server() {
             return false;
         }
+
         let pools = self.servers_known_at(addresses).await;
         let other = pools.iter().find(|pool| pool.cluster.is_some() && pool.cluster != former);
         let Some(ServingPool { cluster: Some(new), members, .. }) = other else { return false };
         let new = *new;
-        let acquaintances: Vec<SocketAddr> = {
-            let protocol = self.shared.lock();
-            let failed = protocol.table.members().filter(|member| member.status == MemberStatus::Failed);
-            // A server of a new cluster may have entered the table before it had an ID.
-            let is_own = |address: &SocketAddr| {
-                protocol.table.record_at(*address).is_none_or(|server| server.cluster() == former)
-            };
-            let servers = failed.filter(tags::is_server).map(|member| member.address).filter(is_own);
-            servers.chain(protocol.rejoin.iter().chain(&protocol.former_members).copied()).collect()
-        };
-        let has_own = self.servers_known_at(&acquaintances).await.iter().any(|pool| pool.cluster == former);
-        let own_targets = targets.iter().copied().filter(|target| acquaintances.contains(target));
+
+        let known = self.known_addresses(former);
+        let has_own = self.servers_known_at(&known).await.iter().any(|pool| pool.cluster == former);
+        let own_targets = targets.iter().copied().filter(|target| known.contains(target));
         if has_own || self.may_return(own_targets, members) || self.knows_server() {
             return false;
         }
+
         let former = former.map(tracing::field::display);
         tracing::warn!(former, %new, "no server of this node's cluster answers: changing to the cluster at a join address");
         own.set(new);
@@ -134,20 +122,32 @@ impl Pool {
         true
     }
 
-    /// Whether most of these members have been silent for less than [`PATIENCE`], and none of the `successors` has their
-    /// address. They may then be running behind a partition.
+    /// The addresses that may still know this cluster: its failed servers, and the members from previous runs.
+    fn known_addresses(&self, cluster: Option<ClusterId>) -> Vec<SocketAddr> {
+        let protocol = self.shared.lock();
+        let failed = protocol.table.members().filter(|member| member.status == MemberStatus::Failed);
+        // A server of a new cluster may have entered the table before it had an ID.
+        let is_own =
+            |address: &SocketAddr| protocol.table.record_at(*address).is_none_or(|server| server.cluster() == cluster);
+        let servers = failed.filter(tags::is_server).map(|member| member.address).filter(is_own);
+        servers.chain(protocol.rejoin.iter().chain(&protocol.former_members).copied()).collect()
+    }
+
+    /// Whether most of these members have been silent for less than [`SERVER_GRACE_PERIOD`], and none of the
+    /// `successors` has their address. They may then be running behind a partition.
     fn may_return(&self, members: impl Iterator<Item = SocketAddr>, successors: &[SocketAddr]) -> bool {
         self.shared.with(|protocol, now| {
             let silences: Vec<_> = members.filter_map(|at| Some((at, protocol.table.silent_for(at, now)?))).collect();
-            let recent = silences.iter().filter(|(at, silence)| *silence < PATIENCE && !successors.contains(at));
+            let recent =
+                silences.iter().filter(|(at, silence)| *silence < SERVER_GRACE_PERIOD && !successors.contains(at));
             2 * recent.count() > silences.len()
         })
     }
 
     /// The addresses that know a server of a running cluster. Nothing is merged at either end.
     async fn servers_known_at(&self, addresses: &[SocketAddr]) -> Vec<ServingPool> {
-        let look = |address| async move {
-            let table = transport::ask(address, &self.shared.envelope, &Request::PushPull(Knowledge::default())).await;
+        let probe = |address| async move {
+            let table = transport::ask(address, &self.shared.envelope, &Request::PushPull(PoolState::default())).await;
             let records = table.ok()?.records;
             let cluster = records.iter().find(|record| record.is_serving())?.cluster();
             Some(ServingPool {
@@ -156,8 +156,8 @@ impl Pool {
                 members: records.iter().map(|record| record.identity.address).collect(),
             })
         };
-        let looks = stream::iter(addresses.to_vec()).map(look).buffered(MAX_JOINS_AT_ONCE);
-        looks.collect::<Vec<_>>().await.into_iter().flatten().collect()
+        let probes = stream::iter(addresses.to_vec()).map(probe).buffered(MAX_JOINS_AT_ONCE);
+        probes.collect::<Vec<_>>().await.into_iter().flatten().collect()
     }
 }
 
@@ -173,7 +173,7 @@ async fn exchange(shared: &Arc<Shared>, address: SocketAddr, addressee: Option<S
 }
 
 /// Checks that the sender of a response belongs to no other cluster.
-fn check_peer(shared: &Shared, address: SocketAddr, theirs: &Knowledge) -> Result<(), ExchangeError> {
+fn check_peer(shared: &Shared, address: SocketAddr, theirs: &PoolState) -> Result<(), ExchangeError> {
     let checked = theirs.records.first().map_or(Ok(()), |peer| shared.lock().check_cluster(peer));
     checked.inspect_err(|other| refusals::report(refusals::Protocol::Gossip, address, other))?;
     Ok(())

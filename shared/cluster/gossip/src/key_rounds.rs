@@ -16,9 +16,9 @@ use tokio::{net::TcpStream, time::timeout};
 
 use super::{
     Pool,
-    envelope::{Envelope, Kind},
+    envelope::{Envelope, MessageKind, OpenError},
     keyring::{GossipKey, Keyring, KeyringError},
-    limits::{KEY_QUESTION_LIMIT, MAX_KEY_FRAME_BYTES, MAX_KEY_QUESTIONS},
+    limits::{KEY_REQUEST_TIMEOUT, MAX_KEY_FRAME_BYTES, MAX_KEY_REQUESTS},
     member::Member,
     transport::{read_frame, write_frame},
     wire,
@@ -66,6 +66,23 @@ pub(super) enum KeyReply {
     Failed(String),
 }
 
+/// Why a member has given no reply.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum KeyExchangeError {
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error("it closed the connection: it may not have any of our keys")]
+    Closed,
+    #[error("no response within {} s", KEY_REQUEST_TIMEOUT.as_secs())]
+    TimedOut,
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    #[error(transparent)]
+    Decode(#[from] postcard::Error),
+    #[error(transparent)]
+    Keyring(#[from] KeyringError),
+}
+
 impl KeyringChange {
     fn request(&self) -> KeyRequest {
         match self {
@@ -76,19 +93,17 @@ impl KeyringChange {
     }
 
     /// Returns the reason why a member with these keys is not ready for the change.
-    fn objection(&self, keys: &[String]) -> Option<&'static str> {
+    fn refusal_reason(&self, keys: &[String]) -> Option<KeyringError> {
         match self {
             Self::Install(_) => None,
-            Self::Use(key) => (!keys.contains(&key.reveal())).then_some("requested key is not in the keyring"),
-            Self::Remove(key) => {
-                (keys.first() == Some(&key.reveal())).then_some("removing the primary key is not allowed")
-            }
+            Self::Use(key) => (!keys.contains(&key.reveal())).then_some(KeyringError::Absent),
+            Self::Remove(key) => (keys.first() == Some(&key.reveal())).then_some(KeyringError::Primary),
         }
     }
 }
 
 /// Executes a request on this member. Blocks if the keyring has a file.
-fn carry_out(keyring: &Keyring, request: &KeyRequest) -> KeyReply {
+fn execute(keyring: &Keyring, request: &KeyRequest) -> KeyReply {
     let change = |text: &String, change: &dyn Fn(GossipKey) -> Result<(), KeyringError>| {
         GossipKey::parse(text).map_err(KeyringError::from).and_then(change)
     };
@@ -106,8 +121,8 @@ fn carry_out(keyring: &Keyring, request: &KeyRequest) -> KeyReply {
 }
 
 async fn apply_to_own_keyring(keyring: Keyring, request: KeyRequest) -> KeyReply {
-    let worked = tokio::task::spawn_blocking(move || {
-        let reply = carry_out(&keyring, &request);
+    let task = tokio::task::spawn_blocking(move || {
+        let reply = execute(&keyring, &request);
         if reply == KeyReply::Done {
             let what = match request {
                 KeyRequest::List => "listed",
@@ -119,58 +134,66 @@ async fn apply_to_own_keyring(keyring: Keyring, request: KeyRequest) -> KeyReply
         }
         reply
     });
-    worked.await.unwrap_or_else(|error| KeyReply::Failed(error.to_string()))
+    task.await.unwrap_or_else(|error| KeyReply::Failed(error.to_string()))
 }
 
 /// Serves one exchange, whose first frame was already read.
 pub(super) async fn serve(stream: &mut TcpStream, envelope: &Envelope, hello: &[u8]) -> std::io::Result<()> {
-    let Ok(opened) = envelope.open(Kind::Keys, hello) else {
+    let Ok(opened) = envelope.open(MessageKind::Keys, hello) else {
         // A peer whose message cannot be opened gets no information about keys. Only a node
         // without keys replies, to report that.
         let reply = KeyReply::Failed(KeyringError::Empty.to_string());
         if !envelope.keyring.is_encrypted() {
-            write_frame(stream, envelope.seal(Kind::KeysReply, &wire::encode(&reply))).await?;
+            write_frame(stream, envelope.seal(MessageKind::KeysReply, &wire::encode(&reply))).await?;
         }
         return Ok(());
     };
-    let challenge = envelope.seal_as(Kind::KeysReply, opened.nonce, &[]);
+
+    let challenge = envelope.seal_reply(MessageKind::KeysReply, opened.nonce, &[]);
     let challenge_nonce = Envelope::nonce_of(&challenge);
     write_frame(stream, challenge).await?;
+
     let frame = read_frame(stream, MAX_KEY_FRAME_BYTES).await?;
-    let unread = |reason: String| std::io::Error::new(std::io::ErrorKind::InvalidData, reason);
-    let opened = envelope.open_as(Kind::Keys, challenge_nonce, &frame).map_err(|error| unread(error.to_string()))?;
-    let request = postcard::from_bytes(&opened.payload).map_err(|error| unread(error.to_string()))?;
+    let invalid_data = |reason: String| std::io::Error::new(std::io::ErrorKind::InvalidData, reason);
+    let opened = envelope
+        .open_reply(MessageKind::Keys, challenge_nonce, &frame)
+        .map_err(|error| invalid_data(error.to_string()))?;
+    let request = postcard::from_bytes(&opened.payload).map_err(|error| invalid_data(error.to_string()))?;
     let reply = apply_to_own_keyring(envelope.keyring.clone(), request).await;
-    write_frame(stream, envelope.seal_as(Kind::KeysReply, opened.nonce, &wire::encode(&reply))).await
+    write_frame(stream, envelope.seal_reply(MessageKind::KeysReply, opened.nonce, &wire::encode(&reply))).await
 }
 
 /// Sends a request to the member at `address`.
-pub(super) async fn ask(address: SocketAddr, envelope: &Envelope, request: &KeyRequest) -> Result<KeyReply, String> {
+pub(super) async fn ask(
+    address: SocketAddr,
+    envelope: &Envelope,
+    request: &KeyRequest,
+) -> Result<KeyReply, KeyExchangeError> {
     let exchange = async {
-        let mut stream = peers::connect(address).await.map_err(|error| error.to_string())?;
-        let hello = envelope.seal(Kind::Keys, &[]);
+        let mut stream = peers::connect(address).await?;
+        let hello = envelope.seal(MessageKind::Keys, &[]);
         let hello_nonce = Envelope::nonce_of(&hello);
-        write_frame(&mut stream, hello).await.map_err(|error| error.to_string())?;
-        let unanswered = |_| "it closed the connection: it may not have any of our keys".to_owned();
-        let challenge = read_frame(&mut stream, MAX_KEY_FRAME_BYTES).await.map_err(unanswered)?;
-        let opened = envelope.open_as(Kind::KeysReply, hello_nonce, &challenge).map_err(|error| error.to_string())?;
-        let sealed = envelope.seal_as(Kind::Keys, opened.nonce, &wire::encode(request));
+        write_frame(&mut stream, hello).await?;
+        let challenge = read_frame(&mut stream, MAX_KEY_FRAME_BYTES).await.map_err(|_| KeyExchangeError::Closed)?;
+        let opened = envelope.open_reply(MessageKind::KeysReply, hello_nonce, &challenge)?;
+
+        let sealed = envelope.seal_reply(MessageKind::Keys, opened.nonce, &wire::encode(request));
         let nonce = Envelope::nonce_of(&sealed);
-        write_frame(&mut stream, sealed).await.map_err(|error| error.to_string())?;
-        let reply = read_frame(&mut stream, MAX_KEY_FRAME_BYTES).await.map_err(|error| error.to_string())?;
-        let opened = envelope.open_as(Kind::KeysReply, nonce, &reply).map_err(|error| error.to_string())?;
-        postcard::from_bytes(&opened.payload).map_err(|error| error.to_string())
+        write_frame(&mut stream, sealed).await?;
+
+        let reply = read_frame(&mut stream, MAX_KEY_FRAME_BYTES).await?;
+        let opened = envelope.open_reply(MessageKind::KeysReply, nonce, &reply)?;
+        Ok(postcard::from_bytes(&opened.payload)?)
     };
-    let late = |_| Err(format!("no response within {} s", KEY_QUESTION_LIMIT.as_secs()));
-    timeout(KEY_QUESTION_LIMIT, exchange).await.unwrap_or_else(late)
+    timeout(KEY_REQUEST_TIMEOUT, exchange).await.unwrap_or(Err(KeyExchangeError::TimedOut))
 }
 
 impl Pool {
     /// Returns the keys of every alive member, or of this one only.
     pub async fn keys(&self, local_only: bool) -> KeyringReport {
-        let members = self.asked(local_only);
+        let members = self.recipients(local_only);
         let mut report = KeyringReport { members: members.len(), ..KeyringReport::default() };
-        for (name, reply) in self.round(members, &KeyRequest::List).await {
+        for (name, reply) in self.ask_all(members, &KeyRequest::List).await {
             match reply {
                 Ok(KeyReply::Keys(keys)) => {
                     if let Some(first) = keys.first() {
@@ -186,52 +209,58 @@ impl Pool {
 
     /// Changes the keys of every alive member, including this one. Changes nothing if any member is not ready.
     pub async fn change_keys(&self, change: KeyringChange) -> KeyringReport {
-        let members = self.asked(false);
+        let members = self.recipients(false);
         let mut report = KeyringReport { members: members.len(), ..KeyringReport::default() };
         if !matches!(change, KeyringChange::Install(_)) {
-            for (name, reply) in self.round(members.clone(), &KeyRequest::List).await {
-                let objection = match reply {
-                    Ok(KeyReply::Keys(keys)) => change.objection(&keys).map(String::from),
+            for (name, reply) in self.ask_all(members.clone(), &KeyRequest::List).await {
+                let refusal_reason = match reply {
+                    Ok(KeyReply::Keys(keys)) => change.refusal_reason(&keys).map(|error| error.to_string()),
                     reply => Some(failure(reply)),
                 };
-                report.errors.extend(objection.map(|objection| (name, objection)));
+                report.errors.extend(refusal_reason.map(|refusal_reason| (name, refusal_reason)));
             }
         }
+
         if report.errors.is_empty() {
-            let replies = self.round(members, &change.request()).await;
+            let replies = self.ask_all(members, &change.request()).await;
             let failed = replies.into_iter().filter(|(_, reply)| !matches!(reply, Ok(KeyReply::Done)));
             report.errors.extend(failed.map(|(name, reply)| (name, failure(reply))));
         }
         report
     }
 
-    fn asked(&self, local_only: bool) -> Vec<Member> {
+    fn recipients(&self, local_only: bool) -> Vec<Member> {
         let own = self.own().name;
-        let asked = |member: &Member| member.status.is_running() && (!local_only || member.name == own);
-        self.members().into_iter().filter(asked).collect()
+        let is_recipient = |member: &Member| member.status.is_running() && (!local_only || member.name == own);
+        self.members().into_iter().filter(is_recipient).collect()
     }
 
-    async fn round(&self, members: Vec<Member>, request: &KeyRequest) -> Vec<(String, Result<KeyReply, String>)> {
+    async fn ask_all(
+        &self,
+        members: Vec<Member>,
+        request: &KeyRequest,
+    ) -> Vec<(String, Result<KeyReply, KeyExchangeError>)> {
         let own = self.own().name;
         let envelope = &self.shared.envelope;
-        let questions = members.into_iter().map(|member| {
-            let here = member.name == own;
+        let requests = members.into_iter().map(|member| {
+            let is_local = member.name == own;
             async move {
-                let reply = match here {
-                    _ if !envelope.keyring.is_encrypted() => Err(KeyringError::Empty.to_string()),
+                let reply = match is_local {
+                    _ if !envelope.keyring.is_encrypted() => Err(KeyringError::Empty.into()),
                     true => Ok(apply_to_own_keyring(envelope.keyring.clone(), request.clone()).await),
                     false => ask(member.address, envelope, request).await,
                 };
                 (member.name, reply)
             }
         });
-        stream::iter(questions).buffer_unordered(MAX_KEY_QUESTIONS).collect().await
+        stream::iter(requests).buffer_unordered(MAX_KEY_REQUESTS).collect().await
     }
 }
 
-fn failure(reply: Result<KeyReply, String>) -> String {
+fn failure(reply: Result<KeyReply, KeyExchangeError>) -> String {
     match reply {
-        Ok(KeyReply::Failed(reason)) | Err(reason) => reason,
+        Ok(KeyReply::Failed(reason)) => reason,
+        Err(error) => error.to_string(),
         Ok(KeyReply::Keys(_) | KeyReply::Done) => "unexpected response".into(),
     }
 }

@@ -32,7 +32,6 @@ pub struct GossipKey(Vec<u8>);
 /// Why a text is not a valid key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// It is not base64.
     #[error("not valid base64 (create a key with `lictor keygen`)")]
     Encoding,
     /// It has the wrong length. Consul also accepts 24 bytes, but AES-192 is not supported here.
@@ -90,7 +89,6 @@ pub enum KeyringError {
     /// The pool is not encrypted.
     #[error("Keyring is empty (encryption not enabled)")]
     Empty,
-    /// The text is not a valid key.
     #[error("invalid key: {0}")]
     Key(#[from] KeyError),
     /// The key must be installed before it can be used.
@@ -104,12 +102,7 @@ pub enum KeyringError {
     Full,
     /// The keyring file cannot be used.
     #[error("{}: {reason}", path.display())]
-    File {
-        /// The file's path.
-        path: PathBuf,
-        /// The error.
-        reason: io::Error,
-    },
+    File { path: PathBuf, reason: io::Error },
 }
 
 /// An immutable snapshot of the keys.
@@ -148,7 +141,7 @@ struct KeyringState {
 /// The keys of this node for one pool. Clones share the same keys.
 #[derive(Clone)]
 pub struct Keyring {
-    held: Arc<KeyringState>,
+    state: Arc<KeyringState>,
 }
 
 impl Default for Keyring {
@@ -159,21 +152,21 @@ impl Default for Keyring {
 
 impl fmt::Debug for Keyring {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let count = self.held.keys.load().keys.len();
-        formatter.debug_struct("Keyring").field("keys", &count).field("file", &self.held.file).finish_non_exhaustive()
+        let count = self.state.keys.load().keys.len();
+        formatter.debug_struct("Keyring").field("keys", &count).field("file", &self.state.file).finish_non_exhaustive()
     }
 }
 
 impl Keyring {
     fn of(keys: Keys, file: Option<PathBuf>) -> Self {
-        let held = KeyringState {
+        let state = KeyringState {
             keys: ArcSwap::from_pointee(keys),
             file,
             changing: Mutex::new(()),
             opens_plain: false,
             seals: true,
         };
-        Self { held: Arc::new(held) }
+        Self { state: Arc::new(state) }
     }
 
     /// Creates a keyring without a file. The first key encrypts. Without keys, the pool is not encrypted.
@@ -206,43 +199,43 @@ impl Keyring {
         Ok(Self::of(Keys::new(keys), Some(file.to_owned())))
     }
 
-    /// The same keyring, which also accepts plain messages (`opens_plain`) or sends plain messages (`seals` is false).
-    /// This allows enabling encryption in a running pool.
+    /// Returns a keyring with these keys that also accepts plain messages (`opens_plain`) or sends plain messages
+    /// (`seals` is false). This allows enabling encryption in a running pool.
     #[must_use]
     pub fn lenient(self, opens_plain: bool, seals: bool) -> Self {
-        let keys = self.held.keys.load_full();
-        let held = KeyringState {
+        let keys = self.state.keys.load_full();
+        let state = KeyringState {
             keys: ArcSwap::new(keys),
-            file: self.held.file.clone(),
+            file: self.state.file.clone(),
             changing: Mutex::new(()),
             opens_plain,
             seals,
         };
-        Self { held: Arc::new(held) }
+        Self { state: Arc::new(state) }
     }
 
     /// Whether the keyring has a key.
     pub fn is_encrypted(&self) -> bool {
-        !self.held.keys.load().keys.is_empty()
+        !self.state.keys.load().keys.is_empty()
     }
 
     /// The keys in base64, with the encryption key first.
     pub fn reveal(&self) -> Vec<String> {
-        self.held.keys.load().keys.iter().map(GossipKey::reveal).collect()
+        self.state.keys.load().keys.iter().map(GossipKey::reveal).collect()
     }
 
     pub(super) fn keys(&self) -> Arc<Keys> {
-        self.held.keys.load_full()
+        self.state.keys.load_full()
     }
 
     /// Whether plain messages are accepted.
     pub(super) fn opens_plain(&self) -> bool {
-        self.held.opens_plain || !self.is_encrypted()
+        self.state.opens_plain || !self.is_encrypted()
     }
 
     /// Whether sent messages are encrypted.
     pub(super) fn seals(&self) -> bool {
-        self.held.seals
+        self.state.seals
     }
 
     /// Adds `key` for decryption. Adding an existing key is not an error.
@@ -250,13 +243,15 @@ impl Keyring {
     /// # Errors
     /// The keyring is empty or full, or its file cannot be written. Nothing was changed.
     pub fn install(&self, key: GossipKey) -> Result<(), KeyringError> {
-        self.change(|keys| match () {
-            () if keys.contains(&key) => Ok(()),
-            () if keys.len() >= MAX_KEYS => Err(KeyringError::Full),
-            () => {
-                keys.push(key);
-                Ok(())
+        self.change(|keys| {
+            if keys.contains(&key) {
+                return Ok(());
             }
+            if keys.len() >= MAX_KEYS {
+                return Err(KeyringError::Full);
+            }
+            keys.push(key);
+            Ok(())
         })
     }
 
@@ -266,8 +261,8 @@ impl Keyring {
     /// The key is not installed, or the file cannot be written. Nothing was changed.
     pub fn use_key(&self, key: &GossipKey) -> Result<(), KeyringError> {
         self.change(|keys| {
-            let place = keys.iter().position(|held| held == key).ok_or(KeyringError::Absent)?;
-            keys[..=place].rotate_right(1);
+            let index = keys.iter().position(|installed| installed == key).ok_or(KeyringError::Absent)?;
+            keys[..=index].rotate_right(1);
             Ok(())
         })
     }
@@ -281,7 +276,7 @@ impl Keyring {
             if keys.first() == Some(key) {
                 return Err(KeyringError::Primary);
             }
-            keys.retain(|held| held != key);
+            keys.retain(|installed| installed != key);
             Ok(())
         })
     }
@@ -302,30 +297,41 @@ impl Keyring {
     }
 
     fn change(&self, change: impl FnOnce(&mut Vec<GossipKey>) -> Result<(), KeyringError>) -> Result<(), KeyringError> {
-        let _changing = self.held.changing.lock();
-        let before = self.held.keys.load_full();
+        let _changing = self.state.changing.lock();
+        let before = self.state.keys.load_full();
         if before.keys.is_empty() {
             return Err(KeyringError::Empty);
         }
         let mut keys = before.keys.clone();
         change(&mut keys)?;
         if keys != before.keys {
-            if let Some(file) = &self.held.file {
+            if let Some(file) = &self.state.file {
                 write(file, &keys).map_err(|reason| KeyringError::File { path: file.clone(), reason })?;
             }
-            self.held.keys.store(Arc::new(Keys::new(keys)));
+            self.state.keys.store(Arc::new(Keys::new(keys)));
         }
         Ok(())
     }
 }
 
-fn read(bytes: &[u8]) -> Result<Vec<GossipKey>, String> {
-    let texts: Vec<String> = serde_json::from_slice(bytes).map_err(|_| "not a JSON list of keys in base64")?;
+/// Why the content of a keyring file is invalid.
+#[derive(Debug, thiserror::Error)]
+enum FormatError {
+    #[error("not a JSON list of keys in base64")]
+    NotAList,
+    #[error("expected 1 to {MAX_KEYS} keys, found {0}")]
+    Count(usize),
+    #[error("invalid key {number}: {reason}")]
+    Key { number: usize, reason: KeyError },
+}
+
+fn read(bytes: &[u8]) -> Result<Vec<GossipKey>, FormatError> {
+    let texts: Vec<String> = serde_json::from_slice(bytes).map_err(|_| FormatError::NotAList)?;
     if texts.is_empty() || texts.len() > MAX_KEYS {
-        return Err(format!("expected 1 to {MAX_KEYS} keys, found {}", texts.len()));
+        return Err(FormatError::Count(texts.len()));
     }
-    let parse = |(place, text): (usize, &String)| {
-        GossipKey::parse(text).map_err(|error| format!("invalid key {}: {error}", place + 1))
+    let parse = |(index, text): (usize, &String)| {
+        GossipKey::parse(text).map_err(|reason| FormatError::Key { number: index + 1, reason })
     };
     texts.iter().enumerate().map(parse).collect()
 }

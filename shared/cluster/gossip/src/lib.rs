@@ -89,7 +89,7 @@ use self::{
 };
 
 /// How long to wait for the last packets to be sent before leaving.
-const LAST_PACKETS: Duration = Duration::from_millis(50);
+const FLUSH_DELAY: Duration = Duration::from_millis(50);
 
 /// A node's membership in a pool. Clones share it. The sockets close when the [`Tasks`] it was started with stop. Call
 /// [`Pool::leave`] before that, or other members will report a failure.
@@ -106,6 +106,7 @@ impl Pool {
     pub async fn start(config: PoolConfig, tasks: &Tasks) -> Result<Self, PoolError> {
         member::check_name(&config.name)?;
         member::check_tags(&config.name, &config.tags)?;
+
         let (socket, listener) = transport::bind(config.bind).await?;
         let listen = |reason| PoolError::Listen { protocol: "udp", address: config.bind, reason };
         let bound = socket.local_addr().map_err(listen)?;
@@ -116,6 +117,7 @@ impl Pool {
         if !is_reachable(address) {
             return Err(PoolError::Advertise(address));
         }
+
         let identity = Identity { address, generation: wall_clock_ms(), renewal: 0 };
         let protocol = Protocol::new(&config, identity, rand::random());
         let shared = Shared::start(protocol, config.cluster.clone(), socket, listener, tasks).map_err(listen)?;
@@ -142,6 +144,7 @@ impl Pool {
     /// readable. Joining again requires a new pool.
     pub async fn leave(&self) {
         self.shared.with(|protocol, now| protocol.begin_leave(now));
+
         let limit = self.shared.lock().timing.leave;
         let deadline = Instant::now() + limit;
         loop {
@@ -154,9 +157,10 @@ impl Pool {
                 break;
             }
         }
+
         self.shared.with(|protocol, now| protocol.complete_leave(now));
         // The process may exit when this returns, so give the system time to send the last packets.
-        tokio::time::sleep(LAST_PACKETS).await;
+        tokio::time::sleep(FLUSH_DELAY).await;
     }
 
     /// Marks a failed member as left. With `prune`, a failed or left member is also hidden. A member that answers is

@@ -28,16 +28,16 @@ pub(super) const MAX_JOINS_AT_ONCE: usize = 8;
 /// Packets processed before other work gets its turn.
 pub(super) const MAX_PACKETS_PER_TURN: usize = 64;
 /// Timeout for connecting.
-pub(super) const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the first bytes of a connected peer's frame.
-pub(super) const FIRST_BYTES_LIMIT: Duration = Duration::from_secs(3);
+pub(super) const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout of a complete exchange on a stream.
-pub(super) const STREAM_LIMIT: Duration = Duration::from_secs(20);
+pub(super) const STREAM_TIMEOUT: Duration = Duration::from_secs(20);
 /// Joins that concurrently wait for the result of a name conflict.
 pub(super) const MAX_CLAIMS: usize = 8;
 /// How long such a join waits: longer than the detection of a failure takes in a pool of a
-/// hundred, and well below [`STREAM_LIMIT`].
-pub(super) const CLAIM_LIMIT: Duration = Duration::from_secs(15);
+/// hundred, and well below [`STREAM_TIMEOUT`].
+pub(super) const CLAIM_TIMEOUT: Duration = Duration::from_secs(15);
 /// User events that are kept and exchanged.
 pub(super) const MAX_EVENTS: usize = 256;
 /// Size of a user event in bytes: name, payload and filters together.
@@ -53,8 +53,8 @@ pub(super) const MAX_WAITING_EVENTS: usize = 256;
 /// Keys in a keyring. Each of them is tried on a packet that cannot be decrypted.
 pub(super) const MAX_KEYS: usize = 8;
 /// Members whose keyrings are requested concurrently.
-pub(super) const MAX_KEY_QUESTIONS: usize = 32;
+pub(super) const MAX_KEY_REQUESTS: usize = 32;
 /// Timeout of a request about a member's keyring.
-pub(super) const KEY_QUESTION_LIMIT: Duration = Duration::from_secs(5);
+pub(super) const KEY_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Size of a frame in an exchange about keys, in bytes.
 pub(super) const MAX_KEY_FRAME_BYTES: usize = 4096;

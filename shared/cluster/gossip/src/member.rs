@@ -124,7 +124,6 @@ pub enum RecordError {
         "the tags of {name:?} have {count} keys and {bytes} bytes, more than {MAX_TAGS} keys or {MAX_TAG_BYTES} bytes"
     )]
     Tags {
-        /// The node name.
         name: String,
         /// The number of keys.
         count: usize,
@@ -133,12 +132,7 @@ pub enum RecordError {
     },
     /// The address is unspecified, multicast or without a port, or the generation is invalid.
     #[error("invalid address {address} of member {name:?}")]
-    Address {
-        /// The node name.
-        name: String,
-        /// The address in the record.
-        address: SocketAddr,
-    },
+    Address { name: String, address: SocketAddr },
 }
 
 impl Record {

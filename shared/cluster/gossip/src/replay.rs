@@ -35,15 +35,15 @@ impl ReplayGuard {
     /// Records a decrypted packet. Returns false if it was received before or is older than the window.
     pub fn is_new(&mut self, nonce: MessageNonce) -> bool {
         let [a, b, c, d, e, f, g, h, count @ ..] = nonce;
-        let drawn = [a, b, c, d, e, f, g, h];
+        let prefix = [a, b, c, d, e, f, g, h];
         let count = u32::from_be_bytes(count);
         self.turn += 1;
-        if self.senders.len() >= MAX_SENDERS && !self.senders.contains_key(&drawn) {
+        if self.senders.len() >= MAX_SENDERS && !self.senders.contains_key(&prefix) {
             self.evict_idle_senders();
         }
-        let sender = self.senders.entry(drawn).or_insert(Sender { newest: count, seen: [0; WORDS], turn: 0 });
+        let sender = self.senders.entry(prefix).or_insert(Sender { newest: count, seen: [0; WORDS], turn: 0 });
         sender.turn = self.turn;
-        sender.take(count)
+        sender.accept(count)
     }
 
     /// Removes half of the senders, so that this is rarely necessary.
@@ -56,7 +56,7 @@ impl ReplayGuard {
 }
 
 impl Sender {
-    fn take(&mut self, count: u32) -> bool {
+    fn accept(&mut self, count: u32) -> bool {
         if count > self.newest {
             for skipped in 1..=(count - self.newest).min(WINDOW) {
                 self.mark(self.newest + skipped, false);

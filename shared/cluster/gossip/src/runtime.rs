@@ -29,7 +29,7 @@ use super::{
     envelope::Envelope,
     error::ExchangeError,
     limits::{
-        FIRST_BYTES_LIMIT, MAX_ACCEPTED_STREAMS, MAX_CLAIMS, MAX_INCOMING_STREAMS, MAX_PACKETS_PER_TURN,
+        FIRST_BYTES_TIMEOUT, MAX_ACCEPTED_STREAMS, MAX_CLAIMS, MAX_INCOMING_STREAMS, MAX_PACKETS_PER_TURN,
         MAX_WAITING_EVENTS,
     },
     protocol::{Output, Protocol},
@@ -119,7 +119,7 @@ impl Shared {
             let result = call(&mut protocol, now);
             (result, protocol.take_output(), protocol.table.version())
         };
-        self.carry_out(output);
+        self.execute(output);
         self.revision.send_if_modified(|revision| {
             let newer = version > *revision;
             *revision = version.max(*revision);
@@ -129,7 +129,7 @@ impl Shared {
         result
     }
 
-    fn carry_out(self: &Arc<Self>, output: Output) {
+    fn execute(self: &Arc<Self>, output: Output) {
         if let Some(socket) = self.socket.upgrade() {
             let _timer = (!output.packets.is_empty()).then(|| GOSSIP_SENDING.time());
             for (address, packet) in output.packets {
@@ -252,7 +252,7 @@ async fn run_streams(shared: Arc<Shared>, listener: TcpListener) -> Result<(), I
 
 async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: SocketAddr, turns: Arc<Turns>) {
     // A silent peer gets no turn.
-    if timeout(FIRST_BYTES_LIMIT, stream.readable()).await.is_err() {
+    if timeout(FIRST_BYTES_TIMEOUT, stream.readable()).await.is_err() {
         return;
     }
     let _turn = turns.wait(Claimant::node(peer.ip())).await;

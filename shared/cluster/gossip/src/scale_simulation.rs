@@ -1,5 +1,5 @@
 //! Benchmarks of a pool in simulated time: false failures, detection time of a crash, many simultaneous joins,
-//! traffic, and a node without processor time.
+//! traffic, and a node without CPU time.
 //!
 //! The tests here are small enough for every run. For 1,000 nodes and an hour of simulated time there is a program,
 //! which prints a table and fails if a result is out of bounds:
@@ -140,13 +140,15 @@ fn whole_within(network: &mut Network, limit: Duration) -> Duration {
 }
 
 fn forget_history(network: &mut Network) {
-    network.nodes.iter_mut().for_each(|node| node.protocol.history.clear());
+    network.nodes.iter_mut().for_each(|node| node.protocol.status_changes.clear());
 }
 
 /// How many times a node has reported another one as failed.
 fn failures(network: &Network) -> usize {
-    let histories = network.nodes.iter().map(|node| &node.protocol.history);
-    histories.map(|history| history.iter().filter(|(_, status)| *status == MemberStatus::Failed).count()).sum()
+    let histories = network.nodes.iter().map(|node| &node.protocol.status_changes);
+    histories
+        .map(|status_changes| status_changes.iter().filter(|(_, status)| *status == MemberStatus::Failed).count())
+        .sum()
 }
 
 fn false_failures(seed: u64, size: u16, time: Duration) -> usize {
@@ -169,7 +171,7 @@ fn crash_known_within(seed: u64, size: u16, killed: usize) -> Duration {
         network.pass(SECOND / 10);
         let after = network.now - from;
         for node in &living {
-            for (name, status) in std::mem::take(&mut network.nodes[*node].protocol.history) {
+            for (name, status) in std::mem::take(&mut network.nodes[*node].protocol.status_changes) {
                 if status == MemberStatus::Failed {
                     assert!(names.contains(&name), "{name} lives");
                     known.entry((*node, name)).or_insert(after);
@@ -194,8 +196,10 @@ fn starved(seed: u64, size: u16, rounds: usize) -> (usize, usize) {
     }
     let count = |of_it: bool| {
         let told = network.nodes.iter().enumerate().filter(|(node, _)| *node != 7).map(|(_, node)| {
-            let history = node.protocol.history.iter();
-            history.filter(|(named, status)| *status == MemberStatus::Failed && (*named == name) == of_it).count()
+            let status_changes = node.protocol.status_changes.iter();
+            status_changes
+                .filter(|(named, status)| *status == MemberStatus::Failed && (*named == name) == of_it)
+                .count()
         });
         told.max().unwrap_or_default()
     };

@@ -121,7 +121,7 @@ pub fn version(member: &Member) -> &str {
     member.tags.get(BUILD).map_or("", |build| build.split(':').next().unwrap_or(build))
 }
 
-/// Lictor's version on a member; empty if its `build` tag has none.
+/// Lictor's version on a member; empty if its `build` tag lacks it.
 pub fn own_version(member: &Member) -> &str {
     member.tags.get(BUILD).and_then(|build| build.split_once(":lictor-")).map_or("", |(_, version)| version)
 }

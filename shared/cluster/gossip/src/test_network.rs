@@ -18,7 +18,7 @@ use super::{
     identity::Identity,
     member::{MemberStatus, Record},
     protocol::Protocol,
-    wire::{ContainsKnowledge, Knowledge, Reply, Request},
+    wire::{ContainsPoolState, PoolState, Reply, Request},
 };
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ const BUFFERED_PACKETS: usize = 128;
 enum Event {
     Packet(Vec<u8>),
     Request(usize, Request),
-    Answer(SocketAddr, Option<Knowledge>),
+    Answer(SocketAddr, Option<PoolState>),
     Refusal(SocketAddr),
 }
 
@@ -39,7 +39,7 @@ pub(super) struct Node {
     pub running: bool,
     /// Nodes on different sides cannot reach each other.
     pub side: usize,
-    /// The node gets no processor time until then.
+    /// The node gets no CPU time until then.
     pub stalled_until: Duration,
     /// Additional delay of everything the node receives.
     pub lag: Duration,
@@ -164,7 +164,7 @@ impl Network {
         }
         for (address, request) in output.exchanges {
             self.nodes[node].exchanges += 1;
-            self.nodes[node].sent_records += request.knowledge().map_or(0, |knowledge| knowledge.records.len());
+            self.nodes[node].sent_records += request.pool_state().map_or(0, |pool_state| pool_state.records.len());
             match self.holder(address).filter(|to| self.reaches(node, *to)) {
                 Some(to) => self.send(to, Event::Request(node, request)),
                 None => self.send(node, Event::Answer(address, None)),
@@ -227,7 +227,7 @@ impl Network {
             Event::Request(from, request) => {
                 let address = self.nodes[to].protocol.own().identity.address;
                 let answer = match self.call(to, |protocol, now| protocol.answer(now, request)) {
-                    Reply::Known(knowledge) => Event::Answer(address, Some(knowledge)),
+                    Reply::Known(pool_state) => Event::Answer(address, Some(pool_state)),
                     Reply::Refused(_) => Event::Refusal(address),
                 };
                 self.send(from, answer);
@@ -303,7 +303,7 @@ impl Protocol {
         for record in records {
             self.table.merge(record, now);
         }
-        if let Err(error) = self.foca.apply_many(updates.into_iter(), false, &mut self.events) {
+        if let Err(error) = self.foca.apply_many(updates.into_iter(), false, &mut self.foca_output) {
             tracing::debug!(%error, "cannot apply member updates");
         }
         self.settle(now);

@@ -19,11 +19,11 @@ use tokio::{
 };
 
 use super::{
-    envelope::{Envelope, Kind},
+    envelope::{Envelope, MessageKind},
     error::{ExchangeError, PoolError},
     key_rounds,
-    limits::{CONNECT_LIMIT, FIRST_BYTES_LIMIT, MAX_FRAME_BYTES, STREAM_LIMIT},
-    wire::{self, Knowledge, Reply, Request},
+    limits::{CONNECT_TIMEOUT, FIRST_BYTES_TIMEOUT, MAX_FRAME_BYTES, STREAM_TIMEOUT},
+    wire::{self, PoolState, Reply, Request},
 };
 use crate::protocol::clusters;
 
@@ -58,25 +58,27 @@ pub(super) async fn ask(
     address: SocketAddr,
     envelope: &Envelope,
     request: &Request,
-) -> Result<Knowledge, ExchangeError> {
-    let connected = timeout(CONNECT_LIMIT, peers::connect(address)).await;
+) -> Result<PoolState, ExchangeError> {
+    let connected = timeout(CONNECT_TIMEOUT, peers::connect(address)).await;
     let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     let mut stream = connected.map_err(|reason| ExchangeError::Connect { address, reason })?;
     GOSSIP_TCP_CONNECT.increment();
-    let question = envelope.seal(Kind::Exchange, &wire::encode(request));
-    let nonce = Envelope::nonce_of(&question);
+
+    let sealed = envelope.seal(MessageKind::Exchange, &wire::encode(request));
+    let nonce = Envelope::nonce_of(&sealed);
     let exchange = async {
-        write_frame(&mut stream, question).await?;
+        write_frame(&mut stream, sealed).await?;
         read_frame(&mut stream, MAX_FRAME_BYTES).await
     };
-    let frame = match timeout(STREAM_LIMIT, exchange).await {
+    let frame = match timeout(STREAM_TIMEOUT, exchange).await {
         Ok(frame) => frame.map_err(|reason| ExchangeError::Stream { address, reason })?,
-        Err(_) => return Err(ExchangeError::TimedOut { address, limit: STREAM_LIMIT }),
+        Err(_) => return Err(ExchangeError::TimedOut { address, limit: STREAM_TIMEOUT }),
     };
+
     let protocol = |reason: String| ExchangeError::Protocol { address, reason };
-    let opened = envelope.open_as(Kind::Reply, nonce, &frame).map_err(|error| protocol(error.to_string()))?;
+    let opened = envelope.open_reply(MessageKind::Reply, nonce, &frame).map_err(|error| protocol(error.to_string()))?;
     match wire::decode(&opened.payload).map_err(|error| protocol(error.to_string()))? {
-        Reply::Known(knowledge) => Ok(knowledge),
+        Reply::Known(pool_state) => Ok(pool_state),
         Reply::Refused(reason) => {
             if clusters::is_refusal(&reason) {
                 refusals::report(refusals::Protocol::Gossip, address, &reason);
@@ -95,10 +97,11 @@ pub(super) async fn serve<Answer: Future<Output = Reply>>(
 ) -> io::Result<()> {
     let exchange = async {
         let frame = read_frame(&mut stream, MAX_FRAME_BYTES).await?;
-        if Kind::of(&frame) == Some(Kind::Keys) {
+        if MessageKind::of(&frame) == Some(MessageKind::Keys) {
             return key_rounds::serve(&mut stream, envelope, &frame).await;
         }
-        let (request, nonce) = match envelope.open(Kind::Exchange, &frame) {
+
+        let (request, nonce) = match envelope.open(MessageKind::Exchange, &frame) {
             Ok(opened) => (wire::decode(&opened.payload).map_err(|error| error.to_string()), opened.nonce),
             Err(error) => {
                 GOSSIP_DROPPED.count(error.reason() as usize);
@@ -106,13 +109,14 @@ pub(super) async fn serve<Answer: Future<Output = Reply>>(
             }
         };
         drop(frame);
+
         let reply = match request {
             Ok(request) => answer(request).await,
             Err(reason) => Reply::Refused(reason),
         };
-        write_frame(&mut stream, envelope.seal_as(Kind::Reply, nonce, &wire::encode(&reply))).await
+        write_frame(&mut stream, envelope.seal_reply(MessageKind::Reply, nonce, &wire::encode(&reply))).await
     };
-    timeout(STREAM_LIMIT, exchange).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+    timeout(STREAM_TIMEOUT, exchange).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
 pub(super) async fn write_frame(stream: &mut TcpStream, sealed: Vec<u8>) -> io::Result<()> {
@@ -125,7 +129,7 @@ pub(super) async fn write_frame(stream: &mut TcpStream, sealed: Vec<u8>) -> io::
 
 /// Reads one frame without decrypting it. Memory grows with the received data, not with the announced length.
 pub(super) async fn read_frame(stream: &mut TcpStream, limit: usize) -> io::Result<Vec<u8>> {
-    let length = timeout(FIRST_BYTES_LIMIT, stream.read_u32()).await.map_err(|_| io::ErrorKind::TimedOut)??;
+    let length = timeout(FIRST_BYTES_TIMEOUT, stream.read_u32()).await.map_err(|_| io::ErrorKind::TimedOut)??;
     let length = usize::try_from(length).unwrap_or(usize::MAX);
     if length > limit {
         return Err(io::Error::other(format!("the announced frame of {length} bytes exceeds the limit of {limit}")));

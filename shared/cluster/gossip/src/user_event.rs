@@ -68,7 +68,7 @@ impl UserEvent {
 pub(super) struct EventBuffer {
     time: u64,
     /// Events up to this position are ignored.
-    floor: (u64, Uuid),
+    ignored_until: (u64, Uuid),
     events: BTreeMap<(u64, Uuid), Arc<UserEvent>>,
 }
 
@@ -86,14 +86,14 @@ impl EventBuffer {
     /// Ignores all events up to this time.
     pub fn ignore_until(&mut self, time: u64) {
         self.observe(time);
-        self.floor = self.floor.max((self.time, Uuid::max()));
+        self.ignored_until = self.ignored_until.max((self.time, Uuid::max()));
     }
 
     /// Sets the time of a new event and stores it.
     pub fn stamp(&mut self, event: UserEvent) -> Arc<UserEvent> {
         self.observe(self.time.saturating_add(1));
         let event = Arc::new(UserEvent { time: self.time, ..event });
-        self.keep(event.clone());
+        self.store(event.clone());
         event
     }
 
@@ -103,20 +103,20 @@ impl EventBuffer {
             return None;
         }
         self.observe(event.time);
-        if event.order_key() <= self.floor || self.events.contains_key(&event.order_key()) {
+        if event.order_key() <= self.ignored_until || self.events.contains_key(&event.order_key()) {
             return None;
         }
         let event = Arc::new(event);
-        self.keep(event.clone());
+        self.store(event.clone());
         Some(event)
     }
 
-    fn keep(&mut self, event: Arc<UserEvent>) {
+    fn store(&mut self, event: Arc<UserEvent>) {
         self.events.insert(event.order_key(), event);
         while self.events.len() > MAX_EVENTS
             && let Some((order_key, _)) = self.events.pop_first()
         {
-            self.floor = self.floor.max(order_key);
+            self.ignored_until = self.ignored_until.max(order_key);
         }
     }
 

@@ -22,7 +22,7 @@ use super::{
 
 /// All or part of a node's data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Knowledge {
+pub(super) struct PoolState {
     /// Members. In a complete table, the sender's own record comes first.
     #[serde(deserialize_with = "bounded::<_, _, MAX_MEMBERS>")]
     pub records: Vec<Record>,
@@ -41,18 +41,18 @@ pub(super) struct Knowledge {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Request {
     /// Exchange tables: contains the sender's data and requests the receiver's.
-    PushPull(Knowledge),
+    PushPull(PoolState),
     /// Request the receiver's own record.
     Describe,
     /// Exchange only events, if the receiver's table has this digest. Otherwise it refuses, as releases before 0.3.0 always do.
-    Compare([u8; 16], Knowledge),
+    Compare([u8; 16], PoolState),
 }
 
 /// The response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Reply {
     /// The receiver's data. For [`Request::Describe`], its own record only.
-    Known(Knowledge),
+    Known(PoolState),
     /// The request was rejected, with the reason.
     Refused(String),
 }
@@ -70,9 +70,9 @@ pub(super) fn encode<M: Serialize>(message: &M) -> Vec<u8> {
     postcard::to_allocvec(message).expect("plain data in memory always encodes")
 }
 
-pub(super) fn decode<M: DeserializeOwned + ContainsKnowledge>(payload: &[u8]) -> Result<M, DecodeError> {
+pub(super) fn decode<M: DeserializeOwned + ContainsPoolState>(payload: &[u8]) -> Result<M, DecodeError> {
     let message: M = postcard::from_bytes(payload)?;
-    for record in message.knowledge().map_or(&[][..], |knowledge| &knowledge.records) {
+    for record in message.pool_state().map_or(&[][..], |pool_state| &pool_state.records) {
         record.check()?;
     }
     Ok(message)
@@ -112,23 +112,23 @@ where
 }
 
 /// A message whose records must be validated before use. Events are validated when they are stored.
-pub(super) trait ContainsKnowledge {
-    fn knowledge(&self) -> Option<&Knowledge>;
+pub(super) trait ContainsPoolState {
+    fn pool_state(&self) -> Option<&PoolState>;
 }
 
-impl ContainsKnowledge for Request {
-    fn knowledge(&self) -> Option<&Knowledge> {
+impl ContainsPoolState for Request {
+    fn pool_state(&self) -> Option<&PoolState> {
         match self {
-            Self::PushPull(knowledge) | Self::Compare(_, knowledge) => Some(knowledge),
+            Self::PushPull(pool_state) | Self::Compare(_, pool_state) => Some(pool_state),
             Self::Describe => None,
         }
     }
 }
 
-impl ContainsKnowledge for Reply {
-    fn knowledge(&self) -> Option<&Knowledge> {
+impl ContainsPoolState for Reply {
+    fn pool_state(&self) -> Option<&PoolState> {
         match self {
-            Self::Known(knowledge) => Some(knowledge),
+            Self::Known(pool_state) => Some(pool_state),
             Self::Refused(_) => None,
         }
     }
@@ -151,8 +151,8 @@ mod tests {
         Record { name: format!("node-{port}"), identity, tags, revision: 1, facts: DepartureFacts::default(), age_s: 0 }
     }
 
-    fn knowing(records: Vec<Record>) -> Knowledge {
-        Knowledge { records, ..Knowledge::default() }
+    fn knowing(records: Vec<Record>) -> PoolState {
+        PoolState { records, ..PoolState::default() }
     }
 
     #[test]
@@ -172,7 +172,7 @@ mod tests {
         more.push(record(8302));
         assert!(decode::<Request>(&encode(&Request::PushPull(knowing(more)))).is_err());
         let events = vec![UserEvent { name: "deploy".into(), time: 1, ..UserEvent::default() }; MAX_EVENTS + 1];
-        let eventful = Knowledge { events, ..Knowledge::default() };
+        let eventful = PoolState { events, ..PoolState::default() };
         assert!(decode::<Request>(&encode(&Request::PushPull(eventful))).is_err());
         let tags = (0..=MAX_TAGS).map(|index| (index.to_string(), String::new())).collect();
         let many_tags = Record { tags, ..record(8301) };

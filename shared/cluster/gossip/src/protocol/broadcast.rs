@@ -15,6 +15,7 @@ use crate::{
     limits::MAX_BROADCAST_BYTES,
     member::{DepartureFacts, Record},
     user_event::UserEvent,
+    wire,
 };
 
 /// One item of the dissemination queue.
@@ -23,13 +24,22 @@ pub(crate) enum Broadcast {
     /// A member's description of itself.
     Description(Record),
     /// A member has a description that is too large for a packet; fetch it over TCP.
-    Notice { identity: Identity, revision: u64 },
+    Notice {
+        identity: Identity,
+        revision: u64,
+    },
     /// An identity leaves or was forced to leave. The facts are merged with the known ones.
-    Departure { identity: Identity, facts: DepartureFacts },
-    /// A user event.
+    Departure {
+        identity: Identity,
+        facts: DepartureFacts,
+    },
     Event(UserEvent),
     /// A probe of `identity` by the member at `by` has failed.
-    Suspicion { identity: Identity, incarnation: Incarnation, by: SocketAddr },
+    Suspicion {
+        identity: Identity,
+        incarnation: Incarnation,
+        by: SocketAddr,
+    },
 }
 
 impl Broadcast {
@@ -44,7 +54,7 @@ impl Broadcast {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("plain data in memory always encodes")
+        wire::encode(self)
     }
 
     /// Returns `None` for an item of unknown kind or format, or with an invalid member.

@@ -26,10 +26,10 @@ use crate::{
     limits::MAX_MEMBERS,
     member::{DepartureFacts, INHERITED, Record},
     tags,
-    wire::Knowledge,
+    wire::PoolState,
 };
 
-/// Whether a peer's reason for a refusal is one of this module.
+/// Whether a peer has refused this node as a member of another cluster.
 pub(crate) fn is_refusal(reason: &str) -> bool {
     WRONG_CLUSTER.begins(reason)
 }
@@ -72,8 +72,13 @@ impl Record {
 pub(crate) struct KnownClusters {
     datacenter: String,
     own: Option<ClusterId>,
-    /// The datacenter, address and cluster of each server that is alive.
-    servers: Vec<(String, SocketAddr, ClusterId)>,
+    servers: Vec<AliveServer>,
+}
+
+struct AliveServer {
+    datacenter: String,
+    address: SocketAddr,
+    cluster: ClusterId,
 }
 
 impl KnownClusters {
@@ -82,8 +87,8 @@ impl KnownClusters {
         let datacenter = record.datacenter();
         let address = record.identity.address;
         // The member may have replaced the server at its address.
-        let server = || self.servers.iter().find(|(of, at, _)| of == datacenter && *at != address);
-        let ours = self.own.filter(|_| datacenter == self.datacenter).or_else(|| server().map(|(.., id)| *id));
+        let server = || self.servers.iter().find(|server| server.datacenter == datacenter && server.address != address);
+        let ours = self.own.filter(|_| datacenter == self.datacenter).or_else(|| server().map(|server| server.cluster));
         OtherCluster::check(ours, record.cluster())
     }
 }
@@ -92,7 +97,13 @@ impl Protocol {
     pub(crate) fn known_clusters(&self) -> KnownClusters {
         let own = self.own();
         let servers = self.table.all().filter(|record| record.is_serving());
-        let server = |record: &Record| Some((record.datacenter().into(), record.identity.address, record.cluster()?));
+        let server = |record: &Record| {
+            Some(AliveServer {
+                datacenter: record.datacenter().into(),
+                address: record.identity.address,
+                cluster: record.cluster()?,
+            })
+        };
         KnownClusters {
             datacenter: own.datacenter().into(),
             own: own.cluster(),
@@ -102,8 +113,8 @@ impl Protocol {
 
     /// Checks that a member belongs to no other cluster.
     pub(crate) fn check_cluster(&self, record: &Record) -> Result<(), OtherCluster> {
-        let is_plain = record.cluster().is_none_or(|cluster| self.own().cluster() == Some(cluster));
-        if is_plain { Ok(()) } else { self.known_clusters().check(record) }
+        let is_own_or_unknown = record.cluster().is_none_or(|cluster| self.own().cluster() == Some(cluster));
+        if is_own_or_unknown { Ok(()) } else { self.known_clusters().check(record) }
     }
 
     /// Whether this node has a cluster in its tags, or will have one.
@@ -124,7 +135,7 @@ impl Protocol {
     }
 
     /// Returns the reason to refuse a peer's table, and reports it.
-    pub(crate) fn cluster_objection(&self, theirs: &Knowledge) -> Option<String> {
+    pub(crate) fn cluster_refusal_reason(&self, theirs: &PoolState) -> Option<String> {
         let own = self.own();
         let sender = theirs.records.first()?;
         let addressee = theirs.addressee.as_ref().filter(|name| **name != own.name);
@@ -133,8 +144,9 @@ impl Protocol {
         let is_expected = addressee.is_none_or(|name| {
             own.cluster()
                 .or_else(joined)
-                .is_some_and(|id| name.is_empty() || theirs.records.iter().any(|r| r.cluster() == Some(id)))
+                .is_some_and(|id| name.is_empty() || theirs.records.iter().any(|record| record.cluster() == Some(id)))
         });
+
         let reason = match self.check_cluster(sender) {
             Err(other) => format!("{WRONG_CLUSTER}{other}"),
             Ok(()) if self.has_other_servers(theirs) => format!(
@@ -152,9 +164,9 @@ impl Protocol {
         Some(reason)
     }
 
-    /// Whether a peer's table has the running servers of another cluster, where only one of both clusters has an ID. The other
+    /// Whether a peer's table has the running servers of another cluster, where only one cluster has an ID. The other
     /// still has servers of 0.1.0.
-    fn has_other_servers(&self, theirs: &Knowledge) -> bool {
+    fn has_other_servers(&self, theirs: &PoolState) -> bool {
         let own = self.own();
         let is_local_server = |record: &&Record| record.is_serving() && record.datacenter() == own.datacenter();
         let servers: Vec<&Record> = theirs.records.iter().filter(is_local_server).collect();
@@ -189,14 +201,16 @@ impl Protocol {
         if self.presence != Presence::Present || own.cluster() == Some(cluster) {
             return;
         }
+
         let had_another = own.cluster().is_some();
         own.tags.insert(tags::CLUSTER.into(), cluster.to_string());
         own.revision = own.revision.saturating_add(1);
         self.announce_own_record(now, own);
+
         self.expelled = Expelled::default();
         let known = self.known_clusters();
         let others: Vec<_> =
-            self.table.all().filter(|record| known.check(record).is_err()).map(|r| r.identity).collect();
+            self.table.all().filter(|record| known.check(record).is_err()).map(|record| record.identity).collect();
         others.iter().for_each(|identity| self.expel(now, *identity));
         if had_another || !others.is_empty() {
             // The former pool knows the present identity, and the new one may have expelled it.
@@ -212,14 +226,17 @@ impl Protocol {
         }
         self.expelled.0.insert(identity.address, identity.generation);
         self.table.remove(identity);
-        let Some(held) = self.foca_identity(identity) else { return };
+
+        let Some(in_foca) = self.foca_identity(identity) else { return };
         // A former member at this address is down. The expelled process is not, and may be accepted later.
         let former = self.table.record_at(identity.address).map(|former| former.identity);
         if let Some(former) = former.filter(|former| former.generation < identity.generation) {
             self.table.observe(former, DepartureFacts { down: true, ..DepartureFacts::default() }, now);
         }
-        let removed = self.foca.apply_many([Update::down(held)].into_iter(), false, &mut self.events);
-        if let Err(error) = removed.and_then(|()| self.foca.handle_timer(Timer::RemoveDown(held), &mut self.events)) {
+        let removed = self.foca.apply_many([Update::down(in_foca)].into_iter(), false, &mut self.foca_output);
+        if let Err(error) =
+            removed.and_then(|()| self.foca.handle_timer(Timer::RemoveDown(in_foca), &mut self.foca_output))
+        {
             tracing::debug!(%error, "cannot remove identity");
         }
     }
@@ -227,6 +244,6 @@ impl Protocol {
     /// The identity under which foca knows this run of a process.
     fn foca_identity(&self, of: Identity) -> Option<Identity> {
         let mut identities = self.foca.iter_membership_state().map(|member| *member.id());
-        identities.find(|held| (held.address, held.generation) == (of.address, of.generation))
+        identities.find(|in_foca| (in_foca.address, in_foca.generation) == (of.address, of.generation))
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::Protocol;
 use crate::{
-    limits::CLAIM_LIMIT,
+    limits::CLAIM_TIMEOUT,
     member::{DepartureFacts, Record},
     runtime::Shared,
     transport,
@@ -22,9 +22,9 @@ use crate::{
 const NODE_ID_TAG: &str = "id";
 /// How long a conflict seen only in gossip must last before it is logged: longer than
 /// the news of a failure takes to spread.
-const PATIENCE: Duration = Duration::from_secs(15);
+const LOG_AFTER: Duration = Duration::from_secs(15);
 /// A conflict is over if it was not seen for this long. Table exchanges and join retries are more frequent.
-const MEMORY: Duration = Duration::from_secs(600);
+const FORGET_AFTER: Duration = Duration::from_secs(600);
 /// Limit on the number of conflicts kept; further ones are not logged.
 const MAX_CONFLICTS: usize = 1024;
 
@@ -48,13 +48,13 @@ impl Conflicts {
     /// Records a conflict. Returns true if it should be logged now: immediately if it is
     /// `certain`, otherwise only if it lasts.
     fn note(&mut self, now: Duration, holder: SocketAddr, claimant: SocketAddr, certain: bool) -> bool {
-        self.by_claimant.retain(|_, conflict| now.saturating_sub(conflict.seen) < MEMORY);
+        self.by_claimant.retain(|_, conflict| now.saturating_sub(conflict.seen) < FORGET_AFTER);
         let mut conflict = match self.by_claimant.remove(&claimant) {
             Some(conflict) if conflict.holder == holder => conflict,
             _ if self.by_claimant.len() >= MAX_CONFLICTS => return false,
             _ => Conflict { holder, since: now, seen: now, logged: false, rejection: None },
         };
-        let logs = !conflict.logged && (certain || now.saturating_sub(conflict.since) >= PATIENCE);
+        let logs = !conflict.logged && (certain || now.saturating_sub(conflict.since) >= LOG_AFTER);
         conflict.logged |= logs;
         conflict.seen = now;
         self.by_claimant.insert(claimant, conflict);
@@ -66,23 +66,24 @@ impl Protocol {
     /// The alive member at another address that has the name or the node ID of `claimant`.
     fn holder<'a>(&'a self, claimant: &'a Record) -> Option<&'a Record> {
         let address = claimant.identity.address;
-        let elsewhere = |held: &&Record| held.identity.address != address && held.facts == DepartureFacts::default();
+        let elsewhere =
+            |existing: &&Record| existing.identity.address != address && existing.facts == DepartureFacts::default();
         if claimant.facts.down {
             return None;
         }
         self.table.record(&claimant.name).filter(elsewhere).or_else(|| {
             let id = claimant.tags.get(NODE_ID_TAG)?;
-            self.table.tagged(NODE_ID_TAG, id).filter(|held| held.name != claimant.name).find(elsewhere)
+            self.table.tagged(NODE_ID_TAG, id).filter(|existing| existing.name != claimant.name).find(elsewhere)
         })
     }
 
     /// Returns the reason to reject `claimant` if another member has its name or node ID.
-    pub(crate) fn objection(&mut self, now: Duration, claimant: &Record) -> Option<String> {
-        let held = self.holder(claimant)?;
+    pub(crate) fn refusal_reason(&mut self, now: Duration, claimant: &Record) -> Option<String> {
+        let existing = self.holder(claimant)?;
         let name = &claimant.name;
         let address = claimant.identity.address;
-        let holder = held.identity.address;
-        let reason = if held.name == *name {
+        let holder = existing.identity.address;
+        let reason = if existing.name == *name {
             format!(
                 "the node name {name:?} of {address} is in use by the alive member at {holder}; give one of them another \
                  name (-node)"
@@ -92,9 +93,10 @@ impl Protocol {
             format!(
                 "the node ID {id} of {name:?} at {address} is in use by the alive member {:?} at {holder}; was a data \
                  directory copied? give one of them another (node-id, or an empty data directory)",
-                held.name
+                existing.name
             )
         };
+
         if self.conflicts.note(now, holder, address, true) {
             tracing::warn!(%reason, "node rejected");
         }
@@ -102,7 +104,7 @@ impl Protocol {
         Some(reason)
     }
 
-    /// The claimants that were rejected within `period`, with the reasons.
+    /// The claimants rejected within `period`, with the reasons.
     pub(crate) fn rejections(&self, now: Duration, period: Duration) -> Vec<(SocketAddr, String)> {
         let recent =
             self.conflicts.by_claimant.iter().filter(|(_, conflict)| now.saturating_sub(conflict.seen) < period);
@@ -126,14 +128,15 @@ impl Shared {
         let holder = || {
             let protocol = self.lock();
             // A node of another cluster is refused whatever its name.
-            let held = protocol
+            let existing = protocol
                 .holder(claimant)
-                .filter(|held| held.name != protocol.name && protocol.check_cluster(claimant).is_ok());
-            held.map(|held| (held.name.clone(), held.identity.address))
+                .filter(|existing| existing.name != protocol.name && protocol.check_cluster(claimant).is_ok());
+            existing.map(|existing| (existing.name.clone(), existing.identity.address))
         };
         let mut changes = self.revision.subscribe();
         let Some((name, address)) = holder() else { return };
         let Ok(_permit) = self.claims.try_acquire() else { return };
+
         let fails = async { while holder().is_some() && changes.changed().await.is_ok() {} };
         let answers = async {
             let answer = transport::ask(address, &self.envelope, &Request::Describe).await;
@@ -149,7 +152,7 @@ impl Shared {
             }
         };
         // After this time, the claim is rejected. The node may retry the join.
-        let _ = timeout(CLAIM_LIMIT, settled).await;
+        let _ = timeout(CLAIM_TIMEOUT, settled).await;
     }
 }
 

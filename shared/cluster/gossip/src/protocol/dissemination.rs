@@ -19,7 +19,7 @@ use crate::{
 
 impl Protocol {
     /// Handles an item received in a packet.
-    pub(crate) fn take_item(&mut self, item: Broadcast, now: Duration) {
+    pub(crate) fn handle_broadcast(&mut self, item: Broadcast, now: Duration) {
         match &item {
             Broadcast::Description(record) if self.check_cluster(record).is_err() => {
                 if record.identity.address != self.foca.identity().address {
@@ -31,10 +31,10 @@ impl Protocol {
             }
             Broadcast::Description(record) => match self.merge_description(record, now) {
                 Merge::Changed => {
-                    self.undescribed.remove(&record.identity.address);
+                    self.missing_descriptions.remove(&record.identity.address);
                     self.update_foca(vec![Update::alive(record.identity)]);
                     // Foca may know that the member is alive although its description says otherwise.
-                    self.unswept.note(record.identity.address);
+                    self.pending_updates.note(record.identity.address);
                     self.broadcast(&item);
                 }
                 Merge::Conflict(holder) => self.note_conflict(now, &record.name, holder, record.identity.address),
@@ -45,7 +45,7 @@ impl Protocol {
             }
             Broadcast::Notice { identity, revision } => {
                 if self.table.notice(*identity, *revision) {
-                    self.undescribed.insert(identity.address, now);
+                    self.missing_descriptions.insert(identity.address, now);
                     self.broadcast(&item);
                 }
             }
@@ -75,7 +75,7 @@ impl Protocol {
     fn merge_description(&mut self, record: &Record, now: Duration) -> Merge {
         let merged = self.table.merge(record.clone(), now);
         // The same packet may report that the holder of the name is down.
-        let news = matches!(merged, Merge::Conflict(_)) && self.sweep(now);
+        let news = matches!(merged, Merge::Conflict(_)) && self.apply_pending_updates(now);
         if news { self.table.merge(record.clone(), now) } else { merged }
     }
 
@@ -148,7 +148,7 @@ impl Protocol {
         let identity: Identity = *self.foca.identity();
         self.table.set_own(Record { facts, ..self.own().clone() }, now);
         self.broadcast(&Broadcast::Departure { identity, facts });
-        if let Err(error) = self.foca.gossip(&mut self.events) {
+        if let Err(error) = self.foca.gossip(&mut self.foca_output) {
             tracing::debug!(%error, "leave message delayed until the next gossip round");
         }
         self.settle(now);
@@ -167,7 +167,7 @@ impl Protocol {
         let facts = DepartureFacts { leaves: true, down: true, pruned: false };
         let identity = *self.foca.identity();
         self.broadcast(&Broadcast::Departure { identity, facts });
-        if let Err(error) = self.foca.leave_cluster(&mut self.events) {
+        if let Err(error) = self.foca.leave_cluster(&mut self.foca_output) {
             tracing::debug!(%error, "cannot announce departure; the pool will detect it");
         }
         self.presence = Presence::Left;

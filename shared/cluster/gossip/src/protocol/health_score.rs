@@ -3,7 +3,7 @@
 //! Pure, except that it sends receipts.
 //!
 //! The *score* is 0 for a healthy node. It increases with each sign of a local problem: a timer that fired late (the
-//! process got no processor time), helpers of an indirect probe that do not acknowledge the request, a suspicion of
+//! process got no CPU time), helpers of an indirect probe that do not acknowledge the request, a suspicion of
 //! this node that it had to refute. Each successful probe decreases it. The probe interval and the probe timeout are
 //! multiplied by `1 + score`, so a node in trouble takes longer to suspect others.
 //!
@@ -27,17 +27,17 @@ const MAX_SCORE: u32 = 8;
 pub(crate) struct Health {
     score: u32,
     /// The gauge that exports the score, if any.
-    shown: Option<&'static Gauge>,
+    gauge: Option<&'static Gauge>,
     /// Helpers that have not yet acknowledged the request for the current indirect probe.
-    unreceipted: Vec<SocketAddr>,
+    awaited_helpers: Vec<SocketAddr>,
     /// The incarnation in the last packet that this node sent. It increases when the node refutes a suspicion.
     pub incarnation: Incarnation,
 }
 
 impl Health {
-    /// A healthy node, whose score is exported to `shown`.
-    pub fn shown_in(shown: Option<&'static Gauge>) -> Self {
-        Self { shown, ..Self::default() }
+    /// A healthy node, whose score is exported to `gauge`.
+    pub fn with_gauge(gauge: Option<&'static Gauge>) -> Self {
+        Self { gauge, ..Self::default() }
     }
 
     /// The score; 0 is healthy.
@@ -46,7 +46,7 @@ impl Health {
     }
 
     /// The duration of something that takes `interval` on a healthy node.
-    pub fn stretched(&self, interval: Duration) -> Duration {
+    pub fn scaled(&self, interval: Duration) -> Duration {
         interval * (1 + self.score)
     }
 
@@ -56,7 +56,7 @@ impl Health {
 
     fn set(&mut self, score: u32) {
         self.score = score;
-        if let Some(gauge) = self.shown {
+        if let Some(gauge) = self.gauge {
             gauge.reach(score.into());
         }
     }
@@ -74,9 +74,9 @@ impl Health {
         if answered {
             self.set(self.score.saturating_sub(1));
         } else {
-            self.worsen(u32::try_from(self.unreceipted.len()).unwrap_or(MAX_SCORE));
+            self.worsen(u32::try_from(self.awaited_helpers.len()).unwrap_or(MAX_SCORE));
         }
-        self.unreceipted.clear();
+        self.awaited_helpers.clear();
     }
 
     /// Records a packet that foca sends.
@@ -86,7 +86,7 @@ impl Health {
         }
         self.incarnation = header.src_incarnation;
         if matches!(header.message, Message::PingReq { .. }) {
-            self.unreceipted.push(to);
+            self.awaited_helpers.push(to);
         }
     }
 
@@ -97,7 +97,7 @@ impl Health {
 
     /// Records the receipt of a helper.
     pub fn receipt(&mut self, from: SocketAddr) {
-        self.unreceipted.retain(|helper| *helper != from);
+        self.awaited_helpers.retain(|helper| *helper != from);
     }
 }
 
@@ -105,7 +105,7 @@ impl Protocol {
     /// Sends a receipt for a request to help with a probe.
     pub(crate) fn acknowledge_request(&mut self, mut packet: &[u8]) {
         if let Ok(Header { message: Message::PingReq { .. }, src, .. }) = CheckedCodec.decode_header(&mut packet)
-            && self.table.is_at(src)
+            && self.table.is_up(src)
         {
             self.send_trip(src.address, RoundTrip::Receipt { from: *self.foca.identity() });
         }
@@ -127,12 +127,12 @@ mod tests {
             assert_eq!(health.record_timer_delay(Duration::from_millis(late_ms), ROUND_TRIP), late, "{late_ms}");
             assert_eq!(health.score, score, "{late_ms}");
         }
-        assert_eq!(health.stretched(ROUND_TRIP), 9 * ROUND_TRIP);
+        assert_eq!(health.scaled(ROUND_TRIP), 9 * ROUND_TRIP);
         for score in (0..8).rev().chain([0]) {
             health.end_probe(true);
             assert_eq!(health.score, score);
         }
-        assert_eq!(health.stretched(ROUND_TRIP), ROUND_TRIP);
+        assert_eq!(health.scaled(ROUND_TRIP), ROUND_TRIP);
     }
 
     #[test]

@@ -45,11 +45,11 @@ use self::{
     round_trip::RoundTrips,
     suspicion::Suspicions,
     tcp_probe::TcpProbe,
-    timers::Due,
+    timers::ScheduledTimer,
 };
 use super::{
     config::{PoolConfig, Timing},
-    envelope::{Envelope, Kind, OpenError},
+    envelope::{Envelope, MessageKind, OpenError},
     identity::{CheckedCodec, Identity},
     limits::{MAX_EXCHANGES, MAX_MEMBERS, MAX_PACKET_BYTES},
     member::{DepartureFacts, Member, MemberStatus, Record},
@@ -57,7 +57,7 @@ use super::{
     table::Table,
     tags,
     user_event::{EventBuffer, UserEvent},
-    wire::{Knowledge, Request},
+    wire::{PoolState, Request},
 };
 
 /// Number of gossip intervals to wait for the description of a new member before it is requested over TCP.
@@ -91,22 +91,23 @@ pub(super) struct Protocol {
     pub(super) name: String,
     pub(super) timing: Timing,
     pub(super) foca: Foca<Identity, CheckedCodec, SmallRng, Relay>,
-    pub(super) events: AccumulatingRuntime<Identity>,
+    /// The packets, timers and notifications that foca has produced, until [`Protocol::settle`] handles them.
+    pub(super) foca_output: AccumulatingRuntime<Identity>,
     pub(super) table: Table,
     pub(super) presence: Presence,
     pub(super) envelope: Envelope,
     replay: ReplayGuard,
-    pub(super) fallback: TcpProbe,
+    pub(super) tcp_probe: TcpProbe,
     pub(super) health: Health,
     pub(super) suspicions: Suspicions,
     received: mpsc::Receiver<Broadcast>,
-    timers: BinaryHeap<Reverse<Due>>,
+    timers: BinaryHeap<Reverse<ScheduledTimer>>,
     timer_count: u64,
     /// The timers for rounds of gossip, while there is nothing to spread.
     paused_timers: Vec<Timer<Identity>>,
-    pub(super) unswept: PendingUpdates,
+    pub(super) pending_updates: PendingUpdates,
     /// Alive members whose description is missing or outdated, with the time to request it.
-    pub(super) undescribed: BTreeMap<SocketAddr, Duration>,
+    pub(super) missing_descriptions: BTreeMap<SocketAddr, Duration>,
     /// Down identities without a record, as found when expired members were last removed.
     forgettable: HashSet<Identity>,
     /// The exchanges in progress.
@@ -119,16 +120,24 @@ pub(super) struct Protocol {
     reconnect_at: Duration,
     reap_at: Duration,
     pub(super) conflicts: Conflicts,
+    /// The pool size for which foca is configured.
     pub(super) sized_for: usize,
-    /// The address, the status and the revision of each member when it was last logged.
-    logged: HashMap<String, (SocketAddr, MemberStatus, u64)>,
+    /// The state of each member when it was last logged, by name.
+    logged: HashMap<String, LoggedState>,
     /// The logged status changes, for the simulation.
     #[cfg(any(test, feature = "simulation"))]
-    pub(super) history: Vec<(String, MemberStatus)>,
+    pub(super) status_changes: Vec<(String, MemberStatus)>,
     pub(super) user_events: EventBuffer,
     pub(super) round_trips: RoundTrips,
     pub(super) random: SmallRng,
     pub(super) output: Output,
+}
+
+#[derive(Clone, Copy)]
+struct LoggedState {
+    address: SocketAddr,
+    status: MemberStatus,
+    revision: u64,
 }
 
 /// The kind of an exchange in progress.
@@ -147,24 +156,25 @@ impl Protocol {
         let (relay, received) = Relay::new();
         let timing = config.timing.clamped();
         let foca = Foca::with_custom_broadcast(identity, timing.foca(1), foca_random, CheckedCodec, relay);
+
         let mut protocol = Self {
             name: config.name.clone(),
             timing,
             foca,
-            events: AccumulatingRuntime::new(),
+            foca_output: AccumulatingRuntime::new(),
             table: Table::new(timing.reap, timing.reap_left),
             presence: Presence::Present,
             envelope: Envelope::new(&config.label, config.keyring.clone()),
             replay: ReplayGuard::default(),
-            fallback: TcpProbe::default(),
-            health: Health::shown_in(config.shows_health.then_some(&GOSSIP_HEALTH)),
+            tcp_probe: TcpProbe::default(),
+            health: Health::with_gauge(config.shows_health.then_some(&GOSSIP_HEALTH)),
             suspicions: Suspicions::default(),
             received,
             timers: BinaryHeap::new(),
             timer_count: 0,
             paused_timers: Vec::new(),
-            unswept: PendingUpdates::default(),
-            undescribed: BTreeMap::new(),
+            pending_updates: PendingUpdates::default(),
+            missing_descriptions: BTreeMap::new(),
             forgettable: HashSet::new(),
             in_flight: HashMap::new(),
             expelled: Expelled::default(),
@@ -178,13 +188,14 @@ impl Protocol {
             sized_for: 1,
             logged: HashMap::new(),
             #[cfg(any(test, feature = "simulation"))]
-            history: Vec::new(),
+            status_changes: Vec::new(),
             user_events: EventBuffer::default(),
             round_trips: RoundTrips::default(),
             random,
             output: Output::default(),
         };
         protocol.push_pull_at = protocol.jittered(timing.push_pull);
+
         let name = config.name.clone();
         let mut tags = config.tags.clone();
         if let Some(cluster) = &config.cluster {
@@ -226,23 +237,25 @@ impl Protocol {
         if self.presence == Presence::Left {
             return;
         }
-        if let Err(reason) = self.take_packet(now, sealed) {
+        if let Err(reason) = self.handle_packet(now, sealed) {
             GOSSIP_DROPPED.count(reason as usize);
         }
     }
 
-    fn take_packet(&mut self, now: Duration, sealed: &[u8]) -> Result<(), GossipDrop> {
+    fn handle_packet(&mut self, now: Duration, sealed: &[u8]) -> Result<(), GossipDrop> {
         if sealed.len() > MAX_PACKET_BYTES {
             return Err(GossipDrop::TooLarge);
         }
-        let kind =
-            Kind::of(sealed).filter(|kind| matches!(kind, Kind::Swim | Kind::RoundTrip)).ok_or(GossipDrop::Foreign)?;
+        let kind = MessageKind::of(sealed)
+            .filter(|kind| matches!(kind, MessageKind::Swim | MessageKind::RoundTrip))
+            .ok_or(GossipDrop::Foreign)?;
         let opened = self.envelope.open(kind, sealed).map_err(OpenError::reason)?;
         if opened.nonce.is_some_and(|nonce| !self.replay.is_new(nonce)) {
             return Err(GossipDrop::Replayed);
         }
-        if kind == Kind::RoundTrip {
-            self.take_trip(now, &opened.payload);
+
+        if kind == MessageKind::RoundTrip {
+            self.handle_trip(now, &opened.payload);
             return Ok(());
         }
         if self.expelled.sent(&opened.payload) {
@@ -251,11 +264,12 @@ impl Protocol {
         if !self.has_room_for(&opened.payload) {
             return Err(GossipDrop::NoRoom);
         }
-        self.fallback.heard(&opened.payload);
+
+        self.tcp_probe.received(&opened.payload);
         self.acknowledge_request(&opened.payload);
-        let taken = self.foca.handle_data(&opened.payload, &mut self.events);
+        let handled = self.foca.handle_data(&opened.payload, &mut self.foca_output);
         self.settle(now);
-        taken.map_err(|error| {
+        handled.map_err(|error| {
             tracing::debug!(%error, "gossip packet dropped");
             GossipDrop::Malformed
         })
@@ -279,11 +293,11 @@ impl Protocol {
     fn send(&mut self, to: Identity, data: &[u8]) {
         if let Ok(header) = CheckedCodec.decode_header(&mut &*data) {
             self.health.sent(to.address, &header);
-            if self.fallback.sent(to, &header) {
+            if self.tcp_probe.sent(to, &header) {
                 self.notify_probed(to);
             }
         }
-        self.output.packets.push((to.address, self.envelope.seal(Kind::Swim, data)));
+        self.output.packets.push((to.address, self.envelope.seal(MessageKind::Swim, data)));
     }
 
     /// The time at which [`Protocol::advance`] has to be called next.
@@ -291,24 +305,25 @@ impl Protocol {
         let timer = self.timers.peek().map(|Reverse(due)| due.at);
         let own = [self.push_pull_at, self.reconnect_at, self.round_trips.next_at]
             .into_iter()
-            .chain(self.undescribed.values().copied());
+            .chain(self.missing_descriptions.values().copied());
         let own = own.filter(|_| self.presence == Presence::Present);
         own.chain(timer).fold(self.reap_at, Duration::min)
     }
 
     /// Removes expired members. Also removes foca's down identities if they had no record
-    /// at the last call and still have none.
+    /// at the last call and still lack it.
     fn reap(&mut self, now: Duration) {
         let Self { table, round_trips, .. } = self;
         table.reap(&self.name, now);
         round_trips.retain(|address| table.has_address(address));
+
         let down = self.foca.iter_membership_state().filter(|member| member.state() == State::Down);
         let unknown = down.map(|member| *member.id()).filter(|identity| !self.table.has_address(identity.address));
         let (gone, recent): (HashSet<_>, HashSet<_>) =
             unknown.partition(|identity| self.forgettable.contains(identity));
         self.forgettable = recent;
         for identity in gone {
-            if let Err(error) = self.foca.handle_timer(Timer::RemoveDown(identity), &mut self.events) {
+            if let Err(error) = self.foca.handle_timer(Timer::RemoveDown(identity), &mut self.foca_output) {
                 tracing::debug!(%error, "cannot remove identity");
             }
         }
@@ -323,6 +338,7 @@ impl Protocol {
                 self.start_exchange(address, self.comparison());
             }
         }
+
         if self.reconnect_at <= now {
             let failed: Vec<_> = self.table.addresses(MemberStatus::Failed).collect();
             let known = self.pick(&failed);
@@ -340,18 +356,23 @@ impl Protocol {
     /// Requests missing descriptions from the members themselves, or a complete table from
     /// a random member if many are missing.
     fn fetch_descriptions(&mut self, now: Duration) {
-        if self.undescribed.values().all(|at| *at > now) {
+        if self.missing_descriptions.values().all(|at| *at > now) {
             return;
         }
         let active: HashMap<_, _> =
             self.foca.iter_members().map(|member| (member.id().address, *member.id())).collect();
-        let Self { undescribed, table, .. } = self;
-        undescribed.retain(|address, _| active.get(address).is_some_and(|identity| !table.describes(*identity)));
-        let due: Vec<_> = undescribed.iter().filter(|(_, at)| **at <= now).map(|(address, _)| *address).collect();
-        let again = self.timing.gossip * if due.len() > MAX_FETCHES { FETCH_TURNS } else { FETCH_TURNS * FETCH_TURNS };
+        let Self { missing_descriptions, table, .. } = self;
+        missing_descriptions
+            .retain(|address, _| active.get(address).is_some_and(|identity| !table.describes(*identity)));
+
+        let due: Vec<_> =
+            missing_descriptions.iter().filter(|(_, at)| **at <= now).map(|(address, _)| *address).collect();
+        let retry_after =
+            self.timing.gossip * if due.len() > MAX_FETCHES { FETCH_TURNS } else { FETCH_TURNS * FETCH_TURNS };
         for address in &due {
-            self.undescribed.insert(*address, now + again);
+            self.missing_descriptions.insert(*address, now + retry_after);
         }
+
         if due.len() > MAX_FETCHES {
             if let Some(address) = self.pick(&due) {
                 self.start_push_pull(now, address);
@@ -387,19 +408,19 @@ impl Protocol {
     }
 
     /// Ends any other exchange of [`Output`], with its response if there was one.
-    pub fn finish_exchange(&mut self, now: Duration, address: SocketAddr, answer: Option<Knowledge>) {
+    pub fn finish_exchange(&mut self, now: Duration, address: SocketAddr, answer: Option<PoolState>) {
         let is_description = self.in_flight.remove(&address) == Some(Exchange::Description);
         let Some(theirs) = answer else { return };
         if is_description && theirs.records.first().is_some_and(|record| !self.accepts_description(now, record)) {
             return self.settle(now);
         }
-        self.take_stream_answer(address, &theirs);
+        self.handle_tcp_answer(address, &theirs);
         self.merge_remote(now, theirs);
     }
 
     /// Handles the response to a join. Announces this node again, since the first announcement may have reached no
     /// member. Events from before the join are ignored.
-    pub fn finish_join(&mut self, now: Duration, theirs: Knowledge) {
+    pub fn finish_join(&mut self, now: Duration, theirs: PoolState) {
         self.user_events.ignore_until(theirs.event_time);
         self.merge_remote(now, theirs);
         if self.presence == Presence::Present {
@@ -432,7 +453,7 @@ impl Protocol {
 
     /// Passes member updates to foca.
     pub(super) fn update_foca(&mut self, updates: Vec<foca::Member<Identity>>) {
-        if let Err(error) = self.foca.apply_many(updates.into_iter(), true, &mut self.events) {
+        if let Err(error) = self.foca.apply_many(updates.into_iter(), true, &mut self.foca_output) {
             tracing::debug!(%error, "cannot apply member updates");
         }
     }
@@ -440,18 +461,18 @@ impl Protocol {
     /// Executes foca's requests and applies its notifications until none are left.
     pub(super) fn settle(&mut self, now: Duration) {
         loop {
-            while let Some((to, data)) = self.events.to_send() {
+            while let Some((to, data)) = self.foca_output.to_send() {
                 self.send(to, &data);
             }
-            while let Some((wanted, timer)) = self.events.to_schedule() {
-                let after = self.time_of(now, wanted, &timer);
+            while let Some((wanted, timer)) = self.foca_output.to_schedule() {
+                let after = self.timer_duration(now, wanted, &timer);
                 self.set_timer(now + after, timer);
             }
-            if let Some(notification) = self.events.to_notify() {
-                self.follow(notification, now);
+            if let Some(notification) = self.foca_output.to_notify() {
+                self.handle_notification(notification, now);
             } else if let Ok(item) = self.received.try_recv() {
-                self.take_item(item, now);
-            } else if !self.sweep(now) {
+                self.handle_broadcast(item, now);
+            } else if !self.apply_pending_updates(now) {
                 break;
             }
         }
@@ -459,7 +480,7 @@ impl Protocol {
         self.log_changes(now);
     }
 
-    fn follow(&mut self, notification: OwnedNotification<Identity>, now: Duration) {
+    fn handle_notification(&mut self, notification: OwnedNotification<Identity>, now: Duration) {
         match notification {
             OwnedNotification::Rejoin(_) => {
                 self.health.was_declared_down();
@@ -470,7 +491,7 @@ impl Protocol {
             OwnedNotification::Active => self.broadcast(&Broadcast::describing(&self.own().clone())),
             OwnedNotification::MemberUp(identity)
             | OwnedNotification::MemberDown(identity)
-            | OwnedNotification::Rename(_, identity) => self.unswept.note(identity.address),
+            | OwnedNotification::Rename(_, identity) => self.pending_updates.note(identity.address),
             OwnedNotification::Idle | OwnedNotification::Defunct => {}
         }
     }
@@ -514,8 +535,9 @@ impl Protocol {
             let status = record.facts.status();
             let address = identity.address;
             let revision = record.revision;
-            let former = self.logged.insert(name.clone(), (address, status, revision));
-            if former.is_none_or(|(former, then, _)| (former, then) != (address, status)) {
+            let former = self.logged.insert(name.clone(), LoggedState { address, status, revision });
+
+            if former.is_none_or(|former| former.address != address || former.status != status) {
                 match status {
                     MemberStatus::Alive => MEMBER_JOIN.increment(),
                     MemberStatus::Failed => MEMBER_FAILED.increment(),
@@ -528,8 +550,8 @@ impl Protocol {
                         synchronize both (NTP)");
                 }
                 #[cfg(any(test, feature = "simulation"))]
-                self.history.push((name, status));
-            } else if former.is_some_and(|(.., former)| former != revision) {
+                self.status_changes.push((name, status));
+            } else if former.is_some_and(|former| former.revision != revision) {
                 MEMBER_UPDATE.increment();
             }
         }

@@ -25,23 +25,25 @@ impl PendingUpdates {
 
 impl Protocol {
     /// Updates the table from foca. Returns false if there was nothing to do.
-    pub(crate) fn sweep(&mut self, now: Duration) -> bool {
-        let noted = std::mem::take(&mut self.unswept.addresses);
+    pub(crate) fn apply_pending_updates(&mut self, now: Duration) -> bool {
+        let noted = std::mem::take(&mut self.pending_updates.addresses);
         if noted.is_empty() {
             return false;
         }
+
         let own = *self.foca.identity();
         // Always examine this node's own address, because foca does not report another process there.
         let wanted = |address: SocketAddr| address == own.address || noted.contains(&address);
-        let held = self.foca.iter_membership_state().filter(|member| wanted(member.id().address));
-        let held: Vec<_> = held.map(|member| (*member.id(), member.state() == State::Down)).collect();
-        for (identity, down) in held {
+        let members = self.foca.iter_membership_state().filter(|member| wanted(member.id().address));
+        let members: Vec<_> = members.map(|member| (*member.id(), member.state() == State::Down)).collect();
+        for (identity, down) in members {
             if identity.address != own.address {
-                self.follow_member(now, identity, down);
+                self.update_member(now, identity, down);
             } else if identity.order() > own.order() && self.presence != Presence::Left {
                 self.advance_generation(now, identity);
             }
         }
+
         let size = self.foca.num_members() + 1;
         if size != self.sized_for {
             self.sized_for = size;
@@ -52,12 +54,12 @@ impl Protocol {
         true
     }
 
-    fn follow_member(&mut self, now: Duration, identity: Identity, down: bool) {
+    fn update_member(&mut self, now: Duration, identity: Identity, down: bool) {
         if self.table.observe(identity, DepartureFacts { down, ..DepartureFacts::default() }, now) {
             self.forward_departure(identity);
         }
         if !down && !self.table.describes(identity) {
-            self.undescribed.entry(identity.address).or_insert(now + self.timing.gossip * FETCH_TURNS);
+            self.missing_descriptions.entry(identity.address).or_insert(now + self.timing.gossip * FETCH_TURNS);
         }
     }
 }

@@ -19,13 +19,13 @@ use crate::{
     member::{DepartureFacts, Record},
     table::Merge,
     user_event::UserEvent,
-    wire::{self, Knowledge, Reply, Request},
+    wire::{self, PoolState, Reply, Request},
 };
 
 impl Protocol {
     /// The request that starts an exchange, with this node's data. Only a join has no `addressee`.
     pub fn push_pull_request(&self, now: Duration, addressee: Option<String>) -> Request {
-        Request::PushPull(Knowledge { addressee, ..self.knowledge(now) })
+        Request::PushPull(PoolState { addressee, ..self.pool_state(now) })
     }
 
     /// The request that replaces an exchange if both tables are equal.
@@ -33,13 +33,13 @@ impl Protocol {
         Request::Compare(self.digest(), self.recent_events())
     }
 
-    fn knowledge(&self, now: Duration) -> Knowledge {
-        Knowledge { records: self.records(now), ..self.recent_events() }
+    fn pool_state(&self, now: Duration) -> PoolState {
+        PoolState { records: self.records(now), ..self.recent_events() }
     }
 
-    fn recent_events(&self) -> Knowledge {
+    fn recent_events(&self) -> PoolState {
         let events = self.user_events.events().map(|event| UserEvent::clone(event)).collect();
-        Knowledge { events, event_time: self.user_events.time(), ..Knowledge::default() }
+        PoolState { events, event_time: self.user_events.time(), ..PoolState::default() }
     }
 
     /// Covers the records without their ages, and the number of members that foca probes, which an exchange also repairs.
@@ -71,77 +71,93 @@ impl Protocol {
     pub fn answer(&mut self, now: Duration, request: Request) -> Reply {
         match request {
             _ if self.presence == Presence::Left => Reply::Refused("this node has left the pool".into()),
-            Request::Describe => Reply::Known(Knowledge { records: vec![self.own().clone()], ..Knowledge::default() }),
+            Request::Describe => Reply::Known(PoolState { records: vec![self.own().clone()], ..PoolState::default() }),
             Request::Compare(digest, _) if digest != self.digest() => Reply::Refused("the tables differ".into()),
             Request::Compare(_, theirs) => {
-                self.merge_remote(now, Knowledge { records: Vec::new(), ..theirs });
+                self.merge_remote(now, PoolState { records: Vec::new(), ..theirs });
                 // The record also answers a probe over TCP.
-                Reply::Known(Knowledge { records: vec![self.own().clone()], ..self.recent_events() })
+                Reply::Known(PoolState { records: vec![self.own().clone()], ..self.recent_events() })
             }
             Request::PushPull(theirs) => {
-                let objection = self.cluster_objection(&theirs);
-                if let Some(reason) = objection.or_else(|| self.objection(now, theirs.records.first()?)) {
+                let refusal_reason = self.cluster_refusal_reason(&theirs);
+                if let Some(reason) = refusal_reason.or_else(|| self.refusal_reason(now, theirs.records.first()?)) {
                     return Reply::Refused(reason);
                 }
                 self.merge_remote(now, theirs);
-                Reply::Known(self.knowledge(now))
+                Reply::Known(self.pool_state(now))
             }
         }
     }
 
     /// Merges a peer's records into the table and into foca, and handles its new events.
-    pub(crate) fn merge_remote(&mut self, now: Duration, theirs: Knowledge) {
+    pub(crate) fn merge_remote(&mut self, now: Duration, theirs: PoolState) {
         if self.presence == Presence::Left {
             return;
         }
-        let Knowledge { mut records, events, event_time, .. } = theirs;
+        let PoolState { mut records, events, event_time, .. } = theirs;
         let clusters = self.known_clusters();
         records.retain(|record| clusters.check(record).is_ok());
+
         self.user_events.observe(event_time);
-        let news: Vec<_> = events.into_iter().filter_map(|event| self.user_events.take(event)).collect();
-        self.output.events.extend(news);
-        let held: HashMap<SocketAddr, Update<Identity>> =
+        let new_events: Vec<_> = events.into_iter().filter_map(|event| self.user_events.take(event)).collect();
+        self.output.events.extend(new_events);
+
+        let foca_members: HashMap<SocketAddr, Update<Identity>> =
             self.foca.iter_membership_state().map(|member| (member.id().address, member.clone())).collect();
         let mut updates = Vec::with_capacity(records.len());
-        for mut record in records {
+        for record in records {
             if self.is_about_us(&record) {
                 self.handle_own_record(now, record);
-                continue;
-            }
-            let identity = record.identity;
-            let name = record.name.clone();
-            if record.cluster().is_some() {
-                self.expelled.forget(identity.address);
-            }
-            let ours = held.get(&identity.address).filter(|held| *held.id() == identity);
-            let is_alive = !record.facts.down;
-            let answers_us = ours.is_some_and(|held| held.state() != State::Down);
-            let (incarnation, state) = match (record.facts.down, record.facts.leaves) {
-                (true, false) if answers_us => {
-                    record.facts.down = false;
-                    (ours.map_or(0, Update::incarnation), State::Suspect)
-                }
-                (true, _) => (0, State::Down),
-                (false, _) => (0, State::Alive),
-            };
-            let merged = self.table.merge(record, now);
-            if merged == Merge::Changed {
-                self.unswept.note(identity.address);
-            }
-            match merged {
-                Merge::Conflict(holder) => self.note_conflict(now, &name, holder, identity.address),
-                Merge::Unchanged if self.table.record(&name).is_none() => {}
-                // Foca would search all members for this update, which changes nothing.
-                Merge::Unchanged | Merge::Changed if is_alive && ours.is_some() => {}
-                Merge::Unchanged | Merge::Changed => {
-                    self.unswept.note(identity.address);
-                    updates.push(Update::new(identity, incarnation, state));
-                }
-                Merge::Full => tracing::warn!(member = name, "member table full: member ignored"),
+            } else {
+                let ours = foca_members.get(&record.identity.address).filter(|member| *member.id() == record.identity);
+                updates.extend(self.merge_record(now, record, ours));
             }
         }
         self.update_foca(updates);
         self.settle(now);
+    }
+
+    /// Merges the record of another member into the table. `ours` is foca's entry for the same identity. Returns
+    /// the update that foca needs.
+    fn merge_record(
+        &mut self,
+        now: Duration,
+        mut record: Record,
+        ours: Option<&Update<Identity>>,
+    ) -> Option<Update<Identity>> {
+        let identity = record.identity;
+        let name = record.name.clone();
+        if record.cluster().is_some() {
+            self.expelled.forget(identity.address);
+        }
+
+        let is_alive = !record.facts.down;
+        let answers_us = ours.is_some_and(|member| member.state() != State::Down);
+        let (incarnation, state) = match (record.facts.down, record.facts.leaves) {
+            (true, false) if answers_us => {
+                record.facts.down = false;
+                (ours.map_or(0, Update::incarnation), State::Suspect)
+            }
+            (true, _) => (0, State::Down),
+            (false, _) => (0, State::Alive),
+        };
+
+        let merged = self.table.merge(record, now);
+        if merged == Merge::Changed {
+            self.pending_updates.note(identity.address);
+        }
+        match merged {
+            Merge::Conflict(holder) => self.note_conflict(now, &name, holder, identity.address),
+            Merge::Unchanged if self.table.record(&name).is_none() => {}
+            // Foca would search all members for this update, which changes nothing.
+            Merge::Unchanged | Merge::Changed if is_alive && ours.is_some() => {}
+            Merge::Unchanged | Merge::Changed => {
+                self.pending_updates.note(identity.address);
+                return Some(Update::new(identity, incarnation, state));
+            }
+            Merge::Full => tracing::warn!(member = name, "member table full: member ignored"),
+        }
+        None
     }
 
     pub(crate) fn is_about_us(&self, record: &Record) -> bool {
@@ -200,13 +216,13 @@ impl Protocol {
         }
     }
 
-    /// Takes a new identity with this generation. Returns false if there is none.
+    /// Takes a new identity with this generation. Returns false if that is not possible.
     pub(crate) fn take_generation(&mut self, now: Duration, generation: u64) -> bool {
         if generation > MAX_GENERATION {
             return false;
         }
         let identity = Identity { generation, renewal: 0, ..*self.foca.identity() };
-        let changed = self.foca.change_identity(identity, &mut self.events);
+        let changed = self.foca.change_identity(identity, &mut self.foca_output);
         changed
             .map(|()| self.identity_changed(now))
             .inspect_err(|error| tracing::debug!(%error, "cannot change identity"))

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::{Presence, Protocol};
 use crate::{
     coordinate::{LATENCY_WINDOW, Vivaldi},
-    envelope::Kind,
+    envelope::MessageKind,
     identity::Identity,
 };
 
@@ -44,8 +44,7 @@ pub(crate) enum RoundTrip {
 pub(crate) struct RoundTrips {
     vivaldi: Vivaldi,
     peers: HashMap<SocketAddr, Peer>,
-    /// The pending request: its number, the peer, and when it was sent.
-    asked: Option<(u64, SocketAddr, Duration)>,
+    pending: Option<PendingRequest>,
     measurements: u32,
     pub next_at: Duration,
 }
@@ -54,6 +53,13 @@ pub(crate) struct RoundTrips {
 struct Peer {
     coordinate: Coordinate,
     latest_s: VecDeque<f64>,
+}
+
+#[derive(Debug)]
+struct PendingRequest {
+    number: u64,
+    peer: SocketAddr,
+    sent_at: Duration,
 }
 
 impl RoundTrips {
@@ -88,15 +94,15 @@ impl Protocol {
         if members == 0 {
             return;
         }
-        let place = self.random.random_range(0..members);
-        let Some(address) = self.foca.iter_members().nth(place).map(|member| member.id().address) else { return };
+        let index = self.random.random_range(0..members);
+        let Some(address) = self.foca.iter_members().nth(index).map(|member| member.id().address) else { return };
         let number = self.random.random();
-        self.round_trips.asked = Some((number, address, now));
+        self.round_trips.pending = Some(PendingRequest { number, peer: address, sent_at: now });
         self.send_trip(address, RoundTrip::Question { from: own, number, coordinate: self.round_trips.own() });
     }
 
-    /// Handles a packet of [`Kind::RoundTrip`]. Packets from unknown senders are ignored.
-    pub(crate) fn take_trip(&mut self, now: Duration, payload: &[u8]) {
+    /// Handles a packet of [`MessageKind::RoundTrip`]. Packets from unknown senders are ignored.
+    pub(crate) fn handle_trip(&mut self, now: Duration, payload: &[u8]) {
         let Ok(trip) = postcard::from_bytes::<RoundTrip>(payload) else { return };
         let (from, coordinate) = match trip {
             RoundTrip::Receipt { from } => return self.health.receipt(from.address),
@@ -104,7 +110,7 @@ impl Protocol {
                 (from, coordinate)
             }
         };
-        let known = from.is_plausible() && self.table.is_at(from) && from.address != self.foca.identity().address;
+        let known = from.is_plausible() && self.table.is_up(from) && from.address != self.foca.identity().address;
         if self.presence != Presence::Present || !known || !coordinate.is_valid() {
             return;
         }
@@ -115,20 +121,22 @@ impl Protocol {
                     RoundTrip::Answer { from: *self.foca.identity(), number, coordinate: self.round_trips.own() };
                 self.send_trip(from.address, answer);
             }
-            RoundTrip::Answer { number, .. } => self.take_answer(now, from.address, number),
+            RoundTrip::Answer { number, .. } => self.handle_trip_answer(now, from.address, number),
             RoundTrip::Receipt { .. } => {}
         }
     }
 
-    fn take_answer(&mut self, now: Duration, from: SocketAddr, number: u64) {
-        let asked = self.round_trips.asked.take_if(|(asked, address, _)| (*asked, *address) == (number, from));
-        let (Some((_, _, since)), Some(peer)) = (asked, self.round_trips.peers.get_mut(&from)) else { return };
+    fn handle_trip_answer(&mut self, now: Duration, from: SocketAddr, number: u64) {
+        let answered = self.round_trips.pending.take_if(|request| request.number == number && request.peer == from);
+        let Some(request) = answered else { return };
+        let Some(peer) = self.round_trips.peers.get_mut(&from) else { return };
+
         // A new peer in a small pool may be the first of its network, which moves the coordinate.
         let is_new_network = peer.latest_s.is_empty() && self.foca.num_members() <= SMALL_POOL;
         self.round_trips.measurements =
             if is_new_network { 0 } else { self.round_trips.measurements.saturating_add(1) };
 
-        peer.latest_s.push_back(now.saturating_sub(since).as_secs_f64());
+        peer.latest_s.push_back(now.saturating_sub(request.sent_at).as_secs_f64());
         if peer.latest_s.len() > LATENCY_WINDOW {
             peer.latest_s.pop_front();
         }
@@ -142,7 +150,7 @@ impl Protocol {
     }
 
     pub(crate) fn send_trip(&mut self, to: SocketAddr, trip: RoundTrip) {
-        let sealed = self.envelope.seal(Kind::RoundTrip, &crate::wire::encode(&trip));
+        let sealed = self.envelope.seal(MessageKind::RoundTrip, &crate::wire::encode(&trip));
         self.output.packets.push((to, sealed));
     }
 }

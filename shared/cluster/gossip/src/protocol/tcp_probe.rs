@@ -11,7 +11,7 @@ use foca::{Codec, Header, Message, ProbeNumber};
 use super::Protocol;
 use crate::{
     identity::{CheckedCodec, Identity},
-    wire::{Knowledge, Request},
+    wire::{PoolState, Request},
 };
 
 /// The current probe.
@@ -19,8 +19,8 @@ use crate::{
 pub(crate) struct TcpProbe {
     /// The member and the probe number, until a packet answers the probe.
     unanswered: Option<(Identity, ProbeNumber)>,
-    /// The same, once a request over TCP was sent.
-    asked: Option<(Identity, ProbeNumber)>,
+    /// The probe for which a request over TCP is in progress.
+    over_tcp: Option<(Identity, ProbeNumber)>,
     probing: bool,
 }
 
@@ -34,7 +34,7 @@ impl TcpProbe {
     }
 
     /// Records a packet that foca receives.
-    pub fn heard(&mut self, mut packet: &[u8]) {
+    pub fn received(&mut self, mut packet: &[u8]) {
         let Ok(header) = CheckedCodec.decode_header(&mut packet) else { return };
         let answered = match header.message {
             Message::Ack(number) => Some((header.src, number)),
@@ -60,28 +60,31 @@ impl TcpProbe {
 
 impl Protocol {
     /// Sends a request over TCP because the direct response is late.
-    pub(crate) fn probe_by_stream(&mut self, member: Identity) {
-        self.fallback.asked = self.fallback.unanswered;
+    pub(crate) fn probe_over_tcp(&mut self, member: Identity) {
+        self.tcp_probe.over_tcp = self.tcp_probe.unanswered;
         self.start_exchange(member.address, Request::Describe);
     }
 
     /// Handles the response over TCP. It counts if it comes from the probed identity while the probe is still pending.
-    pub(crate) fn take_stream_answer(&mut self, address: SocketAddr, theirs: &Knowledge) {
-        let asked = self.fallback.asked.take_if(|(probed, _)| probed.address == address);
-        let Some((probed, number)) = asked.filter(|asked| self.fallback.unanswered == Some(*asked)) else { return };
+    pub(crate) fn handle_tcp_answer(&mut self, address: SocketAddr, theirs: &PoolState) {
+        let over_tcp = self.tcp_probe.over_tcp.take_if(|(probed, _)| probed.address == address);
+        let Some((probed, number)) = over_tcp.filter(|over_tcp| self.tcp_probe.unanswered == Some(*over_tcp)) else {
+            return;
+        };
         if theirs.records.first().is_none_or(|record| record.identity != probed) {
             return;
         }
+
         let held = self.foca.iter_membership_state().find(|member| *member.id() == probed);
         let Some(src_incarnation) = held.map(foca::Member::incarnation) else { return };
         let header = Header { src: probed, src_incarnation, dst: *self.foca.identity(), message: Message::Ack(number) };
         let mut packet = Vec::new();
-        let given = CheckedCodec
+        let handled = CheckedCodec
             .encode_header(&header, &mut packet)
             .map_err(|error| error.to_string())
-            .and_then(|()| self.foca.handle_data(&packet, &mut self.events).map_err(|error| error.to_string()));
-        self.fallback.unanswered = None;
-        if let Err(error) = given {
+            .and_then(|()| self.foca.handle_data(&packet, &mut self.foca_output).map_err(|error| error.to_string()));
+        self.tcp_probe.unanswered = None;
+        if let Err(error) = handled {
             tracing::debug!(%error, "probe response over TCP ignored");
         }
     }

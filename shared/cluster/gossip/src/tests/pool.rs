@@ -369,7 +369,8 @@ async fn replayed_key_exchange_is_rejected() {
     let recorded = async {
         let (mut stream, _) = listener.accept().await.unwrap();
         let hello = transport::read_frame(&mut stream, 4096).await.unwrap();
-        let challenge = envelope.seal_as(envelope::Kind::KeysReply, envelope::Envelope::nonce_of(&hello), &[]);
+        let challenge =
+            envelope.seal_reply(envelope::MessageKind::KeysReply, envelope::Envelope::nonce_of(&hello), &[]);
         transport::write_frame(&mut stream, challenge).await.unwrap();
         (hello, transport::read_frame(&mut stream, 4096).await.unwrap())
     };
@@ -395,7 +396,7 @@ async fn replayed_and_garbled_packets_are_dropped_and_counted() {
         count
     };
     let sender = envelope::Envelope::new("", Keyring::in_memory(vec![inside]));
-    let good = sender.seal(envelope::Kind::RoundTrip, b"nothing");
+    let good = sender.seal(envelope::MessageKind::RoundTrip, b"nothing");
     let mut garbled = good.clone();
     garbled[30] ^= 1;
     let udp = UdpSocket::bind(anywhere()).await.unwrap();
@@ -403,7 +404,7 @@ async fn replayed_and_garbled_packets_are_dropped_and_counted() {
         (&garbled, lictor_telemetry::metrics::GossipDrop::Unopened),
         (&good, lictor_telemetry::metrics::GossipDrop::Replayed),
         (
-            &envelope::Envelope::new("", Keyring::default()).seal(envelope::Kind::RoundTrip, b""),
+            &envelope::Envelope::new("", Keyring::default()).seal(envelope::MessageKind::RoundTrip, b""),
             lictor_telemetry::metrics::GossipDrop::Plain,
         ),
     ] {

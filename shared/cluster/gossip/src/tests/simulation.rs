@@ -115,11 +115,12 @@ fn event_reaches_every_member_once() {
         network.call(3, |protocol, now| protocol.fire(now, event("first"))).unwrap();
         network.call(3, |protocol, now| protocol.fire(now, event("second"))).unwrap();
         // Packets may arrive out of order.
-        let heard = |node: &Node| node.events == ["first", "second"] || node.events == ["second", "first"];
-        let of_others = |network: &Network| network.nodes.iter().enumerate().all(|(at, node)| at == 7 || heard(node));
+        let received = |node: &Node| node.events == ["first", "second"] || node.events == ["second", "first"];
+        let of_others =
+            |network: &Network| network.nodes.iter().enumerate().all(|(at, node)| at == 7 || received(node));
         network.until("all others have heard", 60 * SECOND, of_others);
         network.nodes[7].side = 0;
-        network.until("all have heard", 120 * SECOND, |network| network.nodes.iter().all(heard));
+        network.until("all have heard", 120 * SECOND, |network| network.nodes.iter().all(received));
         let newcomer = network.start("newcomer", 3000);
         network.join(newcomer, 0);
         network.pass(100 * SECOND);
@@ -289,12 +290,12 @@ fn delayed_node_suspects_few_members() {
     for seed in 0..5 {
         let mut network = Network::started(seed, 10);
         network.until("all see all", 5 * SECOND, Network::is_whole);
-        network.nodes.iter_mut().for_each(|node| node.protocol.history.clear());
+        network.nodes.iter_mut().for_each(|node| node.protocol.status_changes.clear());
         // This is longer than a complete probe.
         network.nodes[7].lag = SECOND * 7 / 10;
         network.pass(120 * SECOND);
         assert!(
-            network.nodes.iter().all(|node| node.protocol.history.is_empty()),
+            network.nodes.iter().all(|node| node.protocol.status_changes.is_empty()),
             "seed {seed}: no node is reported as failed"
         );
         let refuted: u32 = network.nodes.iter().map(|node| u32::from(node.protocol.health.incarnation)).sum();
@@ -392,7 +393,7 @@ fn garbage_and_cut_packets_change_nothing() {
     let before = statuses(&network.nodes[0].protocol);
     let mut random = SmallRng::seed_from_u64(1);
     network.call(1, |protocol, now| protocol.set_tags(now, tags("more", "news"))).unwrap();
-    let good = network.nodes[1].protocol.envelope.seal(crate::envelope::Kind::Swim, &[7; 300]);
+    let good = network.nodes[1].protocol.envelope.seal(crate::envelope::MessageKind::Swim, &[7; 300]);
     for length in 0..1500 {
         let mut packet: Vec<u8> = (0..length).map(|_| random.random()).collect();
         network.call(0, |protocol, now| protocol.packet(now, &packet));
@@ -436,14 +437,14 @@ fn damaged_packets_do_no_lasting_harm() {
 
 #[test]
 fn one_seed_gives_one_history() {
-    let history = |seed| {
+    let status_changes = |seed| {
         let mut network = Network::started(seed, 6);
         network.loss = 0.1;
         network.pass(20 * SECOND);
         (network.sent, network.report())
     };
-    assert_eq!(history(5), history(5));
-    assert_ne!(history(5).0, history(6).0);
+    assert_eq!(status_changes(5), status_changes(5));
+    assert_ne!(status_changes(5).0, status_changes(6).0);
 }
 
 #[test]
