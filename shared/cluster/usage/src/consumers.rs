@@ -130,9 +130,23 @@ pub struct Map {
     pub edges: Vec<Edge>,
 }
 
-/// The sums of an edge.
 #[derive(Default)]
-struct Strength<'a> {
+struct MissingSums<'a> {
+    missing: MissingName,
+    /// The rows of a host are adjacent, so this is enough to count each host once.
+    last_host: &'a str,
+    last: Time,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct EdgeKey<'a> {
+    from_kind: CallerKind,
+    from: &'a str,
+    to: &'a str,
+}
+
+#[derive(Default)]
+struct EdgeSums<'a> {
     last_host: &'a str,
     hosts: usize,
     rate: f32,
@@ -147,9 +161,9 @@ impl Reports<'_> {
         let exists = self.state.service(service).is_some();
         let mut consumers = Vec::new();
         for host in self.hosts() {
-            let of_all = self.uses(host, Some(&all)).filter(|(_, row)| exists && row.watches > 0);
-            consumers.extend(self.uses(host, Some(&name)).chain(of_all).map(|(Lookup(own, interface, token), row)| {
-                Consumer {
+            let of_all = self.lookups_of(host, Some(&all)).filter(|(_, row)| exists && row.watches > 0);
+            consumers.extend(self.lookups_of(host, Some(&name)).chain(of_all).map(
+                |(Lookup(own, interface, token), row)| Consumer {
                     node: host.name.to_string(),
                     services: self.services_on(host).into_iter().map(String::from).collect(),
                     interface: *interface,
@@ -159,9 +173,10 @@ impl Reports<'_> {
                     watches: row.watches,
                     follows_all: *own == all,
                     last_use: moment(row.last),
-                }
-            }));
+                },
+            ));
         }
+
         consumers.sort_by(|one, other| other.rate.total_cmp(&one.rate).then_with(|| other.last_use.cmp(&one.last_use)));
         Consumers { coverage: self.coverage(), exists, consumers }
     }
@@ -174,36 +189,36 @@ impl Reports<'_> {
     /// The services without a lookup in this time; `None`: all remembered lookups count.
     pub fn unused(&self, period: Option<Duration>) -> Unused {
         let mut last_uses: HashMap<&Key, Time> = HashMap::new();
-        for (lookup, row) in self.hosts().flat_map(|host| self.uses(host, None)) {
-            let last = last_uses.entry(&lookup.0).or_default();
+        for (lookup, row) in self.hosts().flat_map(|host| self.lookups_of(host, None)) {
+            let last = last_uses.entry(lookup.service()).or_default();
             *last = (*last).max(if row.watches > 0 { self.ago(Duration::ZERO) } else { row.last });
         }
+
         let oldest = period.map_or(Time(0), |period| self.ago(period));
         let services =
             self.state.services().filter(|service| service.name.as_str() != SERVER_SERVICE).filter_map(|service| {
                 let last = last_uses.get(&service.name.key()).copied();
-                let instances = service.instances;
                 let is_unused = last.is_none_or(|last| last < oldest);
                 is_unused.then(|| UnusedService {
                     service: service.name.to_string(),
-                    instances,
+                    instances: service.instances,
                     last_use: last.map(moment),
                 })
             });
         Unused { coverage: self.coverage(), services: services.collect() }
     }
 
-    /// The names without a service that were looked up in this time.
+    /// The names that clients have looked up in this time, and that no service has.
     pub fn missing(&self, period: Duration) -> Missing {
-        let mut found: BTreeMap<&str, (MissingName, &str, Time)> = BTreeMap::new();
+        let mut found: BTreeMap<&str, MissingSums<'_>> = BTreeMap::new();
         for host in self.hosts() {
             for (Lookup(name, interface, _), row) in
-                self.uses(host, None).filter(|(_, row)| row.last >= self.ago(period))
+                self.lookups_of(host, None).filter(|(_, row)| row.last >= self.ago(period))
             {
                 if name.as_str() == ALL_SERVICES || self.state.service(name.as_str()).is_some() {
                     continue;
                 }
-                let (missing, last_host, last) = found.entry(name.as_str()).or_default();
+                let MissingSums { missing, last_host, last } = found.entry(name.as_str()).or_default();
                 if std::mem::replace(last_host, host.name.as_str()) != host.name.as_str() {
                     missing.hosts += 1;
                     missing.nodes.extend((missing.hosts <= 5).then(|| host.name.to_string()));
@@ -213,11 +228,15 @@ impl Reports<'_> {
                 *last = row.last.max(*last);
             }
         }
+
         let mut found: Vec<_> = found.into_iter().collect();
-        found.sort_by(|(_, one), (_, other)| other.0.rate.total_cmp(&one.0.rate).then(other.2.cmp(&one.2)));
+        found.sort_by(|(_, one), (_, other)| {
+            other.missing.rate.total_cmp(&one.missing.rate).then(other.last.cmp(&one.last))
+        });
         let total = found.len();
+
         let services = || self.state.services().map(|service| service.name.as_str());
-        let names = found.into_iter().take(MAX_MISSING).map(|(name, (missing, _, last))| {
+        let names = found.into_iter().take(MAX_MISSING).map(|(name, MissingSums { missing, last, .. })| {
             // Names of another length are not near, and comparing long ones takes time.
             let similar =
                 nearest(name, services().filter(|own| own.len().abs_diff(name.len()) <= 3 && own.len() <= 64));
@@ -229,14 +248,16 @@ impl Reports<'_> {
     /// The strongest edges; with a `focus`, only those from and to this service.
     pub fn map(&self, focus: Option<&str>, limit: usize) -> Map {
         let is_focus = |name: &str| focus.is_none_or(|focus| Key::compare(focus, name).is_eq());
-        let mut sums: HashMap<(CallerKind, &str, &str), Strength<'_>> = HashMap::new();
+        let mut sums: HashMap<EdgeKey<'_>, EdgeSums<'_>> = HashMap::new();
         for host in self.hosts() {
             let local = self.services_on(host);
-            for (lookup, row) in self.uses(host, None).filter(|(lookup, _)| lookup.0.as_str() != ALL_SERVICES) {
-                let to = lookup.0.as_str();
+            for (lookup, row) in
+                self.lookups_of(host, None).filter(|(lookup, _)| lookup.service().as_str() != ALL_SERVICES)
+            {
+                let to = lookup.service().as_str();
                 for (kind, from) in self.callers(host, &local, lookup) {
                     if is_focus(to) || (kind == CallerKind::Service && is_focus(from)) {
-                        let sum = sums.entry((kind, from, to)).or_default();
+                        let sum = sums.entry(EdgeKey { from_kind: kind, from, to }).or_default();
                         sum.hosts +=
                             usize::from(std::mem::replace(&mut sum.last_host, &host.name) != host.name.as_str());
                         sum.rate += row.rate;
@@ -245,27 +266,30 @@ impl Reports<'_> {
                 }
             }
         }
+
         let mut sums: Vec<_> = sums.into_iter().collect();
-        let weight = |sum: &Strength<'_>| sum.rate + sum.watches as f32;
+        let weight = |sum: &EdgeSums<'_>| sum.rate + sum.watches as f32;
         sums.sort_unstable_by(|(one_key, one), (other_key, other)| {
             weight(other).total_cmp(&weight(one)).then(other.hosts.cmp(&one.hosts)).then(one_key.cmp(other_key))
         });
+
         let total = sums.len();
-        let edges =
-            sums.into_iter().take(limit).map(|((from_kind, from, to), Strength { hosts, rate, watches, .. })| {
-                let service = self.state.service(to);
-                let to = service.map_or(to, |service| &service.name).into();
-                Edge { from: from.into(), from_kind, to, exists: service.is_some(), hosts, rate, watches }
-            });
+        let edges = sums.into_iter().take(limit).map(|(EdgeKey { from_kind, from, to }, sum)| {
+            let EdgeSums { hosts, rate, watches, .. } = sum;
+            let service = self.state.service(to);
+            let to = service.map_or(to, |service| &service.name).into();
+            Edge { from: from.into(), from_kind, to, exists: service.is_some(), hosts, rate, watches }
+        });
         Map { coverage: self.coverage(), total, edges: edges.collect() }
     }
 
     /// The possible callers at a host with these services.
     fn callers<'a>(&'a self, host: &'a Host, local: &BTreeSet<&'a str>, lookup: &Lookup) -> Vec<(CallerKind, &'a str)> {
-        let token = lookup.2.and_then(|accessor| self.state.access_token(accessor));
+        let Lookup(_, interface, accessor) = lookup;
+        let token = accessor.and_then(|accessor| self.state.access_token(accessor));
         match token.map(|token| &token.grants.services[..]) {
             Some([identity]) => vec![(CallerKind::Service, identity.service.as_str())],
-            _ if lookup.1 == Interface::Wan => vec![(CallerKind::Wan, "other datacenters")],
+            _ if *interface == Interface::Wan => vec![(CallerKind::Wan, "other datacenters")],
             _ if (1..=MAX_CALLERS).contains(&local.len()) => {
                 local.iter().map(|name| (CallerKind::Service, *name)).collect()
             }

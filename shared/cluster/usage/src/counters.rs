@@ -13,13 +13,14 @@ use uuid::Uuid;
 
 use crate::{
     ALL_SERVICES, Cost, Interface, Report,
-    report::{Lookup, LookupRow, MEMORY, Spender},
-    table::{Counter, Table},
+    report::{Lookup, LookupRow, RETENTION, Spender},
+    table::{Counter, Interval, Table},
 };
 
 /// Limit on the combinations of a registered service, an interface and a token.
 pub(crate) const MAX_KNOWN: usize = 16_384;
-/// The same for other names. They have a separate table, so that a flood of them displaces no service.
+/// Limit on the combinations with other names. They have a separate table, so that a flood of them displaces no
+/// service.
 pub(crate) const MAX_UNKNOWN: usize = 1024;
 /// The most of these in a report.
 pub(crate) const REPORTED_UNKNOWN: usize = 64;
@@ -53,8 +54,8 @@ impl Usage {
         Arc::new(Self {
             is_enabled,
             reader,
-            known: Table::new(MAX_KNOWN, LOOKUP_PERIOD, MEMORY),
-            unknown: Table::new(MAX_UNKNOWN, LOOKUP_PERIOD, MEMORY),
+            known: Table::new(MAX_KNOWN, LOOKUP_PERIOD, RETENTION),
+            unknown: Table::new(MAX_UNKNOWN, LOOKUP_PERIOD, RETENTION),
             costs: Table::new(MAX_SPENDERS, COST_PERIOD, 2 * COST_PERIOD),
             started,
             last_report: Mutex::new(started),
@@ -113,41 +114,49 @@ impl Usage {
 
     /// Reads the counters. A report has the lookups of the last minutes or, if it `is_whole`, all that are remembered.
     pub fn report(&self, node: &str, is_whole: bool, now: Instant) -> Report {
-        let moments = (std::mem::replace(&mut *self.last_report.lock(), now), now);
+        let interval = Interval { start: std::mem::replace(&mut *self.last_report.lock(), now), end: now };
+
         // A host with a partial view may have learned of a service after its first lookup.
         let (found, unknown): (Vec<_>, Vec<_>) =
-            self.unknown.read(moments).into_iter().partition(|(lookup, _)| self.exists(lookup));
+            self.unknown.read(interval).into_iter().partition(|(lookup, _)| self.exists(lookup));
         let lookups =
-            self.known.read(moments).into_iter().chain(found).chain(unknown.into_iter().take(REPORTED_UNKNOWN));
+            self.known.read(interval).into_iter().chain(found).chain(unknown.into_iter().take(REPORTED_UNKNOWN));
         let lookups = lookups.filter(|(_, reading)| is_whole || reading.is_active());
         let lookups = lookups.map(|(lookup, own)| LookupRow(lookup, own.rates[0], own.watches, seconds(own.idle)));
         Report {
             node: node.into(),
             age: seconds(now - self.started),
             lookups: lookups.collect(),
-            costs: self.costs(moments),
+            costs: self.costs(interval),
         }
     }
 
-    fn costs(&self, moments: (Instant, Instant)) -> Vec<(Spender, Cost)> {
-        let active = self.costs.read(moments).into_iter().filter(|(_, reading)| reading.is_active());
+    fn costs(&self, interval: Interval) -> Vec<(Spender, Cost)> {
+        let active = self.costs.read(interval).into_iter().filter(|(_, reading)| reading.is_active());
         let cost = |[reads, writes, bytes]: [f32; 3]| Cost { reads, writes, bytes };
         let mut costs: Vec<_> = active.map(|(spender, reading)| (spender, cost(reading.rates))).collect();
         costs.sort_by(|(_, one), (_, other)| other.load().total_cmp(&one.load()));
         if costs.len() > REPORTED_SPENDERS {
-            // A client that writes many prefixes remains visible by its token.
-            let mut rest: Vec<(Spender, Cost)> = Vec::new();
-            for (Spender(token, _), cost) in costs.split_off(REPORTED_SPENDERS) {
-                let place = rest.iter().position(|(own, _)| own.0 == token);
-                match place.or((rest.len() > REPORTED_SPENDERS).then_some(REPORTED_SPENDERS)) {
-                    Some(place) => rest[place].1 += cost,
-                    None => rest.push((Spender(token.filter(|_| rest.len() < REPORTED_SPENDERS), "".into()), cost)),
-                }
-            }
+            let mut rest = sum_by_token(costs.split_off(REPORTED_SPENDERS));
             costs.append(&mut rest);
         }
         costs
     }
+}
+
+/// Sums up costs without their prefixes, so that a client that writes many prefixes remains visible by its token.
+/// Tokens beyond [`REPORTED_SPENDERS`] share one last sum.
+fn sum_by_token(costs: Vec<(Spender, Cost)>) -> Vec<(Spender, Cost)> {
+    let mut sums: Vec<(Spender, Cost)> = Vec::new();
+    for (Spender(token, _), cost) in costs {
+        let of_token = sums.iter().position(|(Spender(other, _), _)| *other == token);
+        let overflow = (sums.len() > REPORTED_SPENDERS).then_some(REPORTED_SPENDERS);
+        match of_token.or(overflow) {
+            Some(index) => sums[index].1 += cost,
+            None => sums.push((Spender(token.filter(|_| sums.len() < REPORTED_SPENDERS), "".into()), cost)),
+        }
+    }
+    sums
 }
 
 fn seconds(duration: Duration) -> u32 {

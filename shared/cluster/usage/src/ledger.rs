@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     ALL_SERVICES, Cost, Interface, Receipt, Report, SILENCE,
     counters::{MAX_KNOWN, PREFIX_BYTES, REPORTED_SPENDERS, REPORTED_UNKNOWN},
-    report::{Lookup, LookupRow, MEMORY, Spender},
+    report::{Lookup, LookupRow, RETENTION, Spender},
 };
 
 /// Limit on the rows of all hosts. Each takes about 150 bytes.
@@ -32,8 +32,8 @@ pub(crate) const MAX_UNKNOWN_ROWS: usize = 2 * REPORTED_UNKNOWN;
 const MAX_RATE: f32 = 1e12;
 /// Each node lengthens the interval of reports by this many milliseconds, so that the leader gets 125 a second.
 const INTERVAL_MS_PER_NODE: usize = 8;
-/// The shortest and the longest interval, in milliseconds.
-const INTERVAL_MS: (usize, usize) = (2000, 40_000);
+const MIN_INTERVAL_MS: usize = 2000;
+const MAX_INTERVAL_MS: usize = 40_000;
 /// A host without a report for this long no longer reports.
 const OVERDUE: Duration = SILENCE.saturating_mul(2);
 /// The time between two searches for rows to forget.
@@ -41,7 +41,7 @@ const SWEEP_PAUSE: Duration = Duration::from_secs(60);
 
 /// What the leader knows about some lookups of a host.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Use {
+pub(crate) struct LookupStats {
     pub rate: f32,
     pub watches: u32,
     pub last: Time,
@@ -54,7 +54,7 @@ pub(crate) struct Use {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Host {
     pub name: NodeName,
-    pub lookups: BTreeMap<Lookup, Use>,
+    pub lookups: BTreeMap<Lookup, LookupStats>,
     pub costs: Vec<(Spender, Cost)>,
     /// Since when its lookups are known.
     since: Time,
@@ -64,23 +64,25 @@ pub(crate) struct Host {
 
 impl Host {
     /// `room` is the number of rows that may be added.
-    fn take(&mut self, report: Report, state: &State, mut room: usize, now: Time) {
+    fn apply(&mut self, report: Report, state: &State, mut room: usize, now: Time) {
         self.last_report = now;
         self.reports = self.reports.wrapping_add(1);
-        let costs = report.costs.into_iter().filter(|(spender, _)| spender.1.len() <= PREFIX_BYTES);
+
+        let costs = report.costs.into_iter().filter(|(Spender(_, prefix), _)| prefix.len() <= PREFIX_BYTES);
         let costs = costs.map(|(spender, Cost { reads, writes, bytes })| {
             (spender, Cost { reads: bounded(reads), writes: bounded(writes), bytes: bounded(bytes) })
         });
         self.costs = costs.take(2 * REPORTED_SPENDERS + 1).collect();
+
         let mut has_grown = false;
         for LookupRow(lookup, rate, watches, idle) in report.lookups {
             let last = before(now, Duration::from_secs(idle.into()));
-            let new = Use { rate: bounded(rate), watches, last, report: self.reports, is_known: true };
+            let new = LookupStats { rate: bounded(rate), watches, last, report: self.reports, is_known: true };
             if let Some(old) = self.lookups.get_mut(&lookup) {
-                *old = Use { last: last.max(old.last), is_known: old.is_known, ..new };
-            } else if room > 0 && lookup.0.as_str().len() <= NAME_BYTES {
-                let is_known = state.service(lookup.0.as_str()).is_some();
-                self.lookups.insert(lookup, Use { is_known, ..new });
+                *old = LookupStats { last: last.max(old.last), is_known: old.is_known, ..new };
+            } else if room > 0 && lookup.service().as_str().len() <= NAME_BYTES {
+                let is_known = state.service(lookup.service().as_str()).is_some();
+                self.lookups.insert(lookup, LookupStats { is_known, ..new });
                 room -= 1;
                 has_grown = true;
             }
@@ -93,7 +95,8 @@ impl Host {
     /// Drops the rows beyond the limits. Current and busy ones stay.
     fn limit(&mut self, state: &State) {
         for (lookup, row) in self.lookups.iter_mut().filter(|(_, row)| !row.is_known) {
-            row.is_known = lookup.0.as_str() == ALL_SERVICES || state.service(lookup.0.as_str()).is_some();
+            row.is_known =
+                lookup.service().as_str() == ALL_SERVICES || state.service(lookup.service().as_str()).is_some();
         }
         for (is_known, limit) in [(true, MAX_KNOWN), (false, MAX_UNKNOWN_ROWS)] {
             let mut rows: Vec<_> = self.lookups.iter().filter(|(_, row)| row.is_known == is_known).collect();
@@ -117,7 +120,7 @@ fn before(time: Time, duration: Duration) -> Time {
 }
 
 fn interval_ms(state: &State) -> usize {
-    (state.node_count() * INTERVAL_MS_PER_NODE).clamp(INTERVAL_MS.0, INTERVAL_MS.1)
+    (state.node_count() * INTERVAL_MS_PER_NODE).clamp(MIN_INTERVAL_MS, MAX_INTERVAL_MS)
 }
 
 /// The reports that a server has received.
@@ -154,16 +157,17 @@ impl Ledger {
         if inner.last_sweep < before(now, SWEEP_PAUSE) {
             inner.sweep(now);
         }
+
         let key = Key::new(&report.node);
         let room = MAX_ROWS.saturating_sub(inner.rows);
         if report.node.len() <= NAME_BYTES && (inner.hosts.len() < MAX_HOSTS || inner.hosts.contains_key(&key)) {
             let since = before(now, Duration::from_secs(report.age.into()));
             let new = || Arc::new(Host { name: report.node.clone().into(), since, ..Host::default() });
             let host = Arc::make_mut(inner.hosts.entry(key).or_insert_with(new));
-            let had = host.lookups.len();
-            host.take(report, state, room, now);
-            let has = host.lookups.len();
-            inner.rows = inner.rows + has - had;
+            let rows_before = host.lookups.len();
+            host.apply(report, state, room, now);
+            let rows_after = host.lookups.len();
+            inner.rows = inner.rows + rows_after - rows_before;
         }
         Receipt { ledger: self.id, interval_ms: u32::try_from(interval_ms(state)).unwrap_or(u32::MAX) }
     }
@@ -180,23 +184,23 @@ impl Ledger {
 }
 
 impl Inner {
-    /// Forgets old rows. Near the limits, the memory gets shorter, so that there is room for new ones.
+    /// Forgets old rows. Near the limits, the retention gets shorter, so that there is room for new ones.
     fn sweep(&mut self, now: Time) {
         self.last_sweep = now;
-        let mut memory = MEMORY;
+        let mut retention = RETENTION;
         loop {
-            let oldest = before(now, memory);
+            let oldest = before(now, retention);
             self.hosts.retain(|_, host| host.last_report >= oldest);
             for host in self.hosts.values_mut().filter(|host| host.lookups.values().any(|row| row.last < oldest)) {
                 Arc::make_mut(host).lookups.retain(|_, row| row.last >= oldest);
             }
             self.rows = self.hosts.values().map(|host| host.lookups.len()).sum();
-            if memory < MEMORY {
+            if retention < RETENTION {
                 self.since = self.since.max(oldest);
                 self.hosts.values_mut().for_each(|host| Arc::make_mut(host).since = host.since.max(oldest));
             }
-            memory /= 4;
-            if (self.rows < MAX_ROWS / 10 * 9 && self.hosts.len() < MAX_HOSTS / 10 * 9) || memory < OVERDUE {
+            retention /= 4;
+            if (self.rows < MAX_ROWS / 10 * 9 && self.hosts.len() < MAX_HOSTS / 10 * 9) || retention < OVERDUE {
                 return;
             }
         }
@@ -244,18 +248,19 @@ impl Reports<'_> {
     }
 
     /// A host's lookups of one service, or of all. Those that are not in a current report have no rate and no watches.
-    pub(crate) fn uses<'h>(
+    pub(crate) fn lookups_of<'h>(
         &self,
         host: &'h Host,
         service: Option<&Key>,
-    ) -> impl Iterator<Item = (&'h Lookup, Use)> + use<'h> {
+    ) -> impl Iterator<Item = (&'h Lookup, LookupStats)> + use<'h> {
         let is_current = self.is_current(host);
         let service = service.cloned();
         let rows = host.lookups.range(Lookup(service.clone().unwrap_or_default(), Interface::Dns, None)..);
-        let rows = rows.take_while(move |(lookup, _)| service.as_ref().is_none_or(|service| lookup.0 == *service));
+        let rows =
+            rows.take_while(move |(lookup, _)| service.as_ref().is_none_or(|service| lookup.service() == service));
         rows.map(move |(lookup, row)| match is_current && row.report == host.reports {
             true => (lookup, *row),
-            false => (lookup, Use { rate: 0.0, watches: 0, ..*row }),
+            false => (lookup, LookupStats { rate: 0.0, watches: 0, ..*row }),
         })
     }
 
@@ -271,22 +276,23 @@ impl Reports<'_> {
                 None => silent.push(node.name.to_string()),
             }
         }
+
         // What a host forgets when it restarts is known only if this ledger already existed.
         let since = reporting.iter().map(|host| host.since.min(self.since)).max().unwrap_or(self.since);
         let all = Key::new(ALL_SERVICES);
-        let proxies = self.hosts().filter(|host| self.uses(host, Some(&all)).any(|(_, row)| row.watches > 0));
+        let proxies = self.hosts().filter(|host| self.lookups_of(host, Some(&all)).any(|(_, row)| row.watches > 0));
         Coverage {
             agents: reporting.len() + silent.len(),
             reporting: reporting.len(),
             silent: silent.into_iter().take(10).collect(),
-            since: moment(since.max(self.ago(MEMORY))),
+            since: moment(since.max(self.ago(RETENTION))),
             proxies_of_all: proxies.count(),
         }
     }
 
-    /// The description of a token; empty unless `are_shown`.
-    pub(crate) fn description(&self, token: Option<uuid::Uuid>, are_shown: bool) -> String {
-        let token = token.filter(|_| are_shown).and_then(|accessor| self.state.access_token(accessor));
+    /// The description of a token; empty unless `is_readable`.
+    pub(crate) fn description(&self, token: Option<uuid::Uuid>, is_readable: bool) -> String {
+        let token = token.filter(|_| is_readable).and_then(|accessor| self.state.access_token(accessor));
         token.map(|token| token.description.to_string()).unwrap_or_default()
     }
 }

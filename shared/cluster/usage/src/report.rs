@@ -1,4 +1,4 @@
-//! What an agent tells the leader, and the response. Nodes of different releases exchange these as JSON.
+//! An agent's report to the leader, and the response. Nodes of different releases exchange these as JSON.
 
 use std::{ops::AddAssign, time::Duration};
 
@@ -15,7 +15,7 @@ pub const ALL_SERVICES: &str = "*";
 /// The longest time between two reports of an agent without news.
 pub const SILENCE: Duration = Duration::from_secs(60);
 /// How long a lookup is remembered.
-pub(crate) const MEMORY: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+pub(crate) const RETENTION: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// How a lookup has reached an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
@@ -45,6 +45,12 @@ impl Interface {
 /// The lookups that are counted together, with the accessor ID of their token.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Lookup(pub Key, pub Interface, pub Option<Uuid>);
+
+impl Lookup {
+    pub fn service(&self) -> &Key {
+        &self.0
+    }
+}
 
 /// The requests to the servers that are counted together: by token and key prefix. The prefix is empty for other requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -31,7 +31,18 @@ impl<const N: usize> Counter<N> {
 }
 
 /// The sums since a moment.
-type Period<const N: usize> = (Instant, [u64; N]);
+#[derive(Clone, Copy, Debug)]
+struct Period<const N: usize> {
+    start: Instant,
+    sums: [u64; N],
+}
+
+/// The time from the previous reading to this reading.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Interval {
+    pub start: Instant,
+    pub end: Instant,
+}
 
 #[derive(Debug)]
 struct Entry<const N: usize> {
@@ -65,19 +76,21 @@ impl<const N: usize> Reading<N> {
 }
 
 impl<const N: usize> Entry<N> {
-    /// Takes the amounts that were added between these two moments.
-    fn read(&mut self, (before, now): (Instant, Instant), period: Duration) {
+    /// Takes the amounts added during the interval.
+    fn read(&mut self, Interval { start, end }: Interval, period: Duration) {
         let added: [u64; N] = array::from_fn(|at| self.counter.amounts[at].swap(0, Relaxed));
-        let [previous, current] = self.periods.get_or_insert([(before, [0; N]); 2]);
-        current.1 = array::from_fn(|at| current.1[at] + added[at]);
-        let seconds = (now - previous.0).as_secs_f32().max(0.1);
-        let rates = array::from_fn(|at| (previous.1[at] + current.1[at]) as f32 / seconds);
-        if now - current.0 >= period {
-            *previous = std::mem::replace(current, (now, [0; N]));
+        let [previous, current] = self.periods.get_or_insert([Period { start, sums: [0; N] }; 2]);
+        current.sums = array::from_fn(|at| current.sums[at] + added[at]);
+
+        let seconds = (end - previous.start).as_secs_f32().max(0.1);
+        let rates = array::from_fn(|at| (previous.sums[at] + current.sums[at]) as f32 / seconds);
+        if end - current.start >= period {
+            *previous = std::mem::replace(current, Period { start: end, sums: [0; N] });
         }
+
         let watches = self.counter.watches.load(Relaxed);
         let is_used = watches > 0 || added != [0; N];
-        let idle = if is_used { Duration::ZERO } else { self.reading.idle + (now - before) };
+        let idle = if is_used { Duration::ZERO } else { self.reading.idle + (end - start) };
         self.reading = Reading { rates, watches, idle };
     }
 }
@@ -90,12 +103,12 @@ pub(crate) struct Table<K, const N: usize> {
     /// Rates are averages over one to two times this duration.
     period: Duration,
     /// How long an unused entry stays.
-    memory: Duration,
+    retention: Duration,
 }
 
 impl<K: Clone + Eq + Hash, const N: usize> Table<K, N> {
-    pub fn new(limit: usize, period: Duration, memory: Duration) -> Self {
-        Self { entries: RwLock::default(), limit, period, memory }
+    pub fn new(limit: usize, period: Duration, retention: Duration) -> Self {
+        Self { entries: RwLock::default(), limit, period, retention }
     }
 
     pub fn get(&self, key: &K) -> Option<Arc<Counter<N>>> {
@@ -118,15 +131,16 @@ impl<K: Clone + Eq + Hash, const N: usize> Table<K, N> {
         self.entries.write().entry(key).or_insert_with(new).counter.clone()
     }
 
-    /// Reads all counters, given the moments of the previous reading and of this one. Returns the most important first. Then
+    /// Reads all counters at the end of an interval. Returns the most important first. Then
     /// drops the entries that are unused, or beyond three quarters of the limit, so that there is room for new ones.
-    pub fn read(&self, moments: (Instant, Instant)) -> Vec<(K, Reading<N>)> {
+    pub fn read(&self, interval: Interval) -> Vec<(K, Reading<N>)> {
         let mut entries = self.entries.write();
-        entries.values_mut().for_each(|entry| entry.read(moments, self.period));
+        entries.values_mut().for_each(|entry| entry.read(interval, self.period));
         let mut all: Vec<_> = entries.iter().map(|(key, entry)| (key.clone(), entry.reading)).collect();
         all.sort_unstable_by(|(_, one), (_, other)| one.rank(other));
+
         for (place, (key, reading)) in all.iter().enumerate() {
-            let is_dropped = place >= self.limit / 4 * 3 || reading.idle > self.memory;
+            let is_dropped = place >= self.limit / 4 * 3 || reading.idle > self.retention;
             if let Some(entry) = is_dropped.then(|| entries.remove(key)).flatten() {
                 entry.counter.is_retired.store(true, Relaxed);
             }

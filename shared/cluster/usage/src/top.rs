@@ -55,6 +55,7 @@ impl Reports<'_> {
                 }
             }
         }
+
         let of_token = |token: &Uuid| self.description(Some(*token), shows_tokens);
         Top {
             coverage: self.coverage(),
