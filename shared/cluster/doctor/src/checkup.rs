@@ -51,17 +51,22 @@ impl Checkup {
     /// Cuts it to the limits, and keeps errors first.
     #[must_use]
     pub fn bounded(mut self) -> Self {
-        let cut = |text: &str| beginning(text, TEXT_BYTES).to_owned();
+        let truncate = |text: &str| beginning(text, TEXT_BYTES).to_owned();
         self.symptoms.sort_by_key(|symptom| symptom.severity);
         let symptom = |symptom: &Symptom| Symptom {
-            summary: cut(&symptom.summary),
-            remedy: cut(&symptom.remedy),
-            detail: cut(&symptom.detail),
+            summary: truncate(&symptom.summary),
+            remedy: truncate(&symptom.remedy),
+            detail: truncate(&symptom.detail),
             ..*symptom
         };
         Self {
             symptoms: self.symptoms.iter().take(ENTRIES_MAX).map(symptom).collect(),
-            settings: self.settings.iter().take(ENTRIES_MAX).map(|(key, value)| (cut(key), cut(value))).collect(),
+            settings: self
+                .settings
+                .iter()
+                .take(ENTRIES_MAX)
+                .map(|(key, value)| (truncate(key), truncate(value)))
+                .collect(),
             ..self
         }
     }
@@ -91,10 +96,11 @@ struct Latest {
 }
 
 impl Records {
+    /// Stores a checkup, and removes old ones from time to time.
     pub fn take(&self, checkup: Checkup, now: Instant) {
         let mut latest = self.0.lock();
         if latest.pruned.is_none_or(|pruned| now.duration_since(pruned) > REPEAT) {
-            latest.checkups.retain(|_, (taken, _)| now.duration_since(*taken) <= AGE_MAX);
+            latest.checkups.retain(|_, (received_at, _)| now.duration_since(*received_at) <= AGE_MAX);
             latest.pruned = Some(now);
         }
         latest.checkups.insert(checkup.node.to_lowercase(), (now, Arc::new(checkup.bounded())));
@@ -103,7 +109,9 @@ impl Records {
     /// The checkup of a node, unless it is too old.
     pub fn of(&self, node: &str, now: Instant) -> Option<Arc<Checkup>> {
         let found = self.0.lock().checkups.get(&node.to_lowercase()).cloned();
-        found.filter(|(taken, checkup)| now.duration_since(*taken) <= checkup.lifetime()).map(|(_, checkup)| checkup)
+        found
+            .filter(|(received_at, checkup)| now.duration_since(*received_at) <= checkup.lifetime())
+            .map(|(_, checkup)| checkup)
     }
 }
 

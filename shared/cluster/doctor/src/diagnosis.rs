@@ -13,7 +13,7 @@ pub struct Cluster<'a> {
     /// `None`: no leader has answered, so only the answering agent's own checkup is known.
     pub servers: Option<Servers<'a>>,
     pub levels: Levels,
-    /// What is wrong with the content of the registry.
+    /// Problems in the content of the registry.
     pub symptoms: Vec<Symptom>,
 }
 
@@ -44,15 +44,16 @@ pub struct Levels {
     pub refused_releases: Vec<&'static str>,
 }
 
-/// Says what is wrong.
+/// Finds the problems of a datacenter.
 pub fn diagnose(cluster: &Cluster<'_>) -> Diagnosis {
     let mut findings = Findings::default();
     let (alive, failed): (Vec<_>, Vec<_>) = cluster.members.iter().partition(|member| member.is_alive);
-    servers(cluster, &mut findings);
+    check_servers(cluster, &mut findings);
     for member in failed {
         let remedy = "Start them, or check the network. Remove a host that is gone with `lictor force-leave NAME`";
         findings.add(Some(member.name), Symptom::warning(SymptomKind::Failed, "Agents have failed", remedy));
     }
+
     for member in &alive {
         let symptoms = member.checkup.iter().flat_map(|checkup| checkup.symptoms.iter().cloned());
         symptoms.for_each(|symptom| findings.add(Some(member.name), symptom));
@@ -64,9 +65,11 @@ pub fn diagnose(cluster: &Cluster<'_>) -> Diagnosis {
             );
         }
     }
+
     cluster.symptoms.iter().for_each(|symptom| findings.add(None, symptom.clone()));
-    levels(cluster, &alive, &mut findings);
-    differences(&alive, &mut findings);
+    check_levels(cluster, &alive, &mut findings);
+    check_differences(&alive, &mut findings);
+
     Diagnosis {
         datacenter: cluster.datacenter.into(),
         agents: alive.len(),
@@ -75,7 +78,7 @@ pub fn diagnose(cluster: &Cluster<'_>) -> Diagnosis {
     }
 }
 
-fn servers(cluster: &Cluster<'_>, findings: &mut Findings) {
+fn check_servers(cluster: &Cluster<'_>, findings: &mut Findings) {
     let Some(Servers { voters, tolerance, unhealthy }) = &cluster.servers else {
         let known = cluster.members.iter().filter(|member| member.is_server);
         let all = known.clone().count();
@@ -89,6 +92,7 @@ fn servers(cluster: &Cluster<'_>, findings: &mut Findings) {
         let remedy = "Check that the servers run and reach each other: a leader needs more than half of the voters. On a running server, `lictor operator raft list-peers -stale` lists them";
         return findings.add(None, Symptom::error(SymptomKind::Leader, &summary, remedy));
     };
+
     let left = if *tolerance == 0 { "no further one may fail".into() } else { format!("{tolerance} more may fail") };
     for name in unhealthy {
         let remedy = "Start them, or check their disks and the network. `lictor operator autopilot state` shows how far they are behind";
@@ -96,13 +100,14 @@ fn servers(cluster: &Cluster<'_>, findings: &mut Findings) {
             Symptom::warning(SymptomKind::Server, &format!("Servers do not follow the leader, and {left}"), remedy);
         findings.add(Some(name), symptom.urgent_if(*tolerance == 0));
     }
+
     if *tolerance == 0 && unhealthy.is_empty() {
         let summary = format!("Writes stop if one server fails, because only {voters} can vote");
         findings.add(None, Symptom::warning(SymptomKind::Tolerance, &summary, "Run three or five servers"));
     }
 }
 
-fn levels(cluster: &Cluster<'_>, alive: &[&Member<'_>], findings: &mut Findings) {
+fn check_levels(cluster: &Cluster<'_>, alive: &[&Member<'_>], findings: &mut Findings) {
     let Cluster { levels, datacenter, .. } = cluster;
     for name in &levels.holding {
         let summary = "All servers are upgraded, but upgrade.hold keeps the cluster's level down";
@@ -119,7 +124,7 @@ fn levels(cluster: &Cluster<'_>, alive: &[&Member<'_>], findings: &mut Findings)
 }
 
 /// Finds the agents whose version or settings are not the usual ones.
-fn differences(alive: &[&Member<'_>], findings: &mut Findings) {
+fn check_differences(alive: &[&Member<'_>], findings: &mut Findings) {
     let versions: Vec<_> = alive.iter().map(|member| (*member, member.version)).collect();
     let usual = most_common(&versions);
     for (member, version) in versions.into_iter().filter(|(_, version)| *version != usual) {
@@ -129,6 +134,7 @@ fn differences(alive: &[&Member<'_>], findings: &mut Findings) {
             Symptom::warning(SymptomKind::Versions, &summary, "Give all agents the same release").with(version),
         );
     }
+
     let mut settings: BTreeMap<&str, Vec<(&Member<'_>, &str)>> = BTreeMap::new();
     for member in alive {
         for (key, value) in member.checkup.iter().flat_map(|checkup| &checkup.settings) {

@@ -66,11 +66,11 @@ impl Findings {
 
     pub fn finish(self) -> Vec<Finding> {
         let omitted = self.0.len().saturating_sub(FINDINGS_MAX);
-        let mut shown = Self(self.0.into_iter().take(FINDINGS_MAX).collect());
+        let mut listed = Self(self.0.into_iter().take(FINDINGS_MAX).collect());
         if omitted > 0 {
             let summary = format!("{omitted} further findings are omitted");
-            shown.add(None, Symptom::warning(SymptomKind::Other, &summary, "Remove the causes of the others first"));
+            listed.add(None, Symptom::warning(SymptomKind::Other, &summary, "Remove the causes of the others first"));
         }
-        shown.0.into_values().collect()
+        listed.0.into_values().collect()
     }
 }

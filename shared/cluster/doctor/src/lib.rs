@@ -1,4 +1,4 @@
-//! What is wrong with a cluster, and what to do: the data and the reasoning of `lictor doctor`.
+//! The problems of a cluster and their remedies: the data and the reasoning of `lictor doctor`.
 //!
 //! Each agent examines itself, and sends a [`Checkup`] with its [`Symptom`]s to the leader. Its tasks add symptoms through [`Notices`].
 //! The leader keeps the latest checkups in memory ([`Records`]), and compares them with each other and with the members of the pool

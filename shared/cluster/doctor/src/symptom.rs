@@ -93,7 +93,7 @@ impl Symptom {
     }
 }
 
-/// The symptoms that an agent's tasks have noticed, one of each kind. Clones share them.
+/// The symptoms that an agent's tasks have noticed, at most one per kind. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Notices(Arc<Mutex<BTreeMap<SymptomKind, Symptom>>>);
 
