@@ -21,7 +21,7 @@ impl Local {
     }
 
     /// The servers have committed the group's current state.
-    pub(crate) fn committed(&mut self, group: &Key) {
+    pub(crate) fn mark_committed(&mut self, group: &Key) {
         if self.own_tags.remove(group) {
             self.refreshed.insert(group.clone());
         }
@@ -38,7 +38,7 @@ impl Local {
     }
 
     /// The servers have rejected the group's current state.
-    pub(crate) fn refused(&mut self, group: &Key, reason: String) {
+    pub(crate) fn mark_rejected(&mut self, group: &Key, reason: String) {
         self.rejections.insert(group.clone(), reason);
         self.resolve(group, CommitOutcome::Refused);
     }

@@ -1,21 +1,19 @@
 //! Anti-entropy: keeps this node's rows in the registry equal to the local table.
 //!
-//! It starts with adoption: when a leader has responded and the view is up to date, the registrations of
-//! an earlier process are restored. Then a loop compares the table with the view. A local change starts
-//! a pass immediately. A change of this node's rows in the view, which another client may have made,
-//! starts one after a short delay that batches changes. A periodic pass finds the rest. Groups are
-//! written concurrently, with one write per group at a time. The comparison uses only the state received
-//! from the servers (the view's base), not this node's pending changes. A rejected group is retried with
-//! exponential backoff. A group that other clients change right after a write waits briefly.
+//! The unit of work is a *group*: a service with its checks, or the node with its own checks. One task runs a loop,
+//! which does a *pass* after each event. A pass queues groups, starts the writes of those that differ from the view,
+//! and updates the overlay. A group is queued in two ways:
 //!
-//! A group is *committed* when its write was, or when the servers turn out to have
-//! the wanted state. Callers that wait for the commit are then notified (`acknowledgement`).
+//! - immediately, when it changes in the local table;
+//! - by a *full comparison* of the table with the view. That runs periodically, and shortly after this node's rows
+//!   change in the view, because another client may have changed them.
 //!
-//! **While the servers cannot be reached**, the agent tries to write one group at a time. This node's view shows the
-//! pending writes of all groups as if they were committed ([`Reader::set_pending`](lictor_registry::view::Reader::set_pending)), so
-//! that lookups on this node include the results of its checks. The view also shows a change that is acknowledged while
-//! the servers are slow. A group's pending writes are removed from the view when the servers have sent the same state.
-//! If a node starts without servers but has a stored state, it restores its registrations from that until a leader responds.
+//! Nothing is written before *adoption*, which restores the registrations of an earlier process as soon as a leader has
+//! responded and the view is current. An earlier write would deregister them. Nothing is written either while the view
+//! lacks this agent's last write, because a comparison would find the same differences again.
+//!
+//! `queue` starts the writes and handles their results, `write` executes one, and `retry` has the delays. `overlay`
+//! shows uncommitted changes in this node's view. `restart` has adoption, and the checkpoint for the next process.
 
 mod overlay;
 mod queue;
@@ -25,13 +23,14 @@ mod write;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    mem,
     time::Duration,
 };
 
 use lictor_acl::Credential;
 use lictor_backend::forward::REACH_LIMIT;
 use lictor_registry::{
-    command::Command,
     model::{Index, Key},
     state::{State, Topic},
 };
@@ -43,220 +42,252 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    retry::{OUTAGE_WAIT_MAX, RetryDelay, wait_after},
+    overlay::Overlay,
+    retry::{OUTAGE_WAIT_MAX, RetryDelay, backoff},
     write::WriteError,
 };
 use crate::{Agent, local_table::Local};
 
-/// Delay of a pass after a change of the view, which batches changes.
-const PASS_DELAY: Duration = Duration::from_millis(100);
-/// How often to check whether a leader is known, while a write waits for one.
-const LEADER_LOOK: Duration = Duration::from_millis(250);
+/// Delay of a full comparison after a change of the view, which batches changes.
+const COMPARISON_DELAY: Duration = Duration::from_millis(100);
+/// How often the loop wakes while it waits for something that sends no event, such as a known leader.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a server waits for the servers' secret. A leader without access control creates none.
 const SECRET_WAIT: Duration = Duration::from_secs(5);
 
 /// Runs until the agent stops.
-pub(super) async fn run(agent: Agent, stopping: CancellationToken) -> Result<(), String> {
-    let mut sync = Sync::new(agent);
+pub(super) async fn run(agent: Agent, stopping: CancellationToken) -> Result<(), Infallible> {
+    let mut anti_entropy = AntiEntropy::new(agent);
     tokio::select! {
         () = stopping.cancelled() => {}
-        () = sync.keep() => {}
+        () = anti_entropy.run() => {}
     }
-    sync.settle().await;
+    anti_entropy.checkpoint().await;
     Ok(())
 }
 
-struct Sync {
+/// The state of the loop.
+struct AntiEntropy {
     agent: Agent,
-    pending: BTreeSet<Key>,
-    /// The groups that are being written, and whether they were changed here since the write began.
-    flying: BTreeMap<Key, bool>,
+    /// Whether the registrations of an earlier process have been restored from a current view.
+    adopted: bool,
+    /// Set while this server lacks the servers' secret: until when it waits for it.
+    secret_deadline: Option<Instant>,
+    next_full_comparison: Instant,
+    /// When to write the checkpoint; `None` if it is up to date.
+    checkpoint_at: Option<Instant>,
+    overlay: Overlay,
+
+    /// The groups that may differ from the view, and wait for their write.
+    queued: BTreeSet<Key>,
+    /// The groups that have a task in `writes`.
+    in_flight: BTreeMap<Key, InFlight>,
     writes: JoinSet<(Key, Result<Index, WriteError>)>,
     /// Groups whose last write had no response, and until when it may still be committed.
     unanswered: BTreeMap<Key, Instant>,
-    /// Groups that must not be written yet: they were rejected, or written a moment ago.
-    held: BTreeMap<Key, RetryDelay>,
-    /// Set while the servers cannot be reached: nothing is written until then.
+    /// Groups that must not be written yet: they were rejected, written a moment ago, or are `unanswered`.
+    delays: BTreeMap<Key, RetryDelay>,
+    /// Set from a write without a response until a successful one. The delay applies to all groups.
     outage: Option<RetryDelay>,
-    /// The index of this agent's last write. An older view does not include it.
-    floor: Index,
+    /// The index of this agent's last write, which the view must reach before the next one; 0: no need to wait.
+    written_index: Index,
+
     /// The index of the view at the last pass.
-    seen: Index,
+    view_index: Index,
     /// How often the view had been replaced at the last pass.
     replacements: u64,
-    next_pass: Instant,
-    adopted: bool,
     /// Whether a leader was known at the last pass.
-    led: bool,
-    /// The pending commands in this node's view.
-    shown: BTreeMap<Key, Vec<Command>>,
-    next_show: Instant,
-    /// Whether the pending commands may have changed.
-    show_due: bool,
-    /// When to record in the host's file that the registry has all registrations, if that is necessary.
-    settle_at: Option<Instant>,
+    has_leader: bool,
     /// The agent's token at the last pass.
     token: Credential,
-    /// Set while this server lacks the servers' secret: until when it waits for it.
-    secret_deadline: Option<Instant>,
 }
 
-impl Sync {
+/// How a write in progress relates to the local table.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum InFlight {
+    Current,
+    /// The group has changed since the write began, so its success does not commit the group.
+    Superseded,
+}
+
+impl AntiEntropy {
     fn new(agent: Agent) -> Self {
+        let replacements = agent.inner.reader.base().replacements();
         Self {
-            replacements: agent.inner.reader.base().replacements(),
             agent,
-            pending: BTreeSet::new(),
-            flying: BTreeMap::new(),
+            adopted: false,
+            secret_deadline: None,
+            next_full_comparison: Instant::now(),
+            checkpoint_at: None,
+            overlay: Overlay::new(),
+            queued: BTreeSet::new(),
+            in_flight: BTreeMap::new(),
             writes: JoinSet::new(),
             unanswered: BTreeMap::new(),
-            held: BTreeMap::new(),
+            delays: BTreeMap::new(),
             outage: None,
-            floor: Index(0),
-            seen: Index(0),
-            next_pass: Instant::now(),
-            adopted: false,
-            led: true,
-            shown: BTreeMap::new(),
-            next_show: Instant::now(),
-            show_due: true,
-            settle_at: None,
+            written_index: Index(0),
+            view_index: Index(0),
+            replacements,
+            has_leader: true,
             token: Credential::none(),
-            secret_deadline: None,
         }
     }
 
-    async fn keep(&mut self) {
+    /// Never returns.
+    async fn run(&mut self) {
         let inner = self.agent.inner.clone();
         let own_node = inner.reader.wait_for(&Topic::Node(inner.node.name.key()));
         let access = inner.authority.changes();
         let current_view = wait_for_current_view(&self.agent);
         tokio::pin!(current_view);
+
         self.adopt_last_known();
         loop {
+            // Subscribes before the pass, so that no change is missed during it.
             let view_changed = own_node.next();
             let token_changed = access.next();
             self.pass();
-            if self.settle_at.is_some_and(|at| at <= Instant::now()) {
-                self.settle().await;
+            if self.checkpoint_at.is_some_and(|at| at <= Instant::now()) {
+                self.checkpoint().await;
             }
-            let behind = self.seen < self.floor;
-            let wake_at = self.settle_at.into_iter().fold(self.wake_at(behind), Instant::min);
+
+            let view_is_behind = self.view_is_behind();
+            let wake_at = self.checkpoint_at.into_iter().fold(self.next_wakeup(), Instant::min);
             tokio::select! {
                 () = inner.changed.notified() => {}
                 () = token_changed => {}
-                () = view_changed => self.next_pass = self.next_pass.min(Instant::now() + PASS_DELAY),
-                () = inner.reader.reach(self.floor), if behind => {}
+                () = view_changed => {
+                    self.next_full_comparison = self.next_full_comparison.min(Instant::now() + COMPARISON_DELAY);
+                }
+                () = inner.reader.reach(self.written_index), if view_is_behind => {}
                 () = tokio::time::sleep_until(wake_at) => {}
-                () = &mut current_view, if !self.adopted || behind => {
+                () = &mut current_view, if !self.adopted || view_is_behind => {
                     // A current view that lacks the last write will never get it: the servers have lost it.
-                    self.floor = Index(0);
+                    self.written_index = Index(0);
                     if !self.adopted {
                         self.adopt();
                     }
                 }
                 Some(done) = self.writes.join_next() => {
-                    self.finish(done);
+                    self.finish_write(done);
+                    // Only a barrier that begins after the write can show that it is lost.
                     current_view.set(wait_for_current_view(&self.agent));
                 }
             }
         }
     }
 
-    /// Starts writing the groups that differ and may be written now. Shows the others in this node's view.
+    /// Queues groups, starts the writes that may start now, and updates the overlay. Never waits.
     fn pass(&mut self) {
         let inner = self.agent.inner.clone();
         let base = inner.reader.base();
         let now = Instant::now();
-        if std::mem::replace(&mut self.replacements, base.replacements()) != base.replacements() {
-            // The registry may have lost this agent's writes, and their indexes mean nothing in it.
-            self.floor = Index(0);
-            self.next_pass = now;
-            self.show_due = true;
-        }
-        self.show_due |= base.index() != self.seen;
-        self.seen = base.index();
-        if self.seen < self.floor {
-            // The write may be lost, so all groups are compared when the view has caught up.
-            self.next_pass = now;
-        }
-        self.look_for_leader(now);
-        self.show_due |= !inner.overdue().is_empty();
+        self.observe_view(&base, now);
+        self.observe_leader(now);
+        self.overlay.is_stale |= !inner.overdue().is_empty();
+
         let mut local = inner.local();
-        let token = local.prover.token();
-        if std::mem::replace(&mut self.token, token) != self.token {
-            local.renew_proofs();
-            // The new token may have the permission that rejected writes lacked.
-            self.held.retain(|_, hold| hold.failures == 0);
-        }
-        for group in local.take_dirty() {
-            // A local change need not wait because its group was just written, or was rejected with another token.
-            if self.held.get(&group).is_some_and(|hold| hold.failures == 0) || !local.rejections.contains_key(&group) {
-                self.held.remove(&group);
+        self.observe_token(&mut local);
+        self.queue_local_changes(&mut local);
+        self.observe_servers_secret(&local, &base, now);
+
+        let is_backing_off = self.outage.is_some_and(|outage| outage.until > now);
+        if self.is_ready(now) && !self.view_is_behind() && !is_backing_off {
+            if self.next_full_comparison <= now {
+                self.queue_all_differences(&local, &base, now);
             }
-            if let Some(changed) = self.flying.get_mut(&group) {
-                *changed = true;
-            }
-            self.pending.insert(group);
-            self.show_due = true;
+            self.start_writes(&mut local, &base, now);
         }
-        self.look_for_secret(&local, &base, now);
-        if self.is_ready(now) && self.seen >= self.floor && self.outage.is_none_or(|outage| outage.until <= now) {
-            self.write_what_differs(&mut local, &base, now);
-        }
-        self.show_unsent(&local, &base, now);
+
+        self.update_overlay(&local, &base, now);
         UNSENT_GROUPS.set(self.count_unsent(&local, &base));
         if let Some(saver) = inner.saver.get().filter(|_| local.has_unjournaled()) {
             saver.save_soon();
         }
     }
 
+    fn observe_view(&mut self, base: &State, now: Instant) {
+        if self.replacements != base.replacements() {
+            self.replacements = base.replacements();
+            // The registry may have lost this agent's writes, and their indexes mean nothing in it.
+            self.written_index = Index(0);
+            self.next_full_comparison = now;
+            self.overlay.is_stale = true;
+        }
+
+        self.overlay.is_stale |= base.index() != self.view_index;
+        self.view_index = base.index();
+        if self.view_is_behind() {
+            // The write may be lost, so all groups are compared when the view has caught up.
+            self.next_full_comparison = now;
+        }
+    }
+
+    /// Ends the backoff of an outage when a leader is known again.
+    fn observe_leader(&mut self, now: Instant) {
+        let has_leader = self.agent.inner.backend.contact().known_leader;
+        if has_leader
+            && !self.has_leader
+            && let Some(outage) = &mut self.outage
+        {
+            outage.until = now;
+        }
+        self.overlay.is_stale |= has_leader != self.has_leader;
+        self.has_leader = has_leader;
+    }
+
+    fn observe_token(&mut self, local: &mut Local) {
+        let previous = mem::replace(&mut self.token, local.prover.token());
+        if previous != self.token {
+            local.renew_proofs();
+            // The new token may have the permission that rejected writes lacked.
+            self.delays.retain(|_, delay| !delay.follows_failure());
+        }
+    }
+
     /// A server's writes would be denied in a new or restored registry, until the leader has created the servers' secret.
-    fn look_for_secret(&mut self, local: &Local, base: &State, now: Instant) {
+    fn observe_servers_secret(&mut self, local: &Local, base: &State, now: Instant) {
         let is_needed = self.adopted && local.is_server && self.agent.inner.authority.is_enabled();
         let is_missing = is_needed && base.servers_secret().is_none();
         self.secret_deadline = is_missing.then(|| self.secret_deadline.unwrap_or(now + SECRET_WAIT));
     }
 
+    /// Whether the agent has finished waiting for adoption and for the servers' secret.
     fn is_ready(&self, now: Instant) -> bool {
         self.adopted && self.secret_deadline.is_none_or(|deadline| deadline <= now)
     }
 
-    /// Ends the delay when a leader is known again.
-    fn look_for_leader(&mut self, now: Instant) {
-        let leads = self.agent.inner.backend.contact().known_leader;
-        if leads
-            && !self.led
-            && let Some(outage) = &mut self.outage
-        {
-            outage.until = now;
-        }
-        self.show_due |= leads != self.led;
-        self.led = leads;
-    }
-
     /// Whether writes cannot reach the servers at the moment.
-    fn is_cut_off(&self) -> bool {
-        self.outage.is_some() || !self.led
+    fn is_offline(&self) -> bool {
+        self.outage.is_some() || !self.has_leader
     }
 
-    fn wake_at(&self, behind: bool) -> Instant {
+    /// Whether the view lacks this agent's last write.
+    fn view_is_behind(&self) -> bool {
+        self.view_index < self.written_index
+    }
+
+    /// The time of the next pass if no event comes first.
+    fn next_wakeup(&self) -> Instant {
         let now = Instant::now();
-        if self.is_cut_off() || !self.shown.is_empty() || !self.agent.inner.overdue().is_empty() {
-            let soon = Some(self.next_show).filter(|next| self.show_due && *next > now);
-            let look = soon.unwrap_or(now + LEADER_LOOK);
-            return self.outage.map(|outage| outage.until).filter(|until| *until > now).map_or(look, |u| u.min(look));
+        if self.needs_overlay() {
+            let overlay_update = Some(self.overlay.next_update).filter(|next| self.overlay.is_stale && *next > now);
+            let wakeup = overlay_update.unwrap_or(now + POLL_INTERVAL);
+            let retry = self.outage.map(|outage| outage.until).filter(|until| *until > now);
+            return retry.map_or(wakeup, |retry| retry.min(wakeup));
         }
-        if behind || !self.is_ready(now) {
-            return now + LEADER_LOOK;
+        if self.view_is_behind() || !self.is_ready(now) {
+            return now + POLL_INTERVAL;
         }
-        if !self.flying.is_empty() {
+        if !self.in_flight.is_empty() {
             // The end of a write wakes the loop, so searching the
-            // pending groups for the earliest delay is not worth it.
-            return self.next_pass.min(now + LEADER_LOOK);
+            // queued groups for the earliest delay is not worth it.
+            return self.next_full_comparison.min(now + POLL_INTERVAL);
         }
-        let held = self.pending.iter().filter_map(|group| self.held.get(group));
-        held.map(|hold| hold.until).fold(self.next_pass, Instant::min)
+
+        let delays = self.queued.iter().filter_map(|group| self.delays.get(group));
+        delays.map(|delay| delay.until).fold(self.next_full_comparison, Instant::min)
     }
 }
 
@@ -271,7 +302,7 @@ fn wait_for_current_view(agent: &Agent) -> impl Future<Output = ()> + use<> {
                 Ok(_) => continue,
                 Err(error) => tracing::debug!(%error, "cannot read this node's registrations yet"),
             }
-            tokio::time::sleep(wait_after(tries, OUTAGE_WAIT_MAX)).await;
+            tokio::time::sleep(backoff(tries, OUTAGE_WAIT_MAX)).await;
         }
     }
 }

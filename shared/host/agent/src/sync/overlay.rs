@@ -19,54 +19,91 @@ use lictor_registry::{
 };
 use tokio::time::Instant;
 
-use super::Sync;
+use super::{AntiEntropy, InFlight};
 use crate::local_table::Local;
 
-/// Minimum interval between two updates of the pending commands in this node's view.
-const SHOW_SPACING: Duration = Duration::from_millis(50);
+/// Minimum interval between two updates of the overlay.
+const UPDATE_SPACING: Duration = Duration::from_millis(50);
 
-impl Sync {
-    /// Updates the pending commands in this node's view: adds those that the servers do not have, removes the others.
-    pub(super) fn show_unsent(&mut self, local: &Local, base: &State, now: Instant) {
-        let cut_off = self.is_cut_off();
-        if !cut_off && self.shown.is_empty() && self.agent.inner.overdue().is_empty() {
+pub(super) struct Overlay {
+    /// The commands that the view applies on top of its base, by group.
+    commands: BTreeMap<Key, Vec<Command>>,
+    /// Whether the commands must be computed again.
+    pub(super) is_stale: bool,
+    /// The earliest time for that.
+    pub(super) next_update: Instant,
+}
+
+impl Overlay {
+    pub(super) fn new() -> Self {
+        Self { commands: BTreeMap::new(), is_stale: true, next_update: Instant::now() }
+    }
+}
+
+impl AntiEntropy {
+    /// Whether the overlay has commands, or may get some.
+    pub(super) fn needs_overlay(&self) -> bool {
+        self.is_offline() || !self.overlay.commands.is_empty() || !self.agent.inner.overdue().is_empty()
+    }
+
+    /// Adds the changes that the servers do not have, and removes the others.
+    pub(super) fn update_overlay(&mut self, local: &Local, base: &State, now: Instant) {
+        if !self.needs_overlay() {
             self.agent.inner.unsent.store(0, Ordering::Relaxed);
             return;
         }
-        if !self.show_due || now < self.next_show {
+        if !self.overlay.is_stale || now < self.overlay.next_update {
             return;
         }
-        self.show_due = false;
-        self.next_show = now + SHOW_SPACING;
+        self.overlay.is_stale = false;
+        self.overlay.next_update = now + UPDATE_SPACING;
+
         let overdue = std::mem::take(&mut *self.agent.inner.overdue());
         if base.index() == Index(0) {
-            return self.show_with_first_state(overdue, local, now);
+            return self.prepare_overlay_for_first_state(overdue, local, now);
         }
-        let unsent = self.pending.iter().chain(self.flying.keys()).filter(|_| cut_off);
-        let unsent = unsent.chain(self.shown.keys()).chain(&overdue);
-        let refused = |group: &Key| self.held.get(group).is_some_and(|hold| hold.failures > 0);
-        let unsent = unsent.filter(|group| !refused(group)).collect::<BTreeSet<_>>().into_iter();
-        let unsent = unsent.map(|group| (group.clone(), self.commands_to_show(group, local, base, now)));
-        let unsent: BTreeMap<Key, Vec<Command>> = unsent.filter(|(_, commands)| !commands.is_empty()).collect();
+
+        let unsent: BTreeMap<Key, Vec<Command>> = self
+            .overlay_groups(&overdue)
+            .into_iter()
+            .map(|group| (group.clone(), self.overlay_commands(group, local, base, now)))
+            .filter(|(_, commands)| !commands.is_empty())
+            .collect();
         self.agent.inner.unsent.store(unsent.len(), Ordering::Relaxed);
-        if unsent != self.shown {
+        if unsent != self.overlay.commands {
             self.agent.inner.reader.set_pending(unsent.values().flatten().cloned().collect(), Time::now());
-            self.shown = unsent;
+            self.overlay.commands = unsent;
         }
     }
 
-    /// Without any state from the servers, the view stays empty. But no reader may see the first state without an acknowledged change.
-    fn show_with_first_state(&mut self, acknowledged: BTreeSet<Key>, local: &Local, now: Instant) {
+    /// Without any state from the servers, the view stays empty. The overlay gets the acknowledged changes anyway,
+    /// because no reader may see the first state without them.
+    fn prepare_overlay_for_first_state(&mut self, acknowledged: BTreeSet<Key>, local: &Local, now: Instant) {
         let inner = &self.agent.inner;
-        self.shown.extend(acknowledged.into_iter().map(|group| (group.clone(), local.whole_commands(&group, now))));
-        inner.reader.set_pending(self.shown.values().flatten().cloned().collect(), Time::now());
+        self.overlay
+            .commands
+            .extend(acknowledged.into_iter().map(|group| (group.clone(), local.whole_commands(&group, now))));
+        inner.reader.set_pending(self.overlay.commands.values().flatten().cloned().collect(), Time::now());
         inner.reader.wake(Topic::Node(inner.node.name.key()));
     }
 
-    fn commands_to_show(&self, group: &Key, local: &Local, base: &State, now: Instant) -> Vec<Command> {
+    /// The groups that belong in the overlay if they differ from the view's base.
+    fn overlay_groups<'a>(&'a self, overdue: &'a BTreeSet<Key>) -> BTreeSet<&'a Key> {
+        let mut groups: BTreeSet<&Key> = self.overlay.commands.keys().chain(overdue).collect();
+        if self.is_offline() {
+            groups.extend(self.queued.iter().chain(self.in_flight.keys()));
+        }
+        let is_rejected = |group: &Key| self.delays.get(group).is_some_and(|delay| delay.follows_failure());
+        groups.retain(|group| !is_rejected(group));
+        groups
+    }
+
+    fn overlay_commands(&self, group: &Key, local: &Local, base: &State, now: Instant) -> Vec<Command> {
         let commands = local.commands(group, base, now);
         // A change may undo one whose write is on its way. That write must not appear in the view when it arrives.
-        let undoes_write = commands.is_empty() && self.flying.get(group) == Some(&true) && !group.as_str().is_empty();
+        let undoes_write = commands.is_empty()
+            && self.in_flight.get(group) == Some(&InFlight::Superseded)
+            && !group.as_str().is_empty();
         if undoes_write { local.whole_commands(group, now) } else { commands }
     }
 
@@ -74,7 +111,7 @@ impl Sync {
     pub(super) fn count_unsent(&self, local: &Local, base: &State) -> usize {
         let inner = &self.agent.inner;
         if base.index() == Index(0) || inner.reader.is_withheld() {
-            return self.pending.len();
+            return self.queued.len();
         }
         inner.unsent.load(Ordering::Relaxed) + local.rejections.len()
     }

@@ -16,16 +16,17 @@ use std::{fmt::Display, time::Duration};
 
 use lictor_backend::BackendError;
 use lictor_registry::{
+    command::Command,
     model::{Index, Key},
     state::State,
 };
 use tokio::{task::JoinError, time::Instant};
 
 use super::{
-    Sync,
-    restart::SETTLE_DELAY,
+    AntiEntropy, InFlight,
+    restart::CHECKPOINT_DELAY,
     retry::{OUTAGE_WAIT_MAX, REFUSED_WAIT_MAX, RetryDelay},
-    write::{WriteError, news, write},
+    write::{GroupWrite, WriteError},
 };
 use crate::local_table::Local;
 
@@ -37,79 +38,100 @@ const REPAIR_SPACING: Duration = Duration::from_millis(500);
 /// How long the servers may still commit a write that had no response: the hold times of this node and of a server.
 const LATE_WRITE_LIMIT: Duration = Duration::from_secs(15);
 
-impl Sync {
-    pub(super) fn write_what_differs(&mut self, local: &mut Local, base: &State, now: Instant) {
-        if self.next_pass <= now {
-            let output_due = local.next_output_due(now);
-            let next = now + self.agent.inner.sync_interval;
-            self.next_pass = output_due.map_or(next, |due| due.min(next));
-            self.held.retain(|_, hold| hold.failures > 0 || hold.until > now);
-            self.pending.append(&mut local.groups_that_differ(base, now));
+impl AntiEntropy {
+    /// Queues the groups that have changed in the local table since the last pass.
+    pub(super) fn queue_local_changes(&mut self, local: &mut Local) {
+        for group in local.take_dirty() {
+            // A local change need not wait because its group was just written, or was rejected with another token.
+            let is_paused = self.delays.get(&group).is_some_and(|delay| !delay.follows_failure());
+            if is_paused || !local.rejections.contains_key(&group) {
+                self.delays.remove(&group);
+            }
+            if let Some(write) = self.in_flight.get_mut(&group) {
+                *write = InFlight::Superseded;
+            }
+            self.queued.insert(group);
+            self.overlay.is_stale = true;
         }
-        // The node's group is the first. The token of a service may not create the node.
+    }
+
+    /// Does a full comparison, and schedules the next one: periodically, or when the delayed output of a check is due.
+    pub(super) fn queue_all_differences(&mut self, local: &Local, base: &State, now: Instant) {
+        let periodic = now + self.agent.inner.sync_interval;
+        self.next_full_comparison = local.next_output_due(now).map_or(periodic, |due| due.min(periodic));
+
+        // An expired delay stays if it counts failures.
+        self.delays.retain(|_, delay| delay.follows_failure() || delay.until > now);
+        self.queued.append(&mut local.groups_that_differ(base, now));
+    }
+
+    /// Takes groups from the queue until no further one may be written now.
+    pub(super) fn start_writes(&mut self, local: &mut Local, base: &State, now: Instant) {
+        // The token of a service may not create the node. The node's group sorts first, so it is written alone then.
         let lacks_node = base.node(&local.node.name).is_none();
-        let most = if self.outage.is_some() || lacks_node { 1 } else { WRITES_IN_FLIGHT };
+        let concurrency = if self.outage.is_some() || lacks_node { 1 } else { WRITES_IN_FLIGHT };
+
+        // A group that matches the view leaves its slot free for the next round.
         loop {
-            let room = most.saturating_sub(self.flying.len());
+            let free_slots = concurrency.saturating_sub(self.in_flight.len());
             let ready: Vec<Key> =
-                self.pending.iter().filter(|group| self.may_write(group, now)).take(room).cloned().collect();
+                self.queued.iter().filter(|group| self.may_write(group, now)).take(free_slots).cloned().collect();
             if ready.is_empty() {
                 return;
             }
             for group in ready {
-                self.pending.remove(&group);
+                self.queued.remove(&group);
                 let commands = local.commands(&group, base, now);
-                if !commands.is_empty() {
-                    self.flying.insert(group.clone(), false);
-                    let by = local.credentials(&group, &commands, &self.agent.inner.authority, base);
-                    let news = news(&commands, base);
-                    if !news.is_empty() {
-                        self.settle_at = Some(now + SETTLE_DELAY);
-                    }
-                    self.writes.spawn(write(self.agent.clone(), group, commands, by, news));
-                } else if let Some(until) = self.unanswered.get(&group).copied().filter(|until| *until > now) {
-                    self.held.insert(group.clone(), RetryDelay { failures: 0, until });
-                    self.pending.insert(group);
+                if commands.is_empty() {
+                    self.confirm_without_write(group, local, now);
                 } else {
-                    self.unanswered.remove(&group);
-                    self.held.remove(&group);
-                    self.committed(local, &group);
+                    self.start_write(group, commands, local, base, now);
                 }
             }
         }
     }
 
+    fn start_write(&mut self, group: Key, commands: Vec<Command>, local: &Local, base: &State, now: Instant) {
+        self.in_flight.insert(group.clone(), InFlight::Current);
+        let credentials = local.credentials(&group, &commands, &self.agent.inner.authority, base);
+        let write = GroupWrite::new(commands, credentials, base);
+        if write.changes_registrations() {
+            self.checkpoint_at = Some(now + CHECKPOINT_DELAY);
+        }
+
+        let agent = self.agent.clone();
+        self.writes.spawn(async move { (group, write.send(&agent).await) });
+    }
+
+    /// Commits a group that matches the view, unless an unanswered write may still change it in the registry.
+    fn confirm_without_write(&mut self, group: Key, local: &mut Local, now: Instant) {
+        if let Some(until) = self.unanswered.get(&group).copied().filter(|until| *until > now) {
+            self.delays.insert(group.clone(), RetryDelay::pause_until(until));
+            self.queued.insert(group);
+        } else {
+            self.unanswered.remove(&group);
+            self.delays.remove(&group);
+            self.mark_committed(local, &group);
+        }
+    }
+
     fn may_write(&self, group: &Key, now: Instant) -> bool {
-        !self.flying.contains_key(group) && self.held.get(group).is_none_or(|hold| hold.until <= now)
+        !self.in_flight.contains_key(group) && self.delays.get(group).is_none_or(|delay| delay.until <= now)
     }
 
-    fn committed(&mut self, local: &mut Local, group: &Key) {
+    fn mark_committed(&mut self, local: &mut Local, group: &Key) {
         self.agent.inner.overdue().remove(group);
-        local.committed(group);
+        local.mark_committed(group);
     }
 
-    pub(super) fn finish(&mut self, done: Result<(Key, Result<Index, WriteError>), JoinError>) {
+    pub(super) fn finish_write(&mut self, done: Result<(Key, Result<Index, WriteError>), JoinError>) {
         // A write never panics and is never aborted while this loop runs.
         let Ok((group, result)) = done else { return };
-        let changed_here = self.flying.remove(&group).unwrap_or_default();
-        self.show_due = true;
+        let is_superseded = self.in_flight.remove(&group) == Some(InFlight::Superseded);
+        self.overlay.is_stale = true;
+
         match result {
-            Ok(index) => {
-                self.floor = self.floor.max(index);
-                self.unanswered.remove(&group);
-                if self.outage.take().is_some() {
-                    tracing::info!("registry accepts writes again");
-                }
-                let inner = self.agent.inner.clone();
-                let mut local = inner.local();
-                local.rejections.remove(&group);
-                if changed_here || local.is_dirty(&group) {
-                    self.held.remove(&group);
-                } else {
-                    self.committed(&mut local, &group);
-                    self.held.insert(group, RetryDelay { failures: 0, until: Instant::now() + REPAIR_SPACING });
-                }
-            }
+            Ok(index) => self.record_success(group, index, is_superseded),
             Err(WriteError::Refused(refusal)) => self.delay_rejected(group, &refusal),
             Err(WriteError::Denied(denial)) => {
                 let remedy = if self.agent.inner.local().is_from_container(&group) {
@@ -121,20 +143,38 @@ impl Sync {
             }
             Err(WriteError::Unreachable(error)) => {
                 self.unanswered.insert(group.clone(), Instant::now() + LATE_WRITE_LIMIT);
-                self.pending.insert(group);
+                self.queued.insert(group);
                 self.record_outage(&error);
             }
         }
     }
 
-    fn delay_rejected(&mut self, group: Key, reason: &dyn Display) {
-        let hold = RetryDelay::after_failure(self.held.get(&group).copied(), REFUSED_WAIT_MAX);
-        if hold.failures == 1 {
-            tracing::warn!(about = about(&group), %reason, "registration rejected; retrying");
+    fn record_success(&mut self, group: Key, index: Index, is_superseded: bool) {
+        self.written_index = self.written_index.max(index);
+        self.unanswered.remove(&group);
+        if self.outage.take().is_some() {
+            tracing::info!("registry accepts writes again");
         }
-        self.agent.inner.local().refused(&group, reason.to_string());
-        self.held.insert(group.clone(), hold);
-        self.pending.insert(group);
+
+        let inner = self.agent.inner.clone();
+        let mut local = inner.local();
+        local.rejections.remove(&group);
+        if is_superseded || local.is_dirty(&group) {
+            self.delays.remove(&group);
+        } else {
+            self.mark_committed(&mut local, &group);
+            self.delays.insert(group, RetryDelay::pause_until(Instant::now() + REPAIR_SPACING));
+        }
+    }
+
+    fn delay_rejected(&mut self, group: Key, reason: &dyn Display) {
+        let delay = RetryDelay::after_failure(self.delays.get(&group).copied(), REFUSED_WAIT_MAX);
+        if delay.failures == 1 {
+            tracing::warn!(about = group_name(&group), %reason, "registration rejected; retrying");
+        }
+        self.agent.inner.local().mark_rejected(&group, reason.to_string());
+        self.delays.insert(group.clone(), delay);
+        self.queued.insert(group);
     }
 
     /// Counts concurrent writes that failed together as one failure.
@@ -149,6 +189,6 @@ impl Sync {
     }
 }
 
-fn about(group: &Key) -> &str {
+fn group_name(group: &Key) -> &str {
     if group.as_str().is_empty() { "the node" } else { group.as_str() }
 }

@@ -9,13 +9,13 @@ use std::time::Duration;
 use lictor_registry::{model::Index, state::Topic};
 use tokio::time::Instant;
 
-use super::Sync;
+use super::AntiEntropy;
 use crate::{host_file::Registered, proof::Leniency};
 
 /// How long after the last new or removed registration the host's file records them as complete.
-pub(super) const SETTLE_DELAY: Duration = Duration::from_millis(500);
+pub(super) const CHECKPOINT_DELAY: Duration = Duration::from_millis(500);
 
-impl Sync {
+impl AntiEntropy {
     /// Without a leader, restores registrations from the last known state.
     pub(super) fn adopt_last_known(&mut self) {
         let inner = &self.agent.inner;
@@ -25,26 +25,34 @@ impl Sync {
         }
     }
 
+    /// Restores registrations from the view, which must be current, and allows writes from now on.
     pub(super) fn adopt(&mut self) {
         let inner = &self.agent.inner;
         self.agent.change(|local| local.adopt(&inner.reader.base(), Instant::now()));
         self.adopted = true;
         inner.adopted.send_replace(true);
-        self.next_pass = Instant::now();
-        self.settle_at = Some(Instant::now() + SETTLE_DELAY);
+        self.next_full_comparison = Instant::now();
+        self.checkpoint_at = Some(Instant::now() + CHECKPOINT_DELAY);
     }
 
-    /// Records that the registry has all registrations with their proofs, unless writes are under way.
-    pub(super) async fn settle(&mut self) {
+    /// Records in the host's file that the registry has all registrations with their proofs. Postpones that while
+    /// writes are under way.
+    pub(super) async fn checkpoint(&mut self) {
         let inner = &self.agent.inner;
-        let was_due = self.settle_at.take().is_some();
-        let Some((file, _)) = inner.host_file.get().filter(|_| was_due) else { return };
+        let is_needed = self.checkpoint_at.take().is_some();
+        let Some((file, _)) = inner.host_file.get().filter(|_| is_needed) else { return };
+
         let base = inner.reader.base();
-        if !self.flying.is_empty() || self.outage.is_some() || base.index() < self.floor {
-            self.settle_at = Some(Instant::now() + SETTLE_DELAY);
+        if !self.in_flight.is_empty() || self.outage.is_some() || base.index() < self.written_index {
+            self.checkpoint_at = Some(Instant::now() + CHECKPOINT_DELAY);
             return;
         }
+
         let registered = Registered::Until(base.index_of(&Topic::Node(inner.node.name.key())).min(base.index()));
-        file.update(|content| (content.leniency, content.registered) = (Leniency::Strict, registered)).await;
+        file.update(|content| {
+            content.leniency = Leniency::Strict;
+            content.registered = registered;
+        })
+        .await;
     }
 }

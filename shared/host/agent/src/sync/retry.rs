@@ -20,13 +20,22 @@ pub(super) struct RetryDelay {
 }
 
 impl RetryDelay {
+    /// A delay without a failure.
+    pub(super) fn pause_until(until: Instant) -> Self {
+        Self { failures: 0, until }
+    }
+
+    pub(super) fn follows_failure(&self) -> bool {
+        self.failures > 0
+    }
+
     pub(super) fn after_failure(before: Option<Self>, longest: Duration) -> Self {
-        let failures = before.map_or(0, |hold| hold.failures) + 1;
-        Self { failures, until: Instant::now() + wait_after(failures, longest) }
+        let failures = before.map_or(0, |delay| delay.failures) + 1;
+        Self { failures, until: Instant::now() + backoff(failures, longest) }
     }
 }
 
 /// Exponential backoff with jitter, so that agents that lost the same leader do not retry at the same time.
-pub(super) fn wait_after(failures: u32, longest: Duration) -> Duration {
+pub(super) fn backoff(failures: u32, longest: Duration) -> Duration {
     Backoff::new(RETRY_FIRST, longest).after(failures).mul_f64(rand::random_range(0.75..1.0))
 }

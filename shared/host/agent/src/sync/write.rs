@@ -5,7 +5,7 @@ use lictor_backend::BackendError;
 use lictor_registry::{
     command::{Command, Deregistration, Outcome, Refusal, Written},
     model::{
-        CheckId, Index, Key, ServiceId,
+        CheckId, Index, ServiceId,
         timeline::{Author, Cause, Sender},
     },
     state::State,
@@ -15,97 +15,118 @@ use crate::{Agent, host_file::Registered};
 
 /// Why a write failed.
 pub(super) enum WriteError {
+    /// The outcome is unknown: the command may still be committed.
     Unreachable(BackendError),
+    /// The registry does not accept the command.
     Refused(Refusal),
+    /// No token has the permission.
     Denied(String),
 }
 
-pub(super) async fn write(
-    agent: Agent,
-    group: Key,
+pub(super) struct GroupWrite {
     commands: Vec<Command>,
-    by: Vec<Credential>,
-    news: Vec<CommittedChange>,
-) -> (Key, Result<Index, WriteError>) {
-    let announce = async {
-        if let Some((file, _)) = agent.inner.host_file.get().filter(|_| !news.is_empty()) {
-            file.update(|content| content.registered = Registered::Changing).await;
-        }
-    };
-    let ((), written) = tokio::join!(announce, write_all(&agent, commands, &by));
-    if written.is_ok() {
-        news.into_iter().for_each(CommittedChange::log);
-    }
-    (group, written)
+    /// The tokens to try, in order.
+    credentials: Vec<Credential>,
+    changes: Vec<RegistrationChange>,
 }
 
-/// Writes each command with the first credential that may. Returns the index of the last one.
-async fn write_all(agent: &Agent, commands: Vec<Command>, by: &[Credential]) -> Result<Index, WriteError> {
+impl GroupWrite {
+    pub(super) fn new(commands: Vec<Command>, credentials: Vec<Credential>, base: &State) -> Self {
+        let changes = registration_changes(&commands, base);
+        Self { commands, credentials, changes }
+    }
+
+    /// Whether it does more than update existing checks. Such a write invalidates the checkpoint.
+    pub(super) fn changes_registrations(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
+    /// Returns the index of the last command.
+    pub(super) async fn send(self, agent: &Agent) -> Result<Index, WriteError> {
+        let host_file = agent.inner.host_file.get().filter(|_| self.changes_registrations());
+        let invalidate_checkpoint = async {
+            if let Some((file, _)) = host_file {
+                file.update(|content| content.registered = Registered::Changing).await;
+            }
+        };
+        let ((), written) = tokio::join!(invalidate_checkpoint, write_all(agent, self.commands, &self.credentials));
+
+        if written.is_ok() {
+            self.changes.into_iter().for_each(RegistrationChange::log);
+        }
+        written
+    }
+}
+
+async fn write_all(agent: &Agent, commands: Vec<Command>, credentials: &[Credential]) -> Result<Index, WriteError> {
     let mut last = Index(0);
     for command in commands {
         let sender = Sender { node: agent.inner.node.name.clone(), address: None };
         let command = command.by(Author { sender, ..Cause::Agent.into() });
-        let mut written = Err(BackendError::NoServers);
-        for credential in by {
-            let result = agent.inner.backend.write(command.clone(), credential).await;
-            let is_denied = matches!(result, Err(BackendError::Denied(_)));
-            // The first token's denial says most.
-            if !is_denied || !matches!(written, Err(BackendError::Denied(_))) {
-                written = result;
-            }
-            if !is_denied {
-                break;
-            }
-        }
-        match written {
-            Err(BackendError::Denied(denial)) => return Err(WriteError::Denied(denial)),
-            Ok(Written { outcome: Outcome::Refused(refusal), .. }) => {
-                return Err(WriteError::Refused(refusal));
-            }
+        match write_command(agent, &command, credentials).await {
+            Ok(Written { outcome: Outcome::Refused(refusal), .. }) => return Err(WriteError::Refused(refusal)),
             Ok(Written { index, .. }) => last = last.max(index),
+            Err(BackendError::Denied(denial)) => return Err(WriteError::Denied(denial)),
             Err(error) => return Err(WriteError::Unreachable(error)),
         }
     }
     Ok(last)
 }
 
-/// The log message for a group that the servers have committed. A check's new status was logged before.
-pub(super) enum CommittedChange {
+/// Writes with the first credential that has the permission. If all are denied, the first denial is the most useful.
+async fn write_command(agent: &Agent, command: &Command, credentials: &[Credential]) -> Result<Written, BackendError> {
+    let mut first_denial = None;
+    for credential in credentials {
+        match agent.inner.backend.write(command.clone(), credential).await {
+            Err(denial @ BackendError::Denied(_)) => first_denial = first_denial.or(Some(denial)),
+            result => return result,
+        }
+    }
+    Err(first_denial.unwrap_or(BackendError::NoServers))
+}
+
+/// A change that is logged after its commit. A check's new status was logged before.
+enum RegistrationChange {
     Service(ServiceId),
     Check(CheckId),
     Node,
-    ServiceGone(ServiceId),
-    CheckGone(CheckId),
+    ServiceRemoved(ServiceId),
+    CheckRemoved(CheckId),
 }
 
-impl CommittedChange {
+impl RegistrationChange {
     /// The messages are Consul's, because scripts search for them.
     fn log(self) {
         match self {
             Self::Service(service) => tracing::info!(%service, "Synced service"),
             Self::Check(check) => tracing::info!(%check, "Synced check"),
             Self::Node => tracing::info!("Synced node info"),
-            Self::ServiceGone(service) => tracing::info!(%service, "Deregistered service"),
-            Self::CheckGone(check) => tracing::info!(%check, "Deregistered check"),
+            Self::ServiceRemoved(service) => tracing::info!(%service, "Deregistered service"),
+            Self::CheckRemoved(check) => tracing::info!(%check, "Deregistered check"),
         }
     }
 }
 
-pub(super) fn news(commands: &[Command], base: &State) -> Vec<CommittedChange> {
-    let mut news = Vec::new();
+fn registration_changes(commands: &[Command], base: &State) -> Vec<RegistrationChange> {
+    let mut changes = Vec::new();
     for command in commands {
         match command {
             Command::Register(registration) => {
                 let node = &registration.node.name;
-                news.extend((!registration.skip_node_update).then_some(CommittedChange::Node));
-                news.extend(registration.service.iter().map(|service| CommittedChange::Service(service.id.clone())));
+                changes.extend((!registration.skip_node_update).then_some(RegistrationChange::Node));
+                changes
+                    .extend(registration.service.iter().map(|service| RegistrationChange::Service(service.id.clone())));
                 let new = registration.checks.iter().filter(|check| base.node_check(node, &check.id).is_none());
-                news.extend(new.map(|check| CommittedChange::Check(check.id.clone())));
+                changes.extend(new.map(|check| RegistrationChange::Check(check.id.clone())));
             }
-            Command::Deregister(Deregistration::Service(_, id)) => news.push(CommittedChange::ServiceGone(id.clone())),
-            Command::Deregister(Deregistration::Check(_, id)) => news.push(CommittedChange::CheckGone(id.clone())),
+            Command::Deregister(Deregistration::Service(_, id)) => {
+                changes.push(RegistrationChange::ServiceRemoved(id.clone()))
+            }
+            Command::Deregister(Deregistration::Check(_, id)) => {
+                changes.push(RegistrationChange::CheckRemoved(id.clone()))
+            }
             _ => {}
         }
     }
-    news
+    changes
 }
