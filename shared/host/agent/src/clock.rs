@@ -1,6 +1,6 @@
 //! Timers of checks: TTLs that expire, and services that are deregistered after being critical for too long.
 
-use std::time::Duration;
+use std::{convert::Infallible, time::Duration};
 
 use lictor_base::time::Time;
 use tokio::time::Instant;
@@ -11,7 +11,7 @@ use super::Agent;
 /// Minimum interval between two passes, so that one pass handles deadlines that are close together.
 const SPACING: Duration = Duration::from_millis(50);
 /// Maximum interval between two passes.
-const REST: Duration = Duration::from_secs(3600);
+const SLEEP_MAX: Duration = Duration::from_secs(3600);
 
 /// One reading of both clocks. Timers use the monotonic one, and only the wall clock means something to the next process.
 #[derive(Clone, Copy)]
@@ -38,7 +38,7 @@ impl Moment {
 }
 
 /// Runs until the agent stops.
-pub(super) async fn run(agent: Agent, stopping: CancellationToken) -> Result<(), String> {
+pub(super) async fn run(agent: Agent, stopping: CancellationToken) -> Result<(), Infallible> {
     loop {
         let now = Instant::now();
         let ticked = agent.inner.local().tick(now);
@@ -46,7 +46,8 @@ pub(super) async fn run(agent: Agent, stopping: CancellationToken) -> Result<(),
             tracing::info!(%service, "deregistered service: check critical for too long");
         }
         agent.inner.changed.notify_one();
-        let next = ticked.next.unwrap_or(now + REST).clamp(now + SPACING, now + REST);
+
+        let next = ticked.next.unwrap_or(now + SLEEP_MAX).clamp(now + SPACING, now + SLEEP_MAX);
         tokio::select! {
             () = stopping.cancelled() => return Ok(()),
             () = tokio::time::sleep_until(next) => {}

@@ -39,12 +39,6 @@ impl EngineError {
     }
 }
 
-impl From<EngineError> for String {
-    fn from(error: EngineError) -> Self {
-        error.to_string()
-    }
-}
-
 /// Where an engine listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Socket {

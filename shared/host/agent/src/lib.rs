@@ -124,9 +124,9 @@ pub enum AgentError {
     /// The check is not a TTL check, so it accepts no reports.
     #[error("CheckID \"{0}\" {NO_TTL}")]
     NoTtl(CheckId),
-    /// This agent cannot run the check. Has its kind and a remedy.
+    /// This agent cannot run the check.
     #[error("{0}")]
-    Unsupported(String),
+    Unsupported(check::UnsupportedCheck),
     /// An error in a check from a configuration file.
     #[error("{file}: check {name:?}: {error}")]
     InFile {

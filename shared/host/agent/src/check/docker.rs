@@ -14,19 +14,34 @@ use lictor_registry::model::{CheckDefinition, Origin, Status};
 use serde_json::{Value, json};
 
 use super::{
-    CheckKind, ScriptChecks, output,
+    CheckKind, ScriptChecks, UnsupportedCheck, output,
     runner::Runner,
     script::{status_of, timed_out},
 };
-use crate::docker_api::{Socket, call, decode};
+use crate::docker_api::{EngineError, Socket, call, decode};
 
 /// Maximum size of a JSON response, in bytes.
-const ANSWER_MAX: usize = 64 << 10;
+const RESPONSE_MAX: usize = 64 << 10;
 /// Maximum number of commands of one check that still run after their timeouts, so that they do not fill the container.
 const UNFINISHED_MAX: usize = 4;
 /// After this time without output, the engine is asked whether the command has ended. Output can stay open
 /// longer than its command: while a process that the command started holds it, or by an error of the engine.
-const SILENCE: Duration = Duration::from_millis(500);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Why a command has no exit code.
+#[derive(Debug, thiserror::Error)]
+enum ExecError {
+    #[error("invalid container name or ID {0:?}")]
+    InvalidContainer(String),
+    #[error("{UNFINISHED_MAX} timed-out commands are still running in the container; not starting another one")]
+    TooManyUnfinished,
+    #[error("the engine returned no ID")]
+    NoId,
+    #[error("the engine returned no exit code")]
+    NoExitCode,
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+}
 
 /// Runs a command inside a container.
 pub(super) struct Docker;
@@ -45,34 +60,36 @@ impl CheckKind for Docker {
         definition: &CheckDefinition,
         origin: Origin,
         scripts: ScriptChecks,
-    ) -> Result<(), String> {
+    ) -> Result<(), UnsupportedCheck> {
         if definition.script_args.is_empty() {
-            return Err("Invalid check: a check inside a container needs a command (args)".into());
+            return Err(UnsupportedCheck::MissingCommand);
         }
         scripts.ensure_allowed(origin)
     }
 
     fn run<'a>(&self, runner: &'a Runner) -> BoxFuture<'a, ()> {
         let agent = runner.agent.clone();
-        Box::pin(runner.repeat_command(async move |definition: &CheckDefinition, limit, begun: &mut Vec<String>| {
-            let configured = agent.inner.docker_socket.lock().clone();
-            match Socket::select(configured) {
-                Ok(socket) => probe(&socket, definition, limit, begun).await,
-                Err(failure) => (Status::Critical, failure.into()),
-            }
-        }))
+        Box::pin(runner.repeat_command(
+            async move |definition: &CheckDefinition, limit, unfinished: &mut Vec<String>| {
+                let configured = agent.inner.docker_socket.lock().clone();
+                match Socket::select(configured) {
+                    Ok(socket) => probe(&socket, definition, limit, unfinished).await,
+                    Err(error) => (Status::Critical, error.to_string()),
+                }
+            },
+        ))
     }
 }
 
-/// Runs the command of `definition` in its container. `begun` has the engine's IDs of commands that may still run.
+/// Runs the command of `definition` in its container. `unfinished` has the engine's IDs of commands that may still run.
 async fn probe(
     socket: &Socket,
     definition: &CheckDefinition,
     limit: Duration,
-    begun: &mut Vec<String>,
+    unfinished: &mut Vec<String>,
 ) -> (Status, String) {
     let mut frames = Frames::new(output::captured(definition));
-    match tokio::time::timeout(limit, exec(socket, definition, begun, &mut frames)).await {
+    match tokio::time::timeout(limit, exec(socket, definition, unfinished, &mut frames)).await {
         Ok(Ok(code)) => (status_of(code), frames.tail.report()),
         Ok(Err(failure)) => (Status::Critical, format!("docker: {failure}")),
         Err(_) => (Status::Critical, timed_out(limit, &frames.tail.report())),
@@ -82,65 +99,78 @@ async fn probe(
 async fn exec(
     socket: &Socket,
     definition: &CheckDefinition,
-    begun: &mut Vec<String>,
+    unfinished: &mut Vec<String>,
     frames: &mut Frames,
-) -> Result<i64, String> {
+) -> Result<i64, ExecError> {
     let container = definition.docker_container_id.as_str();
     if !container.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte)) {
-        return Err(format!("invalid container name or ID {container:?}"));
+        return Err(ExecError::InvalidContainer(container.into()));
     }
-    check_leftover_limit(socket, begun).await?;
+    check_unfinished_limit(socket, unfinished).await?;
+
+    let id = create_exec(socket, definition).await?;
+    unfinished.push(id.clone());
+    let state = run_exec(socket, &id, frames).await?;
+    unfinished.pop();
+    state["ExitCode"].as_i64().ok_or(ExecError::NoExitCode)
+}
+
+/// Creates the command without starting it, and returns its ID.
+async fn create_exec(socket: &Socket, definition: &CheckDefinition) -> Result<String, ExecError> {
+    let path = format!("/containers/{}/exec", definition.docker_container_id);
     let command: Vec<&str> = definition.script_args.iter().map(|argument| argument.as_str()).collect();
     let create =
         json!({"AttachStdin": false, "AttachStdout": true, "AttachStderr": true, "Tty": false, "Cmd": command});
-    let created = answer(call(socket, Method::POST, &format!("/containers/{container}/exec"), &create).await?).await?;
+    let created = read_json(call(socket, Method::POST, &path, &create).await?).await?;
+
     let id = created["Id"].as_str().filter(|id| id.bytes().all(|byte| byte.is_ascii_alphanumeric()));
-    let id = id.ok_or("the engine returned no ID")?;
-    begun.push(id.to_owned());
+    id.map(String::from).ok_or(ExecError::NoId)
+}
+
+/// Starts the command, collects its output, and returns its final state.
+async fn run_exec(socket: &Socket, id: &str, frames: &mut Frames) -> Result<Value, EngineError> {
     let start = json!({"Detach": false, "Tty": false});
     let mut stream = call(socket, Method::POST, &format!("/exec/{id}/start"), &start).await?;
-    let ended = loop {
-        match tokio::time::timeout(SILENCE, stream.frame()).await {
+    loop {
+        match tokio::time::timeout(IDLE_TIMEOUT, stream.frame()).await {
             Ok(Some(frame)) => {
-                if let Some(data) = frame.map_err(|error| error.to_string())?.data_ref() {
+                if let Some(data) = frame.map_err(EngineError::failed)?.data_ref() {
                     frames.push(data);
                 }
             }
-            Ok(None) => break inspect(socket, id).await?,
+            Ok(None) => return inspect(socket, id).await,
             Err(_) => {
                 let state = inspect(socket, id).await?;
                 if state["Running"] == false && state["ExitCode"].is_i64() {
-                    break state;
+                    return Ok(state);
                 }
             }
         }
-    };
-    begun.pop();
-    ended["ExitCode"].as_i64().ok_or_else(|| "the engine returned no exit code".into())
+    }
 }
 
-async fn inspect(socket: &Socket, id: &str) -> Result<Value, String> {
-    answer(call(socket, Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?).await
+async fn inspect(socket: &Socket, id: &str) -> Result<Value, EngineError> {
+    read_json(call(socket, Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?).await
 }
 
 /// Fails if too many commands still run after their timeouts.
-async fn check_leftover_limit(socket: &Socket, begun: &mut Vec<String>) -> Result<(), String> {
+async fn check_unfinished_limit(socket: &Socket, unfinished: &mut Vec<String>) -> Result<(), ExecError> {
     let mut at = 0;
-    while begun.len() >= UNFINISHED_MAX && at < begun.len() {
-        match inspect(socket, &begun[at]).await {
+    while unfinished.len() >= UNFINISHED_MAX && at < unfinished.len() {
+        match inspect(socket, &unfinished[at]).await {
             Ok(state) if state["Running"] == true => at += 1,
             // If the engine does not know the ID, the container was removed.
-            _ => _ = begun.swap_remove(at),
+            _ => _ = unfinished.swap_remove(at),
         }
     }
-    if begun.len() < UNFINISHED_MAX {
+    if unfinished.len() < UNFINISHED_MAX {
         return Ok(());
     }
-    Err(format!("{UNFINISHED_MAX} timed-out commands are still running in the container; not starting another one"))
+    Err(ExecError::TooManyUnfinished)
 }
 
-async fn answer(body: Incoming) -> Result<Value, String> {
-    Ok(decode(body, ANSWER_MAX).await?)
+async fn read_json(body: Incoming) -> Result<Value, EngineError> {
+    decode(body, RESPONSE_MAX).await
 }
 
 /// Decodes the engine's stream of frames: a header of eight bytes (the stream's
@@ -237,16 +267,16 @@ mod tests {
             let path = directory.path().join(format!("{code}.sock"));
             let listener = UnixListener::bind(&path).unwrap();
             let definition = runs_true();
-            let mut begun = Vec::new();
+            let mut unfinished = Vec::new();
             let socket = Socket::Unix(path);
             let (lines, (status, output)) =
-                tokio::join!(engine(listener, code), probe(&socket, &definition, limit, &mut begun));
+                tokio::join!(engine(listener, code), probe(&socket, &definition, limit, &mut unfinished));
             assert_eq!((status, output.as_str()), (expected, "hello"));
             assert_eq!(
                 lines,
                 ["POST /containers/web-1/exec HTTP/1.1", "POST /exec/e1/start HTTP/1.1", "GET /exec/e1/json HTTP/1.1"]
             );
-            assert!(begun.is_empty());
+            assert!(unfinished.is_empty());
         }
         let definition = CheckDefinition { docker_container_id: "../x".into(), ..CheckDefinition::default() };
         assert_eq!(
@@ -255,7 +285,7 @@ mod tests {
         );
     }
 
-    /// An engine that keeps the output of each command open. `state` is what it says about all of them.
+    /// An engine that keeps the output of each command open. It reports `state` for all of them.
     async fn engine_with_open_output(listener: UnixListener, state: Value) {
         let mut open = Vec::new();
         let mut started = 0;
@@ -289,12 +319,12 @@ mod tests {
         let engine = tokio::spawn(engine_with_open_output(UnixListener::bind(&path).unwrap(), state));
         let socket = Socket::Unix(path);
         let definition = runs_true();
-        let mut begun = Vec::new();
+        let mut unfinished = Vec::new();
         for _ in 0..UNFINISHED_MAX {
-            let (status, output) = probe(&socket, &definition, Duration::from_secs(2), &mut begun).await;
+            let (status, output) = probe(&socket, &definition, Duration::from_secs(2), &mut unfinished).await;
             assert_eq!((status, output.as_str()), (Status::Critical, "Timed out (2s) running check\n\nasked"));
         }
-        let (status, output) = probe(&socket, &definition, Duration::from_secs(30), &mut begun).await;
+        let (status, output) = probe(&socket, &definition, Duration::from_secs(30), &mut unfinished).await;
         assert_eq!(status, Status::Critical);
         assert!(output.contains("4 timed-out commands are still running"), "{output}");
         engine.abort();
@@ -307,10 +337,10 @@ mod tests {
         let state = json!({"Running": false, "ExitCode": 1});
         let engine = tokio::spawn(engine_with_open_output(UnixListener::bind(&path).unwrap(), state));
         let socket = Socket::Unix(path);
-        let mut begun = Vec::new();
-        let result = probe(&socket, &runs_true(), Duration::from_secs(30), &mut begun).await;
+        let mut unfinished = Vec::new();
+        let result = probe(&socket, &runs_true(), Duration::from_secs(30), &mut unfinished).await;
         assert_eq!(result, (Status::Warning, "asked".into()));
-        assert!(begun.is_empty());
+        assert!(unfinished.is_empty());
         engine.abort();
     }
 }

@@ -13,12 +13,14 @@ use lictor_base::query::decode_path;
 use lictor_net::outbound::{Outbound, Protocol, host_and_port};
 use lictor_registry::model::{CheckDefinition, Status};
 
-use super::{CheckKind, runner::Runner, trust};
+use super::{CheckKind, error::TargetError, runner::Runner, trust};
 
 /// Maximum size of a response, in bytes; a valid one has seven.
-const ANSWER_MAX: usize = 1024;
+const RESPONSE_MAX: usize = 1024;
 /// Maximum size of a response's headers, in bytes.
 pub(super) const HEADERS_MAX: u32 = 16 << 10;
+/// The passing value of `HealthCheckResponse.ServingStatus`.
+const SERVING: u8 = 1;
 /// The names of gRPC's status codes, from 0, as in Go.
 const CODES: [&str; 17] = [
     "OK",
@@ -40,6 +42,34 @@ const CODES: [&str; 17] = [
     "Unauthenticated",
 ];
 
+/// Why a call fails, in the format of Go's client.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("rpc error: code = {code} desc = {description}")]
+struct RpcError {
+    /// The name of the status code.
+    code: String,
+    description: String,
+}
+
+impl RpcError {
+    fn new(code: &str, description: &str) -> Self {
+        Self { code: code.into(), description: description.into() }
+    }
+}
+
+impl From<TargetError> for RpcError {
+    fn from(error: TargetError) -> Self {
+        let reason = format!("transport: Error while dialing {error}");
+        Self::new("Unavailable", &format!("connection error: desc = {reason:?}"))
+    }
+}
+
+impl From<h2::Error> for RpcError {
+    fn from(error: h2::Error) -> Self {
+        Self::new("Unavailable", &error.to_string())
+    }
+}
+
 /// Calls gRPC's health service.
 pub(super) struct Grpc;
 
@@ -60,16 +90,16 @@ impl CheckKind for Grpc {
 /// Sends a health request to the `host:port[/service]` of `definition`.
 async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
     let target = &definition.grpc;
-    let asked = tokio::time::timeout(limit, ask(definition, outbound)).await;
-    match asked.unwrap_or_else(|_| Err(rpc_error("DeadlineExceeded", "context deadline exceeded"))) {
-        Ok(1) => (Status::Passing, format!("gRPC check {target}: success")),
-        Ok(answer) => (Status::Critical, format!("gRPC {target} serving status: {}", serving(answer))),
-        Err(failure) => (Status::Critical, failure),
+    let called = tokio::time::timeout(limit, call_health_service(definition, outbound)).await;
+    match called.unwrap_or_else(|_| Err(RpcError::new("DeadlineExceeded", "context deadline exceeded"))) {
+        Ok(SERVING) => (Status::Passing, format!("gRPC check {target}: success")),
+        Ok(answer) => (Status::Critical, format!("gRPC {target} serving status: {}", serving_status_name(answer))),
+        Err(error) => (Status::Critical, error.to_string()),
     }
 }
 
 /// The names of `HealthCheckResponse.ServingStatus`.
-fn serving(answer: u8) -> String {
+fn serving_status_name(answer: u8) -> String {
     match answer {
         0 => "UNKNOWN".into(),
         1 => "SERVING".into(),
@@ -79,24 +109,13 @@ fn serving(answer: u8) -> String {
     }
 }
 
-/// An error message in the format of Go's client.
-fn rpc_error(code: &str, description: &str) -> String {
-    format!("rpc error: code = {code} desc = {description}")
-}
-
-async fn ask(definition: &CheckDefinition, outbound: &Outbound) -> Result<u8, String> {
+async fn call_health_service(definition: &CheckDefinition, outbound: &Outbound) -> Result<u8, RpcError> {
     let (authority, service) = definition.grpc.split_once('/').unwrap_or((&definition.grpc, ""));
-    let unreachable = |error: String| {
-        let reason = format!("transport: Error while dialing {error}");
-        rpc_error("Unavailable", &format!("connection error: desc = {reason:?}"))
-    };
-    let (host, port) = host_and_port(authority).map_err(|error| unreachable(format!("dial tcp: {error}")))?;
+    let (host, port) = host_and_port(authority).map_err(TargetError::Address)?;
     let tls = definition.grpc_use_tls.then_some(Protocol::Http2);
     // Go's gRPC client uses `HTTPS_PROXY` even without TLS.
-    let stream = outbound
-        .open_through_proxy(host, port, tls, trust(definition))
-        .await
-        .map_err(|error| unreachable(error.to_string()))?;
+    let stream = outbound.open_through_proxy(host, port, tls, trust(definition)).await.map_err(TargetError::Connect)?;
+
     let scheme = if definition.grpc_use_tls { "https" } else { "http" };
     // As in Go, the name in the handshake is also the authority, by which a gateway routes the call.
     let has_server_name = definition.grpc_use_tls && !definition.tls_server_name.is_empty();
@@ -105,8 +124,8 @@ async fn ask(definition: &CheckDefinition, outbound: &Outbound) -> Result<u8, St
         .max_header_list_size(HEADERS_MAX)
         .enable_push(false)
         .handshake::<_, Bytes>(stream)
-        .await
-        .map_err(broken)?;
+        .await?;
+
     let exchange = exchange(sender, format!("{scheme}://{authority}/grpc.health.v1.Health/Check"), request(service));
     tokio::pin!(exchange);
     tokio::select! {
@@ -118,42 +137,41 @@ async fn ask(definition: &CheckDefinition, outbound: &Outbound) -> Result<u8, St
     exchange.await
 }
 
-fn broken(error: h2::Error) -> String {
-    rpc_error("Unavailable", &error.to_string())
-}
-
-async fn exchange(sender: SendRequest<Bytes>, url: String, message: Bytes) -> Result<u8, String> {
+async fn exchange(sender: SendRequest<Bytes>, url: String, message: Bytes) -> Result<u8, RpcError> {
     let request = Request::post(url)
         .version(Version::HTTP_2)
         .header(header::CONTENT_TYPE, "application/grpc")
         .header(header::TE, "trailers")
         .header(header::USER_AGENT, "Lictor Health Check")
         .body(())
-        .map_err(|error| rpc_error("Internal", &error.to_string()))?;
-    let mut sender = sender.ready().await.map_err(broken)?;
-    let (response, mut body) = sender.send_request(request, false).map_err(broken)?;
-    body.send_data(message, true).map_err(broken)?;
-    let (head, mut body) = response.await.map_err(broken)?.into_parts();
+        .map_err(|error| RpcError::new("Internal", &error.to_string()))?;
+    let mut sender = sender.ready().await?;
+    let (response, mut body) = sender.send_request(request, false)?;
+    body.send_data(message, true)?;
+
+    let (head, mut body) = response.await?.into_parts();
     if head.status != StatusCode::OK {
-        return Err(refusal(head.status));
+        return Err(http_status_error(head.status));
     }
-    refuse_failure(&head.headers)?;
+    check_grpc_status(&head.headers)?;
+
     let mut answer = BytesMut::new();
     while let Some(data) = body.data().await {
-        let data = data.map_err(broken)?;
-        if answer.len() + data.len() > ANSWER_MAX {
-            let sizes = format!("received message larger than max ({} vs. {ANSWER_MAX})", answer.len() + data.len());
-            return Err(rpc_error("ResourceExhausted", &sizes));
+        let data = data?;
+        if answer.len() + data.len() > RESPONSE_MAX {
+            let sizes = format!("received message larger than max ({} vs. {RESPONSE_MAX})", answer.len() + data.len());
+            return Err(RpcError::new("ResourceExhausted", &sizes));
         }
-        body.flow_control().release_capacity(data.len()).map_err(broken)?;
+        body.flow_control().release_capacity(data.len())?;
         answer.extend_from_slice(&data);
     }
-    refuse_failure(&body.trailers().await.map_err(broken)?.unwrap_or_default())?;
-    status(&answer).ok_or_else(|| rpc_error("Internal", "the response is not a HealthCheckResponse"))
+
+    check_grpc_status(&body.trailers().await?.unwrap_or_default())?;
+    status(&answer).ok_or_else(|| RpcError::new("Internal", "the response is not a HealthCheckResponse"))
 }
 
 /// Maps the HTTP status of a response that is not gRPC (`http-grpc-status-mapping.md`).
-fn refusal(status: StatusCode) -> String {
+fn http_status_error(status: StatusCode) -> RpcError {
     let code = match status.as_u16() {
         400 => "Internal",
         401 => "Unauthenticated",
@@ -163,17 +181,17 @@ fn refusal(status: StatusCode) -> String {
         _ => "Unknown",
     };
     let reason = status.canonical_reason().unwrap_or_default();
-    rpc_error(code, &format!("unexpected HTTP status code received from server: {} ({reason})", status.as_u16()))
+    RpcError::new(code, &format!("unexpected HTTP status code received from server: {} ({reason})", status.as_u16()))
 }
 
 /// Fails if the headers or trailers have a `grpc-status` other than 0.
-fn refuse_failure(headers: &HeaderMap) -> Result<(), String> {
+fn check_grpc_status(headers: &HeaderMap) -> Result<(), RpcError> {
     let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
     match text("grpc-status") {
         Some(code) if code != "0" => {
             let name = code.parse().ok().and_then(|code: usize| CODES.get(code).map(ToString::to_string));
             let message = decode_path(&text("grpc-message").unwrap_or_default());
-            Err(rpc_error(&name.unwrap_or_else(|| format!("Code({code})")), &message))
+            Err(RpcError::new(&name.unwrap_or_else(|| format!("Code({code})")), &message))
         }
         _ => Ok(()),
     }
@@ -193,6 +211,7 @@ fn request(service: &str) -> Bytes {
         message.put_u8(length as u8);
         message.put_slice(service.as_bytes());
     }
+
     let mut frame = BytesMut::new();
     frame.put_u8(0);
     frame.put_u32(message.len() as u32);
@@ -222,12 +241,12 @@ mod tests {
         ] {
             let headers = [("grpc-status", code), ("grpc-message", message)];
             let headers = headers.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
-            assert_eq!(refuse_failure(&HeaderMap::from_iter(headers)), Err(expected.into()));
+            assert_eq!(check_grpc_status(&HeaderMap::from_iter(headers)).unwrap_err().to_string(), expected);
         }
-        assert_eq!(refuse_failure(&HeaderMap::new()), Ok(()));
+        assert_eq!(check_grpc_status(&HeaderMap::new()), Ok(()));
         let expected = "rpc error: code = Unimplemented desc = unexpected HTTP status code received from server: 404 \
                         (Not Found)";
-        assert_eq!(refusal(StatusCode::NOT_FOUND), expected);
+        assert_eq!(http_status_error(StatusCode::NOT_FOUND).to_string(), expected);
     }
 
     #[test]

@@ -5,10 +5,28 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use h2::Ping;
-use lictor_net::outbound::{Outbound, Protocol, host_and_port};
+use lictor_net::outbound::{ConnectError, Outbound, PortError, Protocol, host_and_port};
 use lictor_registry::model::{CheckDefinition, Status};
+use smol_str::SmolStr;
 
 use super::{CheckKind, grpc::HEADERS_MAX, runner::Runner, trust};
+
+/// Why a run fails.
+#[derive(Debug, thiserror::Error)]
+enum PingError {
+    #[error("Failed to dial to {target}: {cause}")]
+    Address { target: SmolStr, cause: PortError },
+    #[error("Failed to dial to {target}: {cause}")]
+    Connect { target: SmolStr, cause: ConnectError },
+    #[error("HTTP2 ping failed: {0}")]
+    Protocol(h2::Error),
+    #[error("HTTP2 ping failed: cannot send the ping")]
+    NotSent,
+    #[error("HTTP2 ping failed: the peer has closed the connection")]
+    Closed,
+    #[error("HTTP2 ping failed: context deadline exceeded")]
+    Timeout,
+}
 
 /// Sends an HTTP/2 ping.
 pub(super) struct H2Ping;
@@ -30,29 +48,27 @@ impl CheckKind for H2Ping {
 /// Pings the `host:port` of `definition`.
 async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
     let pinged = tokio::time::timeout(limit, ping(definition, outbound)).await;
-    match pinged.unwrap_or_else(|_| Err("HTTP2 ping failed: context deadline exceeded".into())) {
+    match pinged.unwrap_or(Err(PingError::Timeout)) {
         Ok(()) => (Status::Passing, "HTTP2 ping was successful".into()),
-        Err(failure) => (Status::Critical, failure),
+        Err(error) => (Status::Critical, error.to_string()),
     }
 }
 
-async fn ping(definition: &CheckDefinition, outbound: &Outbound) -> Result<(), String> {
+async fn ping(definition: &CheckDefinition, outbound: &Outbound) -> Result<(), PingError> {
     let target = &definition.h2ping;
-    let unreachable = |error: String| format!("Failed to dial to {target}: {error}");
-    let (host, port) = host_and_port(target).map_err(|error| unreachable(error.to_string()))?;
+    let (host, port) = host_and_port(target).map_err(|cause| PingError::Address { target: target.clone(), cause })?;
     let tls = definition.h2ping_use_tls.then_some(Protocol::Http2);
-    let stream =
-        outbound.open(host, port, tls, trust(definition)).await.map_err(|error| unreachable(error.to_string()))?;
-    let failed = |error: h2::Error| format!("HTTP2 ping failed: {error}");
+    let stream = outbound.open(host, port, tls, trust(definition)).await;
+    let stream = stream.map_err(|cause| PingError::Connect { target: target.clone(), cause })?;
+
     let mut builder = h2::client::Builder::new();
     builder.max_header_list_size(HEADERS_MAX).enable_push(false);
     // The connection closes when its sender is dropped.
-    let (_sender, mut connection) = builder.handshake::<_, Bytes>(stream).await.map_err(failed)?;
-    let mut pings = connection.ping_pong().ok_or("HTTP2 ping failed: cannot send the ping")?;
+    let (_sender, mut connection) = builder.handshake::<_, Bytes>(stream).await.map_err(PingError::Protocol)?;
+
+    let mut pings = connection.ping_pong().ok_or(PingError::NotSent)?;
     tokio::select! {
-        pong = pings.ping(Ping::opaque()) => pong.map(drop).map_err(failed),
-        ended = &mut connection => {
-            Err(ended.map_or_else(failed, |()| "HTTP2 ping failed: the peer has closed the connection".into()))
-        }
+        pong = pings.ping(Ping::opaque()) => pong.map(drop).map_err(PingError::Protocol),
+        ended = &mut connection => Err(ended.map_or_else(PingError::Protocol, |()| PingError::Closed)),
     }
 }

@@ -5,6 +5,7 @@
 
 mod alias;
 mod docker;
+mod error;
 mod grpc;
 mod h2ping;
 mod http;
@@ -24,7 +25,7 @@ use lictor_registry::model::{CheckDefinition, Origin};
 
 use self::runner::Runner;
 pub(super) use self::runner::start;
-pub use self::script::ScriptChecks;
+pub use self::{error::UnsupportedCheck, script::ScriptChecks};
 
 /// All kinds. If a definition selects several, the first one applies, as in Consul.
 const KINDS: [&dyn CheckKind; 10] = [
@@ -60,10 +61,7 @@ pub(super) trait CheckKind: Send + Sync {
     }
 
     /// Checks that this agent can run the check and may do so. `origin` is the check's source.
-    ///
-    /// # Errors
-    /// The reason, for the client.
-    fn ensure_runnable(&self, _: &CheckDefinition, _: Origin, _: ScriptChecks) -> Result<(), String> {
+    fn ensure_runnable(&self, _: &CheckDefinition, _: Origin, _: ScriptChecks) -> Result<(), UnsupportedCheck> {
         Ok(())
     }
 
@@ -92,14 +90,11 @@ pub(super) fn is_reported(definition: &CheckDefinition) -> bool {
 }
 
 /// The kind of check that the definition describes, if this agent can run it.
-///
-/// # Errors
-/// The reason, for the client.
 pub(super) fn runnable_kind(
     definition: &CheckDefinition,
     origin: Origin,
     scripts: ScriptChecks,
-) -> Result<&'static dyn CheckKind, String> {
+) -> Result<&'static dyn CheckKind, UnsupportedCheck> {
     let kind = kind(definition);
     kind.ensure_runnable(definition, origin, scripts).map(|()| kind)
 }

@@ -31,12 +31,11 @@ impl CheckKind for OsService {
     }
 }
 
-/// Asks about the unit of `definition`.
 async fn probe(definition: &CheckDefinition, limit: Duration, stuck: &mut Option<UnkilledCommand>) -> (Status, String) {
-    ask(SYSTEMCTL, definition, limit, stuck).await
+    query_unit(SYSTEMCTL, definition, limit, stuck).await
 }
 
-async fn ask(
+async fn query_unit(
     program: &str,
     definition: &CheckDefinition,
     limit: Duration,
@@ -47,14 +46,14 @@ async fn ask(
     match script::run(&command, definition, limit, stuck).await {
         Ok((_, output)) => {
             let state = output.trim();
-            (judge(state), describe(unit, state))
+            (status_of(state), describe(unit, state))
         }
-        Err(failure) => (Status::Critical, failure),
+        Err(error) => (Status::Critical, error.to_string()),
     }
 }
 
-/// Judges a value of `ActiveState` from systemd's D-Bus interface.
-fn judge(state: &str) -> Status {
+/// The status for a value of `ActiveState` from systemd's D-Bus interface.
+fn status_of(state: &str) -> Status {
     match state {
         "active" => Status::Passing,
         "activating" | "deactivating" | "reloading" | "refreshing" | "maintenance" => Status::Warning,
@@ -95,14 +94,14 @@ mod tests {
             ("--version", Status::Critical),
         ] {
             let definition = CheckDefinition { os_service: unit.into(), ..CheckDefinition::default() };
-            let (status, output) = ask(program.to_str().unwrap(), &definition, limit, &mut None).await;
+            let (status, output) = query_unit(program.to_str().unwrap(), &definition, limit, &mut None).await;
             assert_eq!((status, output), (expected, format!("{unit} is {unit}")));
         }
         let no_systemd = CheckDefinition { os_service: "Can't operate.".into(), ..CheckDefinition::default() };
-        let told = ask(program.to_str().unwrap(), &no_systemd, limit, &mut None).await;
-        assert_eq!(told, (Status::Critical, "Can't operate.: systemctl: Can't operate.".into()));
+        let result = query_unit(program.to_str().unwrap(), &no_systemd, limit, &mut None).await;
+        assert_eq!(result, (Status::Critical, "Can't operate.: systemctl: Can't operate.".into()));
         let definition = CheckDefinition { os_service: "x".into(), ..CheckDefinition::default() };
-        let (status, output) = ask("/nonexistent/systemctl", &definition, limit, &mut None).await;
+        let (status, output) = query_unit("/nonexistent/systemctl", &definition, limit, &mut None).await;
         assert_eq!(status, Status::Critical);
         assert!(output.starts_with("fork/exec /nonexistent/systemctl: "), "{output}");
     }

@@ -5,12 +5,12 @@ use std::{process::ExitStatus, time::Duration};
 use futures_util::future::BoxFuture;
 use lictor_base::{
     duration,
-    process::{ProcessInput, Running},
+    process::{ProcessError, ProcessInput, Running},
 };
 use lictor_registry::model::{CheckDefinition, Origin, Status};
 use smol_str::SmolStr;
 
-use super::{CheckKind, output, runner::Runner};
+use super::{CheckKind, UnsupportedCheck, output, runner::Runner};
 
 /// Which commands this agent may run as checks: `enable_script_checks` and `enable_local_script_checks`.
 /// A client that may register such a check can run any command as the agent's user.
@@ -37,13 +37,8 @@ impl ScriptChecks {
     }
 
     /// Fails with Consul's message if a command from `origin` may not be run.
-    pub(super) fn ensure_allowed(self, origin: Origin) -> Result<(), String> {
-        if self.allows(origin) {
-            return Ok(());
-        }
-        Err("Scripts are disabled on this agent; to enable, configure 'enable_script_checks' or \
-             'enable_local_script_checks' to true"
-            .into())
+    pub(super) fn ensure_allowed(self, origin: Origin) -> Result<(), UnsupportedCheck> {
+        if self.allows(origin) { Ok(()) } else { Err(UnsupportedCheck::ScriptsDisabled) }
     }
 }
 
@@ -59,13 +54,28 @@ impl CheckKind for Script {
         !definition.script_args.is_empty()
     }
 
-    fn ensure_runnable(&self, _: &CheckDefinition, origin: Origin, scripts: ScriptChecks) -> Result<(), String> {
+    fn ensure_runnable(
+        &self,
+        _: &CheckDefinition,
+        origin: Origin,
+        scripts: ScriptChecks,
+    ) -> Result<(), UnsupportedCheck> {
         scripts.ensure_allowed(origin)
     }
 
     fn run<'a>(&self, runner: &'a Runner) -> BoxFuture<'a, ()> {
         Box::pin(runner.repeat_command(probe))
     }
+}
+
+/// Why a command has no exit status. `Display` is the check's output.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CommandError {
+    #[error(transparent)]
+    Process(#[from] ProcessError),
+    /// This run has exceeded its timeout, or an earlier one has and could not be killed.
+    #[error("{output}")]
+    TimedOut { output: String },
 }
 
 /// A run whose processes could not be killed at the timeout, for example because they wait for a disk.
@@ -82,37 +92,35 @@ async fn probe(definition: &CheckDefinition, limit: Duration, stuck: &mut Option
             Some(code) => (status_of(i64::from(code)), output),
             None => (Status::Critical, format!("{output}\n{status}").trim_start().to_string()),
         },
-        Err(failure) => (Status::Critical, failure),
+        Err(error) => (Status::Critical, error.to_string()),
     }
 }
 
 /// Runs a command and kills it after `limit`. Returns its exit status and output.
-///
-/// # Errors
-/// The check's output, if the command could not be started or was killed.
 pub(super) async fn run(
     command: &[SmolStr],
     definition: &CheckDefinition,
     limit: Duration,
     stuck: &mut Option<UnkilledCommand>,
-) -> Result<(ExitStatus, String), String> {
+) -> Result<(ExitStatus, String), CommandError> {
     if let Some(stuck) = stuck
         && !stuck.running.is_gone()
     {
-        return Err(stuck.output.clone());
+        return Err(CommandError::TimedOut { output: stuck.output.clone() });
     }
     *stuck = None;
-    let mut running = Running::start(command, ProcessInput::default(), output::captured(definition))
-        .map_err(|error| error.to_string())?;
+
+    let mut running = Running::start(command, ProcessInput::default(), output::captured(definition))?;
     if let Ok(status) = tokio::time::timeout(limit, running.ended()).await {
-        return Ok((status.map_err(|error| error.to_string())?, running.output()));
+        return Ok((status?, running.output()));
     }
+
     let is_gone = running.kill().await;
     let output = timed_out(limit, &running.output());
     if !is_gone {
         *stuck = Some(UnkilledCommand { running, output: output.clone() });
     }
-    Err(output)
+    Err(CommandError::TimedOut { output })
 }
 
 /// Consul's message for a command that exceeded its timeout, with its output until then.

@@ -7,7 +7,7 @@ use lictor_net::outbound::{Outbound, Protocol, host_and_port};
 use lictor_registry::model::{CheckDefinition, Status};
 use tokio::io::AsyncWriteExt;
 
-use super::{CheckKind, runner::Runner, trust};
+use super::{CheckKind, error::TargetError, runner::Runner, trust};
 
 /// Opens a connection.
 pub(super) struct Tcp;
@@ -31,15 +31,16 @@ async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outboun
     let address = &definition.tcp;
     let (kind, tls) = if definition.tcp_use_tls { ("TCP+TLS", Some(Protocol::Any)) } else { ("TCP", None) };
     let connected = async {
-        let (host, port) = host_and_port(address).map_err(|error| format!("dial tcp: {error}"))?;
-        let mut stream = outbound.open(host, port, tls, trust(definition)).await.map_err(|error| error.to_string())?;
+        let (host, port) = host_and_port(address).map_err(TargetError::Address)?;
+        let mut stream = outbound.open(host, port, tls, trust(definition)).await?;
         // Servers log an error if TLS ends without its closing message.
         let _ = stream.shutdown().await;
-        Ok(())
+        Ok::<(), TargetError>(())
     };
+
     match tokio::time::timeout(limit, connected).await {
         Ok(Ok(())) => (Status::Passing, format!("{kind} connect {address}: Success")),
-        Ok(Err(failure)) => (Status::Critical, failure),
+        Ok(Err(error)) => (Status::Critical, error.to_string()),
         Err(_) => (Status::Critical, format!("dial tcp {address}: i/o timeout")),
     }
 }

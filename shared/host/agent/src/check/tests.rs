@@ -58,7 +58,7 @@ fn required_fields() {
 #[test]
 fn commands_need_permission() {
     let docker = definition(&json!({"DockerContainerID": "c"}));
-    let refusal = runnable_kind(&docker, Origin::File, ScriptChecks::Off).err();
+    let refusal = runnable_kind(&docker, Origin::File, ScriptChecks::Off).err().map(|error| error.to_string());
     assert_eq!(refusal.as_deref(), Some("Invalid check: a check inside a container needs a command (args)"));
     let unit = definition(&json!({"OSService": "nginx"}));
     assert!(runnable_kind(&unit, Origin::Agent, ScriptChecks::Off).is_ok());

@@ -2,21 +2,34 @@
 //! and also if none does, since most services ignore a datagram that they do not
 //! understand. Only an ICMP error (port unreachable) is critical. As in Consul.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{io, net::SocketAddr, time::Duration};
 
 use futures_util::future::BoxFuture;
 use lictor_base::reason::system_reason;
 use lictor_net::{
-    outbound::{Outbound, host_and_port},
+    outbound::{LookupError, Outbound, PortError, host_and_port},
     resolve::connected_socket,
 };
 use lictor_registry::model::{CheckDefinition, Status};
 
 use super::{CheckKind, runner::Runner};
 
-const QUESTION: &[u8] = b"health";
+const PAYLOAD: &[u8] = b"health";
 /// How long to wait for a response or an ICMP error; the latter takes one round trip.
-const SILENCE: Duration = Duration::from_secs(1);
+const RESPONSE_WAIT: Duration = Duration::from_secs(1);
+
+/// Why a run fails, in the words of Go's client.
+#[derive(Debug, thiserror::Error)]
+enum UdpError {
+    #[error("dial udp: {0}")]
+    Address(PortError),
+    #[error("dial udp: {0}")]
+    Lookup(LookupError),
+    #[error("dial udp: lookup {0}: no such host")]
+    NoSuchHost(String),
+    #[error("dial udp {address}: {}", system_reason(.cause))]
+    Socket { address: String, cause: io::Error },
+}
 
 /// Sends a datagram.
 pub(super) struct Udp;
@@ -38,26 +51,26 @@ impl CheckKind for Udp {
 /// Sends a datagram to the `host:port` of `definition`; `limit` is the check's timeout.
 async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
     let address = &definition.udp;
-    let asked = ask(address, limit.min(SILENCE).mul_f64(0.9), outbound);
-    match tokio::time::timeout(limit, asked).await {
+    let sent = send_datagram(address, limit.min(RESPONSE_WAIT).mul_f64(0.9), outbound);
+    match tokio::time::timeout(limit, sent).await {
         Ok(Ok(())) => (Status::Passing, format!("UDP connect {address}: Success")),
-        Ok(Err(failure)) => (Status::Critical, failure),
+        Ok(Err(error)) => (Status::Critical, error.to_string()),
         Err(_) => (Status::Critical, format!("dial udp {address}: i/o timeout")),
     }
 }
 
-async fn ask(address: &str, patience: Duration, outbound: &Outbound) -> Result<(), String> {
-    let failed = |error: String| format!("dial udp: {error}");
-    let (host, port) = host_and_port(address).map_err(|error| failed(error.to_string()))?;
-    let found = outbound.addresses(host).await.map_err(|error| failed(error.to_string()))?;
-    let ip = *found.first().ok_or_else(|| failed(format!("lookup {host}: no such host")))?;
+async fn send_datagram(address: &str, response_wait: Duration, outbound: &Outbound) -> Result<(), UdpError> {
+    let (host, port) = host_and_port(address).map_err(UdpError::Address)?;
+    let addresses = outbound.addresses(host).await.map_err(UdpError::Lookup)?;
+    let ip = *addresses.first().ok_or_else(|| UdpError::NoSuchHost(host.into()))?;
+
     let exchange = async {
         let socket = connected_socket(SocketAddr::new(ip, port)).await?;
-        socket.send(QUESTION).await?;
-        match tokio::time::timeout(patience, socket.recv(&mut [0; 1])).await {
+        socket.send(PAYLOAD).await?;
+        match tokio::time::timeout(response_wait, socket.recv(&mut [0; 1])).await {
             Ok(Err(error)) => Err(error),
             Ok(Ok(_)) | Err(_) => Ok(()),
         }
     };
-    exchange.await.map_err(|error: std::io::Error| format!("dial udp {address}: {}", system_reason(&error)))
+    exchange.await.map_err(|cause| UdpError::Socket { address: address.into(), cause })
 }

@@ -1,4 +1,4 @@
-//! HTTP checks: a run sends a request and judges the status code. 2xx passes, 429 warns, any other is critical.
+//! HTTP checks: a run sends a request and evaluates the status code. 2xx passes, 429 warns, any other is critical.
 
 mod body;
 #[cfg(test)]
@@ -16,14 +16,31 @@ use http::{
 };
 use hyper::{body::Incoming, ext::ReasonPhrase};
 use lictor_base::process::Tail;
-use lictor_net::outbound::{HttpRequest, HttpUrl, Outbound, RequestError};
+use lictor_net::outbound::{HttpRequest, HttpUrl, Outbound, RequestError, UrlError};
 use lictor_registry::model::{CheckDefinition, Status};
+use smol_str::SmolStr;
 use tokio::time::{Instant, timeout_at};
 
 use super::{CheckKind, output, runner::Runner, trust};
 
 /// Applications recognize a check by this exact `User-Agent`, to grant access or to filter their logs.
 const CHECK_USER_AGENT: &str = "Consul Health Check";
+
+/// Why a run has no response, in the words of Go's client.
+#[derive(Debug, thiserror::Error)]
+enum HttpCheckError {
+    #[error("net/http: invalid method {0:?}")]
+    Method(String),
+    #[error("net/http: invalid header field name {0:?}")]
+    HeaderName(SmolStr),
+    /// Has only the name, because the value may be a secret.
+    #[error("net/http: invalid header field value for {0:?}")]
+    HeaderValue(SmolStr),
+    #[error(transparent)]
+    Url(#[from] UrlError),
+    #[error(transparent)]
+    Request(Box<RequestError>),
+}
 
 /// Requests a URL.
 pub(super) struct Http;
@@ -49,8 +66,8 @@ impl CheckKind for Http {
 }
 
 /// Sends the request of `definition`, follows redirects unless they are disabled,
-/// and judges the response, even if its body is not complete within `limit`.
-/// The check of a container follows those to its own address and port.
+/// and evaluates the response, even if its body is not complete within `limit`.
+/// The check of a container always follows redirects to its own address and port.
 async fn probe(
     definition: &CheckDefinition,
     in_container: bool,
@@ -58,31 +75,37 @@ async fn probe(
     outbound: &Outbound,
 ) -> (Status, String) {
     let deadline = Instant::now() + limit;
-    let answered = async {
-        let request = request(definition)?;
-        let follows =
-            |location: &str| !definition.disable_redirects || (in_container && request.url.is_own_address(location));
-        let response = outbound.request_following(&request, &follows, trust(definition));
-        match timeout_at(deadline, response).await {
-            Ok(response) => {
-                Ok((format!("HTTP {} {}", request.method, request.url), response.map_err(|error| error.to_string())?))
-            }
-            Err(_) => Err(RequestError::timeout(&request.method, &request.url).to_string()),
-        }
-    };
-    match answered.await {
-        Ok((request, response)) => judge(&request, response, output::captured(definition), deadline).await,
-        Err(failure) => (Status::Critical, failure),
+    match send(definition, in_container, deadline, outbound).await {
+        Ok((summary, response)) => evaluate(&summary, response, output::captured(definition), deadline).await,
+        Err(error) => (Status::Critical, error.to_string()),
     }
 }
 
-fn request(definition: &CheckDefinition) -> Result<HttpRequest, String> {
+/// Returns a summary of the request for the check's output, and the response.
+async fn send(
+    definition: &CheckDefinition,
+    in_container: bool,
+    deadline: Instant,
+    outbound: &Outbound,
+) -> Result<(String, Response<Incoming>), HttpCheckError> {
+    let request = request(definition)?;
+    let follows =
+        |location: &str| !definition.disable_redirects || (in_container && request.url.is_own_address(location));
+    let response = match timeout_at(deadline, outbound.request_following(&request, &follows, trust(definition))).await {
+        Ok(response) => response,
+        Err(_) => Err(RequestError::timeout(&request.method, &request.url)),
+    };
+    let response = response.map_err(|error| HttpCheckError::Request(error.into()))?;
+    Ok((format!("HTTP {} {}", request.method, request.url), response))
+}
+
+fn request(definition: &CheckDefinition) -> Result<HttpRequest, HttpCheckError> {
     let method = match definition.method.as_str() {
         "" => Method::GET,
-        method => Method::from_str(method).map_err(|_| format!("net/http: invalid method {method:?}"))?,
+        method => Method::from_str(method).map_err(|_| HttpCheckError::Method(method.into()))?,
     };
     Ok(HttpRequest {
-        url: HttpUrl::parse(&definition.http).map_err(|error| error.to_string())?,
+        url: HttpUrl::parse(&definition.http)?,
         headers: headers(definition, &method)?,
         header_names: definition.header.keys().cloned().collect(),
         body: Bytes::copy_from_slice(definition.body.as_bytes()),
@@ -90,15 +113,14 @@ fn request(definition: &CheckDefinition) -> Result<HttpRequest, String> {
     })
 }
 
-fn headers(definition: &CheckDefinition, method: &Method) -> Result<HeaderMap, String> {
+fn headers(definition: &CheckDefinition, method: &Method) -> Result<HeaderMap, HttpCheckError> {
     let mut headers = HeaderMap::new();
     for (name, values) in &definition.header {
-        let header = HeaderName::from_str(name).map_err(|_| format!("net/http: invalid header field name {name:?}"))?;
+        let header = HeaderName::from_str(name).map_err(|_| HttpCheckError::HeaderName(name.clone()))?;
         for value in values {
-            // The value may be a secret, so the error omits it.
-            let wrong = |_| format!("net/http: invalid header field value for {name:?}");
+            let invalid = |_| HttpCheckError::HeaderValue(name.clone());
             let value = value.trim_matches([' ', '\t']);
-            headers.append(header.clone(), HeaderValue::from_bytes(value.as_bytes()).map_err(wrong)?);
+            headers.append(header.clone(), HeaderValue::from_bytes(value.as_bytes()).map_err(invalid)?);
         }
     }
 
@@ -114,13 +136,14 @@ fn headers(definition: &CheckDefinition, method: &Method) -> Result<HeaderMap, S
     Ok(headers)
 }
 
-async fn judge(request: &str, response: Response<Incoming>, limit: usize, deadline: Instant) -> (Status, String) {
+async fn evaluate(request: &str, response: Response<Incoming>, limit: usize, deadline: Instant) -> (Status, String) {
     let code = response.status();
     let status = match code {
         code if code.is_success() => Status::Passing,
         StatusCode::TOO_MANY_REQUESTS => Status::Warning,
         _ => Status::Critical,
     };
+
     let reason = match response.extensions().get::<ReasonPhrase>() {
         Some(reason) => String::from_utf8_lossy(reason.as_bytes()).into_owned(),
         None => code.canonical_reason().unwrap_or_default().to_owned(),
