@@ -17,7 +17,7 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     Agent, AgentError, LOAD_LIMIT,
-    local_table::CommitOutcome,
+    local_table::{CommitOutcome, PendingCommit},
     saver::{SaveError, Saver},
 };
 
@@ -26,78 +26,79 @@ const COMMIT_WAIT: Duration = Duration::from_secs(1);
 /// How long a change waits for the servers if there is no journal.
 const COMMIT_LIMIT: Duration = Duration::from_secs(10);
 /// How often a waiting call checks whether there is still a leader.
-const LEADER_LOOK: Duration = Duration::from_millis(100);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum time to wait until this node's view shows a change that the servers do not have.
-const SHOW_WAIT: Duration = Duration::from_secs(1);
+const VISIBILITY_WAIT: Duration = Duration::from_secs(1);
 
 impl Agent {
-    /// Waits until a change to a group may be acknowledged. `fate` receives the result of the write to the servers.
-    pub(super) async fn acknowledge(
-        &self,
-        group: &Key,
-        fate: oneshot::Receiver<CommitOutcome>,
-    ) -> Result<(), AgentError> {
+    /// Waits until a change to a group may be acknowledged.
+    pub(super) async fn acknowledge(&self, commit: PendingCommit) -> Result<(), AgentError> {
         if self.inner.tasks.get().is_none() {
             // The agent has not started, so the change will not be written yet.
             return Ok(());
         }
+
         let saver = self.inner.saver.get();
-        let fate = match saver {
-            Some(saver) => self.save_and_wait(saver, group, fate).await?,
-            None => self.wait_for(fate, false).await,
+        let outcome = match saver {
+            Some(saver) => self.save_and_wait(saver, &commit.group, commit.outcome).await?,
+            None => self.wait_for_commit(commit.outcome, false).await,
         };
-        if saver.is_none() && fate.is_none() && self.inner.backend.contact().known_leader {
+        if saver.is_none() && outcome.is_none() && self.inner.backend.contact().known_leader {
             return Err(AgentError::NotCommitted(COMMIT_LIMIT));
         }
 
         // After a commit, the view may still show an earlier change of the group on top of it.
-        let may_be_hidden = fate == Some(CommitOutcome::Committed) && self.inner.unsent.load(Ordering::Relaxed) > 0;
-        if fate.is_none() || may_be_hidden {
-            self.shown(group).await;
+        let may_be_hidden = outcome == Some(CommitOutcome::Committed) && self.inner.unsent.load(Ordering::Relaxed) > 0;
+        if outcome.is_none() || may_be_hidden {
+            self.wait_until_visible(&commit.group).await;
         }
         Ok(())
     }
 
-    /// As [`Agent::wait_for`], and makes sure that the next process has the change.
+    /// Writes the journal while it waits for the commit. Fails unless the next process will have the change.
     async fn save_and_wait(
         &self,
         saver: &Saver,
         group: &Key,
-        fate: oneshot::Receiver<CommitOutcome>,
+        outcome: oneshot::Receiver<CommitOutcome>,
     ) -> Result<Option<CommitOutcome>, AgentError> {
-        let (fate, mut saved) = tokio::join!(self.wait_for(fate, true), saver.save());
-        let is_committed = fate == Some(CommitOutcome::Committed);
+        let (outcome, mut saved) = tokio::join!(self.wait_for_commit(outcome, true), saver.save());
+        let is_committed = outcome == Some(CommitOutcome::Committed);
         if !is_committed {
             self.inner.local().rely_on_journal(group);
         }
-        // Meanwhile, another call may have discarded the file, or the commit may have made it dispensable.
+        // During the wait, another call may have discarded the file, or the commit may have made it dispensable.
         if !is_committed || matches!(saved, Err(SaveError::Outdated(_))) {
             saved = saver.save().await;
         }
 
         match saved {
-            Ok(()) => Ok(fate),
-            Err(SaveError::Discarded(_)) if is_committed => Ok(fate),
+            Ok(()) => Ok(outcome),
+            Err(SaveError::Discarded(_)) if is_committed => Ok(outcome),
             Err(error) if is_committed => Err(AgentError::JournalOutdated(error.to_string())),
             Err(error) => Err(AgentError::NotSaved(error.to_string())),
         }
     }
 
-    /// Waits for the fate of a change; `None` if it is not known in time.
-    async fn wait_for(&self, mut fate: oneshot::Receiver<CommitOutcome>, journaled: bool) -> Option<CommitOutcome> {
+    /// Waits for the outcome of a change; `None` if it is not known in time.
+    async fn wait_for_commit(
+        &self,
+        mut outcome: oneshot::Receiver<CommitOutcome>,
+        has_journal: bool,
+    ) -> Option<CommitOutcome> {
         let start = Instant::now();
         loop {
             // An agent that has just started will probably find a leader soon.
             let starting = !*self.inner.adopted.borrow();
             let limit = match self.inner.backend.contact().known_leader {
-                true if journaled => COMMIT_WAIT,
+                true if has_journal => COMMIT_WAIT,
                 true => COMMIT_LIMIT,
-                false if starting && !journaled => COMMIT_WAIT,
+                false if starting && !has_journal => COMMIT_WAIT,
                 false => Duration::ZERO,
             };
             let left = limit.saturating_sub(start.elapsed());
-            match tokio::time::timeout(left.min(LEADER_LOOK), &mut fate).await {
-                Ok(fate) => return fate.ok(),
+            match tokio::time::timeout(left.min(LEADER_POLL_INTERVAL), &mut outcome).await {
+                Ok(outcome) => return outcome.ok(),
                 Err(_) if left.is_zero() => return None,
                 Err(_) => {}
             }
@@ -105,18 +106,19 @@ impl Agent {
     }
 
     /// Waits until this node's view shows the change, so that a lookup after the acknowledgement includes it.
-    async fn shown(&self, group: &Key) {
+    async fn wait_until_visible(&self, group: &Key) {
         let inner = &self.inner;
         inner.overdue().insert(group.clone());
         inner.changed.notify_one();
+
         // An empty view shows nothing. An agent that has just started soon has the servers' state or its stored one.
         let expects_state = inner.started.elapsed() < LOAD_LIMIT;
         let changes = inner.reader.wait_for(&Topic::Node(inner.node.name.key()));
-        let shown = async {
+        let visible = async {
             loop {
                 let next = changes.next();
                 let state = inner.reader.load_full();
-                let is_shown = {
+                let is_visible = {
                     // `sync` holds this lock from taking the overdue groups until the view has them.
                     let local = inner.local();
                     match state.index() {
@@ -124,13 +126,13 @@ impl Agent {
                         _ => local.commands(group, &state, Instant::now()).is_empty(),
                     }
                 };
-                if is_shown {
+                if is_visible {
                     return;
                 }
                 next.await;
             }
         };
         // The change is durable even if this times out.
-        let _ = tokio::time::timeout(SHOW_WAIT, shown).await;
+        let _ = tokio::time::timeout(VISIBILITY_WAIT, visible).await;
     }
 }

@@ -1,8 +1,8 @@
 //! The services of this host's containers, which `lictor-containers` derives from what the engine reports.
 //!
-//! The registry stores them like registrations over HTTP, so a restarted agent restores them and keeps them until the
-//! engine responds. Two entries of their metadata tell them apart. One repeats the service's ID, so that a client which
-//! copies such a service under another ID keeps its copy.
+//! The registry stores them like registrations over HTTP, without an origin of their own. So servers of every release
+//! keep them, and a restarted agent has them until the engine responds. Two entries of their metadata mark them. One
+//! repeats the service's ID, so that a client which copies such a service under another ID keeps its copy.
 
 use std::collections::BTreeSet;
 
@@ -68,7 +68,7 @@ pub(crate) fn container_of(service: &Service) -> Option<&SmolStr> {
 
 impl Agent {
     /// Replaces the services of all containers by these, except those of the containers whose state is `unknown`.
-    /// Services that were registered in other ways stay as they are. Does not wait.
+    /// Services registered in other ways stay as they are. Does not wait.
     ///
     /// Returns the services that are not registered, with the reasons. A service that the agent restores later
     /// replaces a container's service with the same ID.

@@ -12,9 +12,9 @@ use lictor_registry::{
     state::State,
 };
 
-use crate::local_table::Local;
+use crate::local_table::LocalTable;
 
-impl Local {
+impl LocalTable {
     /// The tokens to try, in order, for these commands of a group.
     pub(super) fn credentials(
         &self,

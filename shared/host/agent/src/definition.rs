@@ -3,7 +3,7 @@
 //! Decoding also fills in defaults (IDs, names, weights, tagged addresses) and rejects invalid definitions
 //! with Consul's error messages. It does not decide whether this agent can run a check: [`super::check`] does.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use lictor_acl::Credential;
 use lictor_registry::{
@@ -26,7 +26,6 @@ const WEIGHT_MAX: i64 = 65_535;
 /// A service with its checks. The agent sets the service's `node` and `origin`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceDefinition {
-    /// The instance.
     pub service: Service,
     /// The service's checks, with their IDs and names filled in.
     pub checks: Vec<CheckRegistration>,
@@ -100,22 +99,7 @@ impl ServiceDefinition {
             service.address = SmolStr::default();
         }
 
-        let mut checks = Vec::new();
-        for (number, check) in given.into_iter().enumerate() {
-            let place = format!("check {}", number + 1);
-            let mut check = Fields::of(check, strictness).map_err(|error| error.within(&place))?;
-            let read = read_check(&mut check).and_then(|read| {
-                check.ignore(&IGNORED_KEYS);
-                check.finish().map(|()| read)
-            });
-            let read = read.map_err(|error| error.within(&place))?;
-            // Clients that always create the `Check` object send an empty one for "no check".
-            let is_no_check =
-                strictness == Strictness::Body && has_single && number == 0 && read == ReadCheck::default();
-            if !is_no_check {
-                checks.push(read);
-            }
-        }
+        let checks = read_nested_checks(given, strictness, has_single)?;
         if let Some(parent) = parent {
             sidecar::complete(&mut service, &mut mesh_fields, sidecar.is_some(), parent)?;
         }
@@ -124,26 +108,12 @@ impl ServiceDefinition {
         // A proxy without a port gets one later.
         mesh::validate(&mesh_fields, if parent.is_some() { service.port.max(1) } else { service.port })?;
         service.mesh = mesh_fields.into();
-        let count = checks.len();
-        for (number, check) in checks.iter_mut().enumerate() {
-            validate_check(check, "Status for checks must 'passing', 'warning', 'critical'")
-                .map_err(|error| error.within(format!("check {}", number + 1)))?;
-            let check = &mut check.registration;
-            check.nested = true;
-            check.service_id = service.id.clone();
-            if check.name.is_empty() {
-                check.name = format_smolstr!("Service '{}' check", service.name);
-            }
-            if check.id.is_empty() && count == 1 {
-                check.id = CheckId(format_smolstr!("service:{}", service.id));
-            } else if check.id.is_empty() {
-                check.id = CheckId(format_smolstr!("service:{}:{}", service.id, number + 1));
-            }
-        }
-        let checks: Vec<CheckRegistration> = checks.into_iter().map(|check| check.registration).collect();
+
+        let checks = finish_nested_checks(checks, &service)?;
         if strictness == Strictness::Body {
-            refuse_repeated_ids(&checks)?;
+            ensure_unique_ids(&checks)?;
         }
+
         let sidecar = match sidecar {
             Some(written) => {
                 let read = Self::read(written, strictness, Some(&service));
@@ -157,10 +127,60 @@ impl ServiceDefinition {
     }
 }
 
-fn refuse_repeated_ids(checks: &[CheckRegistration]) -> Result<(), DefinitionError> {
-    let mut seen = BTreeMap::new();
+/// Decodes the checks inside a service. `has_single`: the definition has the key `check`, not only `checks`.
+fn read_nested_checks(
+    given: Vec<&Value>,
+    strictness: Strictness,
+    has_single: bool,
+) -> Result<Vec<UnvalidatedCheck>, DefinitionError> {
+    let mut checks = Vec::new();
+    for (number, check) in given.into_iter().enumerate() {
+        let place = format!("check {}", number + 1);
+        let mut check = Fields::of(check, strictness).map_err(|error| error.within(&place))?;
+        let read = read_check(&mut check).and_then(|read| {
+            check.ignore(&IGNORED_KEYS);
+            check.finish().map(|()| read)
+        });
+        let read = read.map_err(|error| error.within(&place))?;
+        // Clients that always create the `Check` object send an empty one for "no check".
+        let is_no_check =
+            strictness == Strictness::Body && has_single && number == 0 && read == UnvalidatedCheck::default();
+        if !is_no_check {
+            checks.push(read);
+        }
+    }
+    Ok(checks)
+}
+
+/// Validates the checks inside a service, and fills in their IDs and names.
+fn finish_nested_checks(
+    mut checks: Vec<UnvalidatedCheck>,
+    service: &Service,
+) -> Result<Vec<CheckRegistration>, DefinitionError> {
+    let count = checks.len();
+    for (number, check) in checks.iter_mut().enumerate() {
+        validate_check(check, "Status for checks must 'passing', 'warning', 'critical'")
+            .map_err(|error| error.within(format!("check {}", number + 1)))?;
+
+        let check = &mut check.registration;
+        check.nested = true;
+        check.service_id = service.id.clone();
+        if check.name.is_empty() {
+            check.name = format_smolstr!("Service '{}' check", service.name);
+        }
+        if check.id.is_empty() && count == 1 {
+            check.id = CheckId(format_smolstr!("service:{}", service.id));
+        } else if check.id.is_empty() {
+            check.id = CheckId(format_smolstr!("service:{}:{}", service.id, number + 1));
+        }
+    }
+    Ok(checks.into_iter().map(|check| check.registration).collect())
+}
+
+fn ensure_unique_ids(checks: &[CheckRegistration]) -> Result<(), DefinitionError> {
+    let mut seen = BTreeSet::new();
     for check in checks {
-        if seen.insert(check.id.key(), ()).is_some() {
+        if !seen.insert(check.id.key()) {
             return Err(DefinitionError::invalid(format!("Invalid check: duplicate ID {:?}", &*check.id)));
         }
     }
@@ -193,6 +213,7 @@ impl CheckRegistration {
         check.registration.token = Credential::new(&fields.text("token")?);
         fields.ignore(&IGNORED_KEYS);
         fields.finish()?;
+
         let has_id = strictness == Strictness::File && !check.registration.id.is_empty();
         if check.registration.name.is_empty() && !has_id {
             return Err(DefinitionError::invalid("Missing check name"));
@@ -225,9 +246,6 @@ fn read_service(fields: &mut Fields<'_>) -> Result<Service, DefinitionError> {
 }
 
 /// Decodes `TaggedAddresses` of a service: a map from a network's name to an address and port.
-///
-/// # Errors
-/// The value has another type.
 pub fn tagged_addresses(fields: &mut Fields<'_>) -> Result<BTreeMap<SmolStr, ServiceAddress>, DefinitionError> {
     let mut addresses = BTreeMap::new();
     let strictness = fields.strictness();
@@ -245,9 +263,6 @@ pub fn tagged_addresses(fields: &mut Fields<'_>) -> Result<BTreeMap<SmolStr, Ser
 
 /// Decodes `Weights` of a service for the catalog. Consul's Go client sends zeros
 /// for "not set", so values that an agent rejects become 1 and 1 here, as in Consul.
-///
-/// # Errors
-/// The value has another type.
 pub fn catalog_weights(fields: &mut Fields<'_>) -> Result<Weights, DefinitionError> {
     match weights(fields) {
         Err(error) if !error.is_decoding() => Ok(Weights::default()),
@@ -266,6 +281,7 @@ fn weights(fields: &mut Fields<'_>) -> Result<Weights, DefinitionError> {
     let passing = fields.number("passing")?.unwrap_or(absent);
     let warning = fields.number("warning")?.unwrap_or(absent);
     fields.finish()?;
+
     let invalid = |what| Err(DefinitionError::invalid(format!("Invalid Weights: {what}")));
     if passing < 1 {
         return invalid("Passing must be greater than 0");
@@ -286,6 +302,7 @@ fn finish_service(service: &mut Service) -> Result<(), DefinitionError> {
     validate_service_address(&service.address)?;
     validate_meta(&service.meta)?;
     sizes::service(service).map_err(|error| DefinitionError::invalid(error.to_string()))?;
+
     if service.id.is_empty() {
         service.id = ServiceId(service.name.0.clone());
     }
@@ -300,9 +317,6 @@ fn finish_service(service: &mut Service) -> Result<(), DefinitionError> {
 }
 
 /// Rejects an unspecified address (`0.0.0.0`, `::`): no client can connect to it.
-///
-/// # Errors
-/// The message for the client.
 pub fn validate_service_address(address: &str) -> Result<(), DefinitionError> {
     let ip = address.trim_start_matches('[').trim_end_matches(']').parse::<std::net::IpAddr>();
     if ip.is_ok_and(|ip| ip.is_unspecified()) {
@@ -312,9 +326,6 @@ pub fn validate_service_address(address: &str) -> Result<(), DefinitionError> {
 }
 
 /// Checks metadata against Consul's limits: 64 pairs, keys of 128 letters, digits, `-` and `_`, values of 512 bytes.
-///
-/// # Errors
-/// The message for the client.
 pub fn validate_meta(meta: &Meta) -> Result<(), DefinitionError> {
     let invalid = |what: String| Err(DefinitionError::invalid(format!("Invalid Service Meta: {what}")));
     if meta.len() > PAIRS {
@@ -338,14 +349,14 @@ pub fn validate_meta(meta: &Meta) -> Result<(), DefinitionError> {
     Ok(())
 }
 
-/// A decoded check that has not been validated.
 #[derive(Default, PartialEq, Eq)]
-struct ReadCheck {
+struct UnvalidatedCheck {
     registration: CheckRegistration,
+    /// The status as written, which may be invalid.
     status: SmolStr,
 }
 
-fn read_check(fields: &mut Fields<'_>) -> Result<ReadCheck, DefinitionError> {
+fn read_check(fields: &mut Fields<'_>) -> Result<UnvalidatedCheck, DefinitionError> {
     let id = fields.text("id")?;
     let check_id = fields.text("checkid")?;
     let mut status = fields.text("status")?;
@@ -364,13 +375,10 @@ fn read_check(fields: &mut Fields<'_>) -> Result<ReadCheck, DefinitionError> {
         file: SmolStr::default(),
         token: Credential::none(),
     };
-    Ok(ReadCheck { registration, status })
+    Ok(UnvalidatedCheck { registration, status })
 }
 
 /// Decodes what a check runs and how often. `fields` is the object that contains these settings.
-///
-/// # Errors
-/// A field has another type.
 pub fn check_definition(fields: &mut Fields<'_>) -> Result<CheckDefinition, DefinitionError> {
     let args = fields.texts("args")?;
     let script_args = fields.texts("scriptargs")?;
@@ -413,11 +421,11 @@ pub fn check_definition(fields: &mut Fields<'_>) -> Result<CheckDefinition, Defi
     })
 }
 
-fn validate_check(check: &ReadCheck, bad_status: &str) -> Result<(), DefinitionError> {
-    let ReadCheck { registration: CheckRegistration { id, name, notes, definition, .. }, .. } = check;
+fn validate_check(check: &UnvalidatedCheck, bad_status: &str) -> Result<(), DefinitionError> {
+    let UnvalidatedCheck { registration: CheckRegistration { id, name, notes, definition, .. }, .. } = check;
     sizes::check_definition(id, name, notes, definition)
         .map_err(|error| DefinitionError::invalid(error.to_string()))?;
-    let definition = &check.registration.definition;
+
     let invalid = |what| Err(DefinitionError::invalid(format!("Invalid check: {what}")));
     if !definition.interval.is_zero() && !definition.ttl.is_zero() {
         return invalid("Interval and TTL cannot both be specified");
@@ -505,7 +513,7 @@ mod tests {
     #[test]
     fn unknown_fields_of_a_body_are_refused_by_name() {
         let refused = |error: DefinitionError| (error.is_decoding(), error.explain());
-        for (body, sentence) in [
+        for (body, message) in [
             (json!({"Name": "a", "Cheks": []}), r#"unknown field "Cheks" (did you mean "checks"?)"#),
             (json!({"Name": "a", "Weights": {"Pasing": 1}}), r#"unknown field "Pasing" (did you mean "passing"?)"#),
             (
@@ -514,7 +522,7 @@ mod tests {
             ),
         ] {
             let error = ServiceDefinition::from_json(&body).unwrap_err();
-            assert_eq!(refused(error), (true, sentence.to_string()), "{body}");
+            assert_eq!(refused(error), (true, message.to_string()), "{body}");
         }
         for later in [
             json!({"Name": "a", "Namespace": "", "Partition": "default", "Locality": {"Region": "r"}, "Ports": []}),
@@ -537,7 +545,7 @@ mod tests {
 
     #[test]
     fn a_bad_body_is_answered_in_consuls_words() {
-        for (body, sentence) in [
+        for (body, message) in [
             (json!({"Port": 1}), "Missing service name"),
             (json!({"Name": "x", "Check": {"Interval": "10s"}}), "Invalid check: TTL must be > 0 for TTL checks"),
             (
@@ -569,9 +577,9 @@ mod tests {
                 "Invalid Service Meta: Couldn't load metadata pair ('a b', 'c'): Key contains invalid characters",
             ),
         ] {
-            assert_eq!(ServiceDefinition::from_json(&body).unwrap_err().to_string(), sentence, "{body}");
+            assert_eq!(ServiceDefinition::from_json(&body).unwrap_err().to_string(), message, "{body}");
         }
-        for (body, sentence) in [
+        for (body, message) in [
             (json!({"TTL": "10s"}), "Missing check name"),
             (json!({"Name": "x", "TTL": "10s", "Status": "bogus"}), "Bad check status"),
             (
@@ -579,13 +587,13 @@ mod tests {
                 "Invalid check: Interval and TTL cannot both be specified",
             ),
         ] {
-            assert_eq!(CheckRegistration::from_json(&body).unwrap_err().to_string(), sentence, "{body}");
+            assert_eq!(CheckRegistration::from_json(&body).unwrap_err().to_string(), message, "{body}");
         }
     }
 
     #[test]
     fn a_bad_stanza_is_explained_with_its_place() {
-        for (stanza, sentence) in [
+        for (stanza, message) in [
             (
                 json!({"name": "hello", "check": {"tcp": "127.0.0.1:1", "interval": "10"}}),
                 r#"service "hello": check 1: interval: time: missing unit in duration "10" (try "10s")"#,
@@ -600,7 +608,7 @@ mod tests {
                 r#"service "hello": check 1: unknown key "Timeuot" (did you mean "timeout"?)"#,
             ),
         ] {
-            assert_eq!(ServiceDefinition::from_file(&stanza).unwrap_err().explain(), sentence);
+            assert_eq!(ServiceDefinition::from_file(&stanza).unwrap_err().explain(), message);
         }
     }
 }

@@ -14,9 +14,9 @@ use lictor_registry::{
 };
 use tokio::time::Instant;
 
-use super::local_table::{Local, LocalCheck, group_of};
+use super::local_table::{LocalCheck, LocalTable, group_of};
 
-impl Local {
+impl LocalTable {
     /// The groups that differ from the view.
     pub(super) fn groups_that_differ(&self, state: &State, now: Instant) -> BTreeSet<Key> {
         let mut groups = BTreeSet::new();
@@ -57,7 +57,7 @@ impl Local {
         let service =
             wanted.filter(|wanted| found.is_none_or(|found| self.service_differs(group, wanted, found, state)));
         let service = service.map(|wanted| {
-            let found = found.filter(|_| self.leaves_tags(group, wanted));
+            let found = found.filter(|_| self.keeps_registry_tags(group, wanted));
             Service { tags: found.unwrap_or(wanted).tags.clone(), ..Service::clone(wanted) }
         });
         let checks: Vec<Check> = self
@@ -65,6 +65,7 @@ impl Local {
             .filter(|check| state.node_check(node, &check.row.id).is_none_or(|found| check_differs(check, found, now)))
             .map(|check| Check::clone(&check.row))
             .collect();
+
         // Groups are written concurrently, so the first write must create a missing node.
         let update_node = state.node(node).is_none() || (group.as_str().is_empty() && self.node_differs(state));
         let writes_node = update_node && group.as_str().is_empty();
@@ -77,7 +78,7 @@ impl Local {
     }
 
     /// The commands that give a group its wanted state, whatever state it has. They remove no single check.
-    pub(super) fn whole_commands(&self, group: &Key, now: Instant) -> Vec<Command> {
+    pub(super) fn unconditional_commands(&self, group: &Key, now: Instant) -> Vec<Command> {
         if group.as_str().is_empty() || self.services.contains_key(group) {
             return self.commands(group, &State::default(), now);
         }
@@ -106,14 +107,14 @@ impl Local {
     }
 
     /// Whether the service keeps the tags in the registry, which other clients may change.
-    fn leaves_tags(&self, group: &Key, wanted: &Service) -> bool {
-        wanted.enable_tag_override && !self.gives_tags(group)
+    fn keeps_registry_tags(&self, group: &Key, wanted: &Service) -> bool {
+        wanted.enable_tag_override && !self.overwrites_tags(group)
     }
 
     fn service_differs(&self, group: &Key, wanted: &Service, found: &Service, state: &State) -> bool {
         wanted.id != found.id
             || wanted.name != found.name
-            || (!self.leaves_tags(group, wanted) && wanted.tags != found.tags)
+            || (!self.keeps_registry_tags(group, wanted) && wanted.tags != found.tags)
             || wanted.address != found.address
             || wanted.port != found.port
             || placement_differs(&wanted.ports, &found.ports, state)
@@ -128,18 +129,18 @@ impl Local {
 
     /// Whether a service on this node was registered neither by this agent nor by the leader.
     fn is_foreign(&self, found: &Service) -> bool {
-        let kept_by_leader = self.is_server && &*found.id == SERVER_SERVICE;
-        !kept_by_leader && !self.services.contains_key(&found.id.key())
+        let managed_by_leader = self.is_server && &*found.id == SERVER_SERVICE;
+        !managed_by_leader && !self.services.contains_key(&found.id.key())
     }
 
     fn is_foreign_check(&self, found: &Check) -> bool {
-        let kept_by_leader =
+        let managed_by_leader =
             &*found.id == SERF_HEALTH || found.is_drain() || (self.is_server && &*found.service_id == SERVER_SERVICE);
-        !kept_by_leader && !self.checks.contains_key(&found.id.key())
+        !managed_by_leader && !self.checks.contains_key(&found.id.key())
     }
 }
 
-/// At level 1, the leader removes these fields. Writing them again would never end.
+/// Compares ports or a locality. At level 1, the leader removes these fields, so writing them again would never end.
 fn placement_differs<T: Default + PartialEq>(wanted: &T, found: &T, state: &State) -> bool {
     wanted != found && (state.level().has(Feature::Placement) || *found != T::default())
 }

@@ -49,16 +49,21 @@ struct Inner {
     agent: Agent,
     recent: Mutex<VecDeque<Arc<UserEvent>>>,
     /// Number of events accepted so far.
-    taken: watch::Sender<u64>,
+    accepted: watch::Sender<u64>,
 }
 
 impl Events {
     /// Starts to collect the events that are addressed to the node of `agent`.
     pub fn start(pool: &Pool, agent: &Agent, tasks: &Tasks) -> Self {
-        let inner =
-            Inner { pool: pool.clone(), agent: agent.clone(), recent: Mutex::default(), taken: watch::Sender::new(0) };
+        let inner = Inner {
+            pool: pool.clone(),
+            agent: agent.clone(),
+            recent: Mutex::default(),
+            accepted: watch::Sender::new(0),
+        };
         let events = Self { inner: Arc::new(inner) };
-        let own = events.clone();
+
+        let collector = events.clone();
         let stopping = tasks.stopping();
         let mut incoming = pool.events();
         tasks.spawn("user events", async move {
@@ -68,7 +73,7 @@ impl Events {
                     received = incoming.recv() => received,
                 };
                 match received {
-                    Ok(event) => own.take(event),
+                    Ok(event) => collector.accept(event),
                     Err(RecvError::Lagged(lost)) => {
                         tracing::warn!(lost, "user events lost: too many at the same time")
                     }
@@ -80,9 +85,6 @@ impl Events {
     }
 
     /// Sends an event to every node that its filters match. Sets its ID and time.
-    ///
-    /// # Errors
-    /// [`FireError`] if the event cannot be sent.
     pub fn fire(&self, event: UserEvent) -> Result<Arc<UserEvent>, FireError> {
         if event.service_filter.is_empty() && !event.tag_filter.is_empty() {
             return Err(FireError::TagWithoutService);
@@ -92,9 +94,10 @@ impl Events {
         {
             compile(filter).map_err(|error| FireError::Filter { which, reason: error.to_string() })?;
         }
+
         let fired = self.inner.pool.fire(UserEvent { id: Uuid::new_v4(), ..event })?;
         // The pool delivers it to this node, too, but a client may list the events before that.
-        self.take(fired.clone());
+        self.accept(fired.clone());
         Ok(fired)
     }
 
@@ -105,28 +108,29 @@ impl Events {
 
     /// Returns a counter that grows with each accepted event.
     pub fn changes(&self) -> watch::Receiver<u64> {
-        self.inner.taken.subscribe()
+        self.inner.accepted.subscribe()
     }
 
-    fn take(&self, event: Arc<UserEvent>) {
-        if !self.is_for_us(&event) {
+    fn accept(&self, event: Arc<UserEvent>) {
+        if !self.matches_this_node(&event) {
             return;
         }
         let mut recent = self.lock();
         if recent.iter().rev().any(|known| known.id == event.id) {
             return;
         }
+
         tracing::debug!(name = event.name, id = %event.id, "user event");
         if recent.len() == MAX_EVENTS {
             recent.pop_front();
         }
         recent.push_back(event);
         drop(recent);
-        self.inner.taken.send_modify(|taken| *taken += 1);
+        self.inner.accepted.send_modify(|accepted| *accepted += 1);
     }
 
     /// An invalid regular expression matches no node.
-    fn is_for_us(&self, event: &UserEvent) -> bool {
+    fn matches_this_node(&self, event: &UserEvent) -> bool {
         let filters = [&event.node_filter, &event.service_filter, &event.tag_filter].map(|text| compile(text));
         let [Ok(node), Ok(service), Ok(tag)] = filters else { return false };
         node.is_match(&self.inner.agent.node().name)

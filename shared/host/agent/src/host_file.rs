@@ -15,7 +15,7 @@ use uuid::Uuid;
 use crate::proof::Leniency;
 
 const FILE_NAME: &str = "agent.json";
-/// Every version has written one of these.
+/// Files in the data directory. Every version writes at least one.
 const SIGNS_OF_USE: [&str; 3] = ["node-id", "server.json", "gossip"];
 
 /// Which states of the registry have all of the agent's registrations.
@@ -53,9 +53,6 @@ pub fn was_used(directory: &Path) -> bool {
 
 impl HostFile {
     /// Reads or creates the file. A damaged one is replaced. Blocks.
-    ///
-    /// # Errors
-    /// It cannot be read or written.
     pub fn open(directory: &Path, was_used: bool) -> io::Result<(Self, Content)> {
         let path = directory.join(FILE_NAME);
         let new = |leniency, registered| {
@@ -64,6 +61,7 @@ impl HostFile {
             durable_files::create_directory(directory)?;
             write(&path, &content).map(|()| content)
         };
+
         let content = match fs::read(&path).map(|bytes| serde_json::from_slice(&bytes)) {
             Ok(Ok(content)) => content,
             Ok(Err(_)) => new(Leniency::NewKey, Registered::Changing)?,

@@ -21,6 +21,8 @@ use lictor_base::{durable_files, time::Time};
 use lictor_registry::model::{Check, Key, Service};
 use serde::{Deserialize, Serialize};
 
+use crate::local_table::RowKey;
+
 /// The file's name in the data directory.
 pub(super) const FILE_NAME: &str = "registrations.journal";
 /// Maximum size of the outdated lines, in bytes, before the file
@@ -60,10 +62,10 @@ pub(super) struct JournaledGroup {
     /// An agent that has not received the registry's state since its start does not know this.
     pub(super) complete: bool,
     /// Deregistered services and checks. Only set if `complete` is false.
-    pub(super) forgotten: Vec<(Key, Key)>,
+    pub(super) forgotten: Vec<RowKey>,
     /// Services and checks of the group that are known from an earlier state only: the registry may have lost them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) provisional: Vec<(Key, Key)>,
+    pub(super) provisional: Vec<RowKey>,
     /// The token for writing the group to the registry; empty: none.
     pub(super) token: String,
     /// Whether these tags replace those in the registry (`enable_tag_override`).
@@ -109,6 +111,7 @@ impl Journal {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             content => content?,
         };
+
         let mut wanted = BTreeMap::new();
         let mut lines = BTreeMap::new();
         let mut header = None;
@@ -170,9 +173,6 @@ impl Journal {
     }
 
     /// Deletes the file after a failed write. The next successful one creates it again, with all groups.
-    ///
-    /// # Errors
-    /// The operating system's error.
     pub(super) fn discard(&self) -> io::Result<()> {
         durable_files::remove(&self.path)
     }
@@ -197,6 +197,7 @@ impl Journal {
             self.live_bytes -= replaced.map_or(0, |line| line.len());
             appended.extend(line);
         }
+
         let must_replace = self.file.is_none() && !self.lines.is_empty();
         if appended.is_empty() && !self.is_behind && !must_replace {
             return Ok(());

@@ -3,9 +3,9 @@
 //!
 //! [`definition`] decodes definitions of services and checks. `local_table` is the table of what should be
 //! registered. `difference` compares it with a view of the registry, and `sync` writes the differences
-//! (anti-entropy) with the right `credentials`. [`check`] runs the checks. `clock` expires TTLs and deregisters services that were
-//! critical for too long. `maintenance` excludes services from lookups. [`containers`] has the services of
-//! containers, and [`docker_api`] calls their engine. [`Agent`] is the handle to all of it.
+//! (anti-entropy) with the right `credentials`. [`check`] runs the checks. `clock` expires TTLs and deregisters
+//! services that stay critical for too long. `maintenance` excludes services from lookups. [`containers`] has the
+//! services of containers, and [`docker_api`] calls their engine. [`Agent`] is the handle to all of it.
 //!
 //! After a restart, the agent reads the configuration files again and restores HTTP registrations from the `journal`,
 //! which `saver` writes before the `acknowledgement` of a change. Without a whole journal, it restores them from the registry
@@ -57,7 +57,7 @@ use lictor_registry::{
 use parking_lot::{Mutex, MutexGuard};
 use smol_str::SmolStr;
 use tokio::{
-    sync::{Notify, Semaphore, oneshot, watch},
+    sync::{Notify, Semaphore, watch},
     time::{Instant, timeout_at},
 };
 
@@ -67,7 +67,7 @@ pub use self::local_table::{LOCAL_ROWS_MAX, OUTPUT_MAX};
 use self::{
     definition::{CheckRegistration, ServiceDefinition},
     host_file::{HostFile, Registered},
-    local_table::{CommitOutcome, Local},
+    local_table::{LocalTable, PendingCommit},
     proof::Prover,
     saver::Saver,
 };
@@ -75,9 +75,9 @@ use self::{
 /// Maximum number of services with changes that could not yet be sent to the servers. More are rejected.
 pub const UNSENT_GROUPS_MAX: usize = 1024;
 /// Maximum number of checks that run concurrently. It is high because most of them only wait for a peer.
-const RUNS_AT_ONCE: usize = 1024;
+const CONCURRENT_REQUESTS_MAX: usize = 1024;
 /// Maximum number of concurrent checks that start a process.
-const PROCESSES_AT_ONCE: usize = 64;
+const CONCURRENT_PROCESSES_MAX: usize = 64;
 
 /// How long after its start the agent lets callers wait for the registrations of an earlier process.
 const LOAD_LIMIT: Duration = Duration::from_secs(3);
@@ -166,10 +166,11 @@ pub enum AgentError {
 
 impl AgentError {
     /// Adds the check's name and file, if it is defined in a file.
-    fn of(self, check: &CheckRegistration) -> Self {
-        let file = check.file.clone();
-        let name = check.name.clone();
-        if file.is_empty() { self } else { Self::InFile { file, name, error: Box::new(self) } }
+    fn in_file_of(self, check: &CheckRegistration) -> Self {
+        if check.file.is_empty() {
+            return self;
+        }
+        Self::InFile { file: check.file.clone(), name: check.name.clone(), error: Box::new(self) }
     }
 }
 
@@ -191,7 +192,7 @@ struct Inner {
     reader: Reader,
     backend: Arc<dyn Backend>,
     authority: Arc<Authority>,
-    local: Mutex<Local>,
+    local: Mutex<LocalTable>,
     /// Wakes `sync`.
     changed: Notify,
     /// Wakes `clock`.
@@ -199,15 +200,17 @@ struct Inner {
     adopted: watch::Sender<bool>,
     /// `None`: there is no data directory.
     saver: OnceLock<Saver>,
-    /// With what it said at the start.
+    /// The file, and the checkpoint that it had at the start.
     host_file: OnceLock<(HostFile, Registered)>,
     started: Instant,
     tasks: OnceLock<Tasks>,
     /// The setting `docker.socket`.
     docker_socket: Mutex<Option<PathBuf>>,
     script_checks: ScriptChecks,
-    turns: Semaphore,
-    process_turns: Semaphore,
+    /// Limits the concurrent runs of checks that send a request.
+    request_permits: Semaphore,
+    /// Limits the concurrent runs of checks that start a process.
+    process_permits: Semaphore,
     outbound: Arc<Outbound>,
 }
 
@@ -216,7 +219,7 @@ impl Inner {
         self.overdue.lock()
     }
 
-    fn local(&self) -> MutexGuard<'_, Local> {
+    fn local(&self) -> MutexGuard<'_, LocalTable> {
         self.local.lock()
     }
 }
@@ -235,8 +238,8 @@ impl Agent {
         authority: Arc<Authority>,
         outbound: Outbound,
     ) -> Self {
-        let node = completed(settings.node);
-        let mut local = Local::new(
+        let node = with_default_node_fields(settings.node);
+        let mut local = LocalTable::new(
             node.clone(),
             settings.is_server,
             settings.check_update_interval,
@@ -265,8 +268,8 @@ impl Agent {
                 tasks: OnceLock::new(),
                 docker_socket: Mutex::default(),
                 script_checks: settings.script_checks,
-                turns: Semaphore::new(RUNS_AT_ONCE),
-                process_turns: Semaphore::new(PROCESSES_AT_ONCE),
+                request_permits: Semaphore::new(CONCURRENT_REQUESTS_MAX),
+                process_permits: Semaphore::new(CONCURRENT_PROCESSES_MAX),
                 outbound: Arc::new(outbound),
             }),
         }
@@ -292,7 +295,7 @@ impl Agent {
 
     /// Resolves when the registrations of an earlier process have been restored.
     pub async fn adopted(&self) {
-        // Cannot fail: the sender lives as long as the agent.
+        // Cannot fail: the agent owns the sender.
         let _ = self.inner.adopted.subscribe().wait_for(|adopted| *adopted).await;
     }
 
@@ -358,28 +361,29 @@ impl Agent {
     /// On return, the change is durable (see `acknowledgement`) and visible in this node's view.
     ///
     /// # Errors
-    /// One of the checks cannot be run here, the table is full, or the servers cannot be reached and the configuration
+    /// A check cannot be run here, the table is full, or the servers cannot be reached and the configuration
     /// rejects registrations in that case; then nothing is changed. With [`AgentError::NotSaved`],
     /// [`AgentError::JournalOutdated`] and [`AgentError::NotCommitted`], the change was made but is not durable.
     pub async fn register_service(
         &self,
         definition: ServiceDefinition,
         replace_existing_checks: bool,
-        by: &Credential,
+        token: &Credential,
     ) -> Result<(), AgentError> {
-        self.refuse_unsupported(definition.with_sidecar().flat_map(|service| &service.checks), Origin::Agent)?;
-        self.refuse_unsent()?;
+        self.ensure_runnable(definition.with_sidecar().flat_map(|service| &service.checks), Origin::Agent)?;
+        self.ensure_writable()?;
+
         let now = Instant::now();
-        let fates = self.change(|local| {
-            local.put_service(&definition, Origin::Agent, replace_existing_checks, by, now)?;
-            let groups = definition.with_sidecar().map(|service| (service.service.id.key(), service.token.or(by)));
-            let fates = groups.map(|(group, by)| {
-                local.set_token(&group, by);
-                (local.fate_of(&group), group)
+        let commits = self.change(|local| {
+            local.put_service(&definition, Origin::Agent, replace_existing_checks, token, now)?;
+            let groups = definition.with_sidecar().map(|service| (service.service.id.key(), service.token.or(token)));
+            let commits = groups.map(|(group, token)| {
+                local.set_token(&group, token);
+                local.pending_commit(group)
             });
-            Ok(fates.collect::<Vec<_>>())
+            Ok(commits.collect::<Vec<_>>())
         })?;
-        self.acknowledge_all(fates).await
+        self.acknowledge_all(commits).await
     }
 
     /// Deregisters a service with its checks; durable on return. Does nothing if the service does not exist.
@@ -387,30 +391,31 @@ impl Agent {
     /// # Errors
     /// As [`Agent::register_service`].
     pub async fn deregister_service(&self, id: &ServiceId) -> Result<(), AgentError> {
-        self.refuse_unsent()?;
-        let fates = self.change(|local| {
+        self.ensure_writable()?;
+        let commits = self.change(|local| {
             let groups = local.remove_service(id).into_iter();
-            groups.map(|group| (local.fate_of(&group), group)).collect()
+            groups.map(|group| local.pending_commit(group)).collect()
         });
-        self.acknowledge_all(fates).await
+        self.acknowledge_all(commits).await
     }
 
     /// Registers a check, replacing one with the same ID; durable on return.
     ///
     /// # Errors
     /// The check's service is not registered here. Also the errors of [`Agent::register_service`].
-    pub async fn register_check(&self, registration: CheckRegistration, by: &Credential) -> Result<(), AgentError> {
-        self.refuse_unsupported([&registration], Origin::Agent)?;
-        self.refuse_unsent()?;
+    pub async fn register_check(&self, registration: CheckRegistration, token: &Credential) -> Result<(), AgentError> {
+        self.ensure_runnable([&registration], Origin::Agent)?;
+        self.ensure_writable()?;
+
         let now = Instant::now();
         let group = registration.service_id.key();
-        let by = registration.token.or(by);
-        let fate = self.change(|local| {
-            local.put_check(&registration, &by, now)?;
-            local.offer_token(&group, by);
-            Ok(local.fate_of(&group))
+        let token = registration.token.or(token);
+        let commit = self.change(|local| {
+            local.put_check(&registration, &token, now)?;
+            local.set_token_if_missing(&group, token);
+            Ok(local.pending_commit(group))
         })?;
-        self.acknowledge(&group, fate).await
+        self.acknowledge(commit).await
     }
 
     /// Deregisters a check; durable on return. Does nothing if the check does not exist.
@@ -418,14 +423,13 @@ impl Agent {
     /// # Errors
     /// As [`Agent::register_service`].
     pub async fn deregister_check(&self, id: &CheckId) -> Result<(), AgentError> {
-        self.refuse_unsent()?;
+        self.ensure_writable()?;
         let state = self.inner.reader.load_full();
-        let (group, fate) = self.change(|local| {
+        let commit = self.change(|local| {
             let group = local.remove_check(id, &state);
-            let fate = local.fate_of(&group);
-            (group, fate)
+            local.pending_commit(group)
         });
-        self.acknowledge(&group, fate).await
+        self.acknowledge(commit).await
     }
 
     /// Records a report for a TTL check: its status and output. A new status is durable on
@@ -439,10 +443,10 @@ impl Agent {
             let (group, is_due) = local.report(id, status, output, Instant::now())?;
             // A repeated report does not confirm a status that could not be saved.
             let waits = is_due || (has_journal && local.is_unsaved(&group));
-            Ok(waits.then(|| (local.fate_of(&group), group)))
+            Ok(waits.then(|| local.pending_commit(group)))
         })?;
         match changed {
-            Some((fate, group)) => self.acknowledge(&group, fate).await,
+            Some(commit) => self.acknowledge(commit).await,
             None => Ok(()),
         }
     }
@@ -454,19 +458,19 @@ impl Agent {
     /// A check cannot be run here or refers to an unknown service, or there are too many; then nothing is changed.
     pub fn load_files(&self, services: &[ServiceDefinition], checks: &[CheckRegistration]) -> Result<(), AgentError> {
         let nested = services.iter().flat_map(ServiceDefinition::with_sidecar).flat_map(|service| &service.checks);
-        self.refuse_unsupported(nested.chain(checks), Origin::File)?;
+        self.ensure_runnable(nested.chain(checks), Origin::File)?;
         self.change(|local| local.replace_files(services, checks, Instant::now()))
     }
 
-    async fn acknowledge_all(&self, fates: Vec<(oneshot::Receiver<CommitOutcome>, Key)>) -> Result<(), AgentError> {
-        for (fate, group) in fates {
-            self.acknowledge(&group, fate).await?;
+    async fn acknowledge_all(&self, commits: Vec<PendingCommit>) -> Result<(), AgentError> {
+        for commit in commits {
+            self.acknowledge(commit).await?;
         }
         Ok(())
     }
 
     /// Fails if the servers cannot be reached and the change may not wait for them.
-    fn refuse_unsent(&self) -> Result<(), AgentError> {
+    fn ensure_writable(&self) -> Result<(), AgentError> {
         let inner = &self.inner;
         if inner.backend.contact().known_leader {
             return Ok(());
@@ -481,12 +485,12 @@ impl Agent {
         }
     }
 
-    fn refuse_unsupported<'a>(
+    fn ensure_runnable<'a>(
         &self,
         checks: impl IntoIterator<Item = &'a CheckRegistration>,
         origin: Origin,
     ) -> Result<(), AgentError> {
-        refuse_unsupported(checks, origin, self.inner.script_checks)
+        ensure_runnable(checks, origin, self.inner.script_checks)
     }
 
     /// Records the result of a run. Wakes `sync` and `clock` only if it affects them.
@@ -501,7 +505,7 @@ impl Agent {
     }
 
     /// Changes the local table, starts new checks, and wakes `sync` and `clock`.
-    fn change<T>(&self, change: impl FnOnce(&mut Local) -> T) -> T {
+    fn change<T>(&self, change: impl FnOnce(&mut LocalTable) -> T) -> T {
         let mut local = self.inner.local();
         let result = change(&mut local);
         if let Some(tasks) = self.inner.tasks.get() {
@@ -524,27 +528,27 @@ pub fn validate_files(
     scripts: ScriptChecks,
 ) -> Result<(), AgentError> {
     let nested = services.iter().flat_map(ServiceDefinition::with_sidecar).flat_map(|service| &service.checks);
-    refuse_unsupported(nested.chain(checks), Origin::File, scripts)?;
-    let is_there = |id: &ServiceId| services.iter().any(|definition| definition.service.id.key() == id.key());
-    match checks.iter().find(|check| !check.service_id.is_empty() && !is_there(&check.service_id)) {
-        Some(check) => Err(AgentError::UnknownService(check.service_id.clone()).of(check)),
+    ensure_runnable(nested.chain(checks), Origin::File, scripts)?;
+    let is_defined = |id: &ServiceId| services.iter().any(|definition| definition.service.id.key() == id.key());
+    match checks.iter().find(|check| !check.service_id.is_empty() && !is_defined(&check.service_id)) {
+        Some(check) => Err(AgentError::UnknownService(check.service_id.clone()).in_file_of(check)),
         None => Ok(()),
     }
 }
 
-fn refuse_unsupported<'a>(
+fn ensure_runnable<'a>(
     checks: impl IntoIterator<Item = &'a CheckRegistration>,
     origin: Origin,
     scripts: ScriptChecks,
 ) -> Result<(), AgentError> {
     checks.into_iter().try_for_each(|check| match check::runnable_kind(&check.definition, origin, scripts) {
         Ok(_) => Ok(()),
-        Err(reason) => Err(AgentError::Unsupported(reason).of(check)),
+        Err(reason) => Err(AgentError::Unsupported(reason).in_file_of(check)),
     })
 }
 
 /// Adds the tagged addresses and the meta that every Consul node has.
-fn completed(mut node: Node) -> Node {
+fn with_default_node_fields(mut node: Node) -> Node {
     for (scope, family) in [("lan", ["lan_ipv4", "lan_ipv6"]), ("wan", ["wan_ipv4", "wan_ipv6"])] {
         let address = node.tagged_addresses.entry(scope.into()).or_insert_with(|| node.address.clone()).clone();
         match address.parse::<std::net::IpAddr>() {

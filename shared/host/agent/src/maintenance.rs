@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::{
     Agent, AgentError,
-    local_table::{LOCAL_ROWS_MAX, Local},
+    local_table::{LOCAL_ROWS_MAX, LocalTable},
 };
 
 const NO_REASON_SERVICE: &str =
@@ -40,7 +40,7 @@ impl Agent {
         self.set_maintenance(row, Some(&service), reason.is_some()).await
     }
 
-    /// Does the same for the whole node: none of its services is healthy in this mode.
+    /// Enables or disables maintenance mode for the node, which makes all of its services unhealthy.
     ///
     /// # Errors
     /// The table is full. Also the errors of [`Agent::register_service`].
@@ -54,30 +54,30 @@ impl Agent {
         self.set_maintenance(row, None, reason.is_some()).await
     }
 
-    async fn set_maintenance(&self, row: Check, about: Option<&Service>, on: bool) -> Result<(), AgentError> {
+    async fn set_maintenance(&self, row: Check, service: Option<&Service>, on: bool) -> Result<(), AgentError> {
         let id = row.id.clone();
         let group = row.service_id.key();
         if on {
-            let fate = self.change(|local| {
-                local.enter_maintenance(row, about, Instant::now())?;
-                Ok(local.fate_of(&group))
+            let commit = self.change(|local| {
+                local.enter_maintenance(row, service, Instant::now())?;
+                Ok(local.pending_commit(group))
             })?;
-            self.acknowledge(&group, fate).await?;
+            self.acknowledge(commit).await?;
         } else {
             self.deregister_check(&id).await?;
         }
-        tracing::info!(service = about.map(|service| service.id.as_str()), on, "maintenance mode");
+        tracing::info!(service = service.map(|service| service.id.as_str()), on, "maintenance mode");
         Ok(())
     }
 }
 
-fn notes(reason: Option<&str>, none: &'static str) -> SmolStr {
-    reason.filter(|reason| !reason.is_empty()).unwrap_or(none).into()
+fn notes(reason: Option<&str>, default: &'static str) -> SmolStr {
+    reason.filter(|reason| !reason.is_empty()).unwrap_or(default).into()
 }
 
-impl Local {
-    fn enter_maintenance(&mut self, row: Check, about: Option<&Service>, now: Instant) -> Result<(), AgentError> {
-        if let Some(service) = about.filter(|service| !self.services.contains_key(&service.id.key())) {
+impl LocalTable {
+    fn enter_maintenance(&mut self, row: Check, service: Option<&Service>, now: Instant) -> Result<(), AgentError> {
+        if let Some(service) = service.filter(|service| !self.services.contains_key(&service.id.key())) {
             return Err(AgentError::NoService(service.id.clone()));
         }
         if self.checks.contains_key(&row.id.key()) {
@@ -86,6 +86,7 @@ impl Local {
         if self.checks.len() >= LOCAL_ROWS_MAX {
             return Err(AgentError::TooMany(LOCAL_ROWS_MAX));
         }
+
         let node = self.node.name.clone();
         let row = Check { node, kind: MAINTENANCE.into(), status: Status::Critical, origin: Origin::Agent, ..row };
         self.add_reported_check(row, now);

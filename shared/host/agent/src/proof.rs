@@ -1,5 +1,5 @@
-//! Proves that a check in the registry was registered with this agent. Anybody who may write a service can put a definition
-//! there, for any node, and a restarted agent must not run it.
+//! Proves that a check in the registry was registered with this agent. Any client that may write a service can put a
+//! definition there, for any node, and a restarted agent must not run it.
 //!
 //! The agent adds two HMACs to each definition that it runs: one with the key in its data directory, and one with its token.
 //! They are entries of the definition's HTTP headers, which servers of every version keep, and are never sent by a check.
@@ -7,7 +7,7 @@
 //! | the agent's data directory | restored definitions |
 //! |---|---|
 //! | has a key | those with its HMAC |
-//! | is new, or there is none | no commands; others with the token's HMAC, or all if the agent has no token |
+//! | is new or not configured | no commands; others with the token's HMAC, or all if the agent has no token |
 //! | is from a version without keys | all, until they are signed |
 
 use std::sync::Arc;
@@ -68,11 +68,11 @@ impl Prover {
         Some(hmac::Key::new(hmac::HMAC_SHA256, token.expose().as_bytes()))
     }
 
-    /// Records who has registered an alias check, in place of what the client has sent.
-    pub fn attribute(&self, definition: &mut CheckDefinition, by: &Credential) {
+    /// Records the token that registers an alias check, in place of the client's own header.
+    pub fn set_registrant(&self, definition: &mut CheckDefinition, token: &Credential) {
         definition.header.remove(REGISTRANT);
         let is_alias = !definition.alias_node.is_empty() || !definition.alias_service.is_empty();
-        if is_alias && let Some(accessor) = self.authority.recall(by).and_then(|caller| caller.accessor) {
+        if is_alias && let Some(accessor) = self.authority.recall(token).and_then(|caller| caller.accessor) {
             definition.header.insert(REGISTRANT.into(), vec![accessor.to_string().into()]);
         }
     }
@@ -94,26 +94,28 @@ impl Prover {
         let (Some(message), Some(definition)) = (message(check), &check.runs) else { return true };
         let tags =
             || definition.header.get(PROOF).into_iter().flatten().filter_map(|tag| BASE64.decode(tag.as_str()).ok());
-        let has = |key: &hmac::Key| tags().any(|tag| hmac::verify(key, &message, &tag).is_ok());
-        self.host.as_ref().is_some_and(has)
+        let is_signed_with = |key: &hmac::Key| tags().any(|tag| hmac::verify(key, &message, &tag).is_ok());
+        self.host.as_ref().is_some_and(is_signed_with)
             || match self.leniency {
                 Leniency::Strict => false,
-                Leniency::NewKey => definition.script_args.is_empty() && self.token_key().as_ref().is_none_or(has),
+                Leniency::NewKey => {
+                    definition.script_args.is_empty() && self.token_key().as_ref().is_none_or(is_signed_with)
+                }
                 Leniency::Upgrade => true,
             }
     }
 }
 
 /// The definition as the client has registered it.
-pub(super) fn plain(definition: &CheckDefinition) -> CheckDefinition {
+pub(super) fn without_proof(definition: &CheckDefinition) -> CheckDefinition {
     let mut plain = definition.clone();
     plain.header.retain(|name, _| name != PROOF && name != REGISTRANT);
     plain
 }
 
-/// Whether two checks run the same.
-pub(super) fn runs_the_same(one: &Check, other: &Check) -> bool {
-    one.runs.as_deref().map(plain) == other.runs.as_deref().map(plain)
+/// Whether two checks have the same definition, apart from their proofs.
+pub(super) fn same_definition(one: &Check, other: &Check) -> bool {
+    one.runs.as_deref().map(without_proof) == other.runs.as_deref().map(without_proof)
 }
 
 /// The accessor ID of the token that has registered an alias check. Release 0.1.0 has not recorded it.
@@ -121,8 +123,8 @@ pub(super) fn registrant(definition: &CheckDefinition) -> Option<Uuid> {
     definition.header.get(REGISTRANT)?.first()?.parse().ok()
 }
 
-/// What is signed. `None` for a check that runs nothing. Fields with their defaults are left out, so that a later version with
-/// more fields gets the same bytes.
+/// The bytes to sign. `None` for a check that runs nothing. Fields with their defaults are left out, so that a later
+/// version with more fields gets the same bytes.
 fn message(check: &Check) -> Option<Vec<u8>> {
     let mut definition = check.runs.as_deref().filter(|runs| !crate::check::is_reported(runs))?.clone();
     definition.header.remove(PROOF);

@@ -1,5 +1,8 @@
 //! Keeps the journal equal to the local table: when a caller waits for that, in the background, and at the end of the process.
 //!
+//! The journal, not the registry, is the record of this host's registrations: a restore takes the registry back in
+//! time.
+//!
 //! A journal that cannot be written is deleted, unless it has the only copy of a change. The next process then reads the
 //! registry instead of an outdated file, and a full disk does not stop registrations.
 
@@ -30,7 +33,7 @@ const BACKGROUND_DELAY: Duration = Duration::from_secs(1);
 /// How long outdated lines stay in the file. They may have the tokens of deregistered services.
 const COMPACTION_DELAY: Duration = Duration::from_secs(60);
 
-/// Tells a crash of the agent, which containers outlive, from one of the host.
+/// Distinguishes a crash of the agent, which containers outlive, from a reboot.
 static BOOT: LazyLock<Option<u32>> =
     LazyLock::new(|| fs::read("/proc/sys/kernel/random/boot_id").ok().map(|id| crc32fast::hash(&id)));
 
@@ -56,7 +59,7 @@ pub(super) struct Saver {
 }
 
 impl Saver {
-    /// Returns when the file has all changes that were made before the call.
+    /// Returns when the file has all changes made before the call.
     pub(super) async fn save(&self) -> Result<(), SaveError> {
         self.save_soon();
         self.shared.ask().await.unwrap_or(Err(SaveError::Stopping))
@@ -67,8 +70,8 @@ impl Saver {
         self.due.notify_one();
     }
 
-    async fn write_or_retry(&self, occasion: Occasion) {
-        if self.writer.write(occasion).await.is_err() {
+    async fn write_or_retry(&self, reason: WriteReason) {
+        if self.writer.write(reason).await.is_err() {
             self.save_soon();
         }
     }
@@ -82,20 +85,20 @@ pub(super) async fn run(agent: Agent) {
         let compact_at = Instant::now() + COMPACTION_DELAY;
         loop {
             sleep(BACKGROUND_DELAY).await;
-            saver.write_or_retry(Occasion::Change).await;
+            saver.write_or_retry(WriteReason::Change).await;
             if compact_at <= Instant::now() || timeout_at(compact_at, saver.due.notified()).await.is_err() {
                 break;
             }
         }
-        saver.write_or_retry(Occasion::Compaction).await;
+        saver.write_or_retry(WriteReason::Compaction).await;
     }
 }
 
 /// Why the file is written.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Occasion {
+enum WriteReason {
     Change,
-    /// Also at a stop.
+    /// Also drops the outdated lines: some time after a change, and at a stop.
     Compaction,
     Restart,
 }
@@ -108,10 +111,10 @@ struct Writer {
 }
 
 impl Writer {
-    async fn write(&self, occasion: Occasion) -> Result<(), SaveError> {
+    async fn write(&self, reason: WriteReason) -> Result<(), SaveError> {
         let agent = self.agent.upgrade().ok_or(SaveError::Stopping)?;
         let journal = self.journal.clone();
-        let written = tokio::task::spawn_blocking(move || write_changes(&agent, &mut journal.lock(), occasion));
+        let written = tokio::task::spawn_blocking(move || write_changes(&agent, &mut journal.lock(), reason));
         written.await.unwrap_or(Err(SaveError::Stopping))
     }
 }
@@ -121,14 +124,14 @@ impl SharedRequest for Writer {
     const NAME: &'static str = "agent.journal";
 
     async fn ask(&self) -> Self::Output {
-        self.write(Occasion::Change).await
+        self.write(WriteReason::Change).await
     }
 }
 
-fn write_changes(agent: &Inner, journal: &mut Journal, occasion: Occasion) -> Result<(), SaveError> {
+fn write_changes(agent: &Inner, journal: &mut Journal, reason: WriteReason) -> Result<(), SaveError> {
     // A cancelled write may run after the last one, and must not undo that.
     let restart =
-        (occasion == Occasion::Restart).then(Time::now).or(journal.header().and_then(|header| header.restart));
+        (reason == WriteReason::Restart).then(Time::now).or(journal.header().and_then(|header| header.restart));
     let mut local = agent.local();
     let entries = local.take_unjournaled(Moment::now());
     journal.set_header(Header { is_whole: local.is_whole, restart, boot: *BOOT });
@@ -136,7 +139,7 @@ fn write_changes(agent: &Inner, journal: &mut Journal, occasion: Occasion) -> Re
 
     let has_failed_before = journal.has_failed();
     let Err(error) = journal.write(&entries) else {
-        if occasion == Occasion::Compaction {
+        if reason == WriteReason::Compaction {
             journal.compact();
         }
         return Ok(());
@@ -198,7 +201,7 @@ impl Agent {
         }
 
         self.inner.local().suspend_containers();
-        match saver.writer.write(Occasion::Compaction).await {
+        match saver.writer.write(WriteReason::Compaction).await {
             Err(error) if self.inner.local().has_registrations() => {
                 tracing::error!(%error, "not leaving the pool: cannot save registrations");
                 false
@@ -210,17 +213,17 @@ impl Agent {
     /// Saves the table of a node that stops without leaving. Call it after the agent's tasks have ended.
     pub async fn keep_for_next_start(&self) {
         self.inner.local().suspend_containers();
-        self.save_at_end(Occasion::Compaction).await;
+        self.save_at_end(WriteReason::Compaction).await;
     }
 
     /// Saves the table for a restart in place, after which checks keep their status. Call it after the agent's tasks have ended.
     pub async fn keep_for_restart(&self) {
-        self.save_at_end(Occasion::Restart).await;
+        self.save_at_end(WriteReason::Restart).await;
     }
 
-    async fn save_at_end(&self, occasion: Occasion) {
+    async fn save_at_end(&self, reason: WriteReason) {
         if let Some(saver) = self.inner.saver.get()
-            && let Err(error) = saver.writer.write(occasion).await
+            && let Err(error) = saver.writer.write(reason).await
         {
             tracing::warn!(%error, "cannot save registrations for the restart");
         }

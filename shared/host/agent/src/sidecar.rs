@@ -17,7 +17,7 @@ use smol_str::{SmolStr, format_smolstr};
 use super::{
     AgentError,
     definition::{CheckRegistration, ServiceDefinition},
-    local_table::Local,
+    local_table::LocalTable,
 };
 
 /// The port range for proxies, as in Consul.
@@ -58,6 +58,7 @@ pub(super) fn complete(
     if service.address.is_empty() {
         service.address = parent.address.clone();
     }
+
     fields.is_sidecar = true;
     if fields.kind.is_empty() {
         fields.kind = CONNECT_PROXY.into();
@@ -65,6 +66,12 @@ pub(super) fn complete(
     if fields.destination.is_empty() {
         fields.destination = parent.name.clone();
     }
+    complete_proxy_settings(fields, parent);
+    Ok(())
+}
+
+/// Fills in where the proxy reaches its service.
+fn complete_proxy_settings(fields: &mut MeshFields, parent: &Service) {
     let mut proxy = mesh::settings(fields);
     proxy.entry("DestinationServiceID").or_insert_with(|| json!(parent.id.as_str()));
     let has_address = ["LocalServiceAddress", "LocalServicePort"].iter().all(|name| proxy.contains_key(*name));
@@ -79,7 +86,6 @@ pub(super) fn complete(
         }
     }
     fields.proxy = mesh::written(&proxy);
-    Ok(())
 }
 
 /// Explains why no port in this range can be used.
@@ -101,13 +107,13 @@ impl ServiceDefinition {
             }
         }
         if placed.checks.is_empty() {
-            placed.checks = usual_checks(&placed.service);
+            placed.checks = default_checks(&placed.service);
         }
         placed
     }
 }
 
-fn usual_checks(proxy: &Service) -> Vec<CheckRegistration> {
+fn default_checks(proxy: &Service) -> Vec<CheckRegistration> {
     let parent = proxy.id.strip_suffix(SIDECAR_SUFFIX).unwrap_or_default();
     let settings = mesh::settings(&proxy.mesh);
     let host = settings.get("LocalServiceAddress").and_then(Value::as_str).unwrap_or(LOCALHOST);
@@ -116,6 +122,7 @@ fn usual_checks(proxy: &Service) -> Vec<CheckRegistration> {
     } else {
         format_smolstr!("{host}:{}", proxy.port)
     };
+
     let listens = CheckDefinition { tcp: address, interval: CHECK_INTERVAL, ..CheckDefinition::default() };
     let follows = CheckDefinition { alias_service: parent.into(), ..CheckDefinition::default() };
     let check = |number: u8, name: SmolStr, definition| CheckRegistration {
@@ -132,7 +139,7 @@ fn usual_checks(proxy: &Service) -> Vec<CheckRegistration> {
     ]
 }
 
-impl Local {
+impl LocalTable {
     /// These services, each followed by its proxy with a port.
     pub(super) fn with_sidecars(&self, services: &[ServiceDefinition]) -> Result<Vec<ServiceDefinition>, AgentError> {
         let given = services.iter().flat_map(ServiceDefinition::with_sidecar);
@@ -151,12 +158,13 @@ impl Local {
         Ok(all)
     }
 
-    /// The proxy's current port, or else the lowest one that no service here uses.
+    /// The proxy's current port, or else the lowest port that no service here uses.
     fn free_port(&self, sidecar: &Key, taken: &BTreeSet<u16>) -> Result<u16, AgentError> {
         let present = self.services.get(sidecar).map(|service| service.port);
         if let Some(port) = present.filter(|port| self.sidecar_ports.contains(port) && !taken.contains(port)) {
             return Ok(port);
         }
+
         let others = self.services.iter().filter(|(id, _)| *id != sidecar);
         let others: BTreeSet<u16> = others.map(|(_, service)| service.port).collect();
         let free = self.sidecar_ports.clone().find(|port| !taken.contains(port) && !others.contains(port));

@@ -17,7 +17,7 @@ use crate::proof;
 /// Minimum interval between two evaluations, so that a burst of changes to a node causes one.
 const SPACING: Duration = Duration::from_millis(50);
 
-/// Pause while nobody can say whether the registration's token exists. The check keeps its status.
+/// Pause while it is unknown whether the registration's token exists. The check keeps its status.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Follows another service or node.
@@ -49,26 +49,30 @@ async fn follow(runner: &Runner) {
     if !is_whole || inner.reader.base().node(&inner.node.name).is_none() {
         runner.agent.adopted().await;
     }
+
     let own = inner.node.name.as_str();
     let node = if runner.definition.alias_node.is_empty() { own } else { &runner.definition.alias_node };
     let itself = (Key::new(own), runner.key.clone());
     let topic = Topic::Node(Key::new(node));
     let is_local = Key::new(node) == itself.0;
+
     let changes = inner.reader.wait_for(&topic);
     let access = inner.authority.changes();
     loop {
         let next = changes.next();
         let next_access = access.next();
         // Held while waiting, which keeps a token of another datacenter up to date.
-        let Some(sight) = sight(runner, is_local).await else {
+        let Some(visibility) = visibility(runner, is_local).await else {
             tokio::time::sleep(RETRY_PAUSE).await;
             continue;
         };
+
         // Takes time only if this node copies a part of the catalog, and the other node is not in it yet.
-        let state = if sight.sees_node(node) { inner.reader.copy(&topic).await } else { inner.reader.load_full() };
-        let (status, output) = judge(&state, node, &runner.definition, &itself, &sight);
+        let state = if visibility.sees_node(node) { inner.reader.copy(&topic).await } else { inner.reader.load_full() };
+        let (status, output) = evaluate(&state, node, &runner.definition, &itself, &visibility);
         drop(state);
         runner.record(status, &output);
+
         tokio::select! {
             () = next => {}
             () = next_access => {}
@@ -78,28 +82,34 @@ async fn follow(runner: &Runner) {
 }
 
 /// What an alias may see.
-enum Sight {
+enum Visibility {
     Everything,
     /// Every status, but no name or output: the registration's token is not known any more.
     Statuses,
-    /// What these permissions may read. With `true`, also the status of the node, which is the agent's own.
-    Of(Arc<Rights>, bool),
+    /// The rows that these permissions may read. The status of the agent's own node is always visible.
+    Restricted {
+        rights: Arc<Rights>,
+        is_local: bool,
+    },
 }
 
-impl Sight {
+impl Visibility {
     fn sees_node(&self, node: &str) -> bool {
-        !matches!(self, Self::Of(rights, false) if !rights.allow(Resource::Node, Level::Read, node))
+        match self {
+            Self::Restricted { rights, is_local: false } => rights.allow(Resource::Node, Level::Read, node),
+            _ => true,
+        }
     }
 
     fn sees_service(&self, name: &str) -> bool {
-        !matches!(self, Self::Of(rights, _) if !rights.allow(Resource::Service, Level::Read, name))
+        !matches!(self, Self::Restricted { rights, .. } if !rights.allow(Resource::Service, Level::Read, name))
     }
 
     fn sees_output(&self, check: &Check) -> bool {
         match self {
             Self::Everything => true,
             Self::Statuses => false,
-            Self::Of(rights, _) => {
+            Self::Restricted { rights, .. } => {
                 !check.service_id.is_empty() || rights.allow(Resource::Node, Level::Read, &check.node)
             }
         }
@@ -107,19 +117,26 @@ impl Sight {
 }
 
 /// What the runner's check may see. `None` if that cannot be found out now.
-async fn sight(runner: &Runner, is_local: bool) -> Option<Sight> {
+async fn visibility(runner: &Runner, is_local: bool) -> Option<Visibility> {
     let authority = &runner.agent.inner.authority;
     if !authority.is_enabled() {
-        return Some(Sight::Everything);
+        return Some(Visibility::Everything);
     }
+
     let (row, registrant) =
         runner.agent.inner.local().checks.get(&runner.key).map(|c| (c.row.clone(), c.registrant.clone()))?;
+
     // A registration outlives its token, and a proxy must keep following its service.
-    let deleted =
-        || if is_local { Sight::Statuses } else { Sight::Of(authority.denied_caller().rights.clone(), false) };
+    let deleted = || {
+        if is_local {
+            Visibility::Statuses
+        } else {
+            Visibility::Restricted { rights: authority.denied_caller().rights.clone(), is_local }
+        }
+    };
     let credential = match (row.origin, registrant) {
         // The host's own files may look at the host.
-        (Origin::File, _) if is_local => return Some(Sight::Everything),
+        (Origin::File, _) if is_local => return Some(Visibility::Everything),
         (Origin::File, token) => {
             token.unwrap_or_default().or(&authority.own().registration).or(&authority.own().default)
         }
@@ -127,14 +144,15 @@ async fn sight(runner: &Runner, is_local: bool) -> Option<Sight> {
         (_, None) => {
             let accessor = row.runs.as_deref().and_then(proof::registrant);
             return Some(match accessor.map(|accessor| authority.rights_of(accessor)) {
-                Some(Some(rights)) => Sight::Of(Arc::new(rights), is_local),
+                Some(Some(rights)) => Visibility::Restricted { rights: Arc::new(rights), is_local },
                 Some(None) if !authority.settings().lacks_global_tokens => deleted(),
-                _ => Sight::Statuses,
+                _ => Visibility::Statuses,
             });
         }
     };
+
     match authority.identify(&credential).await {
-        Ok(caller) => Some(Sight::Of(caller.rights.clone(), is_local)),
+        Ok(caller) => Some(Visibility::Restricted { rights: caller.rights.clone(), is_local }),
         Err(Denial::Unknown(_)) => None,
         Err(Denial::NotFound | Denial::Missing { .. }) => Some(deleted()),
     }
@@ -142,30 +160,33 @@ async fn sight(runner: &Runner, is_local: bool) -> Option<Sight> {
 
 /// Returns the worst status among the node's own checks and, if the alias refers to a service,
 /// that service's checks. `itself` is the node and ID of the alias check, which is not counted.
-fn judge(
+fn evaluate(
     state: &State,
     node: &str,
     definition: &CheckDefinition,
     itself: &(Key, Key),
-    sight: &Sight,
+    visibility: &Visibility,
 ) -> (Status, String) {
     let node_key = Key::new(node);
     let service = definition.alias_service.as_str();
-    if !sight.sees_node(node) || state.node(node).is_none() {
+    if !visibility.sees_node(node) || state.node(node).is_none() {
         return (Status::Critical, format!("Node {node} could not be found"));
     }
-    if !service.is_empty() && state.node_service(node, service).is_none_or(|found| !sight.sees_service(&found.name)) {
+    if !service.is_empty()
+        && state.node_service(node, service).is_none_or(|found| !visibility.sees_service(&found.name))
+    {
         return (Status::Critical, format!("Service {service} could not be found on node {node}"));
     }
-    let own = Key::default();
+
+    let no_service = Key::default();
     let service = Key::new(service);
-    let of_service = (service != own).then(|| state.checks_about(&node_key, &service));
-    let checks = state.checks_about(&node_key, &own).chain(of_service.into_iter().flatten());
+    let of_service = (service != no_service).then(|| state.checks_about(&node_key, &service));
+    let checks = state.checks_about(&node_key, &no_service).chain(of_service.into_iter().flatten());
     let counts = |check: &&Arc<Check>| (check.node.key(), check.id.key()) != *itself;
     match checks.filter(counts).max_by_key(|check| check.status) {
         None => (Status::Passing, "No checks found.".into()),
         Some(worst) if worst.status == Status::Passing => (Status::Passing, "All checks passing.".into()),
-        Some(worst) if !sight.sees_output(worst) => (worst.status, "Aliased check failing.".into()),
+        Some(worst) if !visibility.sees_output(worst) => (worst.status, "Aliased check failing.".into()),
         Some(worst) => (worst.status, format!("Aliased check {:?} failing: {}", worst.name.as_str(), worst.output)),
     }
 }

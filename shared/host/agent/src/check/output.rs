@@ -7,7 +7,7 @@ use crate::local_table::OUTPUT_MAX;
 /// Maximum of a check's `output_max_size`, in bytes: outputs are stored in the registry.
 const OUTPUT_MAX_SIZE: usize = 64 << 10;
 /// Bytes reserved for what the agent adds to the output, such as the URL and the number of omitted bytes.
-const INTRODUCTION_MAX: usize = 4096;
+const OVERHEAD_MAX: usize = 4096;
 
 /// Maximum number of bytes kept from a check's target: `output_max_size`, 4096 by default, 64 KiB at most.
 pub(crate) fn captured(definition: &CheckDefinition) -> usize {
@@ -19,7 +19,7 @@ pub(crate) fn captured(definition: &CheckDefinition) -> usize {
 
 /// Maximum size of the output in the registry, in bytes: the target's output and what the agent adds to it.
 pub(crate) fn limit(definition: Option<&CheckDefinition>) -> usize {
-    definition.map_or(OUTPUT_MAX, |definition| captured(definition) + INTRODUCTION_MAX)
+    definition.map_or(OUTPUT_MAX, |definition| captured(definition) + OVERHEAD_MAX)
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, Interval, MissedTickBehavior},
 };
 
-use crate::{Agent, local_table::Local, proof};
+use crate::{Agent, local_table::LocalTable, proof};
 
 /// Default timeout of a request, as in Consul.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,13 +21,17 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 /// Starts a runner for every check that needs one. A runner ends when its check is replaced or deregistered.
-pub(crate) fn start(agent: &Agent, tasks: &Tasks, local: &mut Local) {
+pub(crate) fn start(agent: &Agent, tasks: &Tasks, local: &mut LocalTable) {
     for key in local.take_to_start() {
         let Some(check) = local.checks.get_mut(&key) else { continue };
-        let (Some(kind), Some(definition)) = (check.kind, check.definition().map(proof::plain)) else { continue };
+        let (Some(kind), Some(definition)) = (check.kind, check.definition().map(proof::without_proof)) else {
+            continue;
+        };
+
         let cancelled = tasks.stopping().child_token();
         check.runner = Some(cancelled.clone().drop_guard());
-        let runner = Runner { agent: agent.clone(), key, run: check.run, runs_at_once: check.runs_at_once, definition };
+        let runner =
+            Runner { agent: agent.clone(), key, run: check.run, runs_immediately: check.runs_immediately, definition };
         tasks.spawn_short(async move {
             tokio::select! {
                 () = cancelled.cancelled() => {}
@@ -45,7 +49,7 @@ pub(crate) struct Runner {
     pub(super) agent: Agent,
     pub(super) key: Key,
     run: u64,
-    runs_at_once: bool,
+    runs_immediately: bool,
     pub(super) definition: CheckDefinition,
 }
 
@@ -56,10 +60,10 @@ impl Runner {
         probe: impl AsyncFn(&CheckDefinition, Duration, &Outbound) -> (Status, String),
     ) {
         let inner = &self.agent.inner;
-        let mut schedule = self.schedule(&inner.turns);
-        while let Some(turn) = schedule.next().await {
+        let mut schedule = self.schedule(&inner.request_permits);
+        while let Some(permit) = schedule.next().await {
             let result = Box::pin(probe(&self.definition, self.timeout(REQUEST_TIMEOUT), &inner.outbound)).await;
-            self.finish(turn, result);
+            self.finish(permit, result);
         }
     }
 
@@ -69,11 +73,11 @@ impl Runner {
         &self,
         probe: impl AsyncFn(&CheckDefinition, Duration, &mut L) -> (Status, String),
     ) {
-        let mut schedule = self.schedule(&self.agent.inner.process_turns);
+        let mut schedule = self.schedule(&self.agent.inner.process_permits);
         let mut leftover = L::default();
-        while let Some(turn) = schedule.next().await {
+        while let Some(permit) = schedule.next().await {
             let result = Box::pin(probe(&self.definition, self.timeout(COMMAND_TIMEOUT), &mut leftover)).await;
-            self.finish(turn, result);
+            self.finish(permit, result);
         }
     }
 
@@ -88,8 +92,8 @@ impl Runner {
         self.agent.record(&self.key, self.run, status, output);
     }
 
-    fn finish(&self, turn: SemaphorePermit<'_>, (status, output): (Status, String)) {
-        drop(turn);
+    fn finish(&self, permit: SemaphorePermit<'_>, (status, output): (Status, String)) {
+        drop(permit);
         CHECK_RUNS.count(status as usize);
         self.record(status, &output);
     }
@@ -99,12 +103,12 @@ impl Runner {
     }
 
     /// The first regular run is at a random time within the interval. This spreads checks registered together.
-    fn schedule<'a>(&self, turns: &'a Semaphore) -> Schedule<'a> {
+    fn schedule<'a>(&self, permits: &'a Semaphore) -> Schedule<'a> {
         let interval = self.definition.interval.max(INTERVAL_MIN);
         let first = Instant::now() + interval.mul_f64(rand::random_range(0.0..1.0));
         let mut ticks = tokio::time::interval_at(first, interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        Schedule { ticks, runs_at_once: self.runs_at_once, turns }
+        Schedule { ticks, runs_immediately: self.runs_immediately, permits }
     }
 }
 
@@ -113,17 +117,17 @@ impl Runner {
 struct Schedule<'a> {
     ticks: Interval,
     /// Whether an additional run precedes the first tick.
-    runs_at_once: bool,
+    runs_immediately: bool,
     /// Limits the number of concurrent runs.
-    turns: &'a Semaphore,
+    permits: &'a Semaphore,
 }
 
 impl<'a> Schedule<'a> {
     /// Waits until the next run may start. `None` never occurs, because the semaphores are never closed.
     async fn next(&mut self) -> Option<SemaphorePermit<'a>> {
-        if !std::mem::take(&mut self.runs_at_once) {
+        if !std::mem::take(&mut self.runs_immediately) {
             self.ticks.tick().await;
         }
-        self.turns.acquire().await.ok()
+        self.permits.acquire().await.ok()
     }
 }

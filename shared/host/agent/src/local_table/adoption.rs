@@ -1,5 +1,5 @@
 //! Restores the registrations of an earlier process from the registry and the last known state, unless the journal had them
-//! all. The registry is the second choice: after a restore, it has what the host has removed, and lacks what it has added.
+//! all. The registry is the second choice: after a restore, it lacks the host's later registrations and removals.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -10,10 +10,10 @@ use lictor_registry::{
 };
 use tokio::time::Instant;
 
-use super::{Local, group_of};
+use super::{LocalTable, RowKey, group_of};
 use crate::{check, containers, proof};
 
-impl Local {
+impl LocalTable {
     /// Restores the registrations of an earlier process from the registry's
     /// current state. Registrations made since the start take precedence.
     pub(crate) fn adopt(&mut self, state: &State, now: Instant) {
@@ -23,7 +23,7 @@ impl Local {
             self.provisional.clear();
         }
         self.confirm_provisional(state);
-        self.take_up(state, now);
+        self.adopt_rows(state, now);
         self.forgotten.clear();
         self.restored.clear();
 
@@ -34,31 +34,36 @@ impl Local {
     }
 
     /// Restores the registrations of an earlier process from the last state
-    /// that this node received. [`Local::adopt`] corrects them later.
+    /// that this node received. [`LocalTable::adopt`] corrects them later.
     pub(crate) fn adopt_last_known(&mut self, state: &State, now: Instant) {
-        let had = |local: &Self| {
-            let services = local.services.keys().map(|service| (service.clone(), Key::default()));
-            let checks = local.checks.keys().map(|check| (Key::default(), check.clone()));
+        let row_keys = |local: &Self| {
+            let services = local.services.keys().map(|service| RowKey::service(service.clone()));
+            let checks = local.checks.keys().map(|check| RowKey::check(check.clone()));
             services.chain(checks).collect::<BTreeSet<_>>()
         };
-        let before = had(self);
-        self.take_up(state, now);
-        self.provisional.extend(had(self).difference(&before).cloned());
+        let before = row_keys(self);
+        self.adopt_rows(state, now);
+        self.provisional.extend(row_keys(self).difference(&before).cloned());
     }
 
-    fn take_up(&mut self, state: &State, now: Instant) {
-        self.take_up_from(&self.node.name.clone(), state, now);
+    fn adopt_rows(&mut self, state: &State, now: Instant) {
+        self.adopt_rows_of(&self.node.name.clone(), state, now);
         // The host was renamed, and the registry still has its old name.
         let former = self.node.id.and_then(|id| state.node_by_id(id));
         if let Some(former) = former.filter(|former| former.name.key() != self.node.name.key()) {
-            self.take_up_from(&former.name, state, now);
+            self.adopt_rows_of(&former.name, state, now);
         }
     }
 
-    fn take_up_from(&mut self, node: &NodeName, state: &State, now: Instant) {
+    fn adopt_rows_of(&mut self, node: &NodeName, state: &State, now: Instant) {
+        self.adopt_services(node, state);
+        self.adopt_checks(node, state, now);
+    }
+
+    fn adopt_services(&mut self, node: &NodeName, state: &State) {
         for service in state.node_services(node) {
             let key = service.id.key();
-            let is_forgotten = |key: Key| self.forgotten.contains(&(key, Key::default()));
+            let is_forgotten = |key: Key| self.forgotten.contains(&RowKey::service(key));
             let forgotten = self.is_whole
                 || self.restored.contains(&key)
                 || is_forgotten(key.clone())
@@ -66,6 +71,7 @@ impl Local {
             if service.origin != Origin::Agent || forgotten {
                 continue;
             }
+
             // A container has taken an ID whose owner this process did not know yet.
             if self.adopted && self.is_from_container(&key) && containers::container_of(service).is_none() {
                 self.remove_service_entry(key.clone());
@@ -76,26 +82,31 @@ impl Local {
                 self.services.insert(key, Arc::new(service));
             }
         }
+    }
+
+    /// Adds the missing checks. A check that the table has already takes the registry's status, unless it has its own.
+    fn adopt_checks(&mut self, node: &NodeName, state: &State, now: Instant) {
         for check in state.node_checks(node) {
             let key = check.id.key();
             if let Some(local) = self.checks.get_mut(&key) {
-                let same = proof::runs_the_same(&local.row, check) && group_of(&local.row) == group_of(check);
-                if same && !local.known {
+                let same = proof::same_definition(&local.row, check) && group_of(&local.row) == group_of(check);
+                if same && !local.status_is_known {
                     local.set(check.status, check.output.clone());
                     local.has_result = had_result(check);
-                    local.known = self.adopted;
+                    local.status_is_known = self.adopted;
                 }
                 continue;
             }
-            let about = check.service_id.key();
-            let bound = check.service_id.is_empty() || self.services.contains_key(&about);
-            let lost_container = check.kind == containers::CHECK_KIND && !self.is_from_container(&about);
+
+            let group = check.service_id.key();
+            let has_service = check.service_id.is_empty() || self.services.contains_key(&group);
+            let lost_container = check.kind == containers::CHECK_KIND && !self.is_from_container(&group);
             let ours = check.origin == Origin::Agent && &*check.id != SERF_HEALTH && !lost_container;
             let forgotten = self.is_whole
-                || self.restored.contains(&about)
-                || self.forgotten.contains(&(Key::default(), key))
-                || self.forgotten.contains(&(about, Key::default()));
-            if ours && bound && !forgotten {
+                || self.restored.contains(&group)
+                || self.forgotten.contains(&RowKey::check(key))
+                || self.forgotten.contains(&RowKey::service(group));
+            if ours && has_service && !forgotten {
                 // A status that may be outdated is replaced by the registry's at adoption.
                 match self.prover.verifies(check) {
                     true => self.adopt_check(check, self.adopted, now),
@@ -113,7 +124,7 @@ impl Local {
     /// Replaces rows restored from a possibly outdated state by the registry's current ones, or removes them.
     fn confirm_provisional(&mut self, state: &State) {
         let node = self.node.name.clone();
-        for (service, check) in std::mem::take(&mut self.provisional) {
+        for RowKey(service, check) in std::mem::take(&mut self.provisional) {
             if check.as_str().is_empty() {
                 if !self.services.contains_key(&service) {
                     continue;
@@ -127,10 +138,11 @@ impl Local {
                 }
                 continue;
             }
+
             let Some(local) = self.checks.get_mut(&check) else { continue };
             let found = state.node_check(&node, check.as_str()).filter(|found| {
                 found.origin == Origin::Agent
-                    && proof::runs_the_same(found, &local.row)
+                    && proof::same_definition(found, &local.row)
                     && group_of(found) == group_of(&local.row)
             });
             match found {
@@ -143,8 +155,8 @@ impl Local {
         }
     }
 
-    /// Restores a check of an earlier process. If `known`, its status takes precedence over the registry's.
-    pub(super) fn adopt_check(&mut self, check: &Check, known: bool, now: Instant) {
+    /// Restores a check of an earlier process. If `status_is_known`, its status takes precedence over the registry's.
+    pub(super) fn adopt_check(&mut self, check: &Check, status_is_known: bool, now: Instant) {
         let mut row = Check { node: self.node.name.clone(), ..check.clone() };
         let runs = row.runs.as_deref().map(|runs| check::runnable_kind(runs, Origin::Agent, self.script_checks));
         let kind = match runs {
@@ -153,10 +165,10 @@ impl Local {
             Some(Err(_)) => return self.refuse_check(row, "this agent may not run its kind", now),
         };
         self.prover.sign(&mut row);
-        self.start(row, kind, known, now).has_result = had_result(check);
+        self.start(row, kind, status_is_known, now).has_result = had_result(check);
     }
 
-    /// Keeps a check of an earlier process as a critical one that does not run.
+    /// Restores a check of an earlier process as critical, without running it.
     fn refuse_check(&mut self, check: Check, reason: &str, now: Instant) {
         tracing::warn!(check = %check.id, kind = %check.kind, reason, "check not restored from the registry");
         let output =

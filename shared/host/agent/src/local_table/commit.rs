@@ -3,50 +3,51 @@
 use lictor_registry::model::{Key, Origin};
 use tokio::sync::oneshot;
 
-use super::{CommitOutcome, Local};
+use super::{CommitOutcome, LocalTable, PendingCommit};
 
-impl Local {
-    /// Resolves when the fate of a group's current changes is known.
-    pub(crate) fn fate_of(&mut self, group: &Key) -> oneshot::Receiver<CommitOutcome> {
-        let (sender, receiver) = oneshot::channel();
-        if self.is_committed(group) {
+impl LocalTable {
+    /// Subscribes to the outcome of a group's current changes.
+    pub(crate) fn pending_commit(&mut self, group: Key) -> PendingCommit {
+        let (sender, outcome) = oneshot::channel();
+        if self.is_committed(&group) {
             // Cannot fail: the receiver exists.
             let _ = sender.send(CommitOutcome::Committed);
-            return receiver;
+        } else {
+            let waiting = self.waiting.entry(group.clone()).or_default();
+            waiting.retain(|caller| !caller.is_closed());
+            waiting.push(sender);
         }
-        let waiting = self.waiting.entry(group.clone()).or_default();
-        waiting.retain(|caller| !caller.is_closed());
-        waiting.push(sender);
-        receiver
+        PendingCommit { group, outcome }
     }
 
     /// The servers have committed the group's current state.
     pub(crate) fn mark_committed(&mut self, group: &Key) {
-        if self.own_tags.remove(group) {
+        if self.tags_to_write.remove(group) {
             self.refreshed.insert(group.clone());
         }
         self.only_journaled.remove(group);
         self.rejections.remove(group);
         self.uncommitted.remove(group);
+
         let is_bare_node =
             group.as_str().is_empty() && self.checks_of(group).all(|check| check.row.origin != Origin::Agent);
         if self.is_deregistered(group) || is_bare_node {
             self.refreshed.insert(group.clone());
             self.tokens.remove(group);
         }
-        self.resolve(group, CommitOutcome::Committed);
+        self.notify_callers(group, CommitOutcome::Committed);
     }
 
     /// The servers have rejected the group's current state.
     pub(crate) fn mark_rejected(&mut self, group: &Key, reason: String) {
         self.rejections.insert(group.clone(), reason);
-        self.resolve(group, CommitOutcome::Refused);
+        self.notify_callers(group, CommitOutcome::Refused);
     }
 
-    fn resolve(&mut self, group: &Key, fate: CommitOutcome) {
+    fn notify_callers(&mut self, group: &Key, outcome: CommitOutcome) {
         for caller in self.waiting.remove(group).into_iter().flatten() {
             // An error means that the caller gave up and dropped its receiver.
-            let _ = caller.send(fate);
+            let _ = caller.send(outcome);
         }
     }
 

@@ -6,15 +6,15 @@ use lictor_acl::Credential;
 use lictor_registry::model::{Check, Key, Origin, SERVER_SERVICE, Status};
 use tokio::time::Instant;
 
-use super::{Local, group_of};
+use super::{LocalTable, RowKey, group_of};
 use crate::{
     ScriptChecks,
     containers::{CHECK_KIND, ContainerError, ContainerService, container_of},
     definition::ServiceDefinition,
-    refuse_unsupported,
+    ensure_runnable,
 };
 
-impl Local {
+impl LocalTable {
     /// See [`Agent::load_containers`](crate::Agent::load_containers).
     pub(crate) fn replace_containers<'a>(
         &mut self,
@@ -29,7 +29,10 @@ impl Local {
             let container = container_of(service)?.as_str();
             (!unknown.contains(container) && !wanted.contains(&(key.clone(), container))).then(|| key.clone())
         });
-        gone.collect::<Vec<_>>().into_iter().for_each(|key| self.remove_service_entry(key));
+        for key in gone.collect::<Vec<_>>() {
+            self.remove_service_entry(key);
+        }
+
         let put = |wanted: &&'a ContainerService| {
             let service = &wanted.definition.service;
             // The health of a registered service must arrive, even after its token has lost the permission.
@@ -68,6 +71,7 @@ impl Local {
         if is_taken {
             return Err(ContainerError::ServiceTaken(definition.service.id.clone()));
         }
+
         let mut has_checks = true;
         for id in definition.checks.iter().map(|check| &check.id).chain([&check_id]) {
             match self.checks.get(&id.key()) {
@@ -78,7 +82,8 @@ impl Local {
         if has_checks && self.containers.get(&key) == Some(wanted) {
             return Ok(());
         }
-        refuse_unsupported(&definition.checks, Origin::Agent, ScriptChecks::Off)?;
+
+        ensure_runnable(&definition.checks, Origin::Agent, ScriptChecks::Off)?;
         self.put_service(definition, Origin::Agent, false, &Credential::none(), now)?;
         self.set_token(&key, definition.token.clone());
         self.put_container_check(wanted, now);
@@ -90,11 +95,12 @@ impl Local {
         let service = &wanted.definition.service;
         let id = wanted.check_id();
         let key = id.key();
-        self.provisional.remove(&(Key::default(), key.clone()));
+        self.provisional.remove(&RowKey::check(key.clone()));
         if self.checks.get(&key).is_some_and(|found| found.row.kind == CHECK_KIND) {
-            self.settle(&key, wanted.status, &wanted.output, now);
+            self.set_status(&key, wanted.status, &wanted.output, now);
             return;
         }
+
         let row = Check {
             node: self.node.name.clone(),
             id,

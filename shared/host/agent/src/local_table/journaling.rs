@@ -1,7 +1,8 @@
 //! Converts the table to entries of the journal, and restores it from them.
 //!
 //! Checks keep their status only through a restart in place. After any other end of the process, the host's programs may be
-//! gone: a TTL ends when it would have ended anyway, and other checks are critical until a run, which starts at once.
+//! gone: a TTL ends when it would have ended anyway, and other checks are critical until a run, which starts
+//! immediately.
 
 use std::{mem, sync::Arc, time::Duration};
 
@@ -10,7 +11,7 @@ use lictor_base::time::Time;
 use lictor_registry::model::{Check, Key, Origin, Service, Status};
 use tokio::time::Instant;
 
-use super::{Local, adoption::had_result};
+use super::{LocalTable, RowKey, adoption::had_result};
 use crate::{
     clock::Moment,
     journal::{Entry, Header, JournaledGroup},
@@ -20,7 +21,7 @@ use crate::{
 /// A restart in place that takes longer counts as a shutdown.
 const RESTART_LIMIT: Duration = Duration::from_secs(60);
 
-impl Local {
+impl LocalTable {
     /// Whether the journal lacks a change.
     pub(crate) fn has_unjournaled(&self) -> bool {
         !self.unjournaled.is_empty() || !self.refreshed.is_empty()
@@ -56,16 +57,17 @@ impl Local {
         let is_registered = service.is_some() || self.checks_of(group).any(|check| check.row.origin == Origin::Agent);
         let needs_token = !self.is_from_file(group) && (is_registered || self.is_deregistered(group));
         let token = if needs_token { self.token(group) } else { Credential::none() };
+
         let complete = self.is_whole || self.restored.contains(group);
-        let rows = [(group.clone(), Key::default())].into_iter();
-        let rows = rows.chain(self.checks_of(group).map(|check| (Key::default(), check.row.id.key())));
+        let rows = [RowKey::service(group.clone())].into_iter();
+        let rows = rows.chain(self.checks_of(group).map(|check| RowKey::check(check.row.id.key())));
         let mut journaled = JournaledGroup {
             service: service.map(|service| Service::clone(service)),
             complete,
             forgotten: if complete { Vec::new() } else { self.forgotten.iter().cloned().collect() },
             provisional: rows.filter(|row| self.provisional.contains(row)).collect(),
             token: token.expose().to_owned(),
-            sets_tags: self.gives_tags(group),
+            sets_tags: self.overwrites_tags(group),
             ..JournaledGroup::default()
         };
 
@@ -73,7 +75,7 @@ impl Local {
             let row = Check::clone(&check.row);
             match row.origin {
                 Origin::Agent => journaled.checks.push(row),
-                _ if check.known || self.adopted => journaled.file_checks.push(row),
+                _ if check.status_is_known || self.adopted => journaled.file_checks.push(row),
                 // The registry may have its status.
                 _ => continue,
             }
@@ -99,7 +101,7 @@ impl Local {
             }
             self.forgotten.extend(wanted.forgotten);
             self.provisional.extend(wanted.provisional);
-            self.mark(group.clone());
+            self.mark_changed(group.clone());
             self.rely_on_journal(&group);
             if wanted.complete {
                 self.restored.insert(group);
@@ -116,7 +118,7 @@ impl Local {
         self.set_token(group, Credential::new(&wanted.token));
         if let Some(service) = wanted.service.clone() {
             self.services.insert(group.clone(), Arc::new(Service { node: self.node.name.clone(), ..service }));
-            self.own_tags.extend(wanted.sets_tags.then(|| group.clone()));
+            self.tags_to_write.extend(wanted.sets_tags.then(|| group.clone()));
         }
     }
 
@@ -124,7 +126,7 @@ impl Local {
     fn restore_check(&mut self, group: &Key, saved: &Check, now: Instant) -> bool {
         let is_wanted = saved.origin == Origin::Agent && !self.is_deregistered(group);
         match self.checks.get_mut(&saved.id.key()) {
-            Some(check) if proof::runs_the_same(&check.row, saved) && check.row.service_id == saved.service_id => {
+            Some(check) if proof::same_definition(&check.row, saved) && check.row.service_id == saved.service_id => {
                 check.set(saved.status, saved.output.clone());
                 check.has_result = had_result(saved);
             }
@@ -141,9 +143,9 @@ impl Local {
             // An empty output tells the leader that the check has not run.
             check.set(Status::Critical, "".into());
             check.has_result = false;
-            check.runs_at_once = check.definition().is_some_and(|definition| !definition.interval.is_zero());
+            check.runs_immediately = check.definition().is_some_and(|definition| !definition.interval.is_zero());
         } else if let Some(end) = ttl_end.and_then(|end| now.instant_of(end)) {
-            // A clock that was set back adds no more than one period.
+            // Setting the clock back adds no more than one period.
             check.ttl_ends = check.ttl_ends.map(|new_period| new_period.min(end));
         }
     }

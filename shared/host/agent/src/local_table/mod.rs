@@ -26,6 +26,7 @@ use lictor_registry::{
     model::{Check, CheckDefinition, CheckId, Key, Node, Origin, Service, ServiceId, Status, mesh::SIDECAR_SUFFIX},
     state::State,
 };
+use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use tokio::{sync::oneshot, time::Instant};
 use tokio_util::sync::DropGuard;
@@ -53,47 +54,77 @@ pub(super) enum CommitOutcome {
     Refused,
 }
 
+/// A change that a caller waits for.
+pub(super) struct PendingCommit {
+    pub(super) group: Key,
+    pub(super) outcome: oneshot::Receiver<CommitOutcome>,
+}
+
+/// Identifies a service or a check. The journal stores it as a pair of both keys, of which one is empty.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct RowKey(Key, Key);
+
+impl RowKey {
+    fn service(key: Key) -> Self {
+        Self(key, Key::default())
+    }
+
+    fn check(key: Key) -> Self {
+        Self(Key::default(), key)
+    }
+}
+
 /// The local table. See the module documentation.
-pub(super) struct Local {
+pub(super) struct LocalTable {
     pub(super) node: Node,
     pub(super) is_server: bool,
     pub(super) services: BTreeMap<Key, Arc<Service>>,
     pub(super) checks: BTreeMap<Key, LocalCheck>,
     /// The group and ID of each check, to find the checks of a group.
-    bound: BTreeSet<(Key, Key)>,
+    checks_by_group: BTreeSet<(Key, Key)>,
+
     /// Services and checks deregistered before adoption, which must not restore them.
-    forgotten: BTreeSet<(Key, Key)>,
+    forgotten: BTreeSet<RowKey>,
     /// Groups that the journal has completely and in a newer version than the registry. Adoption skips them.
     restored: BTreeSet<Key>,
+    /// Whether [`LocalTable::adopt`] has run.
     pub(super) adopted: bool,
     /// Whether the table has all registrations of the earlier process, from the journal or by adoption.
     pub(super) is_whole: bool,
     /// Services and checks restored from a state that may be
     /// outdated. They are removed if the registry does not have them.
-    provisional: BTreeSet<(Key, Key)>,
+    provisional: BTreeSet<RowKey>,
+
     /// Services whose tags must be written to the registry, even if other clients may change the tags afterwards.
-    own_tags: BTreeSet<Key>,
+    tags_to_write: BTreeSet<Key>,
     /// The token for each group, if a client has sent one. The agent's own tokens may be used as well.
     tokens: BTreeMap<Key, Credential>,
     /// The services of containers as they were last loaded, to skip unchanged ones.
     containers: BTreeMap<Key, ContainerService>,
-    /// Groups changed since the last [`Local::take_dirty`].
+
+    /// Groups changed since the last [`LocalTable::take_dirty`].
     dirty: BTreeSet<Key>,
     /// Groups with changes that the servers may not have committed.
     uncommitted: BTreeSet<Key>,
     /// Groups changed since the journal was last written.
     unjournaled: BTreeSet<Key>,
-    /// The same, for changes that need no acknowledgement, such as a later end of a TTL.
+    /// Groups with unjournaled changes that need no acknowledgement, such as a later end of a TTL.
     refreshed: BTreeSet<Key>,
     /// Uncommitted groups with an acknowledged change.
     only_journaled: BTreeSet<Key>,
-    /// Callers that wait for the fate of a group's changes.
+    /// Callers that wait for the outcome of a group's changes.
     waiting: BTreeMap<Key, Vec<oneshot::Sender<CommitOutcome>>>,
     /// The groups whose last write the servers have rejected, with the reason.
     pub(super) rejections: BTreeMap<Key, String>,
+
+    /// Whether `clock` must be woken for a new deadline.
     new_deadline: bool,
+    /// The checks that need a new runner.
     to_start: BTreeSet<Key>,
+    /// The highest [`LocalCheck::run`] so far.
     last_run: u64,
+
+    /// The setting `check_update_interval`.
     output_delay: Duration,
     script_checks: ScriptChecks,
     pub(super) prover: Prover,
@@ -105,13 +136,14 @@ pub(super) struct LocalCheck {
     pub(super) row: Arc<Check>,
     /// `None` if this agent cannot run the check.
     pub(super) kind: Option<&'static dyn CheckKind>,
-    /// The number of the current run. Results of earlier runs are dropped.
+    /// Identifies the current runner. Results of replaced runners are dropped.
     pub(super) run: u64,
+    /// Stops the runner when it is dropped.
     pub(super) runner: Option<DropGuard>,
-    /// The credential that has registered it. `None` if that was with an earlier process.
+    /// The credential that has registered it. `None` if the check is restored from an earlier process.
     pub(super) registrant: Option<Credential>,
     /// Whether the status was given at registration or found by a run, rather than assumed.
-    pub(super) known: bool,
+    pub(super) status_is_known: bool,
     /// When to write a change of the output alone.
     pub(super) output_due: Option<Instant>,
     /// When the current series of critical results began. The status before the first result does not count.
@@ -120,7 +152,8 @@ pub(super) struct LocalCheck {
     /// Whether a result has set the status since the registration. After that, the thresholds apply.
     has_result: bool,
     /// Whether the check has lost its status with the earlier process, and gets a run ahead of its schedule.
-    pub(super) runs_at_once: bool,
+    pub(super) runs_immediately: bool,
+    /// Consecutive results, for the thresholds.
     successes: u32,
     failures: u32,
 }
@@ -141,7 +174,7 @@ impl LocalCheck {
         let row = Arc::make_mut(&mut self.row);
         row.status = status;
         row.output = output;
-        self.known = true;
+        self.status_is_known = true;
     }
 }
 
@@ -150,7 +183,7 @@ pub(super) fn group_of(check: &Check) -> Key {
     check.service_id.key()
 }
 
-impl Local {
+impl LocalTable {
     pub(super) fn new(
         node: Node,
         is_server: bool,
@@ -163,13 +196,13 @@ impl Local {
             is_server,
             services: BTreeMap::new(),
             checks: BTreeMap::new(),
-            bound: BTreeSet::new(),
+            checks_by_group: BTreeSet::new(),
             forgotten: BTreeSet::new(),
             restored: BTreeSet::new(),
             adopted: false,
             is_whole: false,
             provisional: BTreeSet::new(),
-            own_tags: BTreeSet::new(),
+            tags_to_write: BTreeSet::new(),
             tokens: BTreeMap::new(),
             containers: BTreeMap::new(),
             dirty: BTreeSet::new(),
@@ -190,22 +223,22 @@ impl Local {
     }
 
     /// Sets the token for writing a group; none removes it.
-    pub(super) fn set_token(&mut self, group: &Key, by: Credential) {
-        if self.token(group) != by {
+    pub(super) fn set_token(&mut self, group: &Key, token: Credential) {
+        if self.token(group) != token {
             // The new token may have the permission that the former one lacked.
             self.rejections.remove(group);
         }
-        if by.is_none() {
+        if token.is_none() {
             self.tokens.remove(group);
         } else {
-            self.tokens.insert(group.clone(), by);
+            self.tokens.insert(group.clone(), token);
         }
     }
 
     /// Sets the token for writing a group, unless it has one.
-    pub(super) fn offer_token(&mut self, group: &Key, by: Credential) {
-        if !by.is_none() {
-            self.tokens.entry(group.clone()).or_insert(by);
+    pub(super) fn set_token_if_missing(&mut self, group: &Key, token: Credential) {
+        if !token.is_none() {
+            self.tokens.entry(group.clone()).or_insert(token);
         }
     }
 
@@ -225,18 +258,18 @@ impl Local {
     }
 
     /// Marks a group as changed, so that it is written to the servers.
-    fn mark(&mut self, group: Key) {
+    fn mark_changed(&mut self, group: Key) {
         self.uncommitted.insert(group.clone());
         self.unjournaled.insert(group.clone());
         self.dirty.insert(group);
     }
 
-    /// Whether a group was changed since the last [`Local::take_dirty`].
+    /// Whether a group was changed since the last [`LocalTable::take_dirty`].
     pub(super) fn is_dirty(&self, group: &Key) -> bool {
         self.dirty.contains(group)
     }
 
-    /// The number of groups changed since the last [`Local::take_dirty`].
+    /// The number of groups changed since the last [`LocalTable::take_dirty`].
     pub(super) fn dirty_count(&self) -> usize {
         self.dirty.len()
     }
@@ -257,15 +290,15 @@ impl Local {
         definition: &ServiceDefinition,
         origin: Origin,
         replace_checks: bool,
-        by: &Credential,
+        token: &Credential,
         now: Instant,
     ) -> Result<(), AgentError> {
         let services = self.with_sidecars(std::slice::from_ref(definition))?;
         let new = services.iter().filter(|new| !self.services.contains_key(&new.service.id.key())).count();
         let checks = services.iter().flat_map(|service| &service.checks);
         let new_checks = checks.filter(|check| !self.checks.contains_key(&check.id.key())).count();
-        self.refuse_too_many(new, new_checks)?;
-        services.iter().for_each(|service| self.insert_service(service, origin, replace_checks, by, now));
+        self.ensure_capacity(new, new_checks)?;
+        services.iter().for_each(|service| self.insert_service(service, origin, replace_checks, token, now));
         Ok(())
     }
 
@@ -274,7 +307,7 @@ impl Local {
         definition: &ServiceDefinition,
         origin: Origin,
         replace_checks: bool,
-        by: &Credential,
+        token: &Credential,
         now: Instant,
     ) {
         let key = definition.service.id.key();
@@ -283,25 +316,27 @@ impl Local {
             self.set_token(&key, definition.token.clone());
         }
         if self.is_from_container(&key) && container_of(&service).is_none() {
-            // The checks of a container say nothing about the service that takes its ID.
+            // The checks of a container do not apply to the service that takes its ID.
             self.remove_checks_of(&key, |_| true);
         }
+
         self.containers.remove(&key);
         let before = self.services.insert(key.clone(), Arc::new(service));
         // Reading an unchanged file again must not overwrite tags that other clients have changed.
         let has_own_tags =
             origin == Origin::Agent || before.is_some_and(|before| before.tags != definition.service.tags);
         if definition.service.enable_tag_override && has_own_tags {
-            self.own_tags.insert(key.clone());
+            self.tags_to_write.insert(key.clone());
         }
-        self.provisional.remove(&(key.clone(), Key::default()));
-        self.mark(key.clone());
+        self.provisional.remove(&RowKey::service(key.clone()));
+        self.mark_changed(key.clone());
+
         if replace_checks {
-            let kept: BTreeSet<Key> = definition.checks.iter().map(|check| check.id.key()).collect();
-            self.remove_checks_of(&key, |id| !kept.contains(id));
+            let wanted: BTreeSet<Key> = definition.checks.iter().map(|check| check.id.key()).collect();
+            self.remove_checks_of(&key, |id| !wanted.contains(id));
         }
         for check in &definition.checks {
-            self.insert_check(check, origin, &definition.token.or(by), true, now);
+            self.insert_check(check, origin, &definition.token.or(token), true, now);
         }
         self.rename_checks_of(&key);
     }
@@ -310,68 +345,74 @@ impl Local {
     pub(super) fn put_check(
         &mut self,
         registration: &CheckRegistration,
-        by: &Credential,
+        token: &Credential,
         now: Instant,
     ) -> Result<(), AgentError> {
-        let about = &registration.service_id;
-        if !about.is_empty() && !self.services.contains_key(&about.key()) {
-            return Err(AgentError::UnknownService(about.clone()));
+        let service_id = &registration.service_id;
+        if !service_id.is_empty() && !self.services.contains_key(&service_id.key()) {
+            return Err(AgentError::UnknownService(service_id.clone()));
         }
-        self.refuse_too_many(0, usize::from(!self.checks.contains_key(&registration.id.key())))?;
-        self.insert_check(registration, Origin::Agent, by, registration.status.is_none(), now);
+        self.ensure_capacity(0, usize::from(!self.checks.contains_key(&registration.id.key())))?;
+        self.insert_check(registration, Origin::Agent, token, registration.status.is_none(), now);
         Ok(())
     }
 
-    fn refuse_too_many(&self, services: usize, checks: usize) -> Result<(), AgentError> {
+    fn ensure_capacity(&self, services: usize, checks: usize) -> Result<(), AgentError> {
         let fits = self.services.len() + services <= LOCAL_ROWS_MAX && self.checks.len() + checks <= LOCAL_ROWS_MAX;
         if fits { Ok(()) } else { Err(AgentError::TooMany(LOCAL_ROWS_MAX)) }
     }
 
+    /// Adds or replaces a check. With `keep_state`, an existing check keeps its status and output. It keeps its runner
+    /// if its definition is unchanged.
     fn insert_check(
         &mut self,
         registration: &CheckRegistration,
         origin: Origin,
-        by: &Credential,
+        token: &Credential,
         keep_state: bool,
         now: Instant,
     ) {
         let mut row = self.row(registration, origin);
-        let by = registration.token.or(by);
+        let token = registration.token.or(token);
         if let Some(definition) = row.runs.as_mut().filter(|_| origin == Origin::Agent) {
-            self.prover.attribute(definition, &by);
+            self.prover.set_registrant(definition, &token);
             self.prover.sign(&mut row);
         }
+
         let key = row.id.key();
-        self.provisional.remove(&(Key::default(), key.clone()));
-        self.mark(group_of(&row));
+        self.provisional.remove(&RowKey::check(key.clone()));
+        self.mark_changed(group_of(&row));
+
         // The status in a file is that of a new check. After a restart, the registry has the current one.
-        let mut known = registration.status.is_some() && (origin != Origin::File || self.adopted);
-        if let Some(was) = self.checks.get(&key).map(|old| group_of(&old.row)) {
-            self.bound.remove(&(was.clone(), key.clone()));
-            self.bound.insert((group_of(&row), key.clone()));
-            self.mark(was);
+        let mut status_is_known = registration.status.is_some() && (origin != Origin::File || self.adopted);
+        if let Some(old_group) = self.checks.get(&key).map(|old| group_of(&old.row)) {
+            self.checks_by_group.remove(&(old_group.clone(), key.clone()));
+            self.checks_by_group.insert((group_of(&row), key.clone()));
+            self.mark_changed(old_group);
         }
+
         if let Some(old) = self.checks.get_mut(&key) {
             if keep_state {
                 row.status = old.row.status;
                 row.output = old.row.output.clone();
-                known = old.known;
+                status_is_known = old.status_is_known;
             }
-            if proof::runs_the_same(&old.row, &row) && old.kind.is_some() {
+            if proof::same_definition(&old.row, &row) && old.kind.is_some() {
                 old.row = Arc::new(row);
-                old.registrant = Some(by);
-                old.known = known;
+                old.registrant = Some(token);
+                old.status_is_known = status_is_known;
                 // A new registration gives the service time to recover.
                 old.critical_since = None;
                 return;
             }
         }
+
         let kind = check::runnable_kind(&registration.definition, origin, self.script_checks).ok();
-        self.start(row, kind, known, now).registrant = Some(by);
+        self.start(row, kind, status_is_known, now).registrant = Some(token);
     }
 
     fn row(&self, registration: &CheckRegistration, origin: Origin) -> Check {
-        let shown = |span: Duration| match (registration.nested, span.is_zero()) {
+        let display = |span: Duration| match (registration.nested, span.is_zero()) {
             (true, true) => SmolStr::default(),
             _ => duration::show(span).into(),
         };
@@ -386,19 +427,20 @@ impl Local {
             service_id: registration.service_id.clone(),
             service_name: service.map(|service| service.name.clone()).unwrap_or_default(),
             kind: check::kind_name(definition).into(),
-            interval: shown(definition.interval),
-            timeout: shown(definition.timeout),
+            interval: display(definition.interval),
+            timeout: display(definition.timeout),
             runs: Some(Box::new(definition.clone())),
             origin,
             ..Check::default()
         }
     }
 
+    /// Inserts a check with fresh local state, and requests a runner if its kind needs one.
     fn start(
         &mut self,
         row: Check,
         kind: Option<&'static dyn CheckKind>,
-        known: bool,
+        status_is_known: bool,
         now: Instant,
     ) -> &mut LocalCheck {
         self.last_run += 1;
@@ -411,19 +453,20 @@ impl Local {
             run: self.last_run,
             runner: None,
             registrant: None,
-            known,
+            status_is_known,
             output_due: None,
             critical_since: None,
             ttl_ends: ttl.and_then(|ttl| now.checked_add(ttl)),
             has_result: false,
-            runs_at_once: false,
+            runs_immediately: false,
             successes: 0,
             failures: 0,
         };
+
         if kind.is_some() && !is_reported {
             self.to_start.insert(key.clone());
         }
-        self.bound.insert((group_of(&check.row), key.clone()));
+        self.checks_by_group.insert((group_of(&check.row), key.clone()));
         self.checks.remove(&key);
         self.checks.entry(key).or_insert(check)
     }
@@ -438,19 +481,20 @@ impl Local {
 
     /// Adds a check that has its final status and is not run.
     pub(super) fn add_reported_check(&mut self, row: Check, now: Instant) {
-        self.mark(group_of(&row));
+        self.mark_changed(group_of(&row));
         self.start(row, None, true, now).has_result = true;
     }
 
     /// Whether this service's tags must be written to the registry, even if other clients may change them afterwards.
-    pub(super) fn gives_tags(&self, group: &Key) -> bool {
-        self.own_tags.contains(group)
+    pub(super) fn overwrites_tags(&self, group: &Key) -> bool {
+        self.tags_to_write.contains(group)
     }
 
     /// The checks of a group.
     pub(super) fn checks_of<'a>(&'a self, group: &'a Key) -> impl Iterator<Item = &'a LocalCheck> {
-        let bound = self.bound.range((group.clone(), Key::default())..).take_while(move |(about, _)| about == group);
-        bound.filter_map(|(_, check)| self.checks.get(check))
+        let entries =
+            self.checks_by_group.range((group.clone(), Key::default())..).take_while(move |(other, _)| other == group);
+        entries.filter_map(|(_, check)| self.checks.get(check))
     }
 
     /// Updates the service name in a service's checks.
@@ -473,14 +517,14 @@ impl Local {
     /// Removes a check, which stops its runner, and returns its group.
     fn remove_check_entry(&mut self, key: &Key) -> Option<Key> {
         let group = self.checks.remove(key).map(|check| group_of(&check.row))?;
-        self.bound.remove(&(group.clone(), key.clone()));
-        self.forget((Key::default(), key.clone()));
-        self.mark(group.clone());
+        self.checks_by_group.remove(&(group.clone(), key.clone()));
+        self.forget(RowKey::check(key.clone()));
+        self.mark_changed(group.clone());
         Some(group)
     }
 
     /// Keeps adoption from restoring a deregistered service or check.
-    fn forget(&mut self, row: (Key, Key)) {
+    fn forget(&mut self, row: RowKey) {
         if !self.adopted && self.forgotten.len() < LOCAL_ROWS_MAX {
             self.forgotten.insert(row);
         }
@@ -500,20 +544,20 @@ impl Local {
     fn remove_service_entry(&mut self, key: Key) {
         self.services.remove(&key);
         self.containers.remove(&key);
-        self.own_tags.remove(&key);
+        self.tags_to_write.remove(&key);
         self.remove_checks_of(&key, |_| true);
-        self.forget((key.clone(), Key::default()));
-        self.mark(key);
+        self.forget(RowKey::service(key.clone()));
+        self.mark_changed(key);
     }
 
     /// Removes a check and returns its group. Does nothing if the check does not exist.
     pub(super) fn remove_check(&mut self, id: &CheckId, state: &State) -> Key {
         let key = id.key();
-        let known = self.remove_check_entry(&key);
-        let group = known.or_else(|| state.node_check(&self.node.name, id).map(|check| group_of(check)));
-        self.forget((Key::default(), key));
+        let removed = self.remove_check_entry(&key);
+        let group = removed.or_else(|| state.node_check(&self.node.name, id).map(|check| group_of(check)));
+        self.forget(RowKey::check(key));
         let group = group.unwrap_or_default();
-        self.mark(group.clone());
+        self.mark_changed(group.clone());
         group
     }
 
@@ -530,11 +574,11 @@ impl Local {
             service_keys.contains(key) || self.services.get(key).is_some_and(|old| old.origin != Origin::File)
         };
         if let Some(check) = checks.iter().find(|c| !c.service_id.is_empty() && !stays(&c.service_id.key())) {
-            return Err(AgentError::UnknownService(check.service_id.clone()).of(check));
+            return Err(AgentError::UnknownService(check.service_id.clone()).in_file_of(check));
         }
         let nested = services.iter().flat_map(|definition| &definition.checks);
         let check_keys: BTreeSet<Key> = nested.chain(checks).map(|check| check.id.key()).collect();
-        self.refuse_too_many(service_keys.len(), check_keys.len())?;
+        self.ensure_capacity(service_keys.len(), check_keys.len())?;
 
         let gone = self.services.values().filter(|s| s.origin == Origin::File && !service_keys.contains(&s.id.key()));
         let gone: Vec<ServiceId> = gone.map(|service| service.id.clone()).collect();
@@ -545,6 +589,7 @@ impl Local {
             self.checks.iter().filter(|(id, check)| check.row.origin == Origin::File && !check_keys.contains(*id));
         let gone: Vec<Key> = gone.map(|(id, _)| id.clone()).collect();
         gone.iter().for_each(|check| _ = self.remove_check_entry(check));
+
         for definition in services {
             self.insert_service(definition, Origin::File, false, &Credential::none(), now);
         }

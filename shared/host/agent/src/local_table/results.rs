@@ -6,10 +6,10 @@ use lictor_base::text::beginning;
 use lictor_registry::model::{Check, CheckId, Key, ServiceId, Status};
 use tokio::time::Instant;
 
-use super::{Local, LocalCheck, group_of};
+use super::{LocalCheck, LocalTable, group_of};
 use crate::{AgentError, check, local_table::OUTPUT_MAX};
 
-/// The result of [`Local::tick`].
+/// The result of [`LocalTable::tick`].
 pub(crate) struct TickResult {
     /// Services deregistered because a check was critical for too long.
     pub(crate) reaped: Vec<ServiceId>,
@@ -19,27 +19,29 @@ pub(crate) struct TickResult {
 
 impl LocalCheck {
     /// Computes the status after a result, from the thresholds in the definition.
-    fn judge(&mut self, found: Status) -> Status {
-        let Some(definition) = self.row.runs.as_deref() else { return found };
+    fn apply_thresholds(&mut self, result: Status) -> Status {
+        let Some(definition) = self.row.runs.as_deref() else { return result };
         let critical_after = definition.failures_before_critical;
         let warning_after = match definition.failures_before_warning {
             0 => critical_after,
             failures => failures,
         };
         if !self.has_result {
-            return found;
+            return result;
         }
-        if found == Status::Critical {
+
+        if result == Status::Critical {
             self.successes = 0;
             self.failures = self.failures.saturating_add(1);
         } else {
             self.successes = self.successes.saturating_add(1);
             self.failures = 0;
         }
-        match found {
+
+        match result {
             Status::Critical if self.failures >= critical_after => Status::Critical,
             Status::Critical if self.failures >= warning_after => Status::Warning,
-            Status::Passing | Status::Warning if self.successes >= definition.success_before_passing => found,
+            Status::Passing | Status::Warning if self.successes >= definition.success_before_passing => result,
             _ => self.row.status,
         }
     }
@@ -54,7 +56,7 @@ fn log_status(row: &Check, status: Status, output: &str) {
     }
 }
 
-impl Local {
+impl LocalTable {
     /// Records a report for a TTL check. Returns its group, and whether the registry must be updated now.
     pub(crate) fn report(
         &mut self,
@@ -67,12 +69,14 @@ impl Local {
         let Some(check) = check else { return Err(AgentError::NoTtl(id.clone())) };
         let ttl = check.definition().map(|definition| definition.ttl).unwrap_or_default();
         check.ttl_ends = now.checked_add(ttl);
+
         let captured = check.definition().map_or(OUTPUT_MAX, check::output::captured);
         let cut = beginning(output, captured).len();
         let note = || format!("{} ... (captured {cut} of {} bytes)", &output[..cut], output.len());
         let output = if cut < output.len() { &note() } else { output };
+
         let group = group_of(&check.row);
-        let is_due = self.settle(&id.key(), status, output, now);
+        let is_due = self.set_status(&id.key(), status, output, now);
         self.refreshed.insert(group.clone());
         Ok((group, is_due))
     }
@@ -84,17 +88,18 @@ impl Local {
 
     /// Records the result of a run. The first result sets the status; later ones change it when
     /// the definition's thresholds are reached. Returns whether the registry must be updated now.
-    pub(crate) fn record(&mut self, key: &Key, run: u64, found: Status, output: &str, now: Instant) -> bool {
+    pub(crate) fn record(&mut self, key: &Key, run: u64, result: Status, output: &str, now: Instant) -> bool {
         let Some(check) = self.checks.get_mut(key).filter(|check| check.run == run) else { return false };
-        let status = check.judge(found);
-        self.settle(key, status, output, now)
+        let status = check.apply_thresholds(result);
+        self.set_status(key, status, output, now)
     }
 
-    pub(super) fn settle(&mut self, key: &Key, status: Status, output: &str, now: Instant) -> bool {
+    /// Sets a check's status and output. Returns whether the registry must be updated now.
+    pub(super) fn set_status(&mut self, key: &Key, status: Status, output: &str, now: Instant) -> bool {
         let Some(check) = self.checks.get_mut(key) else { return false };
         let output = beginning(output, check::output::limit(check.definition()));
         // A run ahead of the schedule may precede the start of the service, and must not lead to its removal.
-        let is_failing = !std::mem::take(&mut check.runs_at_once) && status == Status::Critical;
+        let is_failing = !std::mem::take(&mut check.runs_immediately) && status == Status::Critical;
         let begins = is_failing && check.critical_since.is_none();
         check.critical_since = is_failing.then(|| check.critical_since.unwrap_or(now));
         self.new_deadline |= begins && check.reap_at().is_some();
@@ -105,7 +110,7 @@ impl Local {
         if new_status || is_first {
             log_status(&check.row, status, output);
         }
-        if !new_status && !new_output && check.known {
+        if !new_status && !new_output && check.status_is_known {
             return false;
         }
 
@@ -123,31 +128,33 @@ impl Local {
             check.output_due = now.checked_add(self.output_delay);
         }
 
-        let tells = new_status || (new_output && (is_urgent || self.output_delay.is_zero()));
-        if tells {
-            self.mark(group);
+        let must_write = new_status || (new_output && (is_urgent || self.output_delay.is_zero()));
+        if must_write {
+            self.mark_changed(group);
         }
-        tells
+        must_write
     }
 
-    /// Handles deadlines that have passed: expired TTLs, and services that were critical for too long.
+    /// Handles deadlines that have passed: expired TTLs, and services that stay critical for too long.
     pub(crate) fn tick(&mut self, now: Instant) -> TickResult {
-        let ended: Vec<Key> = self.due(now, |check| check.ttl_ends).map(|(key, _)| key.clone()).collect();
-        for key in ended {
+        let expired: Vec<Key> = self.due(now, |check| check.ttl_ends).map(|(key, _)| key.clone()).collect();
+        for key in expired {
             if let Some(check) = self.checks.get_mut(&key) {
                 check.ttl_ends = None;
                 let output = match check.row.output.as_str() {
                     "" => "TTL expired".to_string(),
                     output => format!("TTL expired (last output before timeout follows): {output}"),
                 };
-                self.settle(&key, Status::Critical, &output, now);
+                self.set_status(&key, Status::Critical, &output, now);
             }
         }
+
         let reaped: BTreeSet<ServiceId> =
             self.due(now, LocalCheck::reap_at).map(|(_, check)| check.row.service_id.clone()).collect();
         for service in &reaped {
             self.remove_service(service);
         }
+
         let next = self.checks.values().flat_map(|check| [check.ttl_ends, check.reap_at()]).flatten().min();
         TickResult { reaped: reaped.into_iter().collect(), next }
     }

@@ -46,7 +46,7 @@ use self::{
     retry::{OUTAGE_WAIT_MAX, RetryDelay, backoff},
     write::WriteError,
 };
-use crate::{Agent, local_table::Local};
+use crate::{Agent, local_table::LocalTable};
 
 /// Delay of a full comparison after a change of the view, which batches changes.
 const COMPARISON_DELAY: Duration = Duration::from_millis(100);
@@ -237,7 +237,7 @@ impl AntiEntropy {
         self.has_leader = has_leader;
     }
 
-    fn observe_token(&mut self, local: &mut Local) {
+    fn observe_token(&mut self, local: &mut LocalTable) {
         let previous = mem::replace(&mut self.token, local.prover.token());
         if previous != self.token {
             local.renew_proofs();
@@ -246,8 +246,9 @@ impl AntiEntropy {
         }
     }
 
-    /// A server's writes would be denied in a new or restored registry, until the leader has created the servers' secret.
-    fn observe_servers_secret(&mut self, local: &Local, base: &State, now: Instant) {
+    /// A server's writes would be denied in a new or restored registry, until the leader has created the servers'
+    /// secret.
+    fn observe_servers_secret(&mut self, local: &LocalTable, base: &State, now: Instant) {
         let is_needed = self.adopted && local.is_server && self.agent.inner.authority.is_enabled();
         let is_missing = is_needed && base.servers_secret().is_none();
         self.secret_deadline = is_missing.then(|| self.secret_deadline.unwrap_or(now + SECRET_WAIT));

@@ -20,7 +20,7 @@ use lictor_registry::{
 use tokio::time::Instant;
 
 use super::{AntiEntropy, InFlight};
-use crate::local_table::Local;
+use crate::local_table::LocalTable;
 
 /// Minimum interval between two updates of the overlay.
 const UPDATE_SPACING: Duration = Duration::from_millis(50);
@@ -47,7 +47,7 @@ impl AntiEntropy {
     }
 
     /// Adds the changes that the servers do not have, and removes the others.
-    pub(super) fn update_overlay(&mut self, local: &Local, base: &State, now: Instant) {
+    pub(super) fn update_overlay(&mut self, local: &LocalTable, base: &State, now: Instant) {
         if !self.needs_overlay() {
             self.agent.inner.unsent.store(0, Ordering::Relaxed);
             return;
@@ -78,11 +78,11 @@ impl AntiEntropy {
 
     /// Without any state from the servers, the view stays empty. The overlay gets the acknowledged changes anyway,
     /// because no reader may see the first state without them.
-    fn prepare_overlay_for_first_state(&mut self, acknowledged: BTreeSet<Key>, local: &Local, now: Instant) {
+    fn prepare_overlay_for_first_state(&mut self, acknowledged: BTreeSet<Key>, local: &LocalTable, now: Instant) {
         let inner = &self.agent.inner;
         self.overlay
             .commands
-            .extend(acknowledged.into_iter().map(|group| (group.clone(), local.whole_commands(&group, now))));
+            .extend(acknowledged.into_iter().map(|group| (group.clone(), local.unconditional_commands(&group, now))));
         inner.reader.set_pending(self.overlay.commands.values().flatten().cloned().collect(), Time::now());
         inner.reader.wake(Topic::Node(inner.node.name.key()));
     }
@@ -98,17 +98,17 @@ impl AntiEntropy {
         groups
     }
 
-    fn overlay_commands(&self, group: &Key, local: &Local, base: &State, now: Instant) -> Vec<Command> {
+    fn overlay_commands(&self, group: &Key, local: &LocalTable, base: &State, now: Instant) -> Vec<Command> {
         let commands = local.commands(group, base, now);
         // A change may undo one whose write is on its way. That write must not appear in the view when it arrives.
         let undoes_write = commands.is_empty()
             && self.in_flight.get(group) == Some(&InFlight::Superseded)
             && !group.as_str().is_empty();
-        if undoes_write { local.whole_commands(group, now) } else { commands }
+        if undoes_write { local.unconditional_commands(group, now) } else { commands }
     }
 
     /// The number of groups that wait for the servers, or that they have rejected.
-    pub(super) fn count_unsent(&self, local: &Local, base: &State) -> usize {
+    pub(super) fn count_unsent(&self, local: &LocalTable, base: &State) -> usize {
         let inner = &self.agent.inner;
         if base.index() == Index(0) || inner.reader.is_withheld() {
             return self.queued.len();

@@ -28,7 +28,7 @@ use super::{
     retry::{OUTAGE_WAIT_MAX, REFUSED_WAIT_MAX, RetryDelay},
     write::{GroupWrite, WriteError},
 };
-use crate::local_table::Local;
+use crate::local_table::LocalTable;
 
 /// Maximum number of concurrent writes.
 const WRITES_IN_FLIGHT: usize = 64;
@@ -40,7 +40,7 @@ const LATE_WRITE_LIMIT: Duration = Duration::from_secs(15);
 
 impl AntiEntropy {
     /// Queues the groups that have changed in the local table since the last pass.
-    pub(super) fn queue_local_changes(&mut self, local: &mut Local) {
+    pub(super) fn queue_local_changes(&mut self, local: &mut LocalTable) {
         for group in local.take_dirty() {
             // A local change need not wait because its group was just written, or was rejected with another token.
             let is_paused = self.delays.get(&group).is_some_and(|delay| !delay.follows_failure());
@@ -56,7 +56,7 @@ impl AntiEntropy {
     }
 
     /// Does a full comparison, and schedules the next one: periodically, or when the delayed output of a check is due.
-    pub(super) fn queue_all_differences(&mut self, local: &Local, base: &State, now: Instant) {
+    pub(super) fn queue_all_differences(&mut self, local: &LocalTable, base: &State, now: Instant) {
         let periodic = now + self.agent.inner.sync_interval;
         self.next_full_comparison = local.next_output_due(now).map_or(periodic, |due| due.min(periodic));
 
@@ -66,7 +66,7 @@ impl AntiEntropy {
     }
 
     /// Takes groups from the queue until no further one may be written now.
-    pub(super) fn start_writes(&mut self, local: &mut Local, base: &State, now: Instant) {
+    pub(super) fn start_writes(&mut self, local: &mut LocalTable, base: &State, now: Instant) {
         // The token of a service may not create the node. The node's group sorts first, so it is written alone then.
         let lacks_node = base.node(&local.node.name).is_none();
         let concurrency = if self.outage.is_some() || lacks_node { 1 } else { WRITES_IN_FLIGHT };
@@ -91,7 +91,7 @@ impl AntiEntropy {
         }
     }
 
-    fn start_write(&mut self, group: Key, commands: Vec<Command>, local: &Local, base: &State, now: Instant) {
+    fn start_write(&mut self, group: Key, commands: Vec<Command>, local: &LocalTable, base: &State, now: Instant) {
         self.in_flight.insert(group.clone(), InFlight::Current);
         let credentials = local.credentials(&group, &commands, &self.agent.inner.authority, base);
         let write = GroupWrite::new(commands, credentials, base);
@@ -104,7 +104,7 @@ impl AntiEntropy {
     }
 
     /// Commits a group that matches the view, unless an unanswered write may still change it in the registry.
-    fn confirm_without_write(&mut self, group: Key, local: &mut Local, now: Instant) {
+    fn confirm_without_write(&mut self, group: Key, local: &mut LocalTable, now: Instant) {
         if let Some(until) = self.unanswered.get(&group).copied().filter(|until| *until > now) {
             self.delays.insert(group.clone(), RetryDelay::pause_until(until));
             self.queued.insert(group);
@@ -119,7 +119,7 @@ impl AntiEntropy {
         !self.in_flight.contains_key(group) && self.delays.get(group).is_none_or(|delay| delay.until <= now)
     }
 
-    fn mark_committed(&mut self, local: &mut Local, group: &Key) {
+    fn mark_committed(&mut self, local: &mut LocalTable, group: &Key) {
         self.agent.inner.overdue().remove(group);
         local.mark_committed(group);
     }

@@ -11,7 +11,7 @@ use lictor_base::process::Tail;
 /// Reading stops after this many bytes, compressed or not. Only the last ones are kept, as in Consul.
 const READ_MAX: u64 = 1 << 20;
 
-/// Reads until the body ends, breaks or reaches the limit. If it is cancelled, `tail` has what has arrived.
+/// Reads until the body ends, breaks or reaches the limit. If it is cancelled, `tail` has the data received so far.
 pub(super) async fn read(response: Response<Incoming>, tail: &mut Tail) {
     let encoding = response.headers().get(CONTENT_ENCODING);
     if encoding.is_some_and(|encoding| encoding.as_bytes().eq_ignore_ascii_case(b"gzip")) {

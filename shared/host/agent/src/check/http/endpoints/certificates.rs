@@ -36,7 +36,7 @@ pub(super) enum Certificate {
     Version1,
 }
 
-/// What is special about a server's handshake.
+/// The peculiarity of a server's handshake.
 #[derive(Clone, Copy)]
 pub(super) enum Handshake {
     Usual,
