@@ -93,7 +93,7 @@ pub struct NetworkSettings {
     pub networks: BTreeMap<String, Network>,
 }
 
-/// A port of the host that leads to one of the container.
+/// A published port: where the host listens for a port of the container.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Binding {
@@ -101,7 +101,7 @@ pub struct Binding {
     pub host_port: String,
 }
 
-/// The container's addresses in a network; empty if it has none.
+/// The container's addresses in a network; a missing address is empty.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Network {

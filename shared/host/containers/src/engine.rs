@@ -46,7 +46,7 @@ pub enum Event {
     Changed(String),
     /// Has the number of the signal that the engine has sent.
     Signalled(String, i32),
-    Ended(String),
+    Exited(String),
 }
 
 impl Engine {
@@ -74,7 +74,7 @@ impl Engine {
 
     /// Subscribes to the events from now on.
     pub async fn events(&self) -> Result<Events, EngineError> {
-        let body = in_time(EVENTS, docker_api::call(&self.socket, Method::GET, EVENTS, &Value::Null)).await?;
+        let body = with_timeout(EVENTS, docker_api::call(&self.socket, Method::GET, EVENTS, &Value::Null)).await?;
         Ok(Events { body, buffer: Vec::new() })
     }
 
@@ -105,11 +105,11 @@ impl Engine {
             let body = docker_api::call(&self.socket, Method::GET, path, &Value::Null).await?;
             docker_api::decode(body, limit).await
         };
-        in_time(path, request).await
+        with_timeout(path, request).await
     }
 }
 
-async fn in_time<T>(path: &str, request: impl Future<Output = Result<T, EngineError>>) -> Result<T, EngineError> {
+async fn with_timeout<T>(path: &str, request: impl Future<Output = Result<T, EngineError>>) -> Result<T, EngineError> {
     let late = |_| EngineError::Failed(format!("{path}: no response within {RESPONSE_LIMIT:?}"));
     tokio::time::timeout(RESPONSE_LIMIT, request).await.map_err(late)?
 }
@@ -179,7 +179,7 @@ fn parse(line: &[u8]) -> Result<Option<Event>, EngineError> {
             signal.map(|signal| Event::Signalled(id, signal))
         }
         // Podman has the second name of each.
-        ("container", "die" | "died" | "destroy" | "remove") => Some(Event::Ended(id)),
+        ("container", "die" | "died" | "destroy" | "remove") => Some(Event::Exited(id)),
         ("network", "connect" | "disconnect") => Some(Event::Changed(attributes.remove("container").unwrap_or(id))),
         _ => None,
     })
@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn events_of_docker_and_podman_are_read() {
         let changed = || Some(Event::Changed("c1".into()));
-        let ended = || Some(Event::Ended("c1".into()));
+        let ended = || Some(Event::Exited("c1".into()));
         let labels = Labels::from([("a".into(), "b".into())]);
         for (kind, action, id, attributes, expected) in [
             ("container", "start", "c1", json!({"a": "b"}), Some(Event::Started("c1".into(), labels))),

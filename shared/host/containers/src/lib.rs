@@ -1,8 +1,8 @@
 //! Registers the containers of this host with its agent, by their labels or by registrator's variables.
 //!
-//! `engine` reads containers and events from Docker or Podman, and `container` has what it reports about one.
+//! `engine` reads containers and events from Docker or Podman, and `container` has its description of a container.
 //! `services` derives the services of a container, as pure functions. `reconciler` is the loop that keeps the agent
-//! equal to the engine, `tracked` is its memory of a container, and `stop` recognizes one that is being stopped.
+//! equal to the engine, `tracked` is its memory of a container, and `stop` recognizes a stopping container.
 //! Nothing is stored here: after a restart, the agent restores the services from the registry, and the loop corrects them.
 
 mod container;
@@ -34,7 +34,7 @@ impl Containers {
         Self { settings }
     }
 
-    /// Applies reloaded settings. Services that stay the same remain registered meanwhile.
+    /// Applies reloaded settings. Services that stay the same remain registered.
     pub fn set(&self, settings: Docker) {
         if *self.settings.borrow() != settings {
             self.settings.send_replace(settings);

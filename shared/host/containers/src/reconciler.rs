@@ -1,8 +1,8 @@
 //! The loop that keeps the agent's services equal to the engine's containers.
 //!
-//! It subscribes to events, then lists the containers, so that no change falls between the two. An event only says which
-//! container to inspect, except that the end of a container removes its services immediately. Every minute it inspects all
-//! containers, because engines drop events for slow readers.
+//! It subscribes to events, then lists the containers, so that no change falls between the two. An event only selects
+//! the container to inspect, except that the end of a container removes its services immediately. Every minute it
+//! inspects all containers, because engines drop events for slow readers.
 //!
 //! Unknown is not empty: without a connection nothing is removed, and a container that cannot be inspected keeps its services.
 
@@ -28,7 +28,7 @@ use crate::{
     container::Container,
     engine::{Engine, Event},
     services::{is_selected, services},
-    tracked::Tracked,
+    tracked::TrackedContainer,
 };
 
 const RECONNECT_FIRST: Duration = Duration::from_millis(100);
@@ -38,7 +38,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval between two inspections of all containers.
 const LIST_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of concurrent inspections. One waits while the engine works on its container.
-const INSPECTIONS_AT_ONCE: usize = 32;
+const CONCURRENT_INSPECTIONS_MAX: usize = 32;
 
 /// Follows the engine, and connects again after each failure. Never returns.
 pub async fn run(agent: &Agent, settings: &Docker, notices: &Notices) {
@@ -57,9 +57,11 @@ pub async fn run(agent: &Agent, settings: &Docker, notices: &Notices) {
         if !std::mem::replace(&mut reconciler.is_failing, true) {
             tracing::warn!(%error, "cannot follow the container engine; keeping its services and retrying");
         }
+
         let remedy = "Start the engine, and let the agent's user use its socket";
         let symptom = Symptom::error(SymptomKind::Containers, "Agents cannot follow their container engine", remedy);
-        notices.set(SymptomKind::Containers, Some(symptom.with(error)));
+        notices.set(SymptomKind::Containers, Some(symptom.with(error.to_string())));
+
         if began.elapsed() > RECONNECT_MAX {
             backoff.reset();
         }
@@ -72,27 +74,27 @@ struct Reconciler<'a> {
     settings: &'a Docker,
     notices: &'a Notices,
     /// The containers that may be running, by ID.
-    containers: BTreeMap<String, Tracked>,
+    containers: BTreeMap<String, TrackedContainer>,
     /// Whether a failure was logged since the last connection.
     is_failing: bool,
     has_explained_swarm: bool,
 }
 
-type Inspected = Result<Option<Container>, EngineError>;
+type InspectionResult = Result<Option<Container>, EngineError>;
 
 /// The inspections of one connection. A container has one at a time, so that results arrive in order.
 #[derive(Default)]
 struct Inspections {
     waiting: BTreeSet<String>,
-    /// With whether the result still counts.
+    /// By container; `false` if the inspection was cancelled, so that its result is dropped.
     running: BTreeMap<String, bool>,
-    results: JoinSet<(String, Inspected)>,
+    results: JoinSet<(String, InspectionResult)>,
 }
 
 impl Inspections {
     fn start(&mut self, engine: &Engine) {
         let ready = self.waiting.iter().filter(|id| !self.running.contains_key(*id));
-        let ready: Vec<String> = ready.take(INSPECTIONS_AT_ONCE - self.running.len()).cloned().collect();
+        let ready: Vec<String> = ready.take(CONCURRENT_INSPECTIONS_MAX - self.running.len()).cloned().collect();
         for id in ready {
             self.waiting.remove(&id);
             self.running.insert(id.clone(), true);
@@ -104,11 +106,11 @@ impl Inspections {
         }
     }
 
-    /// Discards the inspections of a container that has ended: one that is running may still find it alive.
+    /// Discards the inspections of a container that has ended: a running inspection may still find it alive.
     fn cancel(&mut self, id: &str) {
         self.waiting.remove(id);
-        if let Some(counts) = self.running.get_mut(id) {
-            *counts = false;
+        if let Some(is_current) = self.running.get_mut(id) {
+            *is_current = false;
         }
     }
 }
@@ -121,13 +123,15 @@ impl Reconciler<'_> {
         self.list(&engine, &mut inspections).await?;
         tracing::info!(socket = %engine.socket, "following the container engine");
         self.is_failing = false;
+
         let [mut retries, mut lists] = [RETRY_INTERVAL, LIST_INTERVAL].map(|period| {
             let mut ticks = interval(period);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             ticks.reset();
             ticks
         });
-        self.load();
+
+        self.update_agent();
         loop {
             inspections.start(&engine);
             let has_changed = tokio::select! {
@@ -145,7 +149,7 @@ impl Reconciler<'_> {
                 _ = lists.tick() => self.list(&engine, &mut inspections).await.map(|()| true)?,
             };
             if has_changed {
-                self.load();
+                self.update_agent();
             }
         }
     }
@@ -158,7 +162,7 @@ impl Reconciler<'_> {
         running.into_iter().try_for_each(|id| self.track(id, inspections).map(drop))
     }
 
-    fn track(&mut self, id: String, inspections: &mut Inspections) -> Result<&mut Tracked, EngineError> {
+    fn track(&mut self, id: String, inspections: &mut Inspections) -> Result<&mut TrackedContainer, EngineError> {
         if self.containers.len() >= LOCAL_ROWS_MAX && !self.containers.contains_key(&id) {
             return Err(EngineError::Failed(format!("the engine reports more than {LOCAL_ROWS_MAX} containers")));
         }
@@ -168,20 +172,23 @@ impl Reconciler<'_> {
 
     /// Returns whether the event has changed any services.
     fn handle(&mut self, event: Event, inspections: &mut Inspections) -> Result<bool, EngineError> {
-        let (Event::Started(id, _) | Event::Changed(id) | Event::Signalled(id, _) | Event::Ended(id)) = &event;
+        let (Event::Started(id, _) | Event::Changed(id) | Event::Signalled(id, _) | Event::Exited(id)) = &event;
         let dependants = self.containers.iter().filter(|(_, tracked)| tracked.network_of.as_ref() == Some(id));
         inspections.waiting.extend(dependants.map(|(id, _)| id.clone()));
+
         match event {
-            Event::Started(id, labels) if is_selected(&labels, self.settings) => self.track(id, inspections)?.started(),
-            Event::Changed(id) if self.containers.contains_key(&id) => self.track(id, inspections)?.changed(),
+            Event::Started(id, labels) if is_selected(&labels, self.settings) => {
+                self.track(id, inspections)?.on_start()
+            }
+            Event::Changed(id) if self.containers.contains_key(&id) => self.track(id, inspections)?.on_change(),
             Event::Started(..) | Event::Changed(_) => {}
             Event::Signalled(id, signal) => {
                 return Ok(self
                     .containers
                     .get_mut(&id)
-                    .is_some_and(|tracked| tracked.signalled(signal, Instant::now())));
+                    .is_some_and(|tracked| tracked.on_signal(signal, Instant::now())));
             }
-            Event::Ended(id) => {
+            Event::Exited(id) => {
                 inspections.cancel(&id);
                 return Ok(self.containers.remove(&id).is_some());
             }
@@ -190,10 +197,11 @@ impl Reconciler<'_> {
     }
 
     /// Returns whether the result changes the container's services.
-    fn record(&mut self, id: &str, inspected: Inspected) -> bool {
+    fn record(&mut self, id: &str, inspected: InspectionResult) -> bool {
         let Some(tracked) = self.containers.get_mut(id) else { return false };
         let was_unreadable = std::mem::replace(&mut tracked.is_unreadable, inspected.is_err());
         tracked.problem = None;
+
         let found = match inspected {
             // The attributes of its event include its name and its image, which are no labels.
             Ok(Some(container)) if !is_selected(&container.config.labels, self.settings) => Vec::new(),
@@ -205,7 +213,7 @@ impl Reconciler<'_> {
                     tracing::info!(service, "task of Swarm declares no service; only labels of containers count");
                     self.has_explained_swarm = true;
                 }
-                tracked.inspected(&container, declared)
+                tracked.record_inspection(&container, declared)
             }
             // It stays tracked: the event of its next start may have arrived already.
             Ok(None) => Vec::new(),
@@ -221,11 +229,12 @@ impl Reconciler<'_> {
     }
 
     /// Gives the agent the services of all containers.
-    fn load(&mut self) {
+    fn update_agent(&mut self) {
         let wanted: Vec<_> = self.containers.values().flat_map(|tracked| tracked.services.iter().flatten()).collect();
         let unknown = self.containers.iter().filter(|(_, tracked)| tracked.services.is_none());
         let refused = self.agent.load_containers(&wanted, &unknown.map(|(id, _)| id.as_str()).collect());
         let refused: Vec<_> = refused.into_iter().map(|(service, error)| (service.container.clone(), error)).collect();
+
         let mut problems: BTreeMap<String, String> =
             self.containers.iter().filter_map(|(id, tracked)| Some((id.clone(), tracked.problem.clone()?))).collect();
         for (id, error) in refused {
@@ -234,6 +243,11 @@ impl Reconciler<'_> {
                 problems.entry(id.into()).or_insert_with(|| format!("{}: {error}", tracked.name));
             }
         }
+        self.report_problems(problems);
+    }
+
+    /// Gives the doctor the number of containers with a problem, and the first problem. The keys are their IDs.
+    fn report_problems(&self, mut problems: BTreeMap<String, String>) {
         let symptom = Symptom::error(
             SymptomKind::Containers,
             "Containers are not registered",

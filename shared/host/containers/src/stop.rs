@@ -18,19 +18,19 @@ const SIGNALS: [(&str, i32); 10] = [
     ("PWR", 30),
     ("RTMIN+3", 37),
 ];
-/// The limits of [`Stop::duration`], in seconds. `docker stop -t` can exceed the container's own timeout.
+/// The limits of [`StopSignal::duration`], in seconds. `docker stop -t` can exceed the container's own timeout.
 const SECONDS_MIN: i64 = 60;
 const SECONDS_MAX: i64 = 3600;
 
 /// How the engine stops a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stop {
+pub struct StopSignal {
     pub signal: i32,
     /// A container that still runs this long after the signal has ignored it.
     pub duration: Duration,
 }
 
-impl Stop {
+impl StopSignal {
     /// `None` for an unknown signal.
     pub fn of(config: &Config) -> Option<Self> {
         let name = config.stop_signal.to_uppercase();
@@ -54,7 +54,7 @@ mod tests {
             ("2", Some(i64::MAX), Some((2, 3600))),
             ("SIGOTHER", None, None),
         ] {
-            let stop = Stop::of(&Config { stop_signal: signal.into(), stop_timeout, ..Config::default() });
+            let stop = StopSignal::of(&Config { stop_signal: signal.into(), stop_timeout, ..Config::default() });
             assert_eq!(stop.map(|stop| (stop.signal, stop.duration.as_secs())), expected, "{signal}");
         }
     }

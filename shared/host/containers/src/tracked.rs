@@ -7,7 +7,7 @@ use lictor_base::text::beginning;
 use lictor_registry::model::Status;
 use tokio::time::Instant;
 
-use crate::{container::Container, services::Problem, stop::Stop};
+use crate::{container::Container, services::DeclarationError, stop::StopSignal};
 
 /// Maximum length of a reason in the log, in bytes. It may quote a label.
 const REASON_MAX: usize = 512;
@@ -15,7 +15,7 @@ const REASON_MAX: usize = 512;
 const FOLLOW_UPS: u8 = 2;
 
 #[derive(Default)]
-pub struct Tracked {
+pub struct TrackedContainer {
     /// Empty before the first inspection.
     pub name: String,
     /// The result of the last inspection; `None` before the first one.
@@ -26,29 +26,29 @@ pub struct Tracked {
     pub is_unreadable: bool,
     /// Why the last inspection has not given all services, with the container's name or ID.
     pub problem: Option<String>,
-    /// The reasons that were logged for not registering it.
+    /// The logged reasons for not registering it.
     warned: BTreeSet<String>,
     follow_ups: u8,
-    stop: Option<Stop>,
+    stop: Option<StopSignal>,
     /// Its services are critical until then.
     stopping_until: Option<Instant>,
 }
 
-impl Tracked {
-    /// Takes note of an inspection and its problems. Returns the services to register.
-    pub fn inspected(
+impl TrackedContainer {
+    /// Records an inspection and its problems. Returns the services to register.
+    pub fn record_inspection(
         &mut self,
         container: &Container,
-        declared: Vec<Result<ContainerService, Problem>>,
+        declared: Vec<Result<ContainerService, DeclarationError>>,
     ) -> Vec<ContainerService> {
         self.name = container.name().into();
         self.network_of.clone_from(&container.network_of);
-        self.stop = Stop::of(&container.config);
+        self.stop = StopSignal::of(&container.config);
 
         for problem in declared.iter().filter_map(|service| service.as_ref().err()) {
-            self.warn_once(problem.reason());
-            if let Problem::Mistake(reason) = problem {
-                self.problem.get_or_insert_with(|| format!("{}: {reason}", self.name));
+            self.warn_once(&problem.to_string());
+            if problem.is_mistake() {
+                self.problem.get_or_insert_with(|| format!("{}: {problem}", self.name));
             }
         }
 
@@ -59,16 +59,16 @@ impl Tracked {
         services
     }
 
-    pub fn started(&mut self) {
+    pub fn on_start(&mut self) {
         self.stopping_until = None;
     }
 
-    pub fn changed(&mut self) {
+    pub fn on_change(&mut self) {
         self.follow_ups = FOLLOW_UPS;
     }
 
     /// Makes the services critical and returns true if this signal stops the container.
-    pub fn signalled(&mut self, signal: i32, now: Instant) -> bool {
+    pub fn on_signal(&mut self, signal: i32, now: Instant) -> bool {
         let Some(stop) = self.stop.filter(|stop| stop.signal == signal) else { return false };
         self.stopping_until = Some(now + stop.duration);
         self.services.iter_mut().flatten().for_each(mark_stopping);
@@ -105,46 +105,47 @@ mod tests {
 
     use super::*;
 
-    fn inspect(tracked: &mut Tracked) -> Status {
+    fn inspect(tracked: &mut TrackedContainer) -> Status {
         let definition = ServiceDefinition::from_file(&json!({"name": "web"})).unwrap();
         let service =
             ContainerService { container: "c1".into(), definition, status: Status::Passing, output: String::new() };
-        let found = tracked.inspected(&Container::default(), vec![Ok(service)]);
+        let found = tracked.record_inspection(&Container::default(), vec![Ok(service)]);
         tracked.services.insert(found)[0].status
     }
 
     #[test]
     fn the_stop_signal_takes_a_container_out_of_traffic_for_a_time() {
-        let mut tracked = Tracked::default();
+        let mut tracked = TrackedContainer::default();
         let now = Instant::now();
         inspect(&mut tracked);
-        assert!(!tracked.signalled(1, now));
+        assert!(!tracked.on_signal(1, now));
         assert_eq!(inspect(&mut tracked), Status::Passing);
 
-        assert!(tracked.signalled(15, now));
+        assert!(tracked.on_signal(15, now));
         assert_eq!(tracked.services.as_ref().unwrap()[0].status, Status::Critical);
         for (seconds, is_due, status) in [(59, false, Status::Critical), (60, true, Status::Passing)] {
             assert_eq!(tracked.tick(now + Duration::from_secs(seconds)), is_due);
             assert_eq!(inspect(&mut tracked), status);
         }
 
-        tracked.signalled(15, now);
-        tracked.started();
+        tracked.on_signal(15, now);
+        tracked.on_start();
         assert_eq!(inspect(&mut tracked), Status::Passing);
     }
 
     #[test]
     fn an_event_causes_further_inspections() {
-        let mut tracked = Tracked::default();
-        tracked.changed();
+        let mut tracked = TrackedContainer::default();
+        tracked.on_change();
         assert_eq!([Instant::now(); 3].map(|now| tracked.tick(now)), [true, true, false]);
     }
 
     #[test]
     fn only_mistakes_reach_the_doctor() {
-        for (problem, expected) in [(Problem::NoPort("a".into()), false), (Problem::Mistake("a".into()), true)] {
-            let mut tracked = Tracked::default();
-            tracked.inspected(&Container::default(), vec![Err(problem)]);
+        let no_port = DeclarationError::NoPort { variable: "a".into(), remedy: "b" };
+        for (problem, expected) in [(no_port, false), (DeclarationError::NoAddress, true)] {
+            let mut tracked = TrackedContainer::default();
+            tracked.record_inspection(&Container::default(), vec![Err(problem)]);
             assert_eq!(tracked.problem.is_some(), expected);
         }
     }

@@ -7,6 +7,7 @@ use lictor_base::{boolean, duration};
 use serde_json::{Map, Value};
 
 use super::{
+    DeclarationError,
     endpoint::{Endpoints, Port},
     unknown_key,
 };
@@ -15,8 +16,13 @@ use super::{
 const INTERVAL: &str = "10s";
 /// An image must not keep the agent busy.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
-const KINDS: [(&str, Kind); 5] =
-    [("http", Kind::Http), ("https", Kind::Https), ("tcp", Kind::Tcp), ("grpc", Kind::Grpc), ("ttl", Kind::Ttl)];
+const KINDS: [(&str, CheckType); 5] = [
+    ("http", CheckType::Http),
+    ("https", CheckType::Https),
+    ("tcp", CheckType::Tcp),
+    ("grpc", CheckType::Grpc),
+    ("ttl", CheckType::Ttl),
+];
 /// The keys that mean the same as in a configuration file.
 const OPTIONS: [&str; 10] = [
     "interval",
@@ -34,7 +40,7 @@ const OPTIONS: [&str; 10] = [
 const COMMANDS: [&str; 5] = ["args", "script", "shell", "cmd", "docker_container_id"];
 
 #[derive(Clone, Copy)]
-enum Kind {
+enum CheckType {
     Http,
     Https,
     Tcp,
@@ -42,72 +48,83 @@ enum Kind {
     Ttl,
 }
 
+/// The label that selects the kind of a check.
+struct Selector<'a> {
+    kind: CheckType,
+    label: &'a str,
+    value: String,
+}
+
 /// The labels or variables of a check.
 #[derive(Default)]
 pub struct DeclaredCheck<'a> {
-    /// With the label that selects it, and that label's value.
-    kind: Option<(Kind, &'a str, String)>,
+    selector: Option<Selector<'a>>,
     /// `None`: the service's port.
     port: Option<Port>,
     options: Map<String, Value>,
-    /// One of the labels with an option or the port.
+    /// The last label with an option or the port, for errors.
     option_label: Option<&'a str>,
 }
 
 impl<'a> DeclaredCheck<'a> {
-    /// Adds the label or variable `written`, whose last part is `key`.
-    pub fn set(&mut self, written: &'a str, key: &str, value: &str) -> Result<(), String> {
+    /// Adds the label or variable `label`, whose last part is `key`.
+    pub fn set(&mut self, label: &'a str, key: &str, value: &str) -> Result<(), DeclarationError> {
         if let Some((_, kind)) = KINDS.into_iter().find(|(name, _)| *name == key) {
-            return self.set_kind(kind, written, value);
+            return self.set_kind(kind, label, value);
         }
         if COMMANDS.contains(&key) {
-            return Err(format!("{written}: a container cannot make the agent run a command (use HEALTHCHECK)"));
+            return Err(DeclarationError::Command(label.into()));
         } else if key == "port" {
-            self.port = Some(Port::from_label(written, value)?);
+            self.port = Some(Port::from_label(label, value)?);
         } else if key == "interval" && duration::parse(value).is_ok_and(|time| !time.is_zero() && time < MIN_INTERVAL) {
             self.options.insert(key.into(), duration::show(MIN_INTERVAL).into());
         } else if OPTIONS.contains(&key) {
             self.options.insert(key.into(), value.into());
         } else {
             let known = KINDS.into_iter().map(|(name, _)| name).chain(OPTIONS).chain(["port"]);
-            return Err(unknown_key(written, key, known));
+            return Err(unknown_key(label, key, known));
         }
-        self.option_label = Some(written);
+        self.option_label = Some(label);
         Ok(())
     }
 
-    fn set_kind(&mut self, kind: Kind, written: &'a str, value: &str) -> Result<(), String> {
-        let invalid = |remedy| Err(format!("{written}: invalid value {value:?} ({remedy})"));
+    fn set_kind(&mut self, kind: CheckType, label: &'a str, value: &str) -> Result<(), DeclarationError> {
+        let invalid = |remedy| Err(DeclarationError::InvalidValue { label: label.into(), value: value.into(), remedy });
         match (kind, boolean::parse(value)) {
-            (Kind::Http | Kind::Https, _) if !value.starts_with('/') => return invalid("give a path, such as /health"),
-            (Kind::Tcp | Kind::Grpc, None) => return invalid("give true or false"),
-            (Kind::Tcp | Kind::Grpc, Some(false)) => return Ok(()),
+            (CheckType::Http | CheckType::Https, _) if !value.starts_with('/') => {
+                return invalid("give a path, such as /health");
+            }
+            (CheckType::Tcp | CheckType::Grpc, None) => return invalid("give true or false"),
+            (CheckType::Tcp | CheckType::Grpc, Some(false)) => return Ok(()),
             _ => {}
         }
-        match self.kind.replace((kind, written, value.into())) {
-            Some((_, other, _)) => Err(format!("{other} and {written} both declare a check (remove one)")),
+
+        match self.selector.replace(Selector { kind, label, value: value.into() }) {
+            Some(other) => Err(DeclarationError::TwoChecks(other.label.into(), label.into())),
             None => Ok(()),
         }
     }
 
-    /// The check as in a configuration file; `None` if there is none. `port` is that of its service.
-    pub fn stanza(mut self, port: Option<Port>, endpoints: &Endpoints<'_>) -> Result<Option<Value>, String> {
-        let Some((kind, written, value)) = self.kind else {
-            let incomplete = |label| Err(format!("{label} needs a check (add lictor.check.http, tcp, grpc or ttl)"));
+    /// The check as in a configuration file; `None` if no check is declared. `port` is that of its service.
+    pub fn stanza(mut self, port: Option<Port>, endpoints: &Endpoints<'_>) -> Result<Option<Value>, DeclarationError> {
+        let Some(Selector { kind, label, value }) = self.selector else {
+            let incomplete = |label: &str| Err(DeclarationError::OptionWithoutCheck(label.into()));
             return self.option_label.map_or(Ok(None), incomplete);
         };
+
         let target = || match self.port.or(port) {
             Some(port) => endpoints.check_target(port),
-            None => Err(format!("{written} needs a port (set lictor.port)")),
+            None => Err(DeclarationError::CheckWithoutPort(label.into())),
         };
         let (key, value) = match kind {
-            Kind::Http => ("http", format!("http://{}{value}", target()?)),
-            Kind::Https => ("http", format!("https://{}{value}", target()?)),
-            Kind::Tcp => ("tcp", target()?),
-            Kind::Grpc => ("grpc", target()?),
-            Kind::Ttl => ("ttl", value),
+            CheckType::Http => ("http", format!("http://{}{value}", target()?)),
+            CheckType::Https => ("http", format!("https://{}{value}", target()?)),
+            CheckType::Tcp => ("tcp", target()?),
+            CheckType::Grpc => ("grpc", target()?),
+            CheckType::Ttl => ("ttl", value),
         };
-        if matches!(kind, Kind::Ttl) {
+
+        if matches!(kind, CheckType::Ttl) {
             self.options.remove("interval");
         } else {
             self.options.entry("interval").or_insert(INTERVAL.into());

@@ -12,7 +12,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use super::labels::NETWORK;
+use super::{DeclarationError, labels::NETWORK};
 use crate::container::{Binding, Container, Network};
 
 /// A port inside a container.
@@ -30,8 +30,8 @@ impl Port {
         matches!(protocol, "tcp" | "udp").then(|| Self { number, is_udp: protocol == "udp" })
     }
 
-    pub fn from_label(label: &str, value: &str) -> Result<Self, String> {
-        let invalid = || format!("{label}: invalid port {value:?} (give the container's port, such as 80 or 53/udp)");
+    pub fn from_label(label: &str, value: &str) -> Result<Self, DeclarationError> {
+        let invalid = || DeclarationError::InvalidPort { label: label.into(), value: value.into() };
         Self::parse(value).ok_or_else(invalid)
     }
 }
@@ -65,40 +65,37 @@ impl<'a> Endpoints<'a> {
         Self { container, node_address: node_address.parse().ok(), selected: labelled.or(default) }
     }
 
-    /// Whether one of the first three rules fits, which the operator has chosen.
+    /// Whether the operator has made the port reachable: any rule but the last applies.
     pub fn is_offered(&self, port: Port) -> bool {
         self.uses_host_network() || self.selected.is_some() || self.published(port).is_some()
     }
 
-    pub fn find(&self, port: Option<Port>) -> Result<Endpoint, String> {
+    pub fn find(&self, port: Option<Port>) -> Result<Endpoint, DeclarationError> {
         let at = |address| Endpoint { address, port: port.map_or(0, |port| port.number) };
         let networks = &self.container.network_settings.networks;
         if self.uses_host_network() {
             return Ok(at(None));
         }
         if let Some(name) = self.selected {
-            let missing =
-                || format!("the container has no address in the network {name:?} (connect it, or select another)");
+            let missing = || DeclarationError::NotInNetwork(name.into());
             return networks.get(name).and_then(address).map(|address| at(Some(address))).ok_or_else(missing);
         }
         if let Some(published) = port.and_then(|port| self.published(port)) {
             return Ok(published);
         }
+
         let first = networks.get(&self.container.host_config.network_mode);
         match first.into_iter().chain(networks.values()).filter(|network| !network.is_ingress).find_map(address) {
             Some(address) => Ok(at(Some(address))),
-            None if networks.values().any(|network| network.is_ingress) => {
-                let remedy = "attach its service to another network, or publish the port with mode=host";
-                Err(format!("the task has an address only in Swarm's routing mesh ({remedy})"))
-            }
-            None => Err("the container has no address (connect it to a network, or publish its port)".into()),
+            None if networks.values().any(|network| network.is_ingress) => Err(DeclarationError::OnlyRoutingMesh),
+            None => Err(DeclarationError::NoAddress),
         }
     }
 
     /// `ADDRESS:PORT` for a check of this port.
-    pub fn check_target(&self, port: Port) -> Result<String, String> {
+    pub fn check_target(&self, port: Port) -> Result<String, DeclarationError> {
         let endpoint = self.find(Some(port))?;
-        let address = endpoint.address.or(self.node_address).ok_or("the node has no IP address")?;
+        let address = endpoint.address.or(self.node_address).ok_or(DeclarationError::NoNodeAddress)?;
         Ok(SocketAddr::new(address, endpoint.port).to_string())
     }
 
@@ -106,7 +103,7 @@ impl<'a> Endpoints<'a> {
         self.container.host_config.network_mode == "host"
     }
 
-    /// The best binding of a port: at the node's address, otherwise at another one that other hosts can use.
+    /// The best binding of a port: at the node's address, otherwise at another address that other hosts can use.
     pub fn published(&self, port: Port) -> Option<Endpoint> {
         let ports = self.container.network_settings.ports.iter().filter(|(key, _)| Port::parse(key) == Some(port));
         let bindings = ports.flat_map(|(_, bindings)| bindings.iter().flatten());

@@ -1,7 +1,7 @@
 //! Reads the labels `lictor.*`, which declare one service.
 
 use super::{
-    Declared,
+    DeclarationError, DeclaredService,
     endpoint::{Port, exposed_ports},
     split_tags, unknown_key,
 };
@@ -12,14 +12,15 @@ const PREFIX: &str = "lictor.";
 pub const NETWORK: &str = "lictor.network";
 
 /// The service that the labels declare; `None` if there are no such labels, or `lictor.service` is empty.
-pub fn read(container: &Container) -> Result<Option<Declared<'_>>, String> {
+pub fn read(container: &Container) -> Result<Option<DeclaredService<'_>>, DeclarationError> {
     let labels = &container.config.labels;
     let name = labels.get("lictor.service");
     // A container cannot remove a label of its image, only make it empty.
     if name.is_some_and(String::is_empty) {
         return Ok(None);
     }
-    let mut declared = Declared::default();
+
+    let mut declared = DeclaredService::default();
     let mut needs_name = None;
     for (label, value) in labels.iter().filter(|(_, value)| !value.is_empty()) {
         let Some(key) = label.strip_prefix(PREFIX) else { continue };
@@ -36,14 +37,15 @@ pub fn read(container: &Container) -> Result<Option<Declared<'_>>, String> {
         }
         needs_name = Some(label);
     }
+
     let Some(name) = name else {
-        return needs_name.map_or(Ok(None), |label| Err(format!("{label} needs the label lictor.service")));
+        return needs_name.map_or(Ok(None), |label| Err(DeclarationError::MissingName(label.clone())));
     };
     declared.name.clone_from(name);
     if declared.port.is_none() {
         let exposed = exposed_ports(container);
         if exposed.len() > 1 {
-            return Err(format!("the container exposes {} ports (select one with lictor.port)", exposed.len()));
+            return Err(DeclarationError::AmbiguousPort(exposed.len()));
         }
         declared.port = exposed.first().copied();
     }

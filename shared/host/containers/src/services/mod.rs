@@ -1,10 +1,12 @@
 //! Derives the services of a container. Pure.
 //!
-//! `labels` and `registrator` each read one notation into [`Declared`] services. `endpoint` finds the address and the port
-//! for clients, and `check` builds a check against them. The decoder of configuration files then validates the result.
+//! `labels` and `registrator` each read one notation into [`DeclaredService`]s. `endpoint` finds the address and the
+//! port for clients, and `check` builds a check against them. The decoder of configuration files then validates the
+//! result.
 
 mod check;
 mod endpoint;
+mod error;
 mod labels;
 mod registrator;
 #[cfg(test)]
@@ -21,6 +23,7 @@ use lictor_config::Docker;
 use lictor_registry::model::Node;
 use serde_json::json;
 
+pub use self::error::DeclarationError;
 use self::{
     check::DeclaredCheck,
     endpoint::{Endpoints, Port},
@@ -29,7 +32,7 @@ use crate::container::{Container, Labels};
 
 /// A service as its container declares it.
 #[derive(Default)]
-struct Declared<'a> {
+struct DeclaredService<'a> {
     name: String,
     id: Option<&'a str>,
     /// The port inside the container.
@@ -47,37 +50,24 @@ pub fn is_selected(labels: &Labels, settings: &Docker) -> bool {
     })
 }
 
-/// Why a declared service is not registered, with the remedy.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Problem {
-    Mistake(String),
-    /// Registrator skips such a container, too. Many images use `SERVICE_NAME` for something else.
-    NoPort(String),
-}
-
-impl Problem {
-    pub fn reason(&self) -> &str {
-        let (Self::Mistake(reason) | Self::NoPort(reason)) = self;
-        reason
-    }
-}
-
-/// The services that a running container declares. A mistake in one of them does not affect the others.
-pub fn services(container: &Container, node: &Node, settings: &Docker) -> Vec<Result<ContainerService, Problem>> {
+/// The services that a running container declares. A mistake in one service does not affect the others.
+pub fn services(
+    container: &Container,
+    node: &Node,
+    settings: &Docker,
+) -> Vec<Result<ContainerService, DeclarationError>> {
     let endpoints = Endpoints::new(container, &node.address, settings.network.as_deref());
     let declared = match labels::read(container).transpose() {
-        Some(declared) => vec![declared.map_err(Problem::Mistake)],
+        Some(declared) => vec![declared],
         None if settings.registrator => registrator::read(container, &endpoints),
         None => Vec::new(),
     };
 
     let mut ids = BTreeSet::new();
     let services = declared.into_iter().map(|declared| {
-        let mut definition = define(declared?, container, node, &endpoints).map_err(Problem::Mistake)?;
+        let mut definition = define(declared?, container, node, &endpoints)?;
         if !ids.insert(definition.service.id.key()) {
-            let id = &definition.service.id;
-            let reason = format!("two ports have the ID \"{id}\" (give each its own with SERVICE_<port>_ID)");
-            return Err(Problem::Mistake(reason));
+            return Err(DeclarationError::DuplicateId(definition.service.id));
         }
         definition.token = settings.token.clone();
         let (status, output) = container.state.health();
@@ -87,16 +77,17 @@ pub fn services(container: &Container, node: &Node, settings: &Docker) -> Vec<Re
 }
 
 fn define(
-    declared: Declared<'_>,
+    declared: DeclaredService<'_>,
     container: &Container,
     node: &Node,
     endpoints: &Endpoints<'_>,
-) -> Result<ServiceDefinition, String> {
+) -> Result<ServiceDefinition, DeclarationError> {
     let endpoint = endpoints.find(declared.port)?;
     // Registrator's form, which is unique in the datacenter.
     let port = declared.port.map(|port| format!(":{}{}", port.number, if port.is_udp { ":udp" } else { "" }));
     let default_id = format!("{}:{}{}", node.name, container.name(), port.unwrap_or_default());
     let id = declared.id.unwrap_or(&default_id);
+
     let meta: BTreeMap<&str, &str> = declared.meta.into_iter().chain(ownership(&container.id, id)).collect();
     let stanza = json!({
         "name": declared.name,
@@ -107,7 +98,7 @@ fn define(
         "meta": meta,
         "checks": Vec::from_iter(declared.check.stanza(declared.port, endpoints)?),
     });
-    ServiceDefinition::from_file(&stanza).map_err(|error| error.explain())
+    ServiceDefinition::from_file(&stanza).map_err(DeclarationError::Definition)
 }
 
 /// Splits a list at its commas. `\,` is a comma within a tag.
@@ -122,10 +113,10 @@ fn split_tags(list: &str) -> Vec<String> {
     tags.iter().map(|tag| tag.trim()).filter(|tag| !tag.is_empty()).map(String::from).collect()
 }
 
-/// The message for a label or variable `written`, whose last part `key` is none of `known`.
-fn unknown_key<'a>(written: &str, key: &str, known: impl IntoIterator<Item = &'a str>) -> String {
+/// The error for a label or variable `label`, whose last part `key` is none of `known`.
+fn unknown_key<'a>(label: &str, key: &str, known: impl IntoIterator<Item = &'a str>) -> DeclarationError {
     match nearest(key, known) {
-        Some(meant) => format!("{written} is unknown (did you mean \"{meant}\"?)"),
-        None => format!("{written} is unknown (remove it)"),
+        Some(meant) => DeclarationError::MisspelledLabel { label: label.into(), meant: meant.into() },
+        None => DeclarationError::UnknownLabel(label.into()),
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use lictor_base::boolean;
 
 use super::{
-    Declared, Problem,
+    DeclarationError, DeclaredService,
     check::DeclaredCheck,
     endpoint::{Endpoints, Port, exposed_ports},
     split_tags,
@@ -20,7 +20,7 @@ const PREFIX: &str = "SERVICE_";
 const CHECK_KINDS: [&str; 7] = ["http", "https", "cmd", "script", "ttl", "tcp", "grpc"];
 
 struct Variable<'a> {
-    written: &'a str,
+    full_name: &'a str,
     /// `None`: it applies to all ports.
     port: Option<u16>,
     /// In lower case.
@@ -29,10 +29,13 @@ struct Variable<'a> {
 }
 
 /// The variables that apply to one port, by their keys.
-type OfPort<'v, 'a> = BTreeMap<&'v str, &'v Variable<'a>>;
+type PortVariables<'v, 'a> = BTreeMap<&'v str, &'v Variable<'a>>;
 
 /// The services that the variables declare: one for each named port that clients can reach.
-pub fn read<'a>(container: &'a Container, endpoints: &Endpoints<'_>) -> Vec<Result<Declared<'a>, Problem>> {
+pub fn read<'a>(
+    container: &'a Container,
+    endpoints: &Endpoints<'_>,
+) -> Vec<Result<DeclaredService<'a>, DeclarationError>> {
     let variables = variables(container);
     let names = variables.iter().filter(|variable| variable.key == "name");
     let names: Vec<_> = names.filter(|variable| name(&of_port(&variables, variable.port)).is_some()).collect();
@@ -49,8 +52,7 @@ pub fn read<'a>(container: &'a Container, endpoints: &Endpoints<'_>) -> Vec<Resu
             Some(_) => "publish one in its pod, and name it with SERVICE_<port>_NAME",
             None => "publish one, or select a network with docker.network or the label lictor.network",
         };
-        let reason = format!("{} is set, but the container offers no port to other hosts ({remedy})", name.written);
-        return vec![Err(Problem::NoPort(reason))];
+        return vec![Err(DeclarationError::NoPort { variable: name.full_name.into(), remedy })];
     }
 
     let services = ports.iter().filter_map(|port| {
@@ -63,7 +65,7 @@ pub fn read<'a>(container: &'a Container, endpoints: &Endpoints<'_>) -> Vec<Resu
             true => format!("{}-{}", name.value, port.number),
             false => name.value.into(),
         };
-        Some(declare(name, *port, &variables).map_err(Problem::Mistake))
+        Some(declare(name, *port, &variables))
     });
     services.collect()
 }
@@ -72,11 +74,11 @@ pub fn read<'a>(container: &'a Container, endpoints: &Endpoints<'_>) -> Vec<Resu
 fn variables(container: &Container) -> Vec<Variable<'_>> {
     let environment = container.config.env.iter().filter_map(|line| line.split_once('='));
     let labels = container.config.labels.iter().map(|(label, value)| (label.as_str(), value.as_str()));
-    let variables = environment.chain(labels).filter_map(|(written, value)| {
-        let rest = written.strip_prefix(PREFIX)?;
+    let variables = environment.chain(labels).filter_map(|(full_name, value)| {
+        let rest = full_name.strip_prefix(PREFIX)?;
         let of_port = rest.split_once('_').and_then(|(port, key)| Some((Some(port.parse().ok()?), key)));
         let (port, key) = of_port.unwrap_or((None, rest));
-        Some(Variable { written, port, key: key.to_lowercase(), value })
+        Some(Variable { full_name, port, key: key.to_lowercase(), value })
     });
     let mut variables: Vec<_> = variables.collect();
     variables.sort_by_key(|variable| variable.port);
@@ -84,26 +86,37 @@ fn variables(container: &Container) -> Vec<Variable<'_>> {
 }
 
 /// An empty value unsets its key.
-fn of_port<'v, 'a>(variables: &'v [Variable<'a>], port: Option<u16>) -> OfPort<'v, 'a> {
+fn of_port<'v, 'a>(variables: &'v [Variable<'a>], port: Option<u16>) -> PortVariables<'v, 'a> {
     let applying = variables.iter().filter(|variable| variable.port.is_none() || variable.port == port);
-    let mut by_key: OfPort<'v, 'a> = applying.map(|variable| (variable.key.as_str(), variable)).collect();
+    let mut by_key: PortVariables<'v, 'a> = applying.map(|variable| (variable.key.as_str(), variable)).collect();
     by_key.retain(|_, variable| !variable.value.is_empty());
     by_key
 }
 
 /// The variable that names a port, unless the port is ignored.
-fn name<'v, 'a>(variables: &OfPort<'v, 'a>) -> Option<&'v Variable<'a>> {
+fn name<'v, 'a>(variables: &PortVariables<'v, 'a>) -> Option<&'v Variable<'a>> {
     variables.get("name").copied().filter(|_| !variables.contains_key("ignore"))
 }
 
-fn declare<'a>(name: String, port: Port, variables: &OfPort<'_, 'a>) -> Result<Declared<'a>, String> {
+fn declare<'a>(
+    name: String,
+    port: Port,
+    variables: &PortVariables<'_, 'a>,
+) -> Result<DeclaredService<'a>, DeclarationError> {
     let value = |key: &str| variables.get(key).map(|variable| variable.value);
     let mut tags = value("tags").map(split_tags).unwrap_or_default();
     tags.extend(port.is_udp.then(|| "udp".into()));
-    Ok(Declared { name, id: value("id"), port: Some(port), tags, check: check(variables)?, ..Declared::default() })
+    Ok(DeclaredService {
+        name,
+        id: value("id"),
+        port: Some(port),
+        tags,
+        check: check(variables)?,
+        ..DeclaredService::default()
+    })
 }
 
-fn check<'a>(variables: &OfPort<'_, 'a>) -> Result<DeclaredCheck<'a>, String> {
+fn check<'a>(variables: &PortVariables<'_, 'a>) -> Result<DeclaredCheck<'a>, DeclarationError> {
     let mut check = DeclaredCheck::default();
     let mut kinds = CHECK_KINDS.into_iter().filter_map(|kind| Some((kind, variables.get(&*format!("check_{kind}"))?)));
     let selected = kinds.find(|(kind, variable)| !matches!(*kind, "tcp" | "grpc") || is_on(variable.value));
@@ -113,11 +126,11 @@ fn check<'a>(variables: &OfPort<'_, 'a>) -> Result<DeclaredCheck<'a>, String> {
         "tcp" | "grpc" => "true",
         _ => variable.value,
     };
-    check.set(variable.written, kind, value)?;
+    check.set(variable.full_name, kind, value)?;
 
     for (key, variable) in variables {
         if let Some((key, value)) = key.strip_prefix("check_").and_then(|key| option(kind, key, variable.value)) {
-            check.set(variable.written, key, value)?;
+            check.set(variable.full_name, key, value)?;
         }
     }
     Ok(check)
@@ -125,7 +138,7 @@ fn check<'a>(variables: &OfPort<'_, 'a>) -> Result<DeclaredCheck<'a>, String> {
 
 /// The option that a variable gives a check of this kind, as a label would write it.
 fn option<'a>(kind: &str, key: &'a str, value: &'a str) -> Option<(&'a str, &'a str)> {
-    let counts = match (key, kind) {
+    let applies = match (key, kind) {
         ("initial_status", _) => return Some(("status", value)),
         ("http_method", "http") | ("https_method", "https") => return Some(("method", value)),
         ("grpc_use_tls" | "tls_skip_verify", _) => return is_on(value).then_some((key, "true")),
@@ -139,7 +152,7 @@ fn option<'a>(kind: &str, key: &'a str, value: &'a str) -> Option<(&'a str, &'a 
         }
         _ => false,
     };
-    counts.then_some((key, value))
+    applies.then_some((key, value))
 }
 
 /// For registrator, any text means yes. Here, `false` keeps its meaning.

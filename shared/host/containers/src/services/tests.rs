@@ -31,10 +31,10 @@ fn container(declaration: &str, ports: &[&str]) -> Value {
 }
 
 fn derive(container: &Value, settings: &Docker) -> Result<Vec<ContainerService>, String> {
-    derive_each(container, settings).into_iter().map(|found| found.map_err(|problem| problem.reason().into())).collect()
+    derive_each(container, settings).into_iter().map(|found| found.map_err(|problem| problem.to_string())).collect()
 }
 
-fn derive_each(container: &Value, settings: &Docker) -> Vec<Result<ContainerService, Problem>> {
+fn derive_each(container: &Value, settings: &Docker) -> Vec<Result<ContainerService, DeclarationError>> {
     let node = Node { name: "n".into(), address: "10.0.0.1".into(), ..Node::default() };
     services(&Container::deserialize(container).unwrap(), &node, settings)
 }
@@ -192,7 +192,7 @@ fn a_mistake_at_one_port_leaves_the_others() {
     for mistake in ["SERVICE_ID=w1", "SERVICE_81_CHECK_CMD=true", "SERVICE_81_CHECK_TTL=long"] {
         let container = container(&format!("SERVICE_NAME=web {mistake}"), &["80/tcp=:1", "81/tcp=:2"]);
         let found = derive_each(&container, &settings());
-        assert!(matches!(found[..], [Ok(_), Err(Problem::Mistake(_))]), "{mistake}: {found:?}");
+        assert!(matches!(&found[..], [Ok(_), Err(error)] if error.is_mistake()), "{mistake}: {found:?}");
     }
 }
 
@@ -209,7 +209,7 @@ fn the_routing_mesh_of_swarm_gives_no_address() {
         task.network_settings.networks.get_mut("mesh").unwrap().is_ingress = true;
         let found = match services(&task, &Node::default(), &settings()).remove(0) {
             Ok(found) => format!("{}:{}", found.definition.service.address, found.definition.service.port),
-            Err(problem) => problem.reason().into(),
+            Err(problem) => problem.to_string(),
         };
         assert!(found.starts_with(expected), "{found}");
     }
