@@ -45,7 +45,6 @@ impl<S: Source> Source for std::sync::Arc<S> {
     }
 }
 
-/// A response.
 #[derive(Clone, Debug)]
 pub struct QueryResponse {
     /// Whether the resource exists.
@@ -69,6 +68,7 @@ pub struct Changes<S> {
     source: S,
     subject: Subject,
     index: u64,
+    /// The document of the last change.
     last: Option<Bytes>,
 }
 
@@ -78,17 +78,17 @@ impl<S: Source> Changes<S> {
         Self { source, subject, index: 0, last: None }
     }
 
-    /// Waits for the next change. `complain` is called with a message for each failure.
-    pub async fn next(&mut self, mut complain: impl FnMut(String)) -> Change {
+    /// Waits for the next change. `on_failure` is called with a message for each failure.
+    pub async fn next(&mut self, mut on_failure: impl FnMut(String)) -> Change {
         let mut failures: u32 = 0;
         loop {
-            match self.ask().await {
+            match self.query().await {
                 Ok(Some(change)) => return change,
                 Ok(None) => failures = 0,
                 Err(error) => {
                     failures = failures.saturating_add(1);
                     let pause = FIRST_PAUSE.saturating_mul(failures.saturating_mul(failures)).min(PAUSE_MAX);
-                    complain(format!("Watch (type: {}) errored: {error}, retry in {pause:?}", self.subject.kind));
+                    on_failure(format!("Watch (type: {}) errored: {error}, retry in {pause:?}", self.subject.kind));
                     tokio::time::sleep(pause).await;
                 }
             }
@@ -96,24 +96,27 @@ impl<S: Source> Changes<S> {
     }
 
     /// Sends one query. Returns `None` if nothing has changed.
-    async fn ask(&mut self) -> Result<Option<Change>, QueryError> {
+    async fn query(&mut self) -> Result<Option<Change>, QueryError> {
         let path = match self.index {
             0 => self.subject.path.clone(),
             index => {
-                let joint = if self.subject.path.contains('?') { '&' } else { '?' };
-                format!("{}{joint}index={index}&wait={WAIT_MINUTES}m", self.subject.path)
+                let separator = if self.subject.path.contains('?') { '&' } else { '?' };
+                format!("{}{separator}index={index}&wait={WAIT_MINUTES}m", self.subject.path)
             }
         };
-        let seen = self.source.get(&path).await?;
-        if !seen.found && !self.subject.may_be_absent() {
-            return Err(QueryError::Status { status: 404, body: seen.body });
+
+        let response = self.source.get(&path).await?;
+        if !response.found && !self.subject.may_be_absent() {
+            return Err(QueryError::Status { status: 404, body: response.body });
         }
+
         // With an index of zero, the next query would return immediately.
-        let index = seen.index.filter(|index| *index != 0).ok_or(QueryError::NoIndex)?;
+        let index = response.index.filter(|index| *index != 0).ok_or(QueryError::NoIndex)?;
         if index == self.index {
             return Ok(None);
         }
-        let document = self.subject.news(seen.body, self.index)?;
+
+        let document = self.subject.extract_document(response.body, self.index)?;
         // A lower index means that a new cluster was formed. The next query must not wait for the old index.
         self.index = if index < self.index && !self.subject.is_event { 0 } else { index };
         if self.last.as_ref() == Some(&document) {

@@ -14,7 +14,6 @@ use super::{
 /// A watch of an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Definition {
-    /// The subject to watch.
     pub subject: Subject,
     /// The action for each change.
     pub handler: Handler,
@@ -28,13 +27,14 @@ impl Definition {
     pub fn from_file(value: &Value) -> Result<Self, DefinitionError> {
         let mut fields = Fields::of(value, Strictness::File)?;
         let handler = handler(&mut fields)?;
-        let subject = Subject::of(&wanted(&mut fields)?).map_err(DefinitionError::invalid)?;
+        let subject =
+            Subject::of(&parameters(&mut fields)?).map_err(|error| DefinitionError::invalid(error.to_string()))?;
         fields.finish()?;
         Ok(Self { subject, handler })
     }
 }
 
-fn wanted(fields: &mut Fields<'_>) -> Result<WatchParameters, DefinitionError> {
+fn parameters(fields: &mut Fields<'_>) -> Result<WatchParameters, DefinitionError> {
     let text = |fields: &mut Fields<'_>, name| {
         fields.text(name).map(|text| Some(text.to_string()).filter(|text| !text.is_empty()))
     };
@@ -47,6 +47,7 @@ fn wanted(fields: &mut Fields<'_>) -> Result<WatchParameters, DefinitionError> {
         }
         Some((key, _)) => return Err(DefinitionError::invalid(format!("{key}: expected a tag or a list of tags"))),
     };
+
     Ok(WatchParameters {
         kind: text(fields, "type")?.unwrap_or_default(),
         service: text(fields, "service")?,
@@ -69,7 +70,8 @@ fn handler(fields: &mut Fields<'_>) -> Result<Handler, DefinitionError> {
     let args: Vec<String> = fields.texts("args")?.into_iter().map(String::from).collect();
     let line = fields.text("handler")?;
     let server = fields.fields("httphandlerconfig")?;
-    let invalid = |sentence: &str| Err(DefinitionError::invalid(sentence));
+
+    let invalid = |message: &str| Err(DefinitionError::invalid(message));
     match (kind.as_str(), args.is_empty(), line.is_empty(), server) {
         ("" | "script", false, true, None) => Ok(Handler::Program(args)),
         ("" | "script", true, false, None) => Ok(Handler::Program(shell(line.into()))),
@@ -91,12 +93,12 @@ fn post(mut fields: Fields<'_>) -> Result<Handler, DefinitionError> {
     if !method.is_empty() {
         post = post.with_method(&method).map_err(|problem| invalid(format!("method: {problem}")))?;
     }
-    post = post.with_headers(&fields.map_of_texts("header")?).map_err(invalid)?;
-    if let Some(limit) = fields.optional_duration("timeout")?.filter(|limit| !limit.is_zero()) {
-        post = post.with_limit(limit);
+    post = post.with_headers(&fields.map_of_texts("header")?).map_err(|error| invalid(error.to_string()))?;
+    if let Some(timeout) = fields.optional_duration("timeout")?.filter(|timeout| !timeout.is_zero()) {
+        post = post.with_timeout(timeout);
     }
     if fields.flag("tlsskipverify")? {
-        post = post.accepting_any();
+        post = post.without_tls_verification();
     }
     fields.finish()?;
     Ok(Handler::Server(Box::new(post)))
@@ -128,9 +130,9 @@ mod tests {
                     "tls_skip_verify": true}}),
                 "/v1/catalog/nodes?dc=dc2",
                 {
-                    let post = Post::to("https://a/b").unwrap().with_method("PUT").unwrap().accepting_any();
+                    let post = Post::to("https://a/b").unwrap().with_method("PUT").unwrap().without_tls_verification();
                     let post = post.with_headers(&[("X-A".into(), vec!["b".into()])].into()).unwrap();
-                    Handler::Server(Box::new(post.with_limit(std::time::Duration::from_secs(3))))
+                    Handler::Server(Box::new(post.with_timeout(std::time::Duration::from_secs(3))))
                 },
             ),
         ] {

@@ -10,8 +10,8 @@ use http::{
     header::{CONTENT_TYPE, USER_AGENT},
 };
 use http_body_util::{BodyExt, Limited};
-use lictor_base::process::{self, ProcessInput};
-use lictor_net::outbound::{HttpRequest, HttpUrl, Outbound, RequestError, Trust, without_passwords};
+use lictor_base::process::{self, ProcessError, ProcessInput};
+use lictor_net::outbound::{HttpRequest, HttpUrl, Outbound, RequestError, Trust, UrlError, without_passwords};
 use smol_str::SmolStr;
 
 use super::changes::Change;
@@ -19,9 +19,9 @@ use super::changes::Change;
 /// The shell if `SHELL` is not set.
 const DEFAULT_SHELL: &str = "/bin/sh";
 /// Default timeout for sending a change to a server.
-const SEND_LIMIT: Duration = Duration::from_secs(10);
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Limit on the bytes read from a server's error response.
-const REFUSAL_BYTES_MAX: usize = 4096;
+const ERROR_BODY_BYTES_MAX: usize = 4096;
 /// Limit on the bytes of a program's output in the log.
 const OUTPUT_BYTES_MAX: usize = 4096;
 const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
@@ -41,23 +41,44 @@ pub struct Post {
     url: HttpUrl,
     method: Method,
     headers: HeaderMap,
-    limit: Duration,
+    timeout: Duration,
     accept_any: bool,
 }
 
+/// Why a [`Post`] cannot be created. It contains no password and no value of a header.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidPost {
+    #[error("invalid URL {url:?} (example: http://127.0.0.1:9000/changes): {cause}")]
+    Url { url: String, cause: UrlError },
+    #[error("invalid HTTP method {0:?}")]
+    Method(String),
+    #[error("invalid header name {0:?}")]
+    HeaderName(SmolStr),
+    #[error("header {0}: invalid characters in its value")]
+    HeaderValue(SmolStr),
+}
+
 /// Why handling a change failed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub enum HandlerError {
-    /// The program could not be run or has failed.
+    /// The program could not be run.
     #[error("Error executing handler: {0}")]
-    Program(String),
-    /// The server did not accept the change.
+    Process(ProcessError),
+    /// The program has failed.
+    #[error("Error executing handler: {}", describe_exit(.0))]
+    Exit(ExitStatus),
+    /// The server did not accept the change with this index.
     #[error("Error posting the change with index {index}: {reason}")]
-    Server {
-        /// The index of the change.
-        index: u64,
-        reason: String,
-    },
+    Server { index: u64, reason: Box<SendError> },
+}
+
+/// Why a server did not accept a change.
+#[derive(Debug, thiserror::Error)]
+pub enum SendError {
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error("Unexpected response code: {status} ({})", String::from_utf8_lossy(.body).trim())]
+    Status { status: u16, body: Bytes },
 }
 
 /// The program and arguments that run a command in the user's shell.
@@ -70,12 +91,12 @@ impl Handler {
     /// Handles one change. A program's output is logged at debug level.
     pub async fn handle(&self, change: &Change, outbound: &Outbound) -> Result<(), HandlerError> {
         match self {
-            Self::Program(words) => {
-                let finished = process::run(words, given(change), OUTPUT_BYTES_MAX).await;
-                let finished = finished.map_err(|error| HandlerError::Program(error.to_string()))?;
-                let program = without_passwords(&format!("{words:?}"));
+            Self::Program(command) => {
+                let finished = process::run(command, process_input(change), OUTPUT_BYTES_MAX).await;
+                let finished = finished.map_err(HandlerError::Process)?;
+                let program = without_passwords(&format!("{command:?}"));
                 tracing::debug!(program, output = %finished.output, "watch handler finished");
-                judged(finished.status)
+                ensure_success(finished.status)
             }
             Self::Server(post) => post.send(change, outbound).await,
         }
@@ -84,9 +105,9 @@ impl Handler {
     /// Handles one change. A program writes to the output of this process.
     pub async fn handle_in_terminal(&self, change: &Change, outbound: &Outbound) -> Result<(), HandlerError> {
         match self {
-            Self::Program(words) => {
-                let status = process::run_in_terminal(words, given(change)).await;
-                judged(status.map_err(|error| HandlerError::Program(error.to_string()))?)
+            Self::Program(command) => {
+                let status = process::run_in_terminal(command, process_input(change)).await;
+                ensure_success(status.map_err(HandlerError::Process)?)
             }
             Self::Server(post) => post.send(change, outbound).await,
         }
@@ -94,55 +115,44 @@ impl Handler {
 }
 
 /// The input of a program: the document, and its index in a variable.
-fn given(change: &Change) -> ProcessInput {
+fn process_input(change: &Change) -> ProcessInput {
     let input = [&change.document[..], b"\n"].concat().into();
     ProcessInput { input, variables: vec![("CONSUL_INDEX", change.index.to_string())] }
 }
 
-/// Converts an exit status to a result, with Go's error message.
-fn judged(status: ExitStatus) -> Result<(), HandlerError> {
-    let words = || status.code().map_or_else(|| status.to_string(), |code| format!("exit status {code}"));
-    if status.success() { Ok(()) } else { Err(HandlerError::Program(words())) }
+fn ensure_success(status: ExitStatus) -> Result<(), HandlerError> {
+    if status.success() { Ok(()) } else { Err(HandlerError::Exit(status)) }
+}
+
+/// Go's message for an exit status.
+fn describe_exit(status: &ExitStatus) -> String {
+    status.code().map_or_else(|| status.to_string(), |code| format!("exit status {code}"))
 }
 
 impl Post {
-    /// Creates a POST request to this URL.
-    ///
-    /// # Errors
-    /// The text is not an `http://` or `https://` URL.
-    pub fn to(url: &str) -> Result<Self, String> {
-        let wrong = |problem| {
-            let url = without_passwords(url);
-            format!("invalid URL {url:?} (example: http://127.0.0.1:9000/changes): {problem}")
-        };
-        let url = HttpUrl::parse(url).map_err(wrong)?;
+    /// Creates a POST request to an `http://` or `https://` URL.
+    pub fn to(url: &str) -> Result<Self, InvalidPost> {
+        let url = HttpUrl::parse(url).map_err(|cause| InvalidPost::Url { url: without_passwords(url), cause })?;
         let mut headers = HeaderMap::new();
         headers.insert(USER_AGENT, HeaderValue::from_static("Lictor Watch"));
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        Ok(Self { url, method: Method::POST, headers, limit: SEND_LIMIT, accept_any: false })
+        Ok(Self { url, method: Method::POST, headers, timeout: SEND_TIMEOUT, accept_any: false })
     }
 
-    /// Sets the method.
-    ///
-    /// # Errors
-    /// The method is invalid.
-    pub fn with_method(self, method: &str) -> Result<Self, String> {
-        let method = Method::from_str(method).map_err(|_| format!("invalid HTTP method {method:?}"))?;
+    pub fn with_method(self, method: &str) -> Result<Self, InvalidPost> {
+        let method = Method::from_str(method).map_err(|_| InvalidPost::Method(method.into()))?;
         Ok(Self { method, ..self })
     }
 
     /// Adds headers.
-    ///
-    /// # Errors
-    /// A header is invalid.
-    pub fn with_headers(mut self, headers: &BTreeMap<SmolStr, Vec<SmolStr>>) -> Result<Self, String> {
+    pub fn with_headers(mut self, headers: &BTreeMap<SmolStr, Vec<SmolStr>>) -> Result<Self, InvalidPost> {
         for (name, values) in headers {
-            let header = HeaderName::from_str(name).map_err(|_| format!("invalid header name {name:?}"))?;
+            let header = HeaderName::from_str(name).map_err(|_| InvalidPost::HeaderName(name.clone()))?;
             self.headers.remove(&header);
             for value in values {
                 // Omit the value from the message, because it may be a secret.
-                let wrong = |_| format!("header {name}: invalid characters in its value");
-                let mut value = HeaderValue::from_str(value).map_err(wrong)?;
+                let invalid = |_| InvalidPost::HeaderValue(name.clone());
+                let mut value = HeaderValue::from_str(value).map_err(invalid)?;
                 value.set_sensitive(true);
                 self.headers.append(&header, value);
             }
@@ -150,38 +160,37 @@ impl Post {
         Ok(self)
     }
 
-    /// Sets the timeout.
     #[must_use]
-    pub fn with_limit(self, limit: Duration) -> Self {
-        Self { limit, ..self }
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
     /// Accepts any server certificate.
     #[must_use]
-    pub fn accepting_any(self) -> Self {
+    pub fn without_tls_verification(self) -> Self {
         Self { accept_any: true, ..self }
     }
 
     async fn send(&self, change: &Change, outbound: &Outbound) -> Result<(), HandlerError> {
-        let sent = tokio::time::timeout(self.limit, self.exchange(change, outbound)).await;
-        let sent = sent.unwrap_or_else(|_| Err(RequestError::timeout(&self.method, &self.url).to_string()));
-        sent.map_err(|reason| HandlerError::Server { index: change.index, reason })
+        let sent = tokio::time::timeout(self.timeout, self.exchange(change, outbound)).await;
+        let sent = sent.unwrap_or_else(|_| Err(RequestError::timeout(&self.method, &self.url).into()));
+        sent.map_err(|reason| HandlerError::Server { index: change.index, reason: Box::new(reason) })
     }
 
-    async fn exchange(&self, change: &Change, outbound: &Outbound) -> Result<(), String> {
+    async fn exchange(&self, change: &Change, outbound: &Outbound) -> Result<(), SendError> {
         let mut headers = self.headers.clone();
         headers.insert(INDEX, change.index.into());
         let trust = Trust { accept_any: self.accept_any, ..Trust::default() };
         let request = HttpRequest::new(self.method.clone(), self.url.clone(), headers, change.document.clone());
-        let answer = outbound.request_following(&request, &|_| true, trust).await.map_err(|error| error.to_string())?;
-        let status = answer.status();
+        let response = outbound.request_following(&request, &|_| true, trust).await?;
+
+        let status = response.status();
         if status.is_success() {
             return Ok(());
         }
-        let body = Limited::new(answer.into_body(), REFUSAL_BYTES_MAX).collect().await;
+        let body = Limited::new(response.into_body(), ERROR_BODY_BYTES_MAX).collect().await;
         let body = body.map_or_else(|_| Bytes::new(), http_body_util::Collected::to_bytes);
-        let reason = String::from_utf8_lossy(&body);
-        Err(format!("Unexpected response code: {} ({})", status.as_u16(), reason.trim()))
+        Err(SendError::Status { status: status.as_u16(), body })
     }
 }
 
@@ -198,12 +207,12 @@ mod tests {
     async fn a_program_gets_the_index_and_the_document() {
         let change = Change { index: 42, document: "111".into() };
         let script = r#"test "$CONSUL_INDEX" = 42 && test "$(cat)" = 111"#;
-        let words = |words: &[&str]| Handler::Program(words.iter().map(ToString::to_string).collect());
+        let command = |command: &[&str]| Handler::Program(command.iter().map(ToString::to_string).collect());
         for (handler, expected) in [
             (Handler::Program(shell(script.into())), None),
-            (words(&["/bin/sh", "-c", script]), None),
+            (command(&["/bin/sh", "-c", script]), None),
             (Handler::Program(shell("exit 3".into())), Some("Error executing handler: exit status 3")),
-            (words(&["/nonexistent/program"]), Some("/nonexistent/program: no such file")),
+            (command(&["/nonexistent/program"]), Some("/nonexistent/program: no such file")),
         ] {
             for handled in [
                 handler.handle(&change, &Outbound::default()).await,
@@ -242,7 +251,7 @@ mod tests {
             respond(&listener, "HTTP/1.1 204 No Content\r\n\r\n").await
         });
 
-        assert_eq!(post.send(&Change { index: 42, document: "111".into() }, &Outbound::default()).await, Ok(()));
+        post.send(&Change { index: 42, document: "111".into() }, &Outbound::default()).await.unwrap();
         let request = server.await.unwrap();
         assert!(request.starts_with("POST /a/ ") && request.contains("\r\nX-Consul-Index: 42\r\n"), "{request}");
     }
@@ -259,11 +268,11 @@ mod tests {
         let outbound = Outbound::default();
         let server = respond(&listener, "HTTP/1.1 204 No Content\r\n\r\n");
         let (request, handled) = tokio::join!(server, handler.handle(&change, &outbound));
-        assert_eq!(handled, Ok(()));
+        handled.unwrap();
         let request = request.to_ascii_lowercase();
         assert!(request.contains("\r\nauthorization: basic dxnlcjo1zwnyzxq=\r\n"), "{request}");
         assert!(request.contains(&format!("\r\nhost: {address}\r\n")), "{request}");
-        // Nobody listens at a port that is only bound.
+        // A port that is only bound refuses connections.
         let bound = TcpSocket::new_v4().unwrap();
         bound.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = bound.local_addr().unwrap();
@@ -281,8 +290,8 @@ mod tests {
         for url in ["http://127.0.0.1:1/a/b?c", "http://127.0.0.1:1", "https://a/b"] {
             assert!(Post::to(url).is_ok(), "{url}");
         }
-        for wrong in ["127.0.0.1:1", "unix:///a", "http:///b", "ftp://a/", "", "/a", "ftp://a:5ecret@b/"] {
-            let error = Post::to(wrong).unwrap_err();
+        for invalid in ["127.0.0.1:1", "unix:///a", "http:///b", "ftp://a/", "", "/a", "ftp://a:5ecret@b/"] {
+            let error = Post::to(invalid).unwrap_err().to_string();
             assert!(!error.contains("5ecret"), "{error}");
         }
         let post = Post::to("http://a/").unwrap();

@@ -17,7 +17,7 @@ mod subject;
 pub use self::{
     changes::{Change, Changes, QueryError, QueryResponse, Source, WAIT_MINUTES},
     definition::Definition,
-    handler::{Handler, HandlerError, Post, shell},
+    handler::{Handler, HandlerError, InvalidPost, Post, SendError, shell},
     running::Watches,
-    subject::{Subject, WatchParameters},
+    subject::{Subject, SubjectError, WatchParameters},
 };

@@ -40,11 +40,11 @@ impl<S: Source + 'static> Watches<S> {
     }
 
     fn start(&self, definition: Definition) -> (Definition, DropGuard) {
-        let ended = self.tasks.stopping().child_token();
+        let cancelled = self.tasks.stopping().child_token();
         let running = run(self.source.clone(), self.outbound.clone(), definition.clone());
-        let guard = ended.clone().drop_guard();
+        let guard = cancelled.clone().drop_guard();
         self.tasks.spawn_short(async move {
-            ended.run_until_cancelled(running).await;
+            cancelled.run_until_cancelled(running).await;
         });
         (definition, guard)
     }

@@ -9,7 +9,7 @@ use serde_json::{Value, value::RawValue};
 const KINDS: &str = "service, services, nodes, checks, key, keyprefix or event";
 
 /// The document for a key that does not exist.
-const NOTHING: &str = "null";
+const ABSENT_KEY: &str = "null";
 
 /// The parameters of a watch, by Consul's names. Which of them are valid depends on the type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,6 +40,21 @@ pub struct WatchParameters {
     pub token: Option<String>,
 }
 
+/// Why the parameters of a watch are invalid.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SubjectError {
+    #[error("Watch type must be specified: {KINDS}")]
+    MissingType,
+    #[error("Unsupported watch type: {0} (try {KINDS})")]
+    UnknownType(String),
+    #[error("no {0} given ({0})")]
+    MissingParameter(&'static str),
+    #[error("{name} is not valid for a watch of type {kind}")]
+    UnexpectedParameter { name: &'static str, kind: String },
+    #[error("Cannot specify service and state")]
+    ServiceAndState,
+}
+
 /// A validated subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
@@ -57,29 +72,30 @@ impl Subject {
     ///
     /// # Errors
     /// The type is unknown, or a parameter does not apply to it. Such a parameter is never ignored silently.
-    pub fn of(wanted: &WatchParameters) -> Result<Self, String> {
-        let kind = wanted.kind.as_str();
+    pub fn of(parameters: &WatchParameters) -> Result<Self, SubjectError> {
+        let kind = parameters.kind.as_str();
         let known: &[&str] = match kind {
-            "" => return Err(format!("Watch type must be specified: {KINDS}")),
+            "" => return Err(SubjectError::MissingType),
             "service" => &["service", "tag", "passingonly", "filter"],
             "services" | "nodes" => &["filter"],
             "checks" => &["service", "state", "filter"],
             "event" => &["name"],
             "key" => &["key"],
             "keyprefix" => &["prefix"],
-            other => return Err(format!("Unsupported watch type: {other} (try {KINDS})")),
+            other => return Err(SubjectError::UnknownType(other.into())),
         };
-        wanted.refuse_others(known)?;
+        parameters.ensure_only(known)?;
+
         let path = match kind {
-            "service" => format!("/v1/health/service/{}", encode(named(wanted.service.as_deref(), "service")?)),
-            "checks" => wanted.checks()?,
-            "key" => format!("/v1/kv/{}", encode(named(wanted.key.as_deref(), "key")?)),
-            "keyprefix" => format!("/v1/kv/{}", encode(named(wanted.prefix.as_deref(), "prefix")?)),
+            "service" => format!("/v1/health/service/{}", encode(required(parameters.service.as_deref(), "service")?)),
+            "checks" => parameters.checks_path()?,
+            "key" => format!("/v1/kv/{}", encode(required(parameters.key.as_deref(), "key")?)),
+            "keyprefix" => format!("/v1/kv/{}", encode(required(parameters.prefix.as_deref(), "prefix")?)),
             "event" => "/v1/event/list".into(),
             _ => format!("/v1/catalog/{kind}"),
         };
         let is_event = kind == "event";
-        Ok(Self { kind: kind.into(), path: path + &wanted.parameters(is_event), is_event })
+        Ok(Self { kind: kind.into(), path: path + &parameters.query_string(is_event), is_event })
     }
 
     /// Extracts the document for the handler: for events, only those after the one with the
@@ -87,17 +103,17 @@ impl Subject {
     ///
     /// # Errors
     /// The response has an unexpected format.
-    pub fn news(&self, answer: Bytes, seen: u64) -> Result<Bytes, serde_json::Error> {
+    pub fn extract_document(&self, body: Bytes, last_index: u64) -> Result<Bytes, serde_json::Error> {
         match self.kind.as_str() {
-            "event" => after(&answer, seen).map(Bytes::from),
+            "event" => events_after(&body, last_index).map(Bytes::from),
             // The key or prefix does not exist.
-            "key" | "keyprefix" if answer.is_empty() => Ok(Bytes::from_static(NOTHING.as_bytes())),
-            "key" => match key_rows(&answer)?.as_slice() {
+            "key" | "keyprefix" if body.is_empty() => Ok(Bytes::from_static(ABSENT_KEY.as_bytes())),
+            "key" => match key_rows(&body)?.as_slice() {
                 [row] => Ok(Bytes::from(row.clone())),
                 rows => Err(serde::de::Error::invalid_length(rows.len(), &"one key")),
             },
-            "keyprefix" => Ok(Bytes::from(format!("[{}]", key_rows(&answer)?.join(",")))),
-            _ => Ok(answer),
+            "keyprefix" => Ok(Bytes::from(format!("[{}]", key_rows(&body)?.join(",")))),
+            _ => Ok(body),
         }
     }
 
@@ -107,9 +123,8 @@ impl Subject {
     }
 }
 
-/// Returns a required parameter.
-fn named<'a>(name: Option<&'a str>, what: &str) -> Result<&'a str, String> {
-    name.filter(|name| !name.is_empty()).ok_or_else(|| format!("no {what} given ({what})"))
+fn required<'a>(value: Option<&'a str>, parameter: &'static str) -> Result<&'a str, SubjectError> {
+    value.filter(|value| !value.is_empty()).ok_or(SubjectError::MissingParameter(parameter))
 }
 
 #[derive(Deserialize)]
@@ -133,7 +148,7 @@ fn key_rows(list: &[u8]) -> Result<Vec<String>, serde_json::Error> {
 }
 
 impl WatchParameters {
-    fn refuse_others(&self, known: &[&str]) -> Result<(), String> {
+    fn ensure_only(&self, known: &[&str]) -> Result<(), SubjectError> {
         let given = [
             ("service", self.service.is_some()),
             ("tag", !self.tags.is_empty()),
@@ -145,21 +160,20 @@ impl WatchParameters {
             ("prefix", self.prefix.is_some()),
         ];
         match given.iter().find(|(name, given)| *given && !known.contains(name)) {
-            Some((name, _)) => Err(format!("{name} is not valid for a watch of type {}", self.kind)),
+            Some((name, _)) => Err(SubjectError::UnexpectedParameter { name, kind: self.kind.clone() }),
             None => Ok(()),
         }
     }
 
-    fn checks(&self) -> Result<String, String> {
+    fn checks_path(&self) -> Result<String, SubjectError> {
         match (&self.service, &self.state) {
-            (Some(_), Some(_)) => Err("Cannot specify service and state".into()),
+            (Some(_), Some(_)) => Err(SubjectError::ServiceAndState),
             (Some(service), None) => Ok(format!("/v1/health/checks/{}", encode(service))),
             (None, state) => Ok(format!("/v1/health/state/{}", encode(state.as_deref().unwrap_or("any")))),
         }
     }
 
-    /// The query string.
-    fn parameters(&self, is_event: bool) -> String {
+    fn query_string(&self, is_event: bool) -> String {
         let mut pairs: Vec<(&str, &str)> = self.tags.iter().map(|tag| ("tag", tag.as_str())).collect();
         pairs.extend(self.passing_only.then_some(("passing", "1")));
         pairs.extend(self.prefix.is_some().then_some(("recurse", "")));
@@ -182,11 +196,11 @@ struct EventId {
 }
 
 /// The events after the one with this index, or all events if it is not in the list.
-fn after(events: &[u8], seen: u64) -> Result<Vec<u8>, serde_json::Error> {
+fn events_after(events: &[u8], last_index: u64) -> Result<Vec<u8>, serde_json::Error> {
     let events: Option<Vec<Value>> = serde_json::from_slice(events)?;
     let events = events.unwrap_or_default();
     let known = events.iter().position(|event| {
-        EventId::deserialize(event).is_ok_and(|event| seen != 0 && index_of(&event.id) == Some(seen))
+        EventId::deserialize(event).is_ok_and(|event| last_index != 0 && index_of(&event.id) == Some(last_index))
     });
     serde_json::to_vec(&events[known.map_or(0, |known| known + 1)..])
 }
@@ -211,7 +225,7 @@ mod tests {
     #[test]
     fn each_kind_asks_its_endpoint() {
         let some = |text: &str| Some(text.to_string());
-        for (wanted, expected) in [
+        for (parameters, expected) in [
             (of("services"), "/v1/catalog/services"),
             (
                 WatchParameters { filter: some("a==b"), datacenter: some("dc2"), stale: true, ..of("nodes") },
@@ -231,14 +245,14 @@ mod tests {
                 "/v1/event/list?name=deploy",
             ),
         ] {
-            assert_eq!(Subject::of(&wanted).unwrap().path, expected);
+            assert_eq!(Subject::of(&parameters).unwrap().path, expected);
         }
     }
 
     #[test]
     fn invalid_watches_are_rejected() {
         let some = |text: &str| Some(text.to_string());
-        for (wanted, part) in [
+        for (parameters, part) in [
             (of(""), "Watch type must be specified"),
             (of("key"), "no key given"),
             (WatchParameters { key: some("a"), ..of("keyprefix") }, "key is not valid"),
@@ -247,23 +261,23 @@ mod tests {
             (WatchParameters { state: some("any"), service: some("web"), ..of("checks") }, "Cannot specify"),
             (WatchParameters { service: some("web"), ..of("nodes") }, "service is not valid for a watch of type nodes"),
         ] {
-            let error = Subject::of(&wanted).unwrap_err();
+            let error = Subject::of(&parameters).unwrap_err().to_string();
             assert!(error.contains(part), "{error}");
         }
     }
 
     #[test]
     fn the_row_of_a_key_is_handed_on_and_null_where_there_is_none() {
-        for (kind, answer, document) in [
+        for (kind, body, document) in [
             ("key", r#"[{"Key":"k","Flags":2}]"#, r#"{"Key":"k","Flags":2,"Session":""}"#),
             ("key", r#"[{"Key":"k","Session":"s","Flags":2}]"#, r#"{"Key":"k","Session":"s","Flags":2}"#),
             ("key", "", "null"),
             ("keyprefix", r#"[{"Key":"a"},{"Key":"b"}]"#, r#"[{"Key":"a","Session":""},{"Key":"b","Session":""}]"#),
             ("keyprefix", "", "null"),
         ] {
-            let wanted = WatchParameters { key: Some("a".into()), ..of("key") };
-            let subject = Subject { kind: kind.into(), ..Subject::of(&wanted).unwrap() };
-            assert_eq!(subject.news(Bytes::from(answer), 1).unwrap(), document);
+            let parameters = WatchParameters { key: Some("a".into()), ..of("key") };
+            let subject = Subject { kind: kind.into(), ..Subject::of(&parameters).unwrap() };
+            assert_eq!(subject.extract_document(Bytes::from(body), 1).unwrap(), document);
             assert!(subject.may_be_absent());
         }
     }
@@ -273,14 +287,14 @@ mod tests {
         let subject = Subject::of(&of("event")).unwrap();
         let first = "00000000-0000-0001-0000-000000000003";
         let events = format!(r#"[{{"ID":"{first}"}},{{"ID":"00000000-0000-0001-0000-000000000004"}}]"#);
-        let news = |seen| {
-            let news = subject.news(Bytes::from(events.clone()), seen).unwrap();
-            serde_json::from_slice::<Vec<Value>>(&news).unwrap().len()
+        let count_new = |last_index| {
+            let document = subject.extract_document(Bytes::from(events.clone()), last_index).unwrap();
+            serde_json::from_slice::<Vec<Value>>(&document).unwrap().len()
         };
         assert_eq!(index_of(first), Some(2));
-        assert_eq!((news(0), news(2), news(5), news(77)), (2, 1, 0, 2));
+        assert_eq!((count_new(0), count_new(2), count_new(5), count_new(77)), (2, 1, 0, 2));
         assert_eq!(index_of("no-uuid"), None);
-        assert_eq!(subject.news(Bytes::from("null"), 1).unwrap(), "[]");
-        assert!(subject.news(Bytes::from("{}"), 1).is_err());
+        assert_eq!(subject.extract_document(Bytes::from("null"), 1).unwrap(), "[]");
+        assert!(subject.extract_document(Bytes::from("{}"), 1).is_err());
     }
 }
